@@ -2,11 +2,14 @@
 # Installs the libraries and programs of the tests into this checkout, unless they are current:
 # npm packages, a Python environment in .venv, and the programs from conda-forge in .cache.
 #
-#   scripts/setup-tests.sh              all of them
-#   scripts/setup-tests.sh conformance  only the conformance suite
-#   scripts/setup-tests.sh site         only the programs of scripts/site
+#   scripts/setup-tests.sh          all of them
+#   scripts/setup-tests.sh PART...  only these
 set -euo pipefail
 cd "$(dirname "$0")/.."
+
+PARTS=(
+  azurite conformance deploy editing identity import injection lint minio python runtimes site stock
+)
 
 # vitest 4, which runs the conformance suite, needs it. Debian has it from release 13 on.
 NODE_MAJOR=20
@@ -32,30 +35,36 @@ from_conda() {
     --override-channels --channel conda-forge --file "$1"
 }
 
-if [ "${1:-}" = site ]; then
-  install conda scripts/site-packages.txt .cache/site
-  exit 0
-fi
+npm_packages() {
+  if ! node -e "process.exit(parseInt(process.versions.node) >= $NODE_MAJOR ? 0 : 1)"; then
+    echo "error: please install Node $NODE_MAJOR or newer, with npm" >&2
+    exit 1
+  fi
+  install npm "$1/package-lock.json" "$1/node_modules"
+}
 
-if ! node -e "process.exit(parseInt(process.versions.node) >= $NODE_MAJOR ? 0 : 1)"; then
-  echo "error: please install Node $NODE_MAJOR or newer, with npm" >&2
-  exit 1
-fi
+conda_packages() {
+  if command -v micromamba >/dev/null; then
+    install conda "$1" "$2"
+  else
+    echo "warning: without micromamba, the programs of $1 are not installed" >&2
+  fi
+}
 
-install npm conformance/package-lock.json conformance/node_modules
-[ "${1:-}" != conformance ] || exit 0
-
-for folder in tests/{editing,identity,import,injection,lint,runtimes,stock,stores}; do
-  install npm "$folder/package-lock.json" "$folder/node_modules"
+[ $# -gt 0 ] || set -- "${PARTS[@]}"
+for part; do
+  case $part in
+    azurite) npm_packages tests/stores ;;
+    conformance) npm_packages conformance ;;
+    deploy) conda_packages tests/deploy/conda-packages.txt .cache/deploy ;;
+    editing | identity | import | injection | runtimes) npm_packages "tests/$part" ;;
+    lint | stock)
+      npm_packages "tests/$part"
+      conda_packages "tests/$part/conda-packages.txt" ".cache/$part"
+      ;;
+    minio) conda_packages tests/stores/conda-packages.txt .cache/stores ;;
+    python) install pypi tests/python/requirements.txt .venv ;;
+    site) conda_packages scripts/site-packages.txt .cache/site ;;
+    *) echo "error: no part '$part'; the parts are ${PARTS[*]}" >&2 && exit 2 ;;
+  esac
 done
-install pypi tests/python/requirements.txt .venv
-
-if command -v micromamba >/dev/null; then
-  install conda tests/deploy/conda-packages.txt .cache/deploy
-  install conda tests/lint/conda-packages.txt .cache/lint
-  install conda scripts/site-packages.txt .cache/site
-  install conda tests/stock/conda-packages.txt .cache/stock
-  install conda tests/stores/conda-packages.txt .cache/stores
-else
-  echo "warning: without micromamba, the steps with MinIO, Helm, Traefik or a linter are skipped" >&2
-fi

@@ -45,12 +45,12 @@ jobs:
           - applications
           - replication
           - rust
-          - releases
+          - compatibility
           - integrations
           - manual
-          - upgrade
+          - release
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 120
     container:
       image: rust:1-bookworm
       # Some tests mount disks, and create control groups and networks.

@@ -1,4 +1,4 @@
-"""Nodes of the last release beside those of this build. `./test upgrade` runs these tests."""
+"""Nodes of the last release beside those of this build. `./test release` runs these tests."""
 
 import contextlib
 import os

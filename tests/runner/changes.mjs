@@ -89,13 +89,26 @@ export function affectedSteps(steps, files, findReaders) {
     ...findReaders(path).map((reader) => ({ path, reader })),
   ])
   const affected = new Map()
-  for (const step of steps) {
+  for (const step of steps.filter(({ group }) => group !== "preparation")) {
     const own = causes.filter(({ path, reader }) =>
-      reader ? readsFor(step, reader) : matches(step.paths, path) || matches(step.lints, path),
+      reader ? readsFor(step, reader) : selects(path, step, steps),
     )
     if (own.length > 0) affected.set(step, own)
   }
   return affected
+}
+
+/**
+ * A step depends on its own files, and on those of the binary, packages and installations that it
+ * needs. A step of the group `release` is too slow to run for each of the latter.
+ * @param {string} path
+ * @param {Step} step
+ * @param {Step[]} steps
+ */
+function selects(path, step, steps) {
+  if (matches(step.paths, path) || matches(step.lints, path)) return true
+  if (step.group === "release" || matches(step.except, path)) return false
+  return steps.some((needed) => step.needs?.includes(needed.name) && matches(needed.paths, path))
 }
 
 /**

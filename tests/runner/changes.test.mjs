@@ -6,22 +6,52 @@ import { dirname, join } from "node:path"
 import { test } from "node:test"
 import { affectedTests } from "../unit/affected.mjs"
 import { affectedSteps, changedFiles, readersOf, unknownFiles } from "./changes.mjs"
-import { ALL, STEPS } from "./steps.mjs"
+import { STEPS } from "./steps.mjs"
 
 /** The names of the steps that a file selects, each with the arguments that narrow it. */
 function selectedBy(file, readers = []) {
-  const affected = [...affectedSteps(ALL, [file], () => readers)]
+  const affected = [...affectedSteps(STEPS, [file], () => readers)]
   return affected.map(([{ name, narrow }, causes]) => [name, ...(narrow?.(causes) ?? [])].join(" "))
 }
 
-test("a handler selects the checks of Rust code, and no step with a release build", () => {
-  const file = "crates/server/src/http/handlers/append.rs"
-  assert.deepEqual(selectedBy(file), ["fmt", "clippy", "conformance", `unit ${file}`])
+function assertSelects(file, steps, others = []) {
+  const selected = selectedBy(file)
+  for (const step of steps) assert.ok(selected.includes(step), `${file} lacks ${step}`)
+  for (const step of others) assert.ok(!selected.includes(step), `${file} selects ${step}`)
+}
+
+test("each file of the server selects the broad steps, also a new one", () => {
+  const files = [
+    "server/src/run/candidate.rs",
+    "server/src/http/handlers/append.rs",
+    "new/src/a.rs",
+  ]
+  const broad = ["clippy", "conformance", "cluster", "split", "records", "torture", "docs"]
+  for (const file of files) {
+    assertSelects(`crates/${file}`, [...broad, `unit crates/${file}`], ["examples", "packages"])
+  }
 })
 
-test("a file of the TypeScript package selects no test of another client", () => {
-  const steps = ["lint", "sdk_typescript", "console build", "scenarios typescript", "released"]
-  assert.deepEqual(selectedBy("sdk/typescript/src/stream.ts"), steps)
+test("the load generator and the Rust tests do not select the tests of the server", () => {
+  assertSelects("crates/bench/src/lib.rs", ["programs"], ["conformance", "split"])
+  assertSelects("crates/testing/sim/src/lib.rs", ["clippy"], ["cluster", "records"])
+})
+
+test("a file of a package selects each step that uses the package", () => {
+  const python = ["sdk_python", "examples", "records", "scenarios python python-async"]
+  assertSelects("sdk/python/src/headwater_client/ai.py", python, ["console", "cluster"])
+  const typescript = ["sdk_typescript", "collab", "console", "examples", "runtimes", "released"]
+  assertSelects("sdk/typescript/src/stream.ts", typescript, ["sdk_python", "older_packages"])
+})
+
+test("a shared helper selects the steps that use it", () => {
+  assertSelects("tests/stores/stores.py", ["stores", "cluster", "records"], ["conformance"])
+  assertSelects("tests/cluster/nodes.py", ["cluster", "split", "standbys"])
+})
+
+test("a step of the group release is selected by its own paths", () => {
+  assertSelects("crates/os/src/platform/macos.rs", ["macos", "portable"], ["acme"])
+  assertSelects("LICENSE", ["packages"], ["cluster"])
 })
 
 test("a page selects the tests that read it", () => {
@@ -35,7 +65,7 @@ test("a page selects the tests that read it", () => {
 })
 
 test("a helper of the pages' tests selects all of them", () => {
-  assert.deepEqual(selectedBy("tests/docs/terminal.py"), ["lint", "docs"])
+  assert.deepEqual(selectedBy("tests/docs/terminal.py"), ["lint", "docs", "packages"])
 })
 
 test("a file is unknown if only a linter reads it", () => {

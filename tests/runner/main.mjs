@@ -23,12 +23,13 @@ const USAGE = `usage:
   ./test                   the Rust tests and the conformance suite; needs Rust, a C compiler and Node
   ./test changed [COMMIT]  the steps that the difference to main, or to COMMIT, affects
   ./test NAME...           these steps or groups, and what they need
-  ./test all               all groups but \`upgrade\`, on the release build; see docs/testing.md
+  ./test all               all groups but \`release\`, on the release build; see docs/testing.md
 
   --release                use the release build, as \`all\` does; naming the step \`build\` does too
   --plan                   list the steps that would run
 
-Named steps and \`changed\` use the binary in HEADWATER_BINARY, or else the incremental debug build.`
+Named steps and \`changed\` use the binary in HEADWATER_BINARY, or else the incremental debug build.
+The times below are processor time with the release build, on a Xeon at 2 GHz.`
 
 const FLAGS = ["--release", "--plan", "--help", "-h"]
 
@@ -45,7 +46,10 @@ function help() {
   const width = Math.max(...STEPS.map(({ name }) => name.length))
   const groups = [...new Set(STEPS.map(({ group }) => group))].map((group) => {
     const steps = STEPS.filter((step) => step.group === group)
-    const rows = steps.map(({ name, purpose }) => `  ${name.padEnd(width)}  ${purpose}`)
+    const rows = steps.map(
+      ({ name, seconds, purpose }) =>
+        `  ${name.padEnd(width)} ${String(seconds).padStart(4)} s  ${purpose}`,
+    )
     return [`${group}:`, ...rows].join("\n")
   })
   return [USAGE, ...groups].join("\n\n")
@@ -77,17 +81,19 @@ function explain([{ path, reader }, ...others]) {
 function chooseChanged(bases) {
   const base = bases.find(isCommit) ?? refuse(`git knows no commit ${bases.join(" or ")}`)
   const files = changedFiles(base)
+  const affected = [...affectedSteps(STEPS, files, readersOf)]
+  const steps = affected.map(([step]) => step)
   const [unknown] = unknownFiles(STEPS, files)
   if (unknown) {
     console.log(`No step names ${unknown}, so its change can affect all steps.\n`)
-    return { steps: ALL }
+    return { steps: [...ALL, ...steps] }
   }
-  const affected = [...affectedSteps(ALL, files, readersOf)]
-  console.log(`The difference to ${base} selects ${affected.length} of ${ALL.length} steps.`)
+  const seconds = steps.reduce((sum, step) => sum + step.seconds, 0)
+  console.log(`The difference to ${base} selects ${steps.length} steps, of up to ${seconds} s.`)
   for (const [{ name }, causes] of affected) console.log(`  ${name}: ${explain(causes)}`)
   console.log()
   return {
-    steps: affected.map(([step]) => step),
+    steps,
     causes: new Map(affected.map(([{ name }, causes]) => [name, causes])),
   }
 }

@@ -71,7 +71,7 @@ function rank({ group, load }) {
  */
 export function nextJobs(ready, running) {
   const active = [...running]
-  for (const job of ready.toSorted((a, b) => rank(a) - rank(b))) {
+  for (const job of ready.toSorted((a, b) => rank(a) - rank(b) || b.seconds - a.seconds)) {
     if (active.length >= JOBS_AT_ONCE) break
     if (!active.some((other) => excludes(job, other) || excludes(other, job))) active.push(job)
     // If later jobs started, the quiet one would wait for them too.

@@ -39,6 +39,16 @@ test("./test installs only the conformance suite", () => {
   assert.deepEqual(planned(QUICK, DEBUG), ["debug", "compile", "suite", "conformance", "unit"])
 })
 
+test("a step installs only what it needs", () => {
+  assert.deepEqual(planned(["site"], DEBUG), ["site"])
+  assert.deepEqual(planned(["aged"], DEBUG), ["build", "minio", "aged"])
+})
+
+test("the help has the processor time of each step", () => {
+  const help = execFileSync("./test", ["--help"], { encoding: "utf8" })
+  for (const { name } of STEPS) assert.match(help, new RegExp(`^  ${name} +[1-9]\\d* s `, "m"))
+})
+
 test("a step gets the debug build, the release build or the given binary", () => {
   const steps = ["python_package", "sdk_python"]
   assert.deepEqual(planned(["sdk_python"], DEBUG), ["debug", ...steps])

@@ -1,18 +1,23 @@
 // The steps of `./test`. To add one, add a row to a group. The help, the order, `./test changed`
 // and the jobs of the GitHub workflow follow from this table.
 
-import { basename } from "node:path"
+import { clientsOf, documentTestsOf, exampleTestsOf } from "./narrow.mjs"
 
 /**
  * @typedef {object} Row
  * @property {string} purpose
+ * @property {number} seconds The usual processor time in `.ci/run`, on a Xeon at 2 GHz. Longer
+ *   steps start earlier.
  * @property {string | string[]} run Lines of Bash. `$WORKSPACE` stands for the flags of the Cargo
  *   build in use. The file `step` defines `unittest` and `need_history`.
  * @property {string[]} [needs] The steps that must pass first. `debug` gives the step any binary in
  *   `$HEADWATER_BINARY`, and `build` an optimised one.
  * @property {string[]} [programs] If one of them is missing, the step is skipped.
  * @property {Pattern[]} [paths] A change of these files selects the step. So does a change of a
- *   page whose path one of them has in quotes.
+ *   page whose path one of them has in quotes. Outside the group `release`, a step also has the
+ *   paths of the steps that it needs.
+ * @property {Pattern[]} [except] Paths of the needed steps that do not select this one. Name
+ *   `PROGRAM` only for a slow step, and keep in `paths` the code that no other step runs.
  * @property {Pattern[]} [lints] These select the step too, but do not count as tested by it.
  * @property {(causes: Cause[]) => string[]} [narrow] The arguments `"$@"` of `run`, with which
  *   `./test changed` runs only a part of the step.
@@ -31,10 +36,12 @@ const MINIO = ".cache/stores/bin/minio"
 const RUST = /\.rs$|Cargo\.(toml|lock)$/
 const PAGE = /\.md$/
 const SERVER = "crates/server/src"
-const TYPESCRIPT = "sdk/typescript/src/"
-const DOCUMENT_SOURCES = /^sdk\/typescript\/src\/(documents|loro|yjs)/
-const CHAT_SOURCES = /^sdk\/typescript\/src\/(ai|answers|react)/
-const CLIENT_SOURCES = /^sdk\/typescript\/src\/(?!documents|loro|yjs|ai|react)/
+/** The sources of the binary. */
+const PROGRAM = /^(crates\/(?!testing\/)[^/]+|sdk\/rust)\/(src\/|assets\/|build\.rs|Cargo\.toml)/
+/** The crates that `headwater serve` does not call. */
+const NOT_SERVER = /^(crates\/(bench|linearizability|torture)|sdk\/rust)\//
+const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
+const DRIVERS = /^sdk\/\w+\/tests\/(driver|operations)/
 /** What a step reads if it calls Cargo, which finds the tests that `released_rust` extracts. */
 const CARGO = ["target", "sdk/rust"]
 const IGNORED_TESTS = "cargo test --quiet $WORKSPACE --test it -- --ignored"
@@ -46,17 +53,22 @@ const GROUPS = {
   preparation: {
     build: {
       purpose: "builds the release binary",
+      seconds: 1370,
       run: "cargo build --release --locked --bin headwater",
+      paths: [PROGRAM],
       writes: ["target"],
     },
     debug: {
       purpose: "builds the debug binary",
+      seconds: 750,
       // With a test, so that the dependencies have the same features as in `compile`.
       run: "cargo build $WORKSPACE --bin headwater --test client",
+      paths: [PROGRAM],
       writes: ["target"],
     },
     compile: {
       purpose: "builds the Rust tests",
+      seconds: 700,
       run: [
         '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc',
         "cargo test $WORKSPACE --no-run",
@@ -66,24 +78,74 @@ const GROUPS = {
       writes: ["target"],
       reads: ["sdk/rust"],
     },
-    suite: { purpose: "installs the conformance suite", run: "scripts/setup-tests.sh conformance" },
-    setup: {
-      purpose: "installs the libraries, object stores and linters of other steps",
-      run: "scripts/setup-tests.sh",
-      needs: ["suite"],
+    suite: {
+      purpose: "installs the conformance suite",
+      seconds: 10,
+      run: "scripts/setup-tests.sh conformance",
+      paths: ["conformance/package"],
+    },
+    python_libraries: {
+      purpose: "installs the Python libraries of the tests",
+      seconds: 65,
+      run: "scripts/setup-tests.sh python",
+      paths: ["tests/python/requirements.txt"],
+    },
+    editors: {
+      purpose: "installs Yjs, Loro and the official TypeScript client",
+      seconds: 10,
+      run: "scripts/setup-tests.sh editing",
+      paths: ["tests/editing/package"],
+    },
+    reference_server: {
+      purpose: "installs the official Node server",
+      seconds: 10,
+      run: "scripts/setup-tests.sh import",
+      paths: ["tests/import/package"],
+    },
+    minio: {
+      purpose: "installs MinIO and SeaweedFS",
+      seconds: 10,
+      run: "scripts/setup-tests.sh minio",
+      paths: [/^tests\/stores\/(?!test_|package)/],
+    },
+    azurite: {
+      purpose: "installs Azurite",
+      seconds: 10,
+      run: "scripts/setup-tests.sh azurite",
+      paths: ["tests/stores/package"],
+    },
+    helm: {
+      purpose: "installs Helm and Compose",
+      seconds: 10,
+      run: "scripts/setup-tests.sh deploy",
+      paths: ["tests/deploy/conda-packages.txt"],
+    },
+    linters: {
+      purpose: "installs the linters",
+      seconds: 10,
+      run: "scripts/setup-tests.sh lint",
+      paths: [/^tests\/lint\/(conda-)?package/],
     },
     typescript_package: {
       purpose: "builds the TypeScript package",
-      run: [
-        "cd sdk/typescript",
-        "npm ci --ignore-scripts --prefer-offline --no-audit --no-fund",
-        "npm run --silent prepare",
-      ],
+      seconds: 30,
+      run: "sdk/typescript/build",
+      paths: [/^sdk\/typescript\/(src\/|build|package|tsconfig)/],
+      writes: ["sdk/typescript"],
+    },
+    console_libraries: {
+      purpose: "installs the libraries of the console, and Playwright",
+      seconds: 10,
+      run: "console/install",
+      needs: ["typescript_package"],
+      paths: [/^console\/(install|package)/],
       writes: ["sdk/typescript"],
     },
     python_package: {
       purpose: "installs the Python package",
+      seconds: 40,
       run: "sdk/python/install",
+      paths: [/^sdk\/python\/(src\/|install|pyproject)/, "tests/python/requirements.txt"],
       writes: ["sdk/python"],
     },
   },
@@ -91,6 +153,7 @@ const GROUPS = {
   checks: {
     fmt: {
       purpose: "the Rust code is formatted",
+      seconds: 10,
       run: "cargo fmt --check",
       paths: ["rustfmt.toml"],
       lints: [RUST],
@@ -98,6 +161,7 @@ const GROUPS = {
     },
     clippy: {
       purpose: "Clippy has no warning",
+      seconds: 400,
       run: "cargo clippy $WORKSPACE --all-targets -- -D warnings",
       paths: ["clippy.toml"],
       lints: [RUST],
@@ -106,42 +170,40 @@ const GROUPS = {
       writes: ["target"],
       reads: ["sdk/rust"],
     },
-    macos: {
-      purpose: "all Rust code type-checks for macOS",
-      run: "scripts/check-macos",
-      paths: ["scripts/check-macos", "crates/os/", "crates/cli/src/platform"],
-      load: "background",
-      reads: ["sdk/rust"],
-    },
     lint: {
       purpose: "the scripts and the GitHub workflow pass their linters and type checks",
+      seconds: 10,
       run: ["tests/lint/run", "actionlint"],
-      needs: ["setup"],
+      needs: ["linters", "python_libraries"],
       programs: ["shellcheck", "actionlint"],
-      paths: ["tests/lint/", ".github/", "biome.json", "ruff.toml"],
+      paths: ["tests/lint/", ".github/", "biome.json", "ruff.toml", ".gitignore"],
       lints: [/\.(py|sh|m?[jt]sx?)$/, /(^|\/)[^./]+$/],
       reads: ["sdk/python", "sdk/typescript"],
     },
     deny: {
       purpose: "the dependencies have permitted licences and sources",
+      seconds: 10,
       run: "cargo deny --locked check bans licenses sources",
-      needs: ["setup"],
+      needs: ["linters"],
       programs: ["cargo-deny"],
       paths: ["deny.toml"],
       lints: [/Cargo\.(toml|lock)$/],
     },
     runner: {
       purpose: "./test selects, schedules and ends its steps correctly",
+      seconds: 10,
       run: "node --test --test-reporter=spec tests/runner/*.test.mjs",
       paths: [/^test$/, "tests/runner/", "tests/unit/", ".github/"],
     },
     support: {
       purpose: "a test fails if its server has logged a panic",
+      seconds: 10,
       run: "unittest tests/support",
       paths: ["tests/support/test_"],
     },
     bench: {
       purpose: "the benchmark harness works; measures nothing",
+      seconds: 10,
       run: "unittest bench/tests -t bench",
       paths: [/^bench\/(?!README)/],
     },
@@ -150,106 +212,103 @@ const GROUPS = {
   timing: {
     conformance: {
       purpose: "the public conformance suite passes",
+      seconds: 10,
       run: CONFORMANCE,
       needs: ["debug", "suite"],
-      paths: ["conformance/", /^crates\/(core|engine|server)\/src\//],
-      load: "quiet",
-    },
-    portable: {
-      purpose: "the suite and the crash test pass without the calls that only Linux has",
-      run: [
-        "export HEADWATER_TEST_PORTABLE=1",
-        CONFORMANCE,
-        `${TORTURE} --rounds 15 --round-ms 200..900`,
-      ],
-      needs: ["debug", "suite"],
-      paths: ["crates/os/", "crates/format/src/disk"],
+      paths: ["conformance/"],
+      except: [NOT_SERVER],
       load: "quiet",
     },
     standbys: {
       purpose: "the suite passes on three nodes; its TTL tests allow for 500 ms",
+      seconds: 10,
       run: "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p conformance.py",
-      needs: ["build", "setup"],
+      needs: ["build", "suite", "minio"],
       programs: [MINIO],
-      paths: ["tests/cluster/conformance.py", "crates/uplink/src/", `${SERVER}/http/standby`],
+      paths: [
+        CLUSTER_HELPERS,
+        "conformance/",
+        "tests/cluster/conformance.py",
+        "crates/uplink/src/",
+        `${SERVER}/http/standby`,
+      ],
+      except: [PROGRAM],
       load: "quiet",
     },
     abuse: {
       purpose: "healthy clients lose nothing beside slow, idle and hostile ones",
+      seconds: 10,
       run: "tests/abuse/run --minutes 0.35 --idle 1500 --slow 300 --never 60",
       needs: ["build"],
       paths: ["tests/abuse/", `${SERVER}/limits`, `${SERVER}/memory`],
+      except: [PROGRAM],
       load: "quiet",
     },
     cache: {
       purpose: "a caching nginx serves no stale or foreign data",
+      seconds: 10,
       run: "unittest tests/cache",
       needs: ["debug"],
-      paths: ["tests/cache/", `${SERVER}/http/response`],
-      load: "quiet",
-    },
-    proxies: {
-      purpose: "clients survive a restart behind nginx, HAProxy, Caddy and Apache",
-      run: "unittest tests/proxies",
-      needs: ["debug", "setup"],
-      paths: ["tests/proxies/", "tests/support/proxy.py", `${SERVER}/forwarded`, `${SERVER}/net`],
+      paths: ["tests/cache/"],
+      except: [NOT_SERVER],
       load: "quiet",
     },
     browsers: {
       purpose: "stored content runs no script in Chromium, Firefox and WebKit",
+      seconds: 10,
       run: "tests/support/run tests/browsers",
-      needs: ["debug", "setup"],
+      needs: ["debug"],
       paths: ["tests/browsers/", `${SERVER}/cors`, `${SERVER}/hosts`],
+      except: [PROGRAM],
       load: "quiet",
     },
     machine: {
       purpose: "the server copes with full and removed disks, clock jumps and low memory",
+      seconds: 10,
       run: "tests/support/run tests/machine",
       needs: ["build"],
       paths: ["tests/machine/", "crates/os/", `${SERVER}/memory`],
+      except: [PROGRAM],
       load: "quiet",
     },
     aged: {
       purpose: "each operation works on a store that is a year old, on a disk and on MinIO",
+      seconds: 80,
       run: "unittest tests/aged",
-      needs: ["build", "setup"],
+      needs: ["build", "minio"],
       programs: ["faketime", MINIO],
-      paths: ["tests/aged/", "bench/aged"],
+      paths: [/^crates\/(datadir|replication|storage)\/src\//, "tests/aged/", "bench/aged"],
+      except: [PROGRAM],
     },
     syscalls: {
       purpose: "a response follows its sync, also if system calls fail",
+      seconds: 10,
       run: "unittest tests/syscalls",
       needs: ["debug"],
-      paths: ["tests/syscalls/", "crates/format/src/disk"],
+      paths: ["tests/syscalls/"],
+      except: [NOT_SERVER],
       load: "quiet",
-    },
-    processor_time: {
-      purpose: "a waiting server is idle, and the cost of requests, chats and the console is flat",
-      run: [
-        "cargo test --quiet $WORKSPACE --test raw -- --ignored --test-threads 1 processor_time::",
-        "node --test --test-reporter=spec sdk/typescript/tests/chat-load-time.mjs",
-        "unittest tests/machine -p neighbours.py",
-        "[ -d console/node_modules ] || npm ci --prefix console --no-audit --no-fund",
-        "CHROMIUM=$(command -v chromium) node --test --test-reporter=spec console/tests/fast-tail.mjs",
-      ],
-      needs: ["build", "compile", "typescript_package"],
-      programs: ["chromium"],
-      paths: [/\/(processor_time\.rs|chat-load-time\.mjs|neighbours\.py|fast-tail\.mjs)$/],
-      load: "alone",
     },
   },
 
   sdk: {
     sdk_typescript: {
       purpose: "the tests of the TypeScript package",
+      seconds: 250,
       run: "sdk/typescript/test",
-      needs: ["debug", "python_package"],
-      paths: [/^sdk\/typescript\/(?!tests\/released)/, "package.json"],
+      needs: ["debug", "typescript_package", "python_package"],
+      paths: [
+        /^sdk\/typescript\/(?!tests\/released)/,
+        "package.json",
+        "sdk/scenarios/tests/proxy.mjs",
+      ],
+      except: [PROGRAM],
       load: "long",
-      writes: ["sdk/typescript"],
+      reads: ["sdk/typescript"],
     },
     sdk_python: {
       purpose: "the tests of the Python package",
+      seconds: 90,
       run: "sdk/python/test -rs",
       needs: ["debug", "python_package"],
       paths: [
@@ -257,6 +316,7 @@ const GROUPS = {
         "sdk/typescript/tests/chat-turns.json",
         "examples/agent/",
       ],
+      except: [NOT_SERVER],
       writes: ["sdk/python/.cache"],
     },
   },
@@ -264,13 +324,20 @@ const GROUPS = {
   applications: {
     runtimes: {
       purpose: "the TypeScript package works on each runtime that its README names",
-      run: "tests/runtimes/run",
-      needs: ["debug", "setup", "typescript_package"],
-      paths: ["tests/runtimes/", `${TYPESCRIPT}runtime`, `${TYPESCRIPT}http/`],
+      seconds: 100,
+      run: ["scripts/setup-tests.sh runtimes", "tests/runtimes/run"],
+      needs: ["debug", "typescript_package"],
+      paths: [
+        "tests/runtimes/",
+        "sdk/scenarios/tests/proxy.mjs",
+        "sdk/typescript/tests/support.mjs",
+      ],
+      except: [PROGRAM],
       writes: ["sdk/typescript"],
     },
     collab: {
       purpose: "concurrent editors converge, and the guides' recipes and the Yjs provider work",
+      seconds: 80,
       run: [
         'node tests/editing/collab.mjs --binary "$HEADWATER_BINARY"',
         "node --test tests/editing/participant.test.mjs tests/editing/recipes.test.mjs",
@@ -278,27 +345,33 @@ const GROUPS = {
         // The official provider can go on retrying after its test, and so keep the process alive.
         "node --test --test-force-exit tests/editing/official-yjs.test.mjs",
       ],
-      needs: ["debug", "setup", "typescript_package"],
-      paths: ["tests/editing/", DOCUMENT_SOURCES],
-      writes: ["sdk/typescript"],
+      needs: ["debug", "editors", "typescript_package"],
+      paths: ["tests/editing/"],
+      except: [PROGRAM],
+      reads: ["sdk/typescript"],
     },
     editing: {
       purpose: "recorded editing sessions converge despite snapshots, retention and kills",
+      seconds: 80,
       run: 'node tests/editing/run.mjs --binary "$HEADWATER_BINARY"',
-      needs: ["debug", "setup", "typescript_package"],
-      paths: ["tests/editing/", /^tests\/data\/.*\.gz$/, DOCUMENT_SOURCES],
-      writes: ["sdk/typescript"],
+      needs: ["debug", "editors", "typescript_package"],
+      paths: ["tests/editing/", /^tests\/data\/.*\.gz$/],
+      except: [PROGRAM],
+      reads: ["sdk/typescript"],
     },
     examples: {
       purpose: "the examples work in Chromium",
+      seconds: 150,
       run: 'examples/test "$@"',
-      needs: ["debug", "python_package"],
-      paths: ["examples/", CHAT_SOURCES],
+      needs: ["debug", "typescript_package", "python_package"],
+      paths: ["examples/"],
+      except: [PROGRAM],
       narrow: exampleTestsOf,
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
     },
     guides: {
       purpose: "the code in the guides is that of the examples, and these start",
+      seconds: 10,
       run: "tests/support/run tests/docs test_guides.",
       needs: ["debug", "examples"],
       paths: [
@@ -306,22 +379,37 @@ const GROUPS = {
         /^examples\/(?!tests)/,
         /^docs\/guides\/(ai-|documents|events)/,
       ],
+      except: [PROGRAM],
       reads: ["examples"],
     },
     console: {
       purpose: "the server has the current build of the console, and it works in Chromium",
-      run: 'console/test "$@"',
-      needs: ["debug", "setup"],
+      seconds: 200,
+      run: "console/test",
+      needs: ["debug", "typescript_package", "console_libraries", "minio"],
       programs: [MINIO],
-      paths: ["console/", "crates/server/console/", TYPESCRIPT],
-      narrow: (causes) => (causes.every(({ path }) => path.startsWith("sdk/")) ? ["build"] : []),
-      writes: ["sdk/typescript"],
+      paths: [
+        "console/",
+        "crates/server/console/",
+        `${SERVER}/http/handlers/console`,
+        `${SERVER}/metrics/`,
+      ],
+      except: [PROGRAM],
+      reads: ["sdk/typescript"],
     },
     scenarios: {
-      purpose: "all five clients pass one table of failures",
+      purpose: "all clients pass one table of failures",
+      seconds: 200,
       run: 'sdk/scenarios/test "$@"',
-      needs: ["debug", "compile", "typescript_package", "python_package"],
-      paths: ["sdk/scenarios/", /^sdk\/((python|rust)\/src\/|\w+\/tests\/driver)/, CLIENT_SOURCES],
+      needs: ["debug", "compile", "typescript_package", "console_libraries", "python_package"],
+      paths: [
+        "sdk/scenarios/",
+        DRIVERS,
+        "sdk/rust/src/",
+        "crates/cli/src/",
+        "crates/server/console/",
+      ],
+      except: [PROGRAM],
       narrow: clientsOf,
       reads: ["sdk/typescript"],
     },
@@ -330,6 +418,7 @@ const GROUPS = {
   replication: {
     cluster: {
       purpose: "replicas, standbys and erasure work on an object store that fails",
+      seconds: 450,
       run: [
         "tests/stores/run minio tests/support/run --jobs 8 tests/cluster",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --rounds 8 \\`,
@@ -337,29 +426,37 @@ const GROUPS = {
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --split --rounds 3 \\`,
         "  --round-ms 100..400 --takeover-after 1s --think-time 10ms",
       ],
-      needs: ["build", "setup"],
+      needs: ["build", "minio", "helm", "python_libraries"],
       programs: [MINIO],
-      paths: [
-        "tests/cluster/",
-        /^crates\/(replication|store-client|uplink)\/src\//,
-        /^crates\/server\/src\/(cluster|http\/standby|http\/uplink)/,
-      ],
+      paths: ["crates/cli/tests/golden/", "tests/cluster/", "tests/deploy/rendering.py", "deploy/"],
       load: "long",
     },
     split: {
       purpose: "a split keeps the state of its buckets on three stores, and clients lose nothing",
+      seconds: 200,
       run: [
         "tests/stores/run minio tests/support/run tests/split",
         "tests/stores/run azurite tests/support/run tests/split test_state.",
         "tests/stores/run google tests/support/run tests/split test_state.",
       ],
-      needs: ["debug", "compile", "setup", "typescript_package", "python_package"],
+      needs: [
+        "debug",
+        "compile",
+        "editors",
+        "minio",
+        "azurite",
+        "python_libraries",
+        "typescript_package",
+        "python_package",
+      ],
       programs: [MINIO, "haproxy"],
-      paths: ["tests/split/", "deploy/clusters/", /^crates\/.*\/split[./]/],
+      paths: ["tests/split/", CLUSTER_HELPERS, "deploy/clusters/", DRIVERS],
+      except: ["crates/bench/"],
       reads: ["sdk/typescript"],
     },
     stores: {
       purpose: "the object store client works on MinIO, moto, Azurite and a mock of Google",
+      seconds: 150,
       run: [
         `tests/stores/run minio ${IGNORED_TESTS} contract::`,
         "MODEL_DURABLE_IN=s3://headwater/model tests/stores/run minio \\",
@@ -370,9 +467,10 @@ const GROUPS = {
         `tests/stores/run google ${IGNORED_TESTS} contract::copies`,
         "tests/stores/run minio python3 -m unittest discover -v -s tests/stores",
       ],
-      needs: ["debug", "compile", "setup"],
+      needs: ["debug", "compile", "minio", "azurite", "python_libraries"],
       programs: [MINIO],
-      paths: ["tests/stores/", "crates/store-client/"],
+      paths: [CLUSTER_HELPERS, "tests/stores/", "crates/store-client/"],
+      except: [PROGRAM],
       reads: ["target"],
     },
   },
@@ -380,6 +478,7 @@ const GROUPS = {
   rust: {
     unit: {
       purpose: "the Rust tests; QUICK=1 shortens long seeded runs and omits doc tests",
+      seconds: 800,
       run: 'HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE -- "$@"',
       needs: ["compile"],
       paths: ["crates/", "sdk/rust/", "bench/ceiling/", "tests/unit/", "tests/injection/cases"],
@@ -389,40 +488,39 @@ const GROUPS = {
     },
     programs: {
       purpose: "the Rust tests that need nginx, OpenSSL, Redis or util-linux",
+      seconds: 10,
       // All ignored tests but those of `stores`, and a measurement.
       run: `${IGNORED_TESTS} --skip contract:: --skip torture:: --skip speed::`,
       needs: ["debug", "compile"],
       programs: ["nginx", "openssl", "prlimit", "redis-server", "script"],
-      paths: ["crates/bench/src/", `${SERVER}/certificates`, `${SERVER}/descriptors`],
+      paths: [/^crates\/[^/]+\/tests\//],
       reads: ["target"],
     },
     torture: {
       purpose: "kill -9 loses no acknowledged message",
+      seconds: 50,
       run: `${TORTURE} --rounds 60 --round-ms 200..900`,
       needs: ["debug"],
-      paths: [/^crates\/(engine|format|storage|torture)\/src\//],
+      except: ["crates/bench/", "sdk/rust/"],
     },
   },
 
-  releases: {
+  compatibility: {
     records: {
       purpose: "the binary answers requests and commands as each release did",
+      seconds: 60,
       run: [
         "need_history",
         "tests/stores/run minio python3 -m unittest discover -v -s tests/released",
       ],
-      needs: ["debug", "setup"],
+      needs: ["debug", "minio", "python_libraries"],
       programs: [MINIO],
-      paths: [
-        "tests/released/",
-        "crates/cli/src/",
-        "crates/core/src/wire",
-        /^crates\/server\/src\/http\/(routes|response|handlers\/metrics)/,
-      ],
+      paths: ["crates/cli/tests/golden/", "tests/released/", CLUSTER_HELPERS, "sdk/python/src/"],
     },
     released: {
       purpose:
         "the TypeScript and Python packages pass the newest release's tests, and read old data",
+      seconds: 10,
       run: [
         "need_history",
         // Both mostly wait.
@@ -434,114 +532,129 @@ const GROUPS = {
         'exit "$failed"',
       ],
       needs: ["debug", "typescript_package", "python_package"],
-      paths: [/^sdk\/(python|typescript)\/(src\/|test-released|tests\/release)/],
+      paths: [/^sdk\/(python|typescript)\/test/, "tests/released/releases.py"],
+      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     released_rust: {
       purpose: "the Rust package passes the newest release's tests, and reads old data",
+      seconds: 100,
       run: ["need_history", "sdk/rust/test-released"],
       needs: ["debug", "compile"],
-      paths: ["sdk/rust/src/", "sdk/rust/test-released", "sdk/rust/tests/released/"],
+      paths: [
+        "tests/released/releases.py",
+        "sdk/rust/src/",
+        "sdk/rust/test-released",
+        "sdk/rust/tests/released/",
+      ],
+      except: [PROGRAM],
       writes: ["sdk/rust"],
       reads: ["target"],
     },
   },
 
   integrations: {
-    packages: {
-      purpose: "each package installs and runs without a network",
-      run: [
-        "cargo package --quiet --workspace --locked --no-verify --allow-dirty \\",
-        "  --exclude headwater-fuzz --exclude headwater-model --exclude headwater-sim",
-        "unittest tests/packages",
-      ],
-      needs: ["build", "setup"],
-      paths: ["tests/packages/", "scripts/package", "deploy/debian/", "deploy/npm/"],
-      reads: CARGO,
-    },
     deploy: {
       purpose: "the deployment files work, without a container engine or a running systemd",
+      seconds: 10,
       run: "unittest tests/deploy",
-      needs: ["debug", "setup"],
+      needs: ["debug", "helm", "python_libraries"],
       paths: ["tests/deploy/", "deploy/", ".dockerignore"],
       reads: ["sdk/rust"],
     },
     stock: {
       purpose: "stock HTTP clients get each message, directly and behind four proxies",
-      run: "unittest tests/stock",
-      needs: ["debug", "setup"],
-      paths: ["tests/stock/", "tests/support/proxy.py", `${SERVER}/http/handlers/sse`],
+      seconds: 10,
+      run: ["scripts/setup-tests.sh stock", "unittest tests/stock"],
+      needs: ["debug", "python_libraries"],
+      paths: ["tests/stock/", "tests/support/proxy.py", "tests/data/svelte"],
+      except: [NOT_SERVER],
     },
     python: {
       purpose: "the official Python client works",
+      seconds: 10,
       run: ".venv/bin/python -m pytest -q -rs -p no:cacheprovider tests/python",
-      needs: ["debug", "setup"],
+      needs: ["debug", "python_libraries"],
       paths: [/^tests\/python\/.*\.py$/],
+      except: [NOT_SERVER],
     },
     https: {
       purpose: "the official TypeScript client works over TLS",
+      seconds: 10,
       run: 'node tests/editing/https.mjs --binary "$HEADWATER_BINARY"',
-      needs: ["debug", "setup"],
-      paths: ["tests/editing/https.mjs", `${SERVER}/net`],
+      needs: ["debug", "editors"],
+      paths: [/^tests\/editing\/(https|credentials)/],
+      except: [NOT_SERVER],
+    },
+    webhooks: {
+      purpose: "webhooks pass TLS and a proxy, and 1,000 recover through each package's receiver",
+      seconds: 90,
+      run: [
+        "unittest tests/webhooks",
+        "tests/stores/run minio node --test --test-reporter=spec tests/webhooks/*.test.mjs",
+      ],
+      needs: ["debug", "compile", "minio", "typescript_package", "python_package"],
+      programs: [MINIO],
+      paths: ["tests/webhooks/", /^(sdk|crates)\/.*\/src\/.*(wake|subscription|webhook)/],
+      except: [PROGRAM],
+      load: "long",
+      reads: ["sdk/python", "sdk/typescript"],
     },
     import: {
       purpose: "streams are copied from the reference server and from a mock of Ursula",
+      seconds: 10,
       run: ["node --test tests/import/reference.test.mjs", "unittest tests/import"],
-      needs: ["debug", "setup"],
-      paths: ["tests/import/", /^crates\/cli\/src\/(commands\/import|copy|source)/],
+      needs: ["debug", "reference_server"],
+      paths: ["tests/import/"],
     },
     injection: {
       purpose: "stored content forges no events or parts",
-      run: ".venv/bin/python -m unittest discover -v -s tests/injection",
-      needs: ["debug", "setup"],
-      paths: ["tests/injection/", /^crates\/server\/src\/http\/handlers\/(sse|bootstrap)/],
-    },
-    acme: {
-      purpose: "certificates are issued and renewed",
-      run: "tests/support/run tests/acme",
-      needs: ["debug"],
-      paths: ["tests/acme/", `${SERVER}/certificates`],
+      seconds: 10,
+      run: [
+        "scripts/setup-tests.sh injection",
+        ".venv/bin/python -m unittest discover -v -s tests/injection",
+      ],
+      needs: ["debug", "python_libraries"],
+      paths: ["tests/injection/"],
+      except: [NOT_SERVER],
     },
     identity: {
       purpose: "the tokens of identity providers are accepted",
-      run: ["unittest tests/identity", "node --test tests/identity/sign-in.test.mjs"],
-      needs: ["debug", "setup"],
-      paths: ["tests/identity/", `${SERVER}/auth/jwt`],
-    },
-    tls: {
-      purpose: "testssl.sh finds no weakness",
-      run: "unittest tests/tls",
+      seconds: 10,
+      run: [
+        "scripts/setup-tests.sh identity",
+        "unittest tests/identity",
+        "node --test tests/identity/sign-in.test.mjs",
+      ],
       needs: ["debug"],
-      paths: ["tests/tls/", `${SERVER}/certificates`],
+      paths: ["tests/identity/"],
+      except: [NOT_SERVER],
     },
     openapi: {
       purpose: "requests, responses and a generated client match the OpenAPI document",
+      seconds: 100,
       run: "tests/openapi/run && .venv/bin/python -m unittest discover -v -s tests/openapi",
-      needs: ["debug", "setup"],
-      paths: ["tests/openapi/", `${SERVER}/http/route`, `${SERVER}/http/handlers/openapi`],
-    },
-    alerts: {
-      purpose: "each alert rule fires when it should",
-      run: "unittest tests/alerts",
-      needs: ["debug"],
-      paths: ["tests/alerts/", "crates/cli/assets/", `${SERVER}/http/handlers/metrics`],
+      needs: ["debug", "python_libraries"],
+      paths: ["tests/openapi/"],
+      except: [NOT_SERVER],
     },
   },
 
   manual: {
     site: {
       purpose: "the pages build into a site, whose links and search work",
-      run: "tests/support/run tests/docs test_site.",
-      needs: ["setup"],
+      seconds: 10,
+      run: ["scripts/setup-tests.sh site", "tests/support/run tests/docs test_site."],
       paths: [PAGE, /^docs\/.*\.(png|svg)$/, "scripts/site", /^tests\/docs\/(test_site|search)/],
     },
     docs: {
       purpose: "the commands in the pages work",
+      seconds: 150,
       run: [
         "tests/support/run --skip test_contributing. --skip test_guides. --skip test_site. \\",
         '  tests/docs "$@"',
       ],
-      needs: ["debug", "setup"],
+      needs: ["debug", "suite", "minio", "reference_server", "python_libraries"],
       paths: [
         /^tests\/docs\/(?!test_contributing|test_guides|test_site|search)/,
         /^(README|SECURITY|docs\/.*)\.md$/,
@@ -549,30 +662,128 @@ const GROUPS = {
       ],
       narrow: documentTestsOf,
     },
+  },
+
+  // Slow checks of an environment or of earlier versions, which few changes can break.
+  release: {
+    macos: {
+      purpose: "all Rust code type-checks for macOS",
+      seconds: 10,
+      run: "scripts/check-macos",
+      paths: ["scripts/check-macos", "crates/os/", "crates/cli/src/platform"],
+      load: "background",
+      reads: ["sdk/rust"],
+    },
+    portable: {
+      purpose: "the suite and the crash test pass without the calls that only Linux has",
+      seconds: 10,
+      run: [
+        "export HEADWATER_TEST_PORTABLE=1",
+        CONFORMANCE,
+        `${TORTURE} --rounds 15 --round-ms 200..900`,
+      ],
+      needs: ["debug", "suite"],
+      paths: ["crates/os/", "crates/format/src/disk"],
+      load: "quiet",
+    },
+    processor_time: {
+      purpose: "a waiting server is idle, and the cost of requests, chats and the console is flat",
+      seconds: 10,
+      run: [
+        "cargo test --quiet $WORKSPACE --test raw -- --ignored --test-threads 1 processor_time::",
+        "node --test --test-reporter=spec sdk/typescript/tests/chat-load-time.mjs",
+        "unittest tests/machine -p neighbours.py",
+        "CHROMIUM=$(command -v chromium) node --test --test-reporter=spec console/tests/fast-tail.mjs",
+      ],
+      needs: ["build", "compile", "typescript_package", "console_libraries"],
+      programs: ["chromium"],
+      paths: [/\/(processor_time\.rs|chat-load-time\.mjs|neighbours\.py|fast-tail\.mjs)$/],
+      load: "alone",
+    },
+    packages: {
+      purpose: "each package installs and runs without a network",
+      seconds: 10,
+      run: [
+        "cargo package --quiet --workspace --locked --no-verify --allow-dirty \\",
+        "  --exclude headwater-fuzz --exclude headwater-model --exclude headwater-sim",
+        "unittest tests/packages",
+      ],
+      needs: ["build", "minio", "python_libraries"],
+      programs: [MINIO],
+      paths: [
+        "tests/docs/terminal.py",
+        "LICENSE",
+        "tests/packages/",
+        "scripts/package",
+        "deploy/debian/",
+        "deploy/npm/",
+      ],
+      reads: CARGO,
+    },
+    proxies: {
+      purpose: "clients survive a restart behind nginx, HAProxy, Caddy and Apache",
+      seconds: 10,
+      run: "unittest tests/proxies",
+      needs: ["debug", "editors"],
+      paths: [
+        "tests/editing/restart.mjs",
+        "tests/proxies/",
+        "tests/support/proxy.py",
+        `${SERVER}/forwarded`,
+        `${SERVER}/net`,
+      ],
+      load: "quiet",
+    },
+    alerts: {
+      purpose: "each alert rule fires when it should",
+      seconds: 10,
+      run: "unittest tests/alerts",
+      needs: ["debug"],
+      paths: ["tests/alerts/", "crates/cli/assets/", `${SERVER}/http/handlers/metrics`],
+    },
+    acme: {
+      purpose: "certificates are issued and renewed",
+      seconds: 10,
+      run: "tests/support/run tests/acme",
+      needs: ["debug"],
+      paths: [
+        "crates/cli/src/settings/tls",
+        `${SERVER}/net`,
+        "tests/acme/",
+        `${SERVER}/certificates`,
+      ],
+    },
+    tls: {
+      purpose: "testssl.sh finds no weakness",
+      seconds: 10,
+      run: "unittest tests/tls",
+      needs: ["debug"],
+      paths: ["tests/tls/", `${SERVER}/certificates`],
+    },
     contributing: {
       purpose: "the commands for contributors work",
+      seconds: 10,
       run: "tests/support/run tests/docs test_contributing.",
-      needs: ["debug", "compile", "setup"],
+      needs: ["debug", "compile"],
       paths: ["tests/docs/test_contributing.py", /^bench\/(?!README|tests)/],
       reads: CARGO,
     },
-  },
-
-  upgrade: {
     rolling_upgrade: {
       purpose: "a rolling upgrade from the last release loses no request",
+      seconds: 10,
       run: [
         '[ -n "$HEADWATER_OLD_BINARY" ] || need_history',
         '[ -n "$HEADWATER_OLD_BINARY" ] || HEADWATER_OLD_BINARY=$(scripts/build-released-version)',
         "export HEADWATER_OLD_BINARY",
         "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p upgrade.py",
       ],
-      needs: ["debug", "setup"],
+      needs: ["debug", "minio"],
       programs: [MINIO],
       paths: ["tests/cluster/upgrade.py", "scripts/build-released-version"],
     },
     older_packages: {
       purpose: "the TypeScript and Python packages pass the tests of all earlier releases",
+      seconds: 10,
       run: [
         "need_history",
         "sdk/python/test-released --older &",
@@ -586,6 +797,7 @@ const GROUPS = {
     },
     older_rust: {
       purpose: "the Rust package passes the tests of all earlier releases",
+      seconds: 10,
       run: ["need_history", "sdk/rust/test-released --older"],
       needs: ["debug", "compile"],
       writes: ["sdk/rust"],
@@ -593,8 +805,9 @@ const GROUPS = {
     },
     ursula: {
       purpose: "streams are copied from two real versions of Ursula, which answer as the mock does",
+      seconds: 10,
       run: "tests/import/real_ursula.py",
-      needs: ["debug", "setup"],
+      needs: ["debug", "minio"],
       programs: [MINIO],
       paths: ["tests/import/real_ursula.py"],
     },
@@ -610,34 +823,4 @@ export const STEPS = Object.entries(GROUPS).flatMap(([group, rows]) =>
 export const QUICK = ["conformance", "unit"]
 
 /** What `./test all` runs, with the preparation that these need. */
-export const ALL = STEPS.filter(({ group }) => group !== "preparation" && group !== "upgrade")
-
-/**
- * The clients of the changed packages. Without arguments, the scenarios run for all clients.
- * @param {Cause[]} causes
- */
-function clientsOf(causes) {
-  const folders = new Set(causes.map(({ path }) => path.split("/")[1]))
-  if (folders.has("scenarios")) return []
-  return [...folders].flatMap((name) => (name === "typescript" ? [name] : [name, `${name}-async`]))
-}
-
-/**
- * The tests of the examples that read the changed pages, if nothing else has changed.
- * @param {Cause[]} causes
- */
-function exampleTestsOf(causes) {
-  const readers = causes.map(({ reader }) => reader ?? "")
-  const areTests = readers.every((reader) => reader.endsWith(".test.mjs"))
-  return areTests ? readers.map((reader) => `tests/${basename(reader)}`) : []
-}
-
-/**
- * The changed tests, those that read a changed page, and `test_examples`, which reads all pages.
- * @param {Cause[]} causes
- */
-function documentTestsOf(causes) {
-  const files = causes.map(({ path, reader }) => reader ?? path)
-  const modules = files.map((file) => (PAGE.test(file) ? "test_examples" : basename(file, ".py")))
-  return modules.every((name) => name.startsWith("test_")) ? modules.map((name) => `${name}.`) : []
-}
+export const ALL = STEPS.filter(({ group }) => group !== "preparation" && group !== "release")
