@@ -54,8 +54,16 @@ class Limits(unittest.TestCase):
     def told(self, text, times=1):
         eventually(text, GUARD_SECONDS, lambda: self.log().count(text) >= times)
 
+    def handles_hangup(self):
+        status = pathlib.Path(f"/proc/{self.process.pid}/status").read_text()
+        caught = int(status.split("SigCgt:")[1].split()[0], 16)
+        return caught >> (signal.SIGHUP - 1) & 1
+
     def hurry(self, what, done):
         """Has the server try without its own pause until something has happened."""
+        # Until the server has its handler, the signal would end it.
+        eventually("it handles SIGHUP", GUARD_SECONDS, self.handles_hangup)
+
         def is_done():
             self.process.send_signal(signal.SIGHUP)
             return done()
