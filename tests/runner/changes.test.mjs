@@ -50,7 +50,7 @@ test("a shared helper selects the steps that use it", () => {
 })
 
 test("a step of the group release is selected by its own paths", () => {
-  assertSelects("crates/os/src/platform/macos.rs", ["macos", "portable"], ["acme"])
+  assertSelects("crates/os/src/platform/macos.rs", ["macos", "portable"], ["proxies"])
   assertSelects("LICENSE", ["packages"], ["cluster"])
 })
 
@@ -65,7 +65,13 @@ test("a page selects the tests that read it", () => {
 })
 
 test("a helper of the pages' tests selects all of them", () => {
-  assert.deepEqual(selectedBy("tests/docs/terminal.py"), ["lint", "docs", "packages"])
+  assert.deepEqual(selectedBy("tests/docs/terminal.py"), [
+    "lint",
+    "guides",
+    "docs",
+    "packages",
+    "contributing",
+  ])
 })
 
 test("a file is unknown if only a linter reads it", () => {

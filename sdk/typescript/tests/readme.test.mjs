@@ -44,7 +44,7 @@ test("the manifest in the root describes this package", () => {
 })
 
 function makeRepository(folder) {
-  const filter = (path) => !["node_modules", "dist"].includes(basename(path))
+  const filter = (path) => !["node_modules", "dist", ".cache"].includes(basename(path))
   cpSync(PACKAGE, join(folder, "sdk/typescript"), { recursive: true, filter })
   for (const name of ["package.json", ".gitignore"]) cpSync(join(ROOT, name), join(folder, name))
   const git = "git -c user.name=test -c user.email=test@example.com"
