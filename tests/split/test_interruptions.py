@@ -1,6 +1,7 @@
 """While the owner copies, the operator cancels the split, or the new cluster fails."""
 
 import threading
+import time
 
 from clusters import CONFLICT, DATA, SplitTest
 from gateway import DENY
@@ -57,6 +58,14 @@ class Interruptions(SplitTest):
         self.wait_for_the_end(self.old)
         self.assertEqual(self.copies(), [])
         self.split(self.old, "--bucket=acme", code=CONFLICT, says="another prefix")
+
+    def test_a_prefix_is_used_again_after_a_slow_deletion(self):
+        delays = iter([1])
+        self.status_of_deletion = lambda: time.sleep(next(delays, 0))
+        self.cancel()
+        self.wait_for_the_end(self.old)
+        self.assertEqual(list(delays), [])
+        self.split(self.old, "--bucket=acme")
 
     def test_a_cancellation_that_leaves_copies_fails(self):
         self.status_of_deletion = lambda: DENY

@@ -238,6 +238,13 @@ impl Client {
         self.retry(key, Class::Small, |timeout| self.count(Operation::Delete).delete(key, timeout))
     }
 
+    /// Deletes with the long timeout of a copy. After an attempt that has timed out, no split can
+    /// use the prefix again.
+    pub(crate) fn delete_copy(&self, key: &str) -> Result<()> {
+        let delete = |timeout| self.count(Operation::Delete).delete(key, timeout);
+        self.retry(key, Class::Background, delete)
+    }
+
     pub(crate) fn list(&self, prefix: &str, after: &str) -> Result<Vec<Listed>> {
         self.retry(prefix, Class::Log, |timeout| {
             self.count(Operation::List).list(prefix, after, timeout)

@@ -16,7 +16,7 @@ use crate::layout::{
     Member, Origin, Slot, TailLog, Version,
 };
 use crate::owner::Owner;
-use crate::{garbage, parallel, versions};
+use crate::{parallel, versions};
 
 /// About how many objects one step copies.
 const STEP_OBJECTS: usize = 256;
@@ -216,7 +216,9 @@ impl Target {
                 // A later split of a successor uses the same names.
                 self.reservation()?;
                 self.owner.claim.confirm()?;
-                return garbage::delete_keys(&self.deleter, &keys).map(|()| true);
+                let threads = self.deleter.settings().concurrency;
+                parallel::map(&keys, threads, |key| self.deleter.delete_copy(key))?;
+                return Ok(true);
             }
         }
         Ok(false)
