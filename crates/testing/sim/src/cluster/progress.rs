@@ -74,7 +74,8 @@ pub fn short_runs(seed: u64) -> Result<usize, Violation> {
     let mut setup = Setup { write_interval: 80 * MS, ..Setup::random(seed) };
     (setup.settings.delete_after, setup.latency) = (Duration::from_secs(8), MS);
     let (mut nodes, mut owner) = used_store(setup, 3 * SECOND)?;
-    let garbage = nodes.env.bucket.lock().garbage(&owner.term().model.borrow());
+    let mut garbage = nodes.env.bucket.lock().garbage(&owner.term().model.borrow());
+    nodes.env.bucket.lock().named_since.clear();
     for _ in 0..6 {
         if nodes.env.one_in(2) {
             owner.must_stop.set(true);
@@ -85,6 +86,8 @@ pub fn short_runs(seed: u64) -> Result<usize, Violation> {
         nodes.use_for(&owner, 200 * MS)?;
         nodes.run_for(3 * SECOND)?;
     }
+    // An upload precedes the version that names it.
+    garbage.retain(|key| !nodes.env.bucket.lock().named_since.contains(key));
     if let Some(key) = garbage.iter().find(|key| nodes.env.bucket.lock().get(key).is_some()) {
         return violation!("garbage stays: {key}");
     }
