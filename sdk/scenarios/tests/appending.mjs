@@ -78,7 +78,12 @@ export default {
   async "a retry fails instead of storing twice if its producer is forgotten"(context) {
     const { client, proxy, stream, stored } = context
     const [call, path] = [await client({ timeout_ms: 100_000 }), await stream("votes")]
-    const lateLoss = (exchange) => fillProducers(context, "votes", "b").then(() => drop(exchange))
+    // The server allows a retry one second for its way. After the second fill, it has forgotten
+    // later producers too, so that a retry on a busy machine may take longer.
+    async function lateLoss(exchange) {
+      for (const label of ["b", "c"]) await fillProducers(context, "votes", label)
+      drop(exchange)
+    }
     proxy.inject(/^POST/, afterServer(lateLoss))
     await assert.rejects(call("append", { path, messages: [1] }), { code: "PRODUCER_FORGOTTEN" })
     assert.deepEqual((await stored(path)).filter(Boolean), [1])
