@@ -31,7 +31,7 @@ function took({ seconds, processorSeconds }) {
 export function statusLine(result) {
   const { name, failure } = result
   if (!failure) return `=== ${name} ok, ${took(result)}`
-  return `=== ${name} FAILED after ${Math.round(result.seconds)} s (${failure})`
+  return `=== ${name} FAILED after ${took(result)}: ${failure}`
 }
 
 /** @param {Result} result */

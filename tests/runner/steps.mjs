@@ -23,7 +23,7 @@ import { clientsOf, documentTestsOf, exampleTestsOf } from "./narrow.mjs"
  *   `./test changed` runs only a part of the step.
  * @property {"background" | "quiet" | "long" | "alone"} [load] A `background` step has the lowest
  *   priority. Only such steps run beside a `quiet` one, and none beside one that runs `alone`.
- *   A `long` step starts early.
+ *   A `long` step starts early, whatever its `seconds`.
  * @property {string[]} [writes] No other step reads or writes these folders at the same time.
  * @property {string[]} [reads]
  *
@@ -44,6 +44,7 @@ const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
 const DRIVERS = /^sdk\/\w+\/tests\/(driver|operations)/
 /** What a step reads if it calls Cargo, which finds the tests that `released_rust` extracts. */
 const CARGO = ["target", "sdk/rust"]
+const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc'
 const IGNORED_TESTS = "cargo test --quiet $WORKSPACE --test it -- --ignored"
 const CONFORMANCE = 'node conformance/run.mjs --binary "$HEADWATER_BINARY"'
 const TORTURE = '"$HEADWATER_BINARY" torture --seed "$RANDOM"'
@@ -69,10 +70,7 @@ const GROUPS = {
     compile: {
       purpose: "builds the Rust tests",
       seconds: 700,
-      run: [
-        '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc',
-        "cargo test $WORKSPACE --no-run",
-      ],
+      run: [UNOPTIMISED_TESTS, "cargo test $WORKSPACE --no-run"],
       needs: ["debug"],
       load: "background",
       writes: ["target"],
@@ -319,7 +317,6 @@ const GROUPS = {
         "sdk/scenarios/tests/proxy.mjs",
       ],
       except: [PROGRAM],
-      load: "long",
       reads: ["sdk/typescript"],
     },
     sdk_python: {
@@ -447,7 +444,6 @@ const GROUPS = {
       needs: ["build", "minio", "helm", "python_libraries"],
       programs: [MINIO],
       paths: ["crates/cli/tests/golden/", "tests/cluster/", "tests/deploy/rendering.py", "deploy/"],
-      load: "long",
     },
     split: {
       purpose: "a split keeps the state of its buckets on three stores, and clients lose nothing",
@@ -507,7 +503,6 @@ const GROUPS = {
       needs: ["compile"],
       paths: ["crates/", "sdk/rust/", "bench/ceiling/", "tests/unit/", "tests/injection/cases"],
       narrow: (causes) => causes.map(({ path, reader }) => (reader ? `module:${reader}` : path)),
-      load: "long",
       reads: CARGO,
     },
     programs: {
@@ -563,7 +558,7 @@ const GROUPS = {
     released_rust: {
       purpose: "the Rust package passes the newest release's tests, and reads old data",
       seconds: 100,
-      run: ["need_history", "sdk/rust/test-released"],
+      run: ["need_history", UNOPTIMISED_TESTS, "sdk/rust/test-released"],
       needs: ["debug", "compile"],
       paths: [
         "tests/released/releases.py",
@@ -836,7 +831,7 @@ const GROUPS = {
     older_rust: {
       purpose: "the Rust package passes the tests of all earlier releases",
       seconds: 10,
-      run: ["need_history", "sdk/rust/test-released --older"],
+      run: ["need_history", UNOPTIMISED_TESTS, "sdk/rust/test-released --older"],
       needs: ["debug", "compile"],
       writes: ["sdk/rust"],
       reads: ["target"],
