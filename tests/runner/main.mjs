@@ -48,7 +48,7 @@ function help() {
     const steps = STEPS.filter((step) => step.group === group)
     const rows = steps.map(
       ({ name, seconds, purpose }) =>
-        `  ${name.padEnd(width)} ${String(seconds).padStart(4)} s  ${purpose}`,
+        `  ${name.padEnd(width)} ${String(seconds ?? "?").padStart(4)} s  ${purpose}`,
     )
     return [`${group}:`, ...rows].join("\n")
   })
@@ -88,8 +88,8 @@ function chooseChanged(bases) {
     console.log(`No step names ${unknown}, so its change can affect all steps.\n`)
     return { steps: [...ALL, ...steps] }
   }
-  const seconds = steps.reduce((sum, step) => sum + step.seconds, 0)
-  console.log(`The difference to ${base} selects ${steps.length} steps, of up to ${seconds} s.`)
+  const seconds = steps.reduce((sum, step) => sum + (step.seconds ?? 0), 0)
+  console.log(`The difference to ${base} selects ${steps.length} steps (CPU about ${seconds} s).`)
   for (const [{ name }, causes] of affected) console.log(`  ${name}: ${explain(causes)}`)
   console.log()
   return {

@@ -60,6 +60,9 @@ function excludes(job, other) {
 }
 
 /** @param {Job} job */
+const cost = ({ seconds = 0 }) => seconds
+
+/** @param {Job} job */
 function rank({ group, load }) {
   return START_ORDER.indexOf(group === "preparation" ? group : (load ?? "usual"))
 }
@@ -71,7 +74,7 @@ function rank({ group, load }) {
  */
 export function nextJobs(ready, running) {
   const active = [...running]
-  for (const job of ready.toSorted((a, b) => rank(a) - rank(b) || b.seconds - a.seconds)) {
+  for (const job of ready.toSorted((a, b) => rank(a) - rank(b) || cost(b) - cost(a))) {
     if (active.length >= JOBS_AT_ONCE) break
     if (!active.some((other) => excludes(job, other) || excludes(other, job))) active.push(job)
     // If later jobs started, the quiet one would wait for them too.

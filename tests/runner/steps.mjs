@@ -6,8 +6,8 @@ import { clientsOf, documentTestsOf, exampleTestsOf } from "./narrow.mjs"
 /**
  * @typedef {object} Row
  * @property {string} purpose
- * @property {number} seconds The usual processor time in `.ci/run`, on a Xeon at 2 GHz. Longer
- *   steps start earlier.
+ * @property {number} [seconds] The usual processor time in `.ci/run`, on a Xeon at 2 GHz. Longer
+ *   steps start earlier. Only a step of the group `release` may lack it.
  * @property {string | string[]} run Lines of Bash. `$WORKSPACE` stands for the flags of the Cargo
  *   build in use. The file `step` defines `unittest` and `need_history`.
  * @property {string[]} [needs] The steps that must pass first. `debug` gives the step any binary in
@@ -54,7 +54,7 @@ const GROUPS = {
   preparation: {
     build: {
       purpose: "builds the release binary",
-      seconds: 1370,
+      seconds: 980,
       run: "cargo build --release --locked --bin headwater",
       paths: [PROGRAM],
       writes: ["target"],
@@ -69,7 +69,7 @@ const GROUPS = {
     },
     compile: {
       purpose: "builds the Rust tests",
-      seconds: 700,
+      seconds: 560,
       run: [UNOPTIMISED_TESTS, "cargo test $WORKSPACE --no-run"],
       needs: ["debug"],
       load: "background",
@@ -78,62 +78,62 @@ const GROUPS = {
     },
     suite: {
       purpose: "installs the conformance suite",
-      seconds: 10,
+      seconds: 5,
       run: "scripts/setup-tests.sh conformance",
       paths: ["conformance/package"],
     },
     python_libraries: {
       purpose: "installs the Python libraries of the tests",
-      seconds: 65,
+      seconds: 61,
       run: "scripts/setup-tests.sh python",
       paths: ["tests/python/requirements.txt"],
     },
     editors: {
       purpose: "installs Yjs, Loro and the official TypeScript client",
-      seconds: 10,
+      seconds: 19,
       run: "scripts/setup-tests.sh editing",
       paths: ["tests/editing/package"],
     },
     reference_server: {
       purpose: "installs the official Node server",
-      seconds: 10,
+      seconds: 3,
       run: "scripts/setup-tests.sh import",
       paths: ["tests/import/package"],
     },
     minio: {
       purpose: "installs MinIO and SeaweedFS",
-      seconds: 10,
+      seconds: 3,
       run: "scripts/setup-tests.sh minio",
       paths: [/^tests\/stores\/(?!test_|package)/],
     },
     azurite: {
       purpose: "installs Azurite",
-      seconds: 10,
+      seconds: 30,
       run: "scripts/setup-tests.sh azurite",
       paths: ["tests/stores/package"],
     },
     helm: {
       purpose: "installs Helm and Compose",
-      seconds: 10,
+      seconds: 1,
       run: "scripts/setup-tests.sh deploy",
       paths: ["tests/deploy/conda-packages.txt"],
     },
     linters: {
       purpose: "installs the linters",
-      seconds: 10,
+      seconds: 8,
       run: "scripts/setup-tests.sh lint",
       paths: [/^tests\/lint\/(conda-)?package/],
     },
     typescript_package: {
       purpose: "builds the TypeScript package",
-      seconds: 30,
+      seconds: 13,
       run: "sdk/typescript/build",
       paths: [/^sdk\/typescript\/(src\/|build|package|tsconfig)/],
       writes: ["sdk/typescript"],
     },
     console_libraries: {
       purpose: "installs the libraries of the console, and Playwright",
-      seconds: 10,
+      seconds: 8,
       run: "console/install",
       needs: ["typescript_package"],
       paths: [/^console\/(install|package)/],
@@ -141,7 +141,7 @@ const GROUPS = {
     },
     python_package: {
       purpose: "installs the Python package",
-      seconds: 40,
+      seconds: 32,
       run: "sdk/python/install",
       paths: [/^sdk\/python\/(src\/|install|pyproject)/, "tests/python/requirements.txt"],
       writes: ["sdk/python"],
@@ -151,7 +151,7 @@ const GROUPS = {
   checks: {
     fmt: {
       purpose: "the Rust code is formatted",
-      seconds: 10,
+      seconds: 7,
       run: "cargo fmt --check",
       paths: ["rustfmt.toml"],
       lints: [RUST],
@@ -159,7 +159,7 @@ const GROUPS = {
     },
     clippy: {
       purpose: "Clippy has no warning",
-      seconds: 400,
+      seconds: 280,
       run: "cargo clippy $WORKSPACE --all-targets -- -D warnings",
       paths: ["clippy.toml"],
       lints: [RUST],
@@ -170,7 +170,7 @@ const GROUPS = {
     },
     lint: {
       purpose: "the scripts and the GitHub workflow pass their linters and type checks",
-      seconds: 10,
+      seconds: 18,
       run: ["tests/lint/run", "actionlint"],
       needs: ["linters", "python_libraries"],
       programs: ["shellcheck", "actionlint"],
@@ -180,7 +180,7 @@ const GROUPS = {
     },
     deny: {
       purpose: "the dependencies have permitted licences and sources",
-      seconds: 10,
+      seconds: 2,
       run: "cargo deny --locked check bans licenses sources",
       needs: ["linters"],
       programs: ["cargo-deny"],
@@ -189,19 +189,19 @@ const GROUPS = {
     },
     runner: {
       purpose: "./test selects, schedules and ends its steps correctly",
-      seconds: 10,
+      seconds: 3,
       run: "node --test --test-reporter=spec tests/runner/*.test.mjs",
       paths: [/^test$/, "tests/runner/", "tests/unit/", ".github/"],
     },
     support: {
       purpose: "a test fails if its server has logged a panic",
-      seconds: 10,
+      seconds: 1,
       run: "unittest tests/support",
       paths: ["tests/support/test_"],
     },
     bench: {
       purpose: "the benchmark harness works; measures nothing",
-      seconds: 10,
+      seconds: 1,
       run: "unittest bench/tests -t bench",
       paths: [/^bench\/(?!README)/],
     },
@@ -210,7 +210,7 @@ const GROUPS = {
   timing: {
     conformance: {
       purpose: "the public conformance suite passes",
-      seconds: 10,
+      seconds: 53,
       run: CONFORMANCE,
       needs: ["debug", "suite"],
       paths: ["conformance/"],
@@ -219,23 +219,17 @@ const GROUPS = {
     },
     standbys: {
       purpose: "the suite passes on three nodes; its TTL tests allow for 500 ms",
-      seconds: 10,
+      seconds: 34,
       run: "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p conformance.py",
       needs: ["build", "suite", "minio"],
       programs: [MINIO],
-      paths: [
-        CLUSTER_HELPERS,
-        "conformance/",
-        "tests/cluster/conformance.py",
-        "crates/uplink/src/",
-        `${SERVER}/http/standby`,
-      ],
-      except: [PROGRAM],
+      paths: ["tests/cluster/conformance.py", CLUSTER_HELPERS, "conformance/"],
+      except: [NOT_SERVER],
       load: "quiet",
     },
     abuse: {
       purpose: "healthy clients lose nothing beside slow, idle and hostile ones",
-      seconds: 10,
+      seconds: 26,
       run: "tests/abuse/run --minutes 0.35 --idle 1500 --slow 300 --never 60",
       needs: ["build"],
       paths: ["tests/abuse/", `${SERVER}/limits`, `${SERVER}/memory`],
@@ -244,7 +238,7 @@ const GROUPS = {
     },
     cache: {
       purpose: "a caching nginx serves no stale or foreign data",
-      seconds: 10,
+      seconds: 2,
       run: "unittest tests/cache",
       needs: ["debug"],
       paths: ["tests/cache/"],
@@ -253,7 +247,7 @@ const GROUPS = {
     },
     browsers: {
       purpose: "stored content runs no script in Chromium, Firefox and WebKit",
-      seconds: 10,
+      seconds: 19,
       run: "tests/support/run tests/browsers",
       needs: ["debug", "minio"],
       programs: [MINIO],
@@ -269,7 +263,7 @@ const GROUPS = {
     },
     machine: {
       purpose: "the server copes with full and removed disks, clock jumps and low memory",
-      seconds: 10,
+      seconds: 35,
       run: "tests/support/run tests/machine",
       needs: ["build"],
       paths: ["tests/machine/", "crates/os/", `${SERVER}/memory`],
@@ -278,7 +272,7 @@ const GROUPS = {
     },
     aged: {
       purpose: "each operation works on a store that is a year old, on a disk and on MinIO",
-      seconds: 80,
+      seconds: 34,
       run: "unittest tests/aged",
       needs: ["build", "minio"],
       programs: ["faketime", MINIO],
@@ -287,7 +281,7 @@ const GROUPS = {
     },
     syscalls: {
       purpose: "a response follows its sync, also if system calls fail",
-      seconds: 10,
+      seconds: 8,
       run: "unittest tests/syscalls",
       needs: ["debug"],
       paths: ["tests/syscalls/"],
@@ -296,7 +290,7 @@ const GROUPS = {
     },
     neighbours: {
       purpose: "the load of one customer does not slow another",
-      seconds: 10,
+      seconds: 8,
       run: "unittest tests/machine -p neighbours.py",
       needs: ["build"],
       paths: ["tests/machine/neighbours.py"],
@@ -308,7 +302,7 @@ const GROUPS = {
   sdk: {
     sdk_typescript: {
       purpose: "the tests of the TypeScript package",
-      seconds: 250,
+      seconds: 240,
       run: "sdk/typescript/test",
       needs: ["debug", "typescript_package", "python_package"],
       paths: [
@@ -321,7 +315,7 @@ const GROUPS = {
     },
     sdk_python: {
       purpose: "the tests of the Python package",
-      seconds: 90,
+      seconds: 66,
       run: "sdk/python/test -rs",
       needs: ["debug", "python_package"],
       paths: [
@@ -337,7 +331,7 @@ const GROUPS = {
   applications: {
     runtimes: {
       purpose: "the TypeScript package works on each runtime that its README names",
-      seconds: 100,
+      seconds: 36,
       run: ["scripts/setup-tests.sh runtimes", "tests/runtimes/run"],
       needs: ["debug", "typescript_package"],
       paths: [
@@ -350,7 +344,7 @@ const GROUPS = {
     },
     collab: {
       purpose: "concurrent editors converge, and the guides' recipes and the Yjs provider work",
-      seconds: 80,
+      seconds: 14,
       run: [
         'node tests/editing/collab.mjs --binary "$HEADWATER_BINARY"',
         "node --test tests/editing/participant.test.mjs tests/editing/recipes.test.mjs",
@@ -384,7 +378,7 @@ const GROUPS = {
     },
     guides: {
       purpose: "the code in the guides is that of the examples, and these start",
-      seconds: 10,
+      seconds: 3,
       run: "tests/support/run tests/docs test_guides.",
       needs: ["debug", "examples"],
       paths: [
@@ -399,7 +393,7 @@ const GROUPS = {
     },
     console: {
       purpose: "the server has the current build of the console, and it works in Chromium",
-      seconds: 200,
+      seconds: 130,
       run: "console/test",
       needs: ["debug", "typescript_package", "console_libraries", "minio"],
       programs: [MINIO],
@@ -414,7 +408,7 @@ const GROUPS = {
     },
     scenarios: {
       purpose: "all clients pass one table of failures",
-      seconds: 200,
+      seconds: 220,
       run: 'sdk/scenarios/test "$@"',
       needs: ["debug", "compile", "typescript_package", "console_libraries", "python_package"],
       paths: [
@@ -433,7 +427,7 @@ const GROUPS = {
   replication: {
     cluster: {
       purpose: "replicas, standbys and erasure work on an object store that fails",
-      seconds: 450,
+      seconds: 590,
       run: [
         "tests/stores/run minio tests/support/run --jobs 8 tests/cluster",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --rounds 8 \\`,
@@ -470,7 +464,7 @@ const GROUPS = {
     },
     stores: {
       purpose: "the object store client works on MinIO, moto, Azurite and a mock of Google",
-      seconds: 150,
+      seconds: 46,
       run: [
         `tests/stores/run minio ${IGNORED_TESTS} contract::`,
         "MODEL_DURABLE_IN=s3://headwater/model tests/stores/run minio \\",
@@ -489,6 +483,7 @@ const GROUPS = {
         CLUSTER_HELPERS,
         "tests/stores/",
         "crates/store-client/",
+        "crates/replication/src/",
       ],
       except: [PROGRAM],
       reads: ["target"],
@@ -498,7 +493,7 @@ const GROUPS = {
   rust: {
     unit: {
       purpose: "the Rust tests; QUICK=1 shortens long seeded runs and omits doc tests",
-      seconds: 800,
+      seconds: 590,
       run: 'HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE -- "$@"',
       needs: ["compile"],
       paths: ["crates/", "sdk/rust/", "bench/ceiling/", "tests/unit/", "tests/injection/cases"],
@@ -507,7 +502,7 @@ const GROUPS = {
     },
     programs: {
       purpose: "the Rust tests that need nginx, OpenSSL, Redis or util-linux",
-      seconds: 10,
+      seconds: 4,
       // All ignored tests but those of `stores`, and a measurement.
       run: `${IGNORED_TESTS} --skip contract:: --skip torture:: --skip speed::`,
       needs: ["debug", "compile"],
@@ -517,7 +512,7 @@ const GROUPS = {
     },
     torture: {
       purpose: "kill -9 loses no acknowledged message",
-      seconds: 50,
+      seconds: 61,
       run: `${TORTURE} --rounds 60 --round-ms 200..900`,
       needs: ["debug"],
       except: ["crates/bench/", "sdk/rust/"],
@@ -527,19 +522,24 @@ const GROUPS = {
   compatibility: {
     records: {
       purpose: "the binary answers requests and commands as each release did",
-      seconds: 60,
+      seconds: 52,
       run: [
         "need_history",
         "tests/stores/run minio python3 -m unittest discover -v -s tests/released",
       ],
       needs: ["debug", "minio", "python_libraries"],
       programs: [MINIO],
-      paths: ["crates/cli/tests/golden/", "tests/released/", CLUSTER_HELPERS, "sdk/python/src/"],
+      paths: [
+        /^crates\/cli\/tests\/(golden|released)\//,
+        "tests/released/",
+        CLUSTER_HELPERS,
+        "sdk/python/src/",
+      ],
     },
     released: {
       purpose:
         "the TypeScript and Python packages pass the newest release's tests, and read old data",
-      seconds: 10,
+      seconds: 20,
       run: [
         "need_history",
         // Both mostly wait.
@@ -557,7 +557,7 @@ const GROUPS = {
     },
     released_rust: {
       purpose: "the Rust package passes the newest release's tests, and reads old data",
-      seconds: 100,
+      seconds: 60,
       run: ["need_history", UNOPTIMISED_TESTS, "sdk/rust/test-released"],
       needs: ["debug", "compile"],
       paths: [
@@ -583,7 +583,7 @@ const GROUPS = {
     },
     stock: {
       purpose: "stock HTTP clients get each message, directly and behind four proxies",
-      seconds: 10,
+      seconds: 32,
       run: ["scripts/setup-tests.sh stock", "unittest tests/stock"],
       needs: ["debug", "python_libraries"],
       paths: ["tests/stock/", "tests/support/proxy.py", "tests/data/svelte"],
@@ -591,7 +591,7 @@ const GROUPS = {
     },
     python: {
       purpose: "the official Python client works",
-      seconds: 10,
+      seconds: 11,
       run: ".venv/bin/python -m pytest -q -rs -p no:cacheprovider tests/python",
       needs: ["debug", "python_libraries"],
       paths: [/^tests\/python\/.*\.py$/],
@@ -599,7 +599,7 @@ const GROUPS = {
     },
     https: {
       purpose: "the official TypeScript client works over TLS",
-      seconds: 10,
+      seconds: 1,
       run: 'node tests/editing/https.mjs --binary "$HEADWATER_BINARY"',
       needs: ["debug", "editors"],
       paths: [/^tests\/editing\/(https|credentials)/],
@@ -607,7 +607,7 @@ const GROUPS = {
     },
     webhooks: {
       purpose: "webhooks pass TLS and a proxy, and 1,000 recover through each package's receiver",
-      seconds: 90,
+      seconds: 69,
       run: [
         "unittest tests/webhooks",
         "tests/stores/run minio node --test --test-reporter=spec tests/webhooks/*.test.mjs",
@@ -627,7 +627,7 @@ const GROUPS = {
     },
     import: {
       purpose: "streams are copied from the reference server and from a mock of Ursula",
-      seconds: 10,
+      seconds: 8,
       run: ["node --test tests/import/reference.test.mjs", "unittest tests/import"],
       needs: ["debug", "reference_server"],
       paths: ["tests/import/"],
@@ -645,7 +645,7 @@ const GROUPS = {
     },
     identity: {
       purpose: "the tokens of identity providers are accepted",
-      seconds: 10,
+      seconds: 11,
       run: [
         "scripts/setup-tests.sh identity",
         "unittest tests/identity",
@@ -657,7 +657,7 @@ const GROUPS = {
     },
     acme: {
       purpose: "certificates are issued and renewed",
-      seconds: 10,
+      seconds: 15,
       run: "tests/support/run tests/acme",
       needs: ["debug"],
       paths: ["tests/acme/"],
@@ -665,7 +665,7 @@ const GROUPS = {
     },
     tls: {
       purpose: "testssl.sh finds no weakness",
-      seconds: 10,
+      seconds: 68,
       run: "unittest tests/tls",
       needs: ["debug"],
       paths: ["tests/tls/", `${SERVER}/certificates`, `${SERVER}/net`],
@@ -673,7 +673,7 @@ const GROUPS = {
     },
     openapi: {
       purpose: "requests, responses and a generated client match the OpenAPI document",
-      seconds: 100,
+      seconds: 140,
       run: "tests/openapi/run && .venv/bin/python -m unittest discover -v -s tests/openapi",
       needs: ["debug", "python_libraries"],
       paths: ["tests/openapi/"],
@@ -684,18 +684,18 @@ const GROUPS = {
   manual: {
     site: {
       purpose: "the pages build into a site, whose links and search work",
-      seconds: 10,
+      seconds: 4,
       run: ["scripts/setup-tests.sh site", "tests/support/run tests/docs test_site."],
       paths: [PAGE, /^docs\/.*\.(png|svg)$/, "scripts/site", /^tests\/docs\/(test_site|search)/],
     },
     docs: {
       purpose: "the commands in the pages work",
-      seconds: 150,
+      seconds: 63,
       run: [
         "tests/support/run --skip test_contributing. --skip test_guides. --skip test_site. \\",
         '  tests/docs "$@"',
       ],
-      needs: ["debug", "suite", "minio", "reference_server", "python_libraries"],
+      needs: ["debug", "suite", "minio", "python_libraries"],
       paths: [
         "tests/import/ursula_mock.py",
         /^tests\/docs\/(?!test_contributing|test_guides|test_site|search)/,
@@ -710,7 +710,7 @@ const GROUPS = {
   release: {
     macos: {
       purpose: "all Rust code type-checks for macOS",
-      seconds: 10,
+      seconds: 290,
       run: "scripts/check-macos",
       paths: ["scripts/check-macos", "crates/os/", "crates/cli/src/platform"],
       load: "background",
@@ -718,7 +718,7 @@ const GROUPS = {
     },
     portable: {
       purpose: "the suite and the crash test pass without the calls that only Linux has",
-      seconds: 10,
+      seconds: 80,
       run: [
         "export HEADWATER_TEST_PORTABLE=1",
         CONFORMANCE,
@@ -730,7 +730,7 @@ const GROUPS = {
     },
     processor_time: {
       purpose: "a waiting server is idle, and the cost of requests, chats and the console is flat",
-      seconds: 10,
+      seconds: 16,
       run: [
         "cargo test --quiet $WORKSPACE --test raw -- --ignored --test-threads 1 processor_time::",
         "node --test --test-reporter=spec sdk/typescript/tests/chat-load-time.mjs",
@@ -743,7 +743,7 @@ const GROUPS = {
     },
     packages: {
       purpose: "each package installs and runs without a network",
-      seconds: 10,
+      seconds: 100,
       run: [
         "cargo package --quiet --workspace --locked --no-verify --allow-dirty \\",
         "  --exclude headwater-fuzz --exclude headwater-model --exclude headwater-sim",
@@ -765,7 +765,7 @@ const GROUPS = {
     },
     proxies: {
       purpose: "clients survive a restart behind nginx, HAProxy, Caddy and Apache",
-      seconds: 10,
+      seconds: 57,
       run: "unittest tests/proxies",
       needs: ["debug", "editors"],
       paths: [
@@ -779,7 +779,7 @@ const GROUPS = {
     },
     alerts: {
       purpose: "each alert rule fires when it should",
-      seconds: 10,
+      seconds: 62,
       run: "unittest tests/alerts",
       needs: ["debug"],
       paths: [
@@ -791,7 +791,7 @@ const GROUPS = {
     },
     contributing: {
       purpose: "the commands for contributors work",
-      seconds: 10,
+      seconds: 26,
       run: "tests/support/run tests/docs test_contributing.",
       needs: ["debug", "compile", "python_libraries"],
       paths: [
@@ -803,7 +803,7 @@ const GROUPS = {
     },
     rolling_upgrade: {
       purpose: "a rolling upgrade from the last release loses no request",
-      seconds: 10,
+      seconds: 24,
       run: [
         '[ -n "$HEADWATER_OLD_BINARY" ] || need_history',
         '[ -n "$HEADWATER_OLD_BINARY" ] || HEADWATER_OLD_BINARY=$(scripts/build-released-version)',
@@ -816,7 +816,7 @@ const GROUPS = {
     },
     older_packages: {
       purpose: "the TypeScript and Python packages pass the tests of all earlier releases",
-      seconds: 10,
+      seconds: 99,
       run: [
         "need_history",
         "sdk/python/test-released --older &",
@@ -830,7 +830,7 @@ const GROUPS = {
     },
     older_rust: {
       purpose: "the Rust package passes the tests of all earlier releases",
-      seconds: 10,
+      seconds: 47,
       run: ["need_history", UNOPTIMISED_TESTS, "sdk/rust/test-released --older"],
       needs: ["debug", "compile"],
       writes: ["sdk/rust"],
@@ -838,7 +838,6 @@ const GROUPS = {
     },
     ursula: {
       purpose: "streams are copied from two real versions of Ursula, which answer as the mock does",
-      seconds: 10,
       run: "tests/import/real_ursula.py",
       needs: ["debug", "minio"],
       programs: [MINIO],
