@@ -170,6 +170,9 @@ class RandomMoments(StoreTest):
             catch_up(node)
             self.outages += [(start, now_ms()) for start in began]
             self.settle(node)
+            # Only a later change tells the replica that nothing happened until the quiet moment.
+            self.assertEqual(ask(node, "PUT", f"/v1/stream/after-{no}").status, 201)
+            catch_up(node)
         self.check_restores(node)
 
 
