@@ -28,6 +28,8 @@ from server import BINARY, Server, eventually, temporary_folder  # noqa: E402
 GUARD_SECONDS = 120
 #: With the default of 10 s, a request on a busy machine could get 503.
 STORE_TIMEOUT = {"HEADWATER_STORE_TIMEOUT": "1m"}
+#: The races of a first start test the store, with 640 requests. `torture` and the guides run them.
+NO_RACES = {"HEADWATER_TEST_NO_RACES": "1"}
 USAGE, UNAVAILABLE, DAMAGED, EXCEPT_DAMAGED = 2, 6, 7, 8
 HEARTBEAT = re.compile(r"/node/\d+$")
 SMALL_FILES = ["--log-file-size", "64KiB", "--replay-max", "64KiB", "--store-window", "1ms"]
@@ -140,7 +142,7 @@ class StoreTest(unittest.TestCase):
     def serve(self, name, *flags, gateway=None, environment=None, **options):
         """A server on the data directory `name`. Flags override the environment's defaults."""
         defaults = {"HEADWATER_SHUTDOWN_DELAY": "1ms", **STORE_TIMEOUT, **environ(gateway)}
-        defaults |= environment or {}
+        defaults |= NO_RACES | (environment or {})
         node = Server(str(self.folder / name), *flags, environment=defaults, **options)
         self.addCleanup(node.kill)
         return node
@@ -148,7 +150,7 @@ class StoreTest(unittest.TestCase):
     @contextlib.contextmanager
     def turn_to_start(self):
         with open(__file__) as lock:
-            # The probe of a new store sends hundreds of requests. Several at once would time out.
+            # The probe of a new store sends megabytes. Several at once would time out.
             if not self.has_owner:
                 fcntl.flock(lock, fcntl.LOCK_EX)
             self.has_owner = True

@@ -19,6 +19,8 @@ use super::error::RunError;
 /// claim of a store.
 const RACES: usize = 4;
 const FIRST_RACES: usize = 16;
+/// Omits the races, for tests that start hundreds of nodes on one store.
+const NO_RACES_VARIABLE: &str = "HEADWATER_TEST_NO_RACES";
 
 const HAS_DATA_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -91,7 +93,11 @@ impl Store {
         self.race(FIRST_RACES)
     }
 
-    fn race(&self, rounds: usize) -> Result<(), Error> {
+    fn race(&self, mut rounds: usize) -> Result<(), Error> {
+        if std::env::var_os(NO_RACES_VARIABLE).is_some_and(|value| value == "1") {
+            tracing::warn!("{NO_RACES_VARIABLE} is set: this is unsafe, and only for tests");
+            rounds = 0;
+        }
         objects::probe(&*self.objects, random::id(), rounds).map_err(|error| match error.kind {
             ErrorKind::Refused if self.is_known => Error::unavailable("", error.message),
             _ => unusable(error),
