@@ -27,6 +27,8 @@ BUCKET = "demo"
 READY_SECONDS = 60
 ANSWER_SECONDS = 60
 END_SECONDS = 120
+#: A server reaches only loopback, and would parse the machine's certificates at each start.
+NOT_INHERITED = ("HEADWATER_", "SSL_CERT_")
 
 AnyServer = TypeVar("AnyServer", bound="Server")
 
@@ -108,7 +110,7 @@ class Server:
             kept_open = [self.listener.fileno()]
             pass_on = f'LISTEN_FDS=1 LISTEN_PID=$$ exec "$@" 3<&{kept_open[0]}'
             command = ["bash", "-c", pass_on, "bash", *command]
-        kept = {k: v for k, v in os.environ.items() if not k.startswith("HEADWATER_")}
+        kept = {k: v for k, v in os.environ.items() if not k.startswith(NOT_INHERITED)}
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
                 command,

@@ -21,6 +21,9 @@ const changes = words.slice(flags.length + 1)
 const env = {
   RUST_TEST_THREADS: `${Math.max(availableParallelism(), THREADS_MIN)}`,
   ...process.env,
+  // The servers reach only loopback, and would parse the machine's certificates at each start.
+  SSL_CERT_DIR: undefined,
+  SSL_CERT_FILE: undefined,
 }
 
 function cargo(...args) {
