@@ -95,7 +95,7 @@ impl Store {
 
     fn race(&self, mut rounds: usize) -> Result<(), Error> {
         if std::env::var_os(NO_RACES_VARIABLE).is_some_and(|value| value == "1") {
-            tracing::warn!("{NO_RACES_VARIABLE} is set: this is unsafe, and only for tests");
+            tracing::info!("{NO_RACES_VARIABLE} is set: this is unsafe, and only for tests");
             rounds = 0;
         }
         objects::probe(&*self.objects, random::id(), rounds).map_err(|error| match error.kind {
