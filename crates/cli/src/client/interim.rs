@@ -3,16 +3,16 @@
 //! It refuses a `100 Continue` with headers. After a final response that precedes the body, it
 //! waits for more input. Caddy sends both.
 
+mod heads;
+
 use std::io::Write as _;
 
-use memchr::memmem;
 use ureq::Error;
 use ureq::unversioned::transport::{NextTimeout, Transport};
 
+use self::heads::{ends_inside_head, without_interim};
+
 const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
-const END_OF_HEAD: &[u8] = b"\r\n\r\n";
-/// More input is left to `ureq`, even if its last head is incomplete.
-const HEADS_BYTES_MAX: usize = 64 << 10;
 
 /// Replaces the received input by the final response if that has begun, and else by a bare
 /// `100 Continue`. Returns whether the final response is still to come.
@@ -31,22 +31,6 @@ pub(super) fn normalize(
     Ok(response.is_empty())
 }
 
-fn without_interim(mut input: &[u8]) -> &[u8] {
-    while input.starts_with(b"HTTP/1.1 1")
-        && let Some(end) = memmem::find(input, END_OF_HEAD)
-    {
-        input = &input[end + END_OF_HEAD.len()..];
-    }
-    input
-}
-
-/// The connection to a proxy can carry TLS instead of HTTP.
-fn ends_inside_head(input: &[u8]) -> bool {
-    let rest = without_interim(input);
-    let is_http = !rest.is_empty() && (rest.starts_with(b"HTTP/") || b"HTTP/".starts_with(rest));
-    is_http && input.len() < HEADS_BYTES_MAX && memmem::find(rest, END_OF_HEAD).is_none()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -57,7 +41,7 @@ mod tests {
         let input = [CONTINUE, b"HTTP/1.1 100 Continue\r\nServer: Caddy\r\n\r\n", last].concat();
         for len in 1..=input.len() {
             let received = &input[..len];
-            assert_eq!(ends_inside_head(received), !received.ends_with(END_OF_HEAD), "{len}");
+            assert_eq!(ends_inside_head(received), !received.ends_with(b"\r\n\r\n"), "{len}");
         }
         assert_eq!(without_interim(&input), last);
         assert!(!ends_inside_head(b"\x17\x03\x03"));

@@ -16,6 +16,7 @@ mod fixup;
 mod head;
 mod http;
 mod input;
+mod interim;
 mod json;
 mod log;
 mod multi;
@@ -53,7 +54,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 18] = [
+pub const TARGETS: [Target; 19] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
@@ -133,6 +134,11 @@ pub const TARGETS: [Target; 18] = [
         name: "head",
         demand: "paths, queries, headers: values within limits, or a short printable error",
         run: head::run,
+    },
+    Target {
+        name: "interim",
+        demand: "interim responses: the final one is unchanged, however the bytes arrive",
+        run: interim::run,
     },
     Target {
         name: "http",

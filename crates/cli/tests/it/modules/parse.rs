@@ -38,6 +38,8 @@ fn add_module<'a>(
         code = match code {
             [] => break,
             ["#", "[", "cfg", "(", "test", ")", "]", rest @ ..] => &rest[item_len(rest)..],
+            // A file of another crate is checked there.
+            ["#", "[", "path", rest @ ..] => &rest[item_len(rest)..],
             ["mod", name, ";", rest @ ..] => {
                 let file = child(name).join("/");
                 let text = read(&format!("{file}.rs")).or_else(|| read(&format!("{file}/mod.rs")));
