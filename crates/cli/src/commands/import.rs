@@ -3,6 +3,7 @@
 mod copy;
 mod messages;
 mod other_streams;
+mod provenance;
 mod source;
 
 use std::collections::{HashMap, HashSet};

@@ -1,7 +1,12 @@
 //! How a copy names its source in `Stream-Copy-Of`: `INCARNATION`, `@PATH` or `INCARNATION@PATH`.
 
-use derive_more::Display;
 use headwater_core::values::Properties;
+
+const BASE: &str = "/v1/stream/";
+/// Stands for [`BASE`] in the header. No path has it.
+const SHORT_BASE: &str = "#";
+const HEADER_BYTES_MAX: usize = 64;
+const HASH_DIGITS: usize = 8;
 
 /// The source of a copy.
 #[derive(Debug, PartialEq, Eq)]
@@ -10,13 +15,11 @@ pub(crate) struct CopyOf<'a> {
     pub(crate) path: Option<SourcePath>,
 }
 
-/// The hashed path of a stream on another server. The path itself may not fit into the header.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
-#[display("{prefix:x}.{name:x}")]
+/// The path of a stream on another server: its hash, and as much of it as the header holds.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct SourcePath {
-    /// `/ds`, or the part before `/v1/stream/`.
-    prefix: u64,
-    name: u64,
+    hash: u32,
+    beginning: String,
 }
 
 impl<'a> CopyOf<'a> {
@@ -32,50 +35,75 @@ impl<'a> CopyOf<'a> {
 
     /// An incarnation is enough unless it is a number, which two streams of Ursula can share.
     pub(crate) fn text(&self) -> Option<String> {
-        match (self.incarnation, self.path) {
-            (None, Some(path)) => Some(format!("@{path}")),
-            (Some(number), Some(path)) if number.parse::<u64>().is_ok() => {
-                Some(format!("{number}@{path}"))
-            }
-            (incarnation, _) => incarnation.map(str::to_owned),
-        }
+        let is_ambiguous = self.incarnation.is_none_or(|text| text.parse::<u64>().is_ok());
+        let Some(SourcePath { hash, beginning }) = self.path.as_ref().filter(|_| is_ambiguous)
+        else {
+            return self.incarnation.map(str::to_owned);
+        };
+        let path = beginning.replace(BASE, SHORT_BASE);
+        let text = format!("{}@{hash:0HASH_DIGITS$x}{path}", self.incarnation.unwrap_or_default());
+        Some(text.chars().take_while(char::is_ascii_graphic).take(HEADER_BYTES_MAX).collect())
     }
 }
 
 impl SourcePath {
     pub(crate) fn of(path: &str) -> Self {
-        let after_ds = path.starts_with("/ds/").then_some("/ds".len());
-        let (prefix, name) = path.split_at(path.find("/v1/stream/").or(after_ds).unwrap_or(0));
-        Self { prefix: hash(prefix), name: hash(name) }
+        Self { hash: hash(path), beginning: path.to_owned() }
+    }
+
+    /// The whole path, unless it is cut and `other` has another end.
+    pub(crate) fn completed_by(&self, other: &Self) -> Option<String> {
+        let ends = (0..=other.beginning.len()).rev().filter_map(|at| other.beginning.get(at..));
+        ends.map(|end| format!("{}{end}", self.beginning)).find(|path| hash(path) == self.hash)
     }
 
     /// Whether both lead to one stream. A proxy can add a prefix, but two different prefixes can
     /// stand for two customers.
-    pub(crate) fn matches(self, other: Self) -> bool {
-        let lacks_prefix = [self.prefix, other.prefix].contains(&hash(""));
-        self.name == other.name && (self.prefix == other.prefix || lacks_prefix)
+    pub(crate) fn matches(&self, other: &Self) -> bool {
+        let whole = self.completed_by(other);
+        self.hash == other.hash
+            || self.hash == hash(without_prefix(&other.beginning))
+            || whole.is_some_and(|path| hash(without_prefix(&path)) == other.hash)
+    }
+
+    /// Whether both are below the same `/v1/stream/`, where each name is another stream.
+    pub(crate) fn is_beside(&self, other: &Self) -> bool {
+        let root = self.beginning.find(BASE).map(|at| &self.beginning[..at + BASE.len()]);
+        root.is_some_and(|root| other.beginning.starts_with(root))
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let (prefix, name) = text.split_once('.')?;
-        let number = |digits| u64::from_str_radix(digits, 16).ok();
-        Some(Self { prefix: number(prefix)?, name: number(name)? })
+        let (digits, path) = text.split_at_checked(HASH_DIGITS)?;
+        let hash = u32::from_str_radix(digits, 16).ok()?;
+        let beginning = path.replace(SHORT_BASE, BASE);
+        beginning.starts_with('/').then_some(Self { hash, beginning })
     }
 }
 
-fn hash(text: &str) -> u64 {
-    let mut bytes = [0; 8];
+/// Without `/ds`, or the part before `/v1/stream/`.
+fn without_prefix(path: &str) -> &str {
+    let after_ds = path.starts_with("/ds/").then_some("/ds".len());
+    &path[path.find(BASE).or(after_ds).unwrap_or(0)..]
+}
+
+fn hash(text: &str) -> u32 {
+    let mut bytes = [0; 4];
     blake3::Hasher::new().update(text.as_bytes()).finalize_xof().fill(&mut bytes);
-    u64::from_be_bytes(bytes)
+    u32::from_be_bytes(bytes)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    fn stored(source: &CopyOf<'_>) -> Properties {
+        assert!(source.text().unwrap_or_default().len() <= HEADER_BYTES_MAX);
+        Properties { is_imported: true, copy_of: source.text().map(Box::from) }
+    }
+
     #[test]
     fn each_form_fits_into_the_header_and_is_read_back() {
-        let path = Some(SourcePath { prefix: u64::MAX, name: u64::MAX });
+        let path = Some("/api/v1/stream/a@b");
         for (incarnation, path) in [
             (None, None),
             (None, path),
@@ -83,11 +111,19 @@ mod tests {
             (Some("a-1"), None),
             (Some("alice@example.com"), None),
         ] {
-            let source = CopyOf { incarnation, path };
-            assert!(source.text().unwrap_or_default().len() <= 64);
-            let properties =
-                Properties { is_imported: true, copy_of: source.text().map(Box::from) };
-            assert_eq!(CopyOf::of(&properties), source);
+            let source = CopyOf { incarnation, path: path.map(SourcePath::of) };
+            assert_eq!(CopyOf::of(&stored(&source)), source);
+        }
+    }
+
+    #[test]
+    fn a_path_of_any_length_is_completed_by_one_with_the_same_end() {
+        for name in (0..80).map(|len| "n".repeat(len) + "ü") {
+            let path = format!("/v1/stream/alice/{name}");
+            let source = CopyOf { incarnation: Some("7"), path: Some(SourcePath::of(&path)) };
+            let known = CopyOf::of(&stored(&source)).path.unwrap();
+            assert_eq!(known.completed_by(&SourcePath::of(&format!("/bob/{name}"))), Some(path));
+            assert_eq!(known.completed_by(&SourcePath::of("/other")), None);
         }
     }
 
@@ -102,7 +138,7 @@ mod tests {
             ("/alice/v1/stream/a", "/bob/v1/stream/a", false),
             ("/v1/stream/a/b", "/v1/stream/a%2Fb", false),
         ] {
-            assert_eq!(SourcePath::of(first).matches(SourcePath::of(second)), is_same, "{second}");
+            assert_eq!(SourcePath::of(first).matches(&SourcePath::of(second)), is_same, "{second}");
         }
     }
 }

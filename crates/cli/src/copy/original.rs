@@ -47,7 +47,7 @@ impl Original {
     /// from.
     pub(crate) fn properties_of_copy(&self) -> Properties {
         let Properties { is_imported, copy_of: _ } = self.properties;
-        let source = CopyOf { incarnation: self.incarnation.as_deref(), path: self.path };
+        let source = CopyOf { incarnation: self.incarnation.as_deref(), path: self.path.clone() };
         Properties { is_imported, copy_of: source.text().map(Box::from) }
     }
 

@@ -145,7 +145,7 @@ impl<'a> StreamReader<'a> {
         Original {
             content_type: self.content_type.clone(),
             incarnation: self.pin.identity().map(str::to_owned),
-            path: self.location.source_path(),
+            path: self.path().map(SourcePath::of),
             trimmed_at: self.is_trimmed().then(|| Position { offset: self.retained(), record }),
             has_snapshot: self.snapshot_offset().is_some(),
             properties: self.properties.clone(),
@@ -199,7 +199,20 @@ impl<'a> StreamReader<'a> {
 
     /// The path on another server that this stream has, or is a copy of.
     pub(crate) fn source_path(&self) -> Option<SourcePath> {
-        self.location.source_path().or(CopyOf::of(&self.properties).path)
+        self.path().map(SourcePath::of).or(CopyOf::of(&self.properties).path)
+    }
+
+    /// Opens the stream at `path` of the same server, which is not Headwater.
+    pub(crate) fn open_beside<'p>(&'p self, path: &'p str) -> Result<StreamReader<'p>, Failure> {
+        StreamReader::open(self.client, Location::Other(path))
+    }
+
+    /// Its path, if its server is not Headwater.
+    pub(crate) fn path(&self) -> Option<&str> {
+        match self.location {
+            Location::Headwater(_) => None,
+            Location::Other(path) => Some(path),
+        }
     }
 
     /// The offset of the application's snapshot.
@@ -400,13 +413,6 @@ impl<'a> StreamReader<'a> {
 }
 
 impl Location<'_> {
-    fn source_path(self) -> Option<SourcePath> {
-        match self {
-            Self::Headwater(_) => None,
-            Self::Other(path) => Some(SourcePath::of(path)),
-        }
-    }
-
     fn call<'c>(
         self,
         client: &'c Client,

@@ -5,7 +5,7 @@ mod extensions;
 
 use serde_json::{Value, json};
 
-use crate::fake::{answer, cut_off, serve};
+use crate::fake::{answer, cut_off, listen, serve};
 use crate::retention::trimmed_log;
 use crate::support::{DEMO, Directory, Server, lines, numbered, run};
 
@@ -249,30 +249,69 @@ fn a_copy_that_reads_back_differently_exits_with_7() {
     serving.join().expect("it served");
 }
 
+/// A server with a new address and these JSON streams. It forbids those without an array.
+fn other_server(streams: &[(&str, &'static str)], headers: &'static str) -> String {
+    let streams: Vec<_> =
+        streams.iter().map(|(path, array)| ((*path).to_owned(), *array)).collect();
+    listen(move |request| {
+        let asked = request.line.split([' ', '?']).nth(1).expect("a path");
+        let response = match streams.iter().find(|(path, _)| path == asked) {
+            None => not_found(),
+            Some((_, "")) => answer("403 Forbidden", "", ""),
+            Some((_, array)) => {
+                let body = if request.line.starts_with("HEAD") { "" } else { array };
+                page("application/json", &(array.len() - 1).to_string(), headers, body)
+            }
+        };
+        response.into()
+    })
+}
+
 #[test]
-fn a_copy_is_continued_from_another_host_but_not_from_another_path() {
+fn a_copy_is_continued_from_another_path_unless_that_is_another_stream() {
+    const ALICE: &str = "/v1/stream/alice/inbox";
+    const BOB: &str = "/v1/stream/bob/inbox";
     let directory = Directory::new();
     let target = Server::start(&directory, &[]);
     for (bucket, incarnation) in [("plain", ""), ("ursula", "Stream-Incarnation: 1\r\n")] {
-        // Each run has a source with a new address.
-        let import = |user: &str, array: &str, flags: &[&str]| {
-            let tail = (array.len() - 1).to_string();
-            let page = |body| page("application/json", &tail, incarnation, body);
-            let (url, _serving) = serve(vec![not_found(), page(""), page(array)]);
-            let source = format!("{url}/v1/stream/{user}/inbox");
+        let import_first = |streams: &[(&str, &'static str)], flags: &[&str]| {
+            let source = other_server(streams, incarnation) + streams[0].0;
             target.run(&[&["import", &source, "--as", bucket], flags].concat())
         };
         let name = format!("{bucket}/inbox");
-        import("alice", "[1]", &[]).ok();
-        assert!(import("bob", "[1,9]", &[]).fails_with(4).contains("another path"));
+        import_first(&[(ALICE, "[1]")], &[]).ok();
+        for (path, of_alice) in [(BOB, "[1]"), (BOB, "[1,2]"), (BOB, ""), ("/bob/inbox", "[1]")] {
+            let ran = import_first(&[(path, "[1,9]"), (ALICE, of_alice)], &[]);
+            assert!(ran.fails_with(4).contains("another path"));
+        }
         target.create_json(&format!("{bucket}/own"), "[1,9]");
         target
             .run(&["import", &format!("{}/{bucket}/own", target.url), "--as", &name])
             .fails_with(4);
-        import("alice", "[1,2]", &[]).ok();
-        import("renamed", "[1,2,3]", &["--source-moved"]).ok();
-        assert_eq!(target.run(&["read", &name]).ok(), "[1,2,3]");
+        for (streams, warns) in [
+            (&[(ALICE, "[1,2]")][..], false),
+            (&[("/api/v1/stream/alice/inbox", "[1,2,3]")], false),
+            (&[("/v1/stream/renamed/inbox", "[1,2,3,4]")], true),
+            (&[("/alias/inbox", "[1,2,3,4,5]"), (ALICE, "[1,2,3,4,5,6]")], true),
+        ] {
+            let ran = import_first(streams, &[]);
+            assert_eq!(ran.stderr.contains("from another path"), warns, "{ran:?}");
+            ran.ok();
+        }
+        import_first(&[(BOB, "[1,2,3,4,5,6]"), (ALICE, "[1]")], &["--source-moved"]).ok();
+        assert_eq!(target.run(&["read", &name]).ok(), "[1,2,3,4,5,6]");
     }
+}
+
+#[test]
+fn a_copy_that_keeps_its_path_names_no_source_so_that_older_versions_continue_it() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, &[]);
+    let url = other_server(&[("/v1/stream/a/b", "[1]"), ("/v1/stream/a%2Fb", "[1,9]")], "");
+    target.run(&["import", &format!("{url}/v1/stream/a/b")]).ok();
+    let head = ureq::head(format!("{}/v1/stream/a/b", target.url)).call().expect("a copy");
+    assert_eq!(head.headers().get("stream-copy-of"), None);
+    target.run(&["import", &format!("{url}/v1/stream/a%2Fb")]).fails_with(4);
 }
 
 #[test]

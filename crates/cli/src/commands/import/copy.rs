@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 
 use super::messages::{Messages, NOT_A_BOUNDARY, conflict, failure};
+use super::provenance::Provenance;
 use crate::address::StreamAddress;
 use crate::client::Client;
 use crate::client::snapshot::application_digest;
-use crate::copy::copy_of::SourcePath;
 use crate::copy::differences::{Copied, Difference, Differences};
 use crate::copy::original::{Original, Rules};
 use crate::copy::stream_reader::{Location, StreamReader};
@@ -34,13 +34,20 @@ pub(super) fn run(
     has_source_moved: bool,
 ) -> Result<Copied<Value>, Failure> {
     let existing = unless_missing(StreamReader::open(client, Location::Headwater(target)))?;
-    if !has_source_moved && existing.as_ref().is_some_and(|copy| has_other_source(copy, source)) {
+    let name = target.to_string();
+    let provenance = match &existing {
+        Some(copy) if !has_source_moved => Provenance::of(copy, &name, source)?,
+        _ => Provenance::Same,
+    };
+    if provenance == Provenance::Other {
         return Err(conflict(target, "it is the copy of a stream with another path").hint(
             "import this stream alone, with --as BUCKET/NAME; if both paths lead to the same \
              stream, add --source-moved",
         ));
     }
-    let original = source.original();
+    let mut original = source.original();
+    // Older versions continue only a copy without a path, and this one has it as its name.
+    original.path.take_if(|_| source.path() == Some(&name));
     let copy = Copy { source, original: &original, existing: existing.as_ref(), target, rules };
     let mut writer = match &existing {
         Some(existing) => StreamWriter::resume(client, target, existing),
@@ -61,32 +68,21 @@ pub(super) fn run(
             say(format_args!("{} is left without its retention rule: {rule}", target.printable()));
         }
     })?;
-    if writer.tail() > before && !has_source_moved && copy.has_unknown_source() {
+    if let Some(doubt) = provenance.doubt().filter(|_| writer.tail() > before) {
         say(format_args!(
-            "warning: {} does not name its source, and was continued at offset {before:020} \
-             because its content matches; check that the URL is that of its first import",
+            "warning: {} {doubt}, and was continued at offset {before:020} \
+             because its content matches; check that this is the stream of its first import",
             target.printable()
         ));
     }
     let row = json!({
-        "stream": target.to_string(),
+        "stream": name,
         "bytes": writer.tail() - existing.as_ref().map_or(before, StreamReader::retained),
         "appended_bytes": writer.tail() - before,
         "offsets_less": written.shift,
         "closed": source.is_closed(),
     });
     Ok(Copied { row, differences: copy.differences(&writer, written)? })
-}
-
-/// Whether `copy` was imported from another path. Its content cannot show that, since one stream
-/// can be the beginning of another.
-fn has_other_source(copy: &StreamReader<'_>, source: &StreamReader<'_>) -> bool {
-    match (copy.source_path(), source.source_path()) {
-        (Some(known), Some(path)) => !known.matches(path),
-        // An imported stream on Headwater can be another copy of the same source.
-        (Some(_), None) => !source.is_imported(),
-        (None, _) => false,
-    }
 }
 
 struct Copy<'a> {
@@ -109,16 +105,6 @@ struct Written {
 }
 
 impl Copy<'_> {
-    /// Whether an older version has imported the copy, under a name that other paths can get too.
-    fn has_unknown_source(&self) -> bool {
-        let name = self.target.to_string();
-        let own_path = SourcePath::of(&format!("/{}", name.trim_start_matches('/')));
-        let keeps_path = self.source.source_path().is_some_and(|path| path.matches(own_path));
-        let is_unmarked =
-            |copy: &StreamReader<'_>| copy.is_imported() && copy.properties.copy_of.is_none();
-        !keeps_path && self.existing.is_some_and(is_unmarked)
-    }
-
     fn write(&self, writer: &mut StreamWriter<'_>) -> Result<Written, Failure> {
         let shift = match self.existing {
             Some(copy) => self.resume(copy, writer)?,
