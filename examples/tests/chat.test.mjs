@@ -7,6 +7,9 @@ import { join } from "node:path"
 import { test } from "node:test"
 import { screenshot, setUpWithKey, shows, startBackend } from "./support.mjs"
 
+/** Without a cache, each start would compile FastAPI. */
+const { PYTHONPYCACHEPREFIX } = process.env
+
 const BACKENDS = {
   "Node.js": () => [process.execPath, "dist/backend.js"],
   FastAPI: (port) => ["../sdk/python/.venv/bin/uvicorn", "chat.backend:app", "--port", port],
@@ -36,7 +39,7 @@ for (const [name, command] of Object.entries(BACKENDS)) {
     hold()
     t.after(release)
     const run = (PORT = "0") =>
-      startBackend(t, command(PORT), { ...env, PORT, HOLD_FILE, PYTHONDONTWRITEBYTECODE: "1" })
+      startBackend(t, command(PORT), { ...env, PORT, HOLD_FILE, PYTHONPYCACHEPREFIX })
     return { server, open, run, hold, release, backend: await run() }
   }
 

@@ -5,13 +5,17 @@ import { join } from "node:path"
 import { after } from "node:test"
 import { Headwater } from "headwater-client"
 import { chromium } from "playwright-core"
+import { CHROMIUM_FLAGS } from "../../tests/support/chromium.mjs"
 import { startServer, until } from "../../tests/support/server.mjs"
 
 export { until }
 
 export const DIST = join(import.meta.dirname, "../dist")
 
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM })
+const browser = await chromium.launch({
+  executablePath: process.env.CHROMIUM,
+  args: CHROMIUM_FLAGS,
+})
 after(() => browser.close())
 
 /** A server with the pages. An uncaught error in a page fails the test. */
