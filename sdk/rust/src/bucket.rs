@@ -64,7 +64,17 @@ impl AsyncBucket {
 
     /// Creates the bucket, unless it exists.
     pub async fn create(&self) -> Result<()> {
-        ignoring(&["BUCKET_EXISTS"], self.session.request(Method::PUT, &self.path).send().await)
+        let created = self.session.request(Method::PUT, &self.path).send().await;
+        if matches!(created, Err(HeadwaterError::Invalid(_))) && self.serves_streams().await {
+            return Ok(());
+        }
+        ignoring(&["BUCKET_EXISTS"], created)
+    }
+
+    /// For a proxy that passes on only streams. A missing bucket has another code.
+    async fn serves_streams(&self) -> bool {
+        let request = self.session.request(Method::GET, &format!("{}/hw-probe", self.path));
+        ignoring(&["STREAM_NOT_FOUND", "FORBIDDEN"], request.send().await).is_ok()
     }
 
     /// Deletes the bucket, if it exists. It must be empty.

@@ -62,7 +62,7 @@ impl ResponseForm {
         self.fits_head(response.status(), response.headers()).is_none()
     }
 
-    /// Fails with [`HeadwaterError::Invalid`] unless a success can be the server's, and with
+    /// Fails with [`HeadwaterError::Invalid`] unless a success has this form, and with
     /// [`HeadwaterError::Network`] if its JSON breaks off.
     pub fn check<B>(self, response: &Response<B>, body: &[u8]) -> Result<()> {
         let status = response.status();
@@ -74,6 +74,15 @@ impl ResponseForm {
                 Err(broken_off())
             }
             Ok(false) | Err(_) => Err(foreign(status, headers)),
+        }
+    }
+
+    /// Other routes can act on an empty `POST`, or are useless without their JSON.
+    pub(crate) fn has_probe(self, method: &Method) -> bool {
+        match self.0 {
+            Form::Content | Form::Receipt | Form::Bucket | Form::NoContent => true,
+            Form::Object("next_wake" | "lease_ttl_ms" | "bucket_id") => !method.is_safe(),
+            _ => false,
         }
     }
 

@@ -22,6 +22,7 @@ mod message;
 mod page;
 mod path;
 mod pin;
+mod probe;
 mod producer;
 mod read;
 mod redirect;

@@ -17,6 +17,7 @@ use crate::form::ResponseForm;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
+use crate::probe;
 use crate::redirect::{self, Redirect, Trust};
 use crate::response::{self, Body, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
@@ -248,10 +249,41 @@ impl Request {
         } else {
             Bytes::new()
         };
-        form.check(&response, &body)?;
+        if let Err(error) = form.check(&response, &body) {
+            let is_complete = matches!(error, HeadwaterError::Invalid(_));
+            let status = response.status();
+            let request = self.probe(form, status, response.headers()).filter(|_| is_complete);
+            let Some(request) = request else { return Err(error.into()) };
+            if !probe::is_from_mock(response.headers()) {
+                let answer = request.transmit(token).await;
+                if !answer.is_ok_and(|answer| probe::confirms(status, answer.status())) {
+                    return Err(error.into());
+                }
+            }
+        }
         self.session.has_answered.store(true, Ordering::Relaxed);
         self.check_pin(&response)?;
         Ok(response)
+    }
+
+    /// The probe for a success that lacks its `form`, unless that is certainly foreign.
+    pub(crate) fn probe(
+        &self,
+        form: ResponseForm,
+        status: StatusCode,
+        headers: &http::HeaderMap,
+    ) -> Option<Self> {
+        if !form.has_probe(&self.method) || probe::is_page(status, headers) {
+            return None;
+        }
+        let method = probe::method(&self.method, status);
+        let mut request = Self { method, body: Bytes::new(), pin: None, ..self.clone() };
+        request.headers.retain(|(name, _)| name.eq_ignore_ascii_case("authorization"));
+        if self.method.is_safe() {
+            request.path = format!("{}?offset=,&incarnation=,", self.path());
+            request.redirect = None;
+        }
+        Some(request)
     }
 
     /// The same request to the target of `response`, if that is a redirect.

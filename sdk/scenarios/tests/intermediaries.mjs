@@ -1,6 +1,7 @@
 // Redirects, and programs that answer in place of the server.
 
 import assert from "node:assert/strict"
+import { buffer } from "node:stream/consumers"
 import { ROOT_KEY, receives } from "./context.mjs"
 import { NGINX, startNginx } from "./nginx.mjs"
 import { openProxy, pass } from "./proxy.mjs"
@@ -47,10 +48,11 @@ function intercept(proxy, requests, fault) {
 }
 
 /** Each write is stored and succeeds, or is not and names `cause`. Without one, none may fail. */
-async function tryEachWrite(context, call, { fault, cause }) {
+async function tryEachWrite(context, call, { fault, cause, except = [] }) {
   const wrong = []
   for (const [name, write] of Object.entries(WRITES)) {
     if (write.clients && !write.clients.includes(CLIENT)) continue
+    if (except.includes(name)) continue
     const { run, isStored } = await write.prepare(context)
     if (fault) intercept(context.proxy, write.requests ?? ANY_WRITE, fault)
     const failure = await run(call).then(
@@ -114,6 +116,53 @@ for (const [name, [fault, cause]] of Object.entries(IMPOSTORS)) {
   }
 }
 
+/** Passes a request on, and lets `change` rewrite a success that has no body. */
+const rewriting =
+  (change) =>
+  async ({ response, forward }) => {
+    const upstream = await forward()
+    const { "content-length": _, ...headers } = upstream.headers
+    const original = { status: upstream.statusCode, headers, body: await buffer(upstream) }
+    const isChanged = original.status < 300 && original.body.length === 0
+    const sent = { ...original, ...(isChanged && change(headers)) }
+    response.writeHead(sent.status, sent.headers).end(sent.body)
+  }
+
+const withoutHeaders = rewriting(() => ({ headers: CORS }))
+const withOwnJson = rewriting((headers) => ({
+  status: 200,
+  headers: { ...headers, "content-type": "application/json" },
+  body: '{"ok":true}',
+}))
+
+if (PROGRAMS.includes(CLIENT)) {
+  scenarios["each write works if a proxy rewrites its status and body"] = async (context) => {
+    await tryEachWrite(context, await context.client(), { fault: withOwnJson })
+  }
+
+  scenarios["a write without a result works if a proxy drops its headers"] = async (context) => {
+    const withOffset = [
+      "append",
+      "writer",
+      "batch",
+      "concurrent appends",
+      "update",
+      "stop of an answer",
+    ]
+    const except = CLIENT === "cli" ? [] : withOffset
+    const call = await context.client()
+    // Some writes begin with a HEAD, which needs only the content type.
+    const typed = rewriting((headers) => ({
+      headers: { ...CORS, "content-type": headers["content-type"] },
+    }))
+    if (CLIENT === "cli") {
+      intercept(context.proxy, /^HEAD /, typed)
+      await call("append", { path: await context.stream(), messages: [1] })
+    }
+    await tryEachWrite(context, call, { fault: withoutHeaders, except })
+  }
+}
+
 // A browser has followed this redirect before the console starts.
 if (PROGRAMS.includes(CLIENT)) {
   scenarios["behind nginx's redirect to HTTPS, no write is falsely reported"] = async (context) => {
@@ -136,6 +185,19 @@ if (PACKAGES.includes(CLIENT)) {
     intercept(proxy, ANY_WRITE, ({ response }) => response.writeHead(201, CORS).end())
     for (const op of ["create", "close"]) {
       await assert.rejects(call(op, { path: await stream() }), new RegExp(FOREIGN), op)
+    }
+  }
+
+  scenarios["if a proxy passes on only streams, a bucket has to exist"] = async (context) => {
+    const { bucket, proxy } = context
+    const call = await context.client()
+    const { token } = await context.key(`${bucket}/own-*:read`)
+    const withNarrowKey = await context.client({ token })
+    for (const fault of [signInPage, respond("application/json", "{}")]) {
+      intercept(proxy, /^\w+ \/[^/]*(\/streams\b.*)?$/, fault)
+      await call("create_bucket", { bucket })
+      await withNarrowKey("create_bucket", { bucket })
+      await assert.rejects(call("create_bucket", { bucket: `${bucket}-new` }), new RegExp(FOREIGN))
     }
   }
 

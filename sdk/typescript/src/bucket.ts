@@ -1,5 +1,5 @@
 import { formatOffset } from "./codec.js"
-import { hasCode, ignore, STREAM_ENDED } from "./errors.js"
+import { ForeignResponse, hasCode, ignore, STREAM_ENDED } from "./errors.js"
 import type { CallOptions, Request } from "./http/connection.js"
 import { listingPages } from "./http/listing.js"
 import { encodeSegment } from "./path.js"
@@ -7,6 +7,7 @@ import { type LiveOptions, live } from "./read/live.js"
 import { type Position, Positions } from "./read/positions.js"
 import type { Batch } from "./read/reader.js"
 import type { Session } from "./session.js"
+import { throwIfAborted } from "./signals.js"
 import { Stream, type StreamOptions } from "./stream.js"
 import {
   listSubscriptions,
@@ -95,7 +96,21 @@ export class Bucket {
     await this.#connection
       .send(this.#path, { method: "PUT", signal })
       .catch(ignore("BUCKET_EXISTS"))
+      .catch(async (error) => {
+        if (!(error instanceof ForeignResponse && (await this.#servesStreams(signal)))) throw error
+      })
     return this
+  }
+
+  /** For a proxy that passes on only streams. A missing bucket has another code. */
+  async #servesStreams(signal?: AbortSignal): Promise<boolean> {
+    try {
+      await this.#connection.send(`${this.#path}/hw-probe`, { signal })
+      return true
+    } catch (error) {
+      throwIfAborted(signal)
+      return hasCode(error, "STREAM_NOT_FOUND", "FORBIDDEN")
+    }
   }
 
   /** Deletes an empty bucket. Also succeeds if it does not exist. */

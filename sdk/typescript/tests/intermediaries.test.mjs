@@ -4,6 +4,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { Headwater, writeAnswer } from "headwater-client"
 import { listen, openProxy, refuse } from "../../scenarios/tests/proxy.mjs"
+import { Backend } from "../dist/ai/backend.js"
 import { shows, start } from "./chat-pages.mjs"
 import { joinLoaded, YJS } from "./documents.mjs"
 import { BINARY, messagesOf, newPath, setUp, until } from "./support.mjs"
@@ -123,4 +124,28 @@ test("a chat does not load the JSON of a catch-all application", async (t) => {
   const chat = open()
   await until(() => chat.syncError)
   assert.deepEqual([chat.syncError.code, chat.isLoaded], ["FOREIGN_RESPONSE", undefined])
+})
+
+test("a chat's route may answer a stop in its own way, but a catch-all may not", async () => {
+  const stop = (toDelete, toGet = () => Response.json({ chat: {} })) => {
+    const route = async (_, { method }) => (method === "DELETE" ? toDelete() : toGet())
+    return new Backend(`${server.url}/api/chat`, "a", route).stop({ id: "1" })
+  }
+  const json = () => Response.json({ ok: true })
+  const page = () => new Response("<h1>Sign in", { headers: { "content-type": "text/html" } })
+  await stop(json)
+  await stop(() => new Response("stopped", { status: 202 }))
+  await assert.rejects(stop(json, json), { code: "FOREIGN_RESPONSE" })
+  await assert.rejects(stop(page), { code: "FOREIGN_RESPONSE" })
+})
+
+test("a mock may answer writes with a bare status", async () => {
+  for (const status of [200, 201, 204]) {
+    const methods = []
+    const mock = async (_, { method }) => methods.push(method) && new Response(null, { status })
+    const stream = await new Headwater(server.url, null, { fetch: mock }).stream("/demo/a").create()
+    await stream.close()
+    await stream.delete()
+    assert.deepEqual(methods, ["PUT", "POST", "DELETE"])
+  }
 })

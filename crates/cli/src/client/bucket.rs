@@ -28,18 +28,20 @@ pub(crate) fn create_if_missing(
             was_missing.set(true);
             create(client, bucket, rule()?.as_deref()).map(|_created| true)
         }
-        // A proxy can pass on only the paths below the bucket.
-        Err(failure) if failure.is_foreign() && has_listing(client, bucket) => Ok(false),
+        // A proxy can pass on only the paths of streams.
+        Err(failure) if failure.is_foreign() && serves_streams(client, bucket) => Ok(false),
         Err(failure) if failure.is_transient() || failure.status().is_none() => Err(failure),
         // A credential for its streams need not be allowed to read the bucket.
         _ => Ok(was_missing.get()),
     })
 }
 
-fn has_listing(client: &Client, bucket: &str) -> bool {
-    let path = format!("/{}/streams", escape(bucket));
-    let call = client.call(Method::GET, &path, format_args!("list {bucket}"));
-    call.query("limit", 1).send_with_retries().is_ok()
+/// A missing bucket has another code than a missing stream.
+fn serves_streams(client: &Client, bucket: &str) -> bool {
+    let path = format!("/{}/hw-probe", escape(bucket));
+    let read = client.call(Method::GET, &path, format_args!("find {bucket}")).send_with_retries();
+    read.err()
+        .is_none_or(|failure| matches!(failure.code(), Some("STREAM_NOT_FOUND" | "FORBIDDEN")))
 }
 
 pub(crate) fn get(client: &Client, bucket: &str) -> Result<Value, Failure> {

@@ -192,15 +192,19 @@ impl<'a> Call<'a> {
             let mut received = sent.map_err(|error| explain(self.failure(&error)))?;
             match hop.next_hop(&mut received) {
                 Ok(Some(next)) => hop = Cow::Owned(next),
-                Ok(None) => return self.response(received).map_err(explain),
+                Ok(None) => return self.response(&hop, received).map_err(explain),
                 Err(error) => return Err(Failure::foreign(&self.what, &error)),
             }
         }
     }
 
-    fn response(&self, received: http::Response<Body>) -> Result<Response, Failure> {
+    fn response(
+        &self,
+        request: &RawRequest,
+        received: http::Response<Body>,
+    ) -> Result<Response, Failure> {
         let mut response = Response::new(received, self.what.clone(), &self.subject)?;
-        response.check_form(self.form)?;
+        response.check_form(self.form, request)?;
         if let Some(pin) = &self.pin {
             pin.check_response(response.headers(), &self.what)?;
         }

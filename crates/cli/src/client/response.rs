@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io;
 
-use headwater_client::{HeadwaterError, ResponseForm};
+use headwater_client::{HeadwaterError, RawRequest, ResponseForm};
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use ureq::Body;
@@ -48,16 +48,23 @@ impl Response {
     }
 
     /// Fails if something else than the server has answered. The body can still be read.
-    pub(super) fn check_form(&mut self, form: ResponseForm) -> Result<(), Failure> {
+    pub(super) fn check_form(
+        &mut self,
+        form: ResponseForm,
+        request: &RawRequest,
+    ) -> Result<(), Failure> {
         let needs_body = form.needs_body(&self.received);
         let body = needs_body.then(|| self.bytes(JSON_BYTES_MAX)).transpose()?;
         let checked = form.check(&self.received, body.as_deref().unwrap_or_default());
         if let Some(body) = body {
             *self.received.body_mut() = Body::builder().data(body);
         }
-        checked.map_err(|error| match error {
-            HeadwaterError::Network(_) => Failure::because(Exit::Unavailable, &self.what, &error),
-            _ => Failure::foreign(&self.what, &error),
+        checked.or_else(|error| match error {
+            HeadwaterError::Network(_) => {
+                Err(Failure::because(Exit::Unavailable, &self.what, &error))
+            }
+            _ if request.is_rewritten(form, self.status(), self.headers()) => Ok(()),
+            _ => Err(Failure::foreign(&self.what, &error)),
         })
     }
 

@@ -5,7 +5,7 @@ from typing import Any
 
 from ._address import Address
 from ._errors import HeadwaterError, incomplete
-from ._http import OpenResponse, Request
+from ._http import OpenResponse, Request, next_offset
 from ._messages import FRAMES, FrameParser, decode
 from ._pin import INCARNATION, Pin
 from ._reader import gap_before
@@ -25,7 +25,7 @@ class OpenBootstrap:
         headers = response.headers
         self.snapshot: bytes | None = None
         self.gap: Gap | None = None
-        self.offset = headers["Stream-Next-Offset"]
+        self.offset = next_offset(headers)
         self.closed = "Stream-Closed" in headers
         self.incarnation = headers.get(INCARNATION)
         self._session = session

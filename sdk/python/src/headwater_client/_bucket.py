@@ -7,7 +7,7 @@ from typing import Any
 
 from ._address import BUCKET_ID
 from ._changes import ChangeFeed
-from ._errors import ignoring
+from ._errors import HeadwaterError, ignoring
 from ._http import Request
 from ._listing import entries, pages
 from ._messages import JSON
@@ -28,8 +28,21 @@ class AsyncBucket:
 
     async def create(self) -> None:
         """Creates the bucket, unless it exists."""
-        with ignoring("BUCKET_EXISTS"):
-            await self._session.request(Request("PUT", f"/{self._id}"))
+        try:
+            with ignoring("BUCKET_EXISTS"):
+                await self._session.request(Request("PUT", f"/{self._id}"))
+        except HeadwaterError as error:
+            is_foreign = error.status is not None and error.status < 300
+            if not (is_foreign and await self._serves_streams()):
+                raise
+
+    async def _serves_streams(self) -> bool:
+        """For a proxy that passes on only streams. A missing bucket has another code."""
+        try:
+            await self._session.request(Request("GET", f"/{self._id}/hw-probe"))
+        except HeadwaterError as error:
+            return error.code in ("STREAM_NOT_FOUND", "FORBIDDEN")
+        return True
 
     async def delete(self) -> None:
         """Deletes the bucket, if it exists. It must be empty."""

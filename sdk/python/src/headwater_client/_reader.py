@@ -8,7 +8,7 @@ from typing import Any
 from ._address import Address
 from ._errors import HeadwaterError, history_lost, incomplete
 from ._follower import Follower
-from ._http import Request, Response
+from ._http import Request, Response, next_offset
 from ._messages import FRAMES, FrameParser, decode, json_array
 from ._pin import INCARNATION, Pin
 from ._results import Batch, Gap
@@ -141,7 +141,7 @@ def _parse_frames(response: Response, offset: str) -> list[Any]:
         _count_records(headers, len(frames))
     else:
         known = {"-1": "0", OLDEST: headers.get("Stream-Retained-Offset", "0")}
-        start, end = known.get(offset, offset), headers["Stream-Next-Offset"]
+        start, end = known.get(offset, offset), next_offset(headers)
         if start.isdecimal() and int(start) + sum(map(len, frames)) < int(end):
             raise incomplete("messages are missing")
     return decode(frames, is_json)

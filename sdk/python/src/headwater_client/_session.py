@@ -11,7 +11,8 @@ from urllib.parse import urlencode
 from ._credentials import Credentials
 from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
-from ._http.forms import require_form
+from ._http.forms import foreign_error, has_form, has_probe
+from ._http.probe import is_rewritten
 from ._http.redirects import Redirects
 from ._messages import JSON
 from ._pin import INCARNATION, Pin
@@ -202,7 +203,10 @@ class Session:
         with redirects.naming_target():
             response = await state.scheduler.run(redirects.send())
             self.writes += request.method not in ("GET", "HEAD")
-            self._check(request, response, token_number)
+            self._require_success(request, response, token_number)
+            if not has_form(request, response):
+                await self._require_rewritten(request, prepared, response)
+        self._has_answered = True
         if pin:
             pin.check(response.headers.get(INCARNATION))
         return response
@@ -222,7 +226,11 @@ class Session:
                 if not (chunk := await response.read()):
                     break
                 body += chunk
-            self._check(request, Response(response.status, response.headers, body), token_number)
+            beginning = Response(response.status, response.headers, body)
+            self._require_success(request, beginning, token_number)
+            if not has_form(request, beginning):
+                raise foreign_error(beginning)
+            self._has_answered = True
             if pin:
                 pin.check(response.headers.get(INCARNATION))
             return response
@@ -270,10 +278,14 @@ class Session:
         prepared = Prepared(request.method, url, headers, request.body, self.timeout)
         return prepared, self.credentials.number
 
-    def _check(self, request: Request, response: Response, token_number: int) -> None:
+    async def _require_rewritten(self, request: Request, sent: Prepared, answer: Response) -> None:
+        if not has_probe(request):
+            raise foreign_error(answer)
+        if not await self.scheduler.run(is_rewritten(self.state.transport, sent, answer)):
+            raise foreign_error(answer)
+
+    def _require_success(self, request: Request, response: Response, token_number: int) -> None:
         if 200 <= response.status < 300:
-            require_form(request, response)
-            self._has_answered = True
             return
         error = error_of(request.method, response)
         self._has_answered |= error.code is not None

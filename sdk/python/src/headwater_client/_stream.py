@@ -11,7 +11,7 @@ from ._append import Append
 from ._bootstrap import PLACEHOLDER, OpenBootstrap
 from ._bootstrap_reader import BootstrapReader
 from ._errors import ignoring
-from ._http import Request, Response, json_request
+from ._http import Request, Response, json_request, next_offset
 from ._messages import encode
 from ._outbox import Outbox
 from ._pin import INCARNATION, Pin
@@ -94,7 +94,7 @@ class AsyncStream:
         next_record = headers.get("Stream-Record-Next")
         return Head(
             content_type=headers["Content-Type"],
-            offset=headers["Stream-Next-Offset"],
+            offset=next_offset(headers),
             closed="Stream-Closed" in headers,
             next_record=int(next_record) if next_record else None,
             snapshot_offset=headers.get("Stream-Snapshot-Offset"),

@@ -4,13 +4,15 @@ use std::io::{self, Read};
 
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
-use http::{Response, StatusCode};
+use http::{HeaderMap, Response, StatusCode};
 use serde_json::Value;
 use ureq::config::RedirectAuthHeaders;
 use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 
 use crate::error::HeadwaterError;
+use crate::form::ResponseForm;
 use crate::pin::IncarnationPin;
+use crate::probe;
 use crate::redirect::{MAX_BODY_BYTES, Redirect, Trust};
 use crate::request::Request;
 use crate::runtime::block_on;
@@ -60,6 +62,19 @@ impl RawRequest {
         let Some(inner) = self.inner.next_hop(response, trust)? else { return Ok(None) };
         drop(response.body_mut().with_config().limit(MAX_BODY_BYTES as u64).read_to_vec());
         Ok(Some(Self { inner, agent: self.agent.clone() }))
+    }
+
+    /// Whether a success that lacks its `form` is the server's, which a proxy has rewritten. To find
+    /// out, it can send one request that changes nothing.
+    pub fn is_rewritten(
+        &self,
+        form: ResponseForm,
+        status: StatusCode,
+        headers: &HeaderMap,
+    ) -> bool {
+        let Some(inner) = self.inner.probe(form, status, headers) else { return false };
+        let answer = Self { inner, agent: self.agent.clone() }.send();
+        answer.is_ok_and(|answer| probe::confirms(status, answer.status()))
     }
 
     /// Where the request goes, if it comes from [`RawRequest::next_hop`].

@@ -88,3 +88,15 @@ fn the_agent_of_a_raw_request_follows_a_redirect_only_for_a_read() {
         assert_eq!(client.raw(method, "/demo/a").send().unwrap().status(), status);
     }
 }
+
+#[test]
+fn a_mock_may_answer_writes_with_a_bare_status() -> Result<()> {
+    let log = Log::default();
+    let mock = log.mock(|_| Response::builder().body(b""));
+    let stream = Headwater::new(MOCK, None).with_http_client(mock).stream("demo/a")?;
+    stream.create()?;
+    stream.close()?;
+    stream.delete()?;
+    assert_eq!(log.count("/demo/a"), 3);
+    Ok(())
+}

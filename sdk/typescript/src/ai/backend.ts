@@ -2,10 +2,11 @@
 
 import type { UIMessage } from "ai"
 import { jsonBody } from "../codec.js"
-import { HeadwaterError } from "../errors.js"
+import { ForeignResponse, HeadwaterError } from "../errors.js"
 import { Headwater } from "../headwater.js"
 import { Connection, type Fields, type Request } from "../http/connection.js"
-import { readAll, readJson } from "../http/exchange.js"
+import { type Incoming, readAll, readJson } from "../http/exchange.js"
+import { isPage } from "../http/probe.js"
 import { unlessAborted } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES } from "../write/page-exit.js"
@@ -108,8 +109,7 @@ export class Backend {
 
   locate(request: Request, which?: { answer: string } | PageState): Promise<ChatAddress> {
     const query = { ...this.#query, ...which }
-    const form = { member: "answer" }
-    return this.#connection.open(this.#path, { ...request, query, form }, readJson<ChatAddress>)
+    return this.#connection.open(this.#path, { ...request, query, form: {} }, readAddress)
   }
 
   async stop({ id }: AnswerAddress, request?: Request): Promise<void> {
@@ -121,7 +121,10 @@ export class Backend {
     const content = jsonBody(changes)
     const keepalive = content.body.length <= KEEPALIVE_BYTES
     const request = { ...content, method: "PATCH", query: this.#query, keepalive }
-    await this.#connection.attempt(this.#path, { ...request, form: "no content" }, readAll)
+    await this.#connection.attempt(this.#path, { ...request, form: "any" }, async (incoming) => {
+      await readAll(incoming)
+      if (incoming.status !== 204) throw notOfChatStore()
+    })
   }
 
   /** Ends the answer as interrupted, if it still ends at `offset`. */
@@ -139,11 +142,28 @@ export class Backend {
     return open(answer, async () => (await this.locate({ retryForMs: 0 }, which)).answer)
   }
 
+  /** The route can have a response of its own. A GET then shows that it is not a catch-all. */
   #delete(parameters: Fields, request: Request) {
     const query = { ...this.#query, ...parameters }
-    const form = "no content"
-    return this.#connection.send(this.#path, { ...request, method: "DELETE", query, form })
+    const deletion: Request = { ...request, method: "DELETE", query, form: "any" }
+    return this.#connection.open(this.#path, deletion, async (incoming) => {
+      const { body } = await readAll(incoming)
+      if (incoming.status === 204) return
+      const isOfGet = incoming.isRedirected && new TextDecoder().decode(body).includes('"chat":')
+      if (isOfGet || isPage(incoming)) throw notOfChatStore()
+      await this.locate({ signal: request.signal, retryForMs: 0 }).catch((error) => {
+        if (error instanceof ForeignResponse) throw error
+      })
+    })
   }
+}
+
+const notOfChatStore = () => new ForeignResponse("is not that of ChatStore")
+
+async function readAddress(incoming: Incoming): Promise<ChatAddress> {
+  const address = await readJson<ChatAddress>(incoming)
+  if (!["chat", "answer"].some((member) => member in Object(address))) throw notOfChatStore()
+  return address
 }
 
 function open<T>(first: Address, renew: () => Promise<Address | null>): Stream<T> {

@@ -16,7 +16,7 @@ export function withCheckedPost(own?: typeof fetch): typeof fetch {
     if (!response.ok) throw new Error(`${await response.text()} ${where}`)
     const body = await response.json().catch(() => null)
     // The response to a GET has the chat, and its previous answer.
-    if (body?.answer && !body.chat) return new Response(JSON.stringify(body), response)
+    if (body?.answer && !body.chat?.url) return new Response(JSON.stringify(body), response)
     throw new ForeignResponse(`is not that of ChatStore.respond ${where}`)
   }
 }

@@ -6,6 +6,7 @@ import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
 import { childController, onAbort, unlessAborted } from "../signals.js"
 import { type Form, headFits, isAnsweredLikeGet } from "./forms.js"
+import { isRewritten } from "./probe.js"
 import { type Fetch, type Init, Redirects } from "./redirects.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
@@ -22,7 +23,8 @@ export interface Incoming {
   /** The response itself, if its body is not a stream. */
   buffered?: Response
   /** The body, if the check of its form has read it. */
-  json?: { bytes: Uint8Array; value: unknown }
+  whole?: { bytes: Uint8Array; json?: unknown }
+  isRedirected?: boolean
   /** The token with which the request was sent. */
   token?: string | null
 }
@@ -106,11 +108,15 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     if (pin && !pin.accept(response, init.method)) throw replaced()
     if (!response.ok) throw await refusalOf(response)
     if (isAnsweredLikeGet(options.route)) await timed(redirects.requireKeptMethod(response))
+    const common = { status, headers, cancel, isRedirected: response.redirected }
     const incoming =
       body && isStreamed
-        ? { status, headers, chunks: chunks(body.getReader()), cancel }
-        : { status, headers, chunks: wholeBody(response), cancel, buffered: response }
-    return await requireForm(options.form, incoming)
+        ? { ...common, chunks: chunks(body.getReader()) }
+        : { ...common, chunks: wholeBody(response), buffered: response }
+    const { form } = options
+    // The end of the body aborts `controller`.
+    const sent = { fetch, url, form, timeoutMs, init: { ...uncached, signal: init.signal } }
+    return await requireForm(form, incoming, () => isRewritten(response, sent))
   } catch (error) {
     controller.abort()
     throw redirects.explain(error)
@@ -118,28 +124,33 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
 }
 
 /** Throws unless a success can be the server's answer. Content stays unread. */
-async function requireForm(form: Form, incoming: Incoming): Promise<Incoming> {
+async function requireForm(
+  form: Form,
+  incoming: Incoming,
+  isConfirmed: () => Promise<boolean>,
+): Promise<Incoming> {
   const { status, headers, chunks } = incoming
   if (typeof form === "object" && form.or && headFits(form.or, incoming)) {
-    return requireForm(form.or, incoming)
+    return requireForm(form.or, incoming, isConfirmed)
   }
   if (!headFits(form, incoming)) {
+    if (await isConfirmed()) return incoming
     // A cancellation or a broken connection takes precedence.
     await chunks.next()
     const type = headers.get("content-type") ?? "no content type"
     throw new ForeignResponse(`is a ${status} with ${type}`, status)
   }
   if (form === "receipt" && status === 200) {
-    const { body } = await readAll(incoming)
-    if (body.length > 0) throw new ForeignResponse("has content, like that to a read")
-    return { ...incoming, buffered: incoming.buffered && new Response("", { status, headers }) }
+    const { body: bytes } = await readAll(incoming)
+    if (bytes.length === 0 || (await isConfirmed())) return { ...incoming, whole: { bytes } }
+    throw new ForeignResponse("has content, like that to a read")
   }
   if (typeof form !== "object") return incoming
   const { body: bytes } = await readAll(incoming)
-  const value = parseComplete<object>(bytes)
-  const fits = form.member ? form.member in Object(value) : !Array.isArray(value)
-  if (!fits) throw new ForeignResponse("has other JSON than this route", status)
-  return { ...incoming, json: { bytes, value } }
+  const json = parseComplete<object>(bytes)
+  const fits = form.member ? form.member in Object(json) : !Array.isArray(json)
+  if (fits || (await isConfirmed())) return { ...incoming, whole: { bytes, json } }
+  throw new ForeignResponse("has other JSON than this route", status)
 }
 
 /** Asks again if a publish has replaced the snapshot to which the server has just redirected. */
@@ -162,10 +173,10 @@ export function toResponse({
   chunks,
   cancel,
   buffered,
-  json,
+  whole,
 }: Incoming): Response {
   // React Native's `Response` does not decode bytes as UTF-8.
-  if (json) return new Response(new TextDecoder().decode(json.bytes), { status, headers })
+  if (whole) return new Response(new TextDecoder().decode(whole.bytes), { status, headers })
   if (buffered) {
     // Without a `body` it is complete, so this only removes the listener from the caller's signal.
     if (!buffered.body) cancel()
@@ -182,14 +193,14 @@ export function toResponse({
   return new Response(status === 204 ? null : body, { status, headers })
 }
 
-export async function readAll({ headers, chunks, json }: Incoming) {
-  const parts = json ? [json.bytes] : []
+export async function readAll({ headers, chunks, whole }: Incoming) {
+  const parts = whole ? [whole.bytes] : []
   for await (const chunk of chunks) parts.push(chunk)
   return { headers, body: concat(parts) }
 }
 
 export async function readJson<T>(incoming: Incoming): Promise<T> {
-  if (incoming.json) return incoming.json.value as T
+  if (incoming.whole?.json) return incoming.whole.json as T
   const { headers, body } = await readAll(incoming)
   if (!headers.get("content-type")?.includes("json")) throw new ForeignResponse("is not JSON")
   return parseComplete(body)

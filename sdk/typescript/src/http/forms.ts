@@ -41,7 +41,7 @@ const FORMS: [RegExp, Form][] = [
   [/^(GET \/-\/keys|POST \/-\/webhook-keys)$/, { member: "keys" }],
   [/^POST \/-\/keys$/, { member: "key_id" }],
   [/^POST \/-\/links$/, { member: "expires_at_ms" }],
-  [/^POST \/-\/purge$/, "accepted"],
+  [/^POST \/-\/purge$/, { member: "requested", or: "accepted" }],
   [/^GET \/-\/purge$/, { member: "requested" }],
   [/^GET \/-\/me$/, { member: "scopes" }],
   [/^GET \/-\/stats$/, { member: "started_at_ms" }],
@@ -76,7 +76,7 @@ export function formOf(route: string): Form {
 
 /** Whether the server answers a GET of the same URL in the same form as this write. */
 export function isAnsweredLikeGet(route: string): boolean {
-  return /^(PUT|PATCH) (subscription$|\/-\/limits\/)|^POST \/-\/split$/.test(route)
+  return /^(PUT|PATCH) (subscription$|\/-\/limits\/)|^POST \/-\/(split|purge)$/.test(route)
 }
 
 /** Whether a success has the form, as far as its status and headers show. */
@@ -86,6 +86,7 @@ export function headFits(
 ): boolean {
   const type = headers.get("content-type") ?? ""
   const hasOffset = headers.has(STREAM_OFFSET_HEADER)
+  const isUpToDate = headers.has(STREAM_UP_TO_DATE_HEADER)
   switch (form) {
     case "accepted":
       return status === 202
@@ -94,10 +95,11 @@ export function headFits(
     case "new bucket":
       return (status === 201 && !type) || headFits("receipt", { status, headers })
     case "receipt":
+      if (status === 200 && isUpToDate) return false
       // The official server's answer to a duplicate has no offset.
-      return (hasOffset || headers.has("producer-seq")) && !headers.has(STREAM_UP_TO_DATE_HEADER)
+      return hasOffset || headers.has("producer-seq")
     case "content":
-      return hasOffset || type.startsWith("text/event-stream")
+      return hasOffset || isUpToDate || type.startsWith("text/event-stream")
     case "not a page":
       return hasOffset || !type.startsWith("text/html")
     case "any":

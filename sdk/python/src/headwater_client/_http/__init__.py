@@ -103,3 +103,10 @@ def error_of(method: str, response: Response) -> HeadwaterError:
         code, detail = None, responses.get(response.status, "")
     seconds = response.headers.get("Retry-After", "")
     return refusal(detail, response.status, code, int(seconds) if seconds.isdecimal() else 0)
+
+
+def next_offset(headers: Mapping[str, str]) -> str:
+    """That of a success. A proxy can have dropped it."""
+    if (offset := headers.get("Stream-Next-Offset")) is None:
+        raise HeadwaterError("the answer has no Stream-Next-Offset", 200)
+    return offset

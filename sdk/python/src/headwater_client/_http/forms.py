@@ -3,22 +3,44 @@
 import re
 from collections.abc import Callable
 
-from .._errors import foreign
+from .._errors import HeadwaterError, foreign
 from .._messages import JSON, media_type
 from . import Request, Response
 
 Form = Callable[[Response], bool]
 
+# The writes whose JSON few callers need.
+OPTIONAL_RESULT = re.compile(
+    r"(PUT|PATCH) (bucket$|subscription$|/-/limits/)|POST subscription/(ack|callback)$"
+)
 
-def require_form(request: Request, response: Response) -> None:
-    """Raises unless a success can be the server's answer. Content is judged without its body."""
-    route = f"{request.method} {_without_names(request.path)}"
+
+def has_form(request: Request, response: Response) -> bool:
+    """Whether a success is as the server sends it. Content is judged without its body."""
+    route = _route_of(request)
     if request.is_raw and route == "POST stream" and _is_json(response):
         # The caller gets the JSON, and judges it.
-        return
-    forms = next((forms for pattern, forms in FORMS if pattern.match(route)), (_is_not_a_page,))
-    if not any(fits(response) for fits in forms):
-        raise foreign(_type_of(response), response.status)
+        return True
+    return any(fits(response) for fits in _forms_of(route))
+
+
+def has_probe(request: Request) -> bool:
+    """Other routes can act on an empty POST, or are useless without their JSON."""
+    route = _route_of(request)
+    has_no_json = {_is_content, _is_receipt, _is_no_content}.issuperset(_forms_of(route))
+    return has_no_json or OPTIONAL_RESULT.match(route) is not None
+
+
+def foreign_error(response: Response) -> HeadwaterError:
+    return foreign(_type_of(response), response.status)
+
+
+def _route_of(request: Request) -> str:
+    return f"{request.method} {_without_names(request.path)}"
+
+
+def _forms_of(route: str) -> tuple[Form, ...]:
+    return next((forms for pattern, forms in FORMS if pattern.match(route)), (_is_not_a_page,))
 
 
 def _without_names(path: str) -> str:
@@ -44,13 +66,14 @@ def _is_bare_201(response: Response) -> bool:
 def _is_receipt(response: Response) -> bool:
     """An offset without messages. The official server's answer to a duplicate has no offset."""
     headers = response.headers
-    is_read = bool(response.body) or "Stream-Up-To-Date" in headers
+    is_read = response.status == 200 and (bool(response.body) or "Stream-Up-To-Date" in headers)
     return not is_read and ("Stream-Next-Offset" in headers or "Producer-Seq" in headers)
 
 
 def _is_content(response: Response) -> bool:
     """Messages or a snapshot, which can have any content type."""
-    return "Stream-Next-Offset" in response.headers or _type_of(response) == "text/event-stream"
+    is_page = "Stream-Next-Offset" in response.headers or "Stream-Up-To-Date" in response.headers
+    return is_page or _type_of(response) == "text/event-stream"
 
 
 def _is_not_a_page(response: Response) -> bool:
@@ -112,7 +135,7 @@ FORMS = [
     _route(r"(GET /-/keys|POST /-/webhook-keys)$", _has("keys")),
     _route(r"POST /-/keys$", _has("key_id")),
     _route(r"POST /-/links$", _has("expires_at_ms")),
-    _route(r"POST /-/purge$", lambda response: response.status == 202),
+    _route(r"POST /-/purge$", lambda response: response.status == 202, _has("requested")),
     _route(r"GET /-/purge$", _has("requested")),
     _route(r"GET /-/me$", _has("scopes")),
     _route(r"GET /-/stats$", _has("started_at_ms")),

@@ -1,0 +1,56 @@
+"""Tells a success that a proxy has rewritten from that of a catch-all.
+
+A probe is a request to the same URL that changes nothing: the server refuses it, and a catch-all
+answers as before.
+"""
+
+import re
+
+from httpx import URL
+
+from .._errors import HeadwaterError
+from . import Prepared, Response, Transport
+from .redirects import Redirects
+
+# Web frameworks also call an empty body or `OK` HTML.
+MIN_PAGE_BYTES = 3
+HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
+
+
+async def is_rewritten(transport: Transport, request: Prepared, response: Response) -> bool:
+    """Whether a success that lacks its form still stands for the server's."""
+    if _is_page(request, response):
+        return False
+    if _is_from_mock(response):
+        return True
+    is_empty = response.status == 204
+    try:
+        answer = await Redirects(transport, _probe(request, is_empty)).send()
+    except HeadwaterError:
+        return False
+    if answer.status < 300:
+        return is_empty != (answer.status == 204)
+    return answer.status >= 400
+
+
+def _is_page(request: Prepared, response: Response) -> bool:
+    """A web page, or a page of messages in answer to a write."""
+    is_html = response.headers.get("Content-Type", "").startswith("text/html")
+    is_web_page = is_html and (request.method == "HEAD" or len(response.body) >= MIN_PAGE_BYTES)
+    return response.status == 200 and (is_web_page or "Stream-Up-To-Date" in response.headers)
+
+
+def _is_from_mock(response: Response) -> bool:
+    """The application has made it, and would answer a probe in the same way."""
+    headers = response.headers
+    if "Date" in headers or "ETag" in headers:
+        return False
+    return "Content-Type" not in headers or "Stream-Next-Offset" in headers
+
+
+def _probe(request: Prepared, is_empty: bool) -> Prepared:
+    if request.method in ("GET", "HEAD"):
+        url = URL(request.url).copy_merge_params({"offset": ",", "incarnation": ","})
+        return request._replace(method="GET", url=str(url))
+    kept = {name: text for name, text in request.headers.items() if not HEADER_OF_WRITE.match(name)}
+    return request._replace(method="HEAD" if is_empty else "POST", headers=kept, body=None)

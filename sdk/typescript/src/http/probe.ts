@@ -1,0 +1,77 @@
+/**
+ * Tells a success that a proxy has rewritten from that of a catch-all. A probe is a request to the
+ * same URL that changes nothing: the server refuses it, and a catch-all answers as before.
+ */
+
+import { STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "@durable-streams/client"
+import { childController, unlessAborted } from "../signals.js"
+import type { Form } from "./forms.js"
+import { type Fetch, type Init, Redirects } from "./redirects.js"
+
+/** Web frameworks also call an empty body or `OK` HTML. */
+const MIN_PAGE_BYTES = 3
+const HEADER_OF_WRITE = /^(content|if|stream|producer)-/
+/** The JSON of acknowledgements, subscriptions, buckets and limits, which few callers need. */
+const OPTIONAL_RESULTS = ["next_wake", "lease_ttl_ms", "bucket_id"]
+
+export interface Sent {
+  fetch: Fetch
+  url: URL
+  init: Init
+  form: Form
+  timeoutMs: number
+}
+
+/** Whether a success that lacks its form still stands for the server's. */
+export async function isRewritten(response: Response, sent: Sent): Promise<boolean> {
+  const isRead = /^(GET|HEAD)$/i.test(sent.init.method ?? "GET")
+  if (!hasProbe(sent.form, isRead) || isPage(response)) return false
+  if (isFromMock(response)) return true
+  const isEmpty = response.status === 204
+  const methodAfterWrite = isEmpty ? "HEAD" : "POST"
+  const answer = await probe(isRead ? "GET" : methodAfterWrite, sent).catch(() => undefined)
+  if (!answer) return false
+  return answer.ok ? isEmpty !== (answer.status === 204) : answer.status >= 400
+}
+
+/** Other routes can act on an empty POST. */
+function hasProbe(form: Form, isRead: boolean): boolean {
+  if (typeof form === "object") return !isRead && OPTIONAL_RESULTS.includes(form.member ?? "")
+  return ["content", "receipt", "no content"].includes(form)
+}
+
+/** A web page, or a page of messages in answer to a write. */
+export function isPage({ status, headers }: Pick<Response, "status" | "headers">): boolean {
+  if (status !== 200) return false
+  if (headers.has(STREAM_UP_TO_DATE_HEADER)) return true
+  const isHtml = /^text\/html/.test(headers.get("content-type") ?? "")
+  return isHtml && Number(headers.get("content-length") ?? Infinity) >= MIN_PAGE_BYTES
+}
+
+/** The application has made it, and would answer a probe in the same way. */
+function isFromMock({ url, headers }: Response): boolean {
+  if (url || headers.has("date") || headers.has("etag")) return false
+  const type = headers.get("content-type")
+  return !type || type.startsWith("text/plain") || headers.has(STREAM_OFFSET_HEADER)
+}
+
+async function probe(method: string, { fetch, url, init, timeoutMs }: Sent): Promise<Response> {
+  const target = new URL(url.href)
+  if (method === "GET") {
+    for (const name of ["offset", "incarnation"]) target.searchParams.set(name, ",")
+  }
+  const headers = new Headers()
+  new Headers(init.headers).forEach((value, name) => {
+    if (!HEADER_OF_WRITE.test(name)) headers.set(name, value)
+  })
+  const controller = childController(init.signal)
+  const { signal } = controller
+  const request = { ...init, method, headers, signal, body: undefined }
+  const timer = setTimeout(() => controller.abort(), timeoutMs)
+  try {
+    return await unlessAborted(new Redirects(fetch, target, request).send(), signal)
+  } finally {
+    clearTimeout(timer)
+    controller.abort()
+  }
+}
