@@ -39,7 +39,7 @@ fn add_module<'a>(
             [] => break,
             ["#", "[", "cfg", "(", "test", ")", "]", rest @ ..] => &rest[item_len(rest)..],
             // A file of another crate is checked there.
-            ["#", "[", "path", rest @ ..] => &rest[item_len(rest)..],
+            ["#", "[", "path", ..] => &code[item_len(code)..],
             ["mod", name, ";", rest @ ..] => {
                 let file = child(name).join("/");
                 let text = read(&format!("{file}.rs")).or_else(|| read(&format!("{file}/mod.rs")));
