@@ -561,6 +561,7 @@ mod tests {
                 redirect: true,
                 insecure_peers: true,
                 cold_standby: true,
+                forward_moved: true,
             },
         };
         let flags = "--listen [::1]:7 --data-dir d --public-url https://x --bucket demo \
@@ -587,7 +588,7 @@ mod tests {
             --split-from s3://bucket/q \
             --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
             --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \
-            --advertise-url http://n --redirect --insecure-peers --cold-standby";
+            --advertise-url http://n --redirect --insecure-peers --cold-standby --forward-moved";
         let root_key = format!("{}\n{}", "k".repeat(32), "s".repeat(32));
         let access = ["--anonymous", "demo:read /x:read", "--root-key", &root_key];
         let flags: Vec<&str> = flags.split_whitespace().chain(access).collect();

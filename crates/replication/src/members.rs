@@ -65,7 +65,7 @@ impl Client {
     }
 
     /// All members with their keys.
-    pub(crate) fn members(&self) -> Result<Vec<(String, Member)>> {
+    pub fn members(&self) -> Result<Vec<(String, Member)>> {
         let mut listed = self.list(Member::PREFIX, "")?;
         listed.truncate(MEMBERS_MAX);
         let members =

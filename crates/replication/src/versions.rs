@@ -59,6 +59,16 @@ pub(crate) fn newest(client: &Client) -> Result<Option<Version>> {
     Err(Error::corrupt(Version::PREFIX, 0, detail))
 }
 
+impl Client {
+    /// The newest version, which names the owner. The search begins after a `known` one.
+    pub fn newest_version(&self, known: Option<Version>) -> Result<Option<Version>> {
+        match known {
+            Some(known) => Ok(newest_from(self, known.number + 1)?.or(Some(known))),
+            None => newest(self),
+        }
+    }
+}
+
 /// Fails if the store waits for a split, so that it has no state yet.
 pub(crate) fn refuse_reserved(newest: &Version) -> Result<()> {
     let Some(Origin { url, .. }) = newest.awaited_source() else { return Ok(()) };

@@ -91,6 +91,17 @@ pub(crate) struct Claim {
     pub(crate) is_of_source: bool,
 }
 
+impl Claim {
+    /// Stands for a standby of another cluster, as the peer of a connection. No owner has epoch 0.
+    pub(crate) fn of_standby(store: u128, node_id: u128) -> Self {
+        Self { store, epoch: 0, owner: node_id, is_of_source: false }
+    }
+
+    pub(crate) fn is_of_standby(self) -> bool {
+        self.epoch == 0
+    }
+}
+
 /// What this node needs to keep its object in the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Listing {
@@ -115,7 +126,7 @@ pub(crate) enum Role {
 
 impl Role {
     /// The claim of the source, while this node waits for a split.
-    fn source_claim(&self) -> Option<Claim> {
+    pub(crate) fn source_claim(&self) -> Option<Claim> {
         let Self::Standby { claim, .. } = self else { return None };
         claim.is_of_source.then_some(*claim)
     }

@@ -194,6 +194,7 @@ impl Default for BufferSizes {
 
 /// The settings for an object store.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a setting of its own")]
 pub struct ObjectStore {
     /// The store for a replica. Commits wait only for the disk.
     pub replicate: Option<StoreUrl>,
@@ -219,6 +220,8 @@ pub struct ObjectStore {
     pub insecure_peers: bool,
     /// A standby loads the state only when it takes over.
     pub cold_standby: bool,
+    /// Requests for the buckets of another cluster are passed on to it, instead of getting 421.
+    pub forward_moved: bool,
 }
 
 impl ObjectStore {
@@ -238,6 +241,8 @@ impl ObjectStore {
             "--redirect needs --durable-in"
         } else if self.split_from.is_some() && self.durable_in.is_none() {
             "--split-from needs --durable-in"
+        } else if self.forward_moved && self.durable_in.is_none() {
+            "--forward-moved needs --durable-in"
         } else if self.insecure_peers && self.durable_in.is_none() {
             "--insecure-peers needs --durable-in"
         } else if self.takeover_after < Duration::from_secs(1) {
@@ -290,6 +295,7 @@ impl Default for ObjectStore {
             redirect: false,
             insecure_peers: false,
             cold_standby: false,
+            forward_moved: false,
         }
     }
 }

@@ -46,6 +46,8 @@ pub(crate) struct DescriptorLimits {
     /// Connections of a standby to the owner. They use the descriptors of snapshots and webhooks,
     /// which a standby does not have, and those that no share needs.
     pub(crate) to_owner: usize,
+    /// Connections to other clusters, with `--forward-moved`.
+    pub(crate) to_other_clusters: usize,
     /// Worker threads.
     pub(crate) workers: usize,
 }
@@ -73,6 +75,7 @@ impl DescriptorLimits {
                  with ulimit -n, or with LimitNOFILE= in a systemd unit"
             ));
         };
+        let shares = if config.store.forward_moved { shares.with_forwarding() } else { shares };
         if shares.are_few(connections_max) {
             let Self { connections, files, storage, webhooks, workers, .. } = shares;
             tracing::warn!(
@@ -87,6 +90,16 @@ impl DescriptorLimits {
             );
         }
         Ok(shares)
+    }
+
+    /// Gives connections to other clusters a third of what clients have and no share needs.
+    fn with_forwarding(self) -> Self {
+        let of_owner = self.files + self.webhooks;
+        let available = self.connections + self.to_owner - of_owner;
+        let to_other_clusters = self.connections.min(available / 3);
+        let connections = self.connections.min(available - to_other_clusters);
+        let to_owner = of_owner + available - to_other_clusters - connections;
+        Self { connections, to_owner, to_other_clusters, ..self }
     }
 
     /// Whether the limit of open files is low, or too low for what the operator has configured.
@@ -114,6 +127,7 @@ fn divide(free: u64, workers: u64, connections_max: usize) -> Option<DescriptorL
     Some(DescriptorLimits {
         connections,
         to_owner: count(free - storage) - connections,
+        to_other_clusters: 0,
         files: count(files),
         storage: count(storage),
         webhooks: count(webhooks),
@@ -132,6 +146,18 @@ pub(crate) fn ran_out(error: &headwater_storage::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn forwarding_takes_descriptors_of_clients_only_if_there_are_no_others() {
+        let sockets = |of: DescriptorLimits| of.connections + of.to_owner + of.to_other_clusters;
+        for free in [17, 1000, 1 << 20] {
+            let before = divide(free, 1, 16_384).unwrap();
+            let after = before.with_forwarding();
+            assert_eq!(sockets(after), sockets(before));
+            assert!(after.to_other_clusters > 0 && after.to_owner >= after.files + after.webhooks);
+            assert_eq!(after.connections == before.connections, free == 1 << 20);
+        }
+    }
 
     #[test]
     fn descriptor_shares_meet_their_minimums_and_sum_to_the_free_count() {

@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | owner | its id, in its claim: [`MARK`] and a hash of its public key | a TLS handshake |
 //! | standby | the hash of its *token*, in its member object | the *secret* behind the token |
+//! | standby, to another cluster | the same hash | [`node_id_mac`], and then a TLS handshake |
 //!
 //! Older releases and nodes with `--insecure-peers` have random ids and tokens without the mark.
 //! Such an owner gets clear text, and the token instead of the secret. Whoever records that token
@@ -117,6 +118,12 @@ impl Transport {
             Self::Https | Self::ClearText => true,
         }
     }
+}
+
+/// Binds the id of a standby to its member object, which has no field for it. Only the standby and
+/// the readers of its store know `token_hash`.
+pub fn node_id_mac(token_hash: &[u8; 32], node_id: u128) -> blake3::Hash {
+    blake3::keyed_hash(token_hash, &node_id.to_be_bytes())
 }
 
 fn node_id(certificate: &[u8]) -> u128 {

@@ -10,6 +10,7 @@ const STORE: &str = "Object store";
 
 /// How the server uses an object store.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub(crate) struct ObjectStoreArgs {
     /// Keep a replica in `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.
     /// Writes wait only for the disk.
@@ -84,6 +85,11 @@ pub(crate) struct ObjectStoreArgs {
     /// streams there are.
     #[arg(long, env = "HEADWATER_COLD_STANDBY", help_heading = STORE)]
     cold_standby: bool,
+
+    /// After a split, pass requests for the buckets of another cluster on to it, instead of
+    /// answering 421.
+    #[arg(long, env = "HEADWATER_FORWARD_MOVED", help_heading = STORE)]
+    forward_moved: bool,
 }
 
 /// Parses a duration, or 0 without a unit.
@@ -106,6 +112,7 @@ impl ObjectStoreArgs {
             redirect: self.redirect,
             insecure_peers: self.insecure_peers,
             cold_standby: self.cold_standby,
+            forward_moved: self.forward_moved,
         }
     }
 }

@@ -19,6 +19,9 @@ use crate::limits::{Budget, Permit, Tenant};
 /// sends a byte now and then would hold a connection and memory for ever.
 const PROGRESS_BYTES: u64 = 64 * 1024;
 
+/// The longest copy of a [`StreamedBody`] while no split is open, in bytes.
+const COPY_BYTES_MAX: usize = 8 << 20;
+
 /// A request body in memory, with its permit from the memory budget.
 pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
@@ -142,7 +145,19 @@ impl Bodies {
             let mut share = None;
             // Most bodies come in one piece, which needs no copy.
             let (mut first, mut all) = (Bytes::new(), BytesMut::new());
-            while let Some(piece) = pieces.next().await? {
+            loop {
+                let piece = match pieces.next().await {
+                    Ok(Some(piece)) => piece,
+                    Ok(None) => break,
+                    // The key may have moved to another cluster, which then needs the body.
+                    Err(failure)
+                        if self.config.store.forward_moved && failure.is_of_credential() =>
+                    {
+                        pieces.body.keep(Some(&if all.is_empty() { first } else { all.freeze() }));
+                        return Err(failure);
+                    }
+                    Err(failure) => return Err(failure),
+                };
                 if first.is_empty() {
                     first = piece;
                 } else {
@@ -270,5 +285,44 @@ impl<'a> BodyChunks<'a> {
         }
         ready!(waiting.late.as_mut().poll(cx));
         Poll::Ready(Err(Failure::body_timeout(self.bodies.config.body_timeout).closing()))
+    }
+}
+
+/// A body that its handler does not keep in memory. If another cluster may need it after a split,
+/// it is copied as far as there is memory.
+pub(crate) struct StreamedBody<'a> {
+    chunks: BodyChunks<'a>,
+    copy: Option<(BytesMut, BodyMemory)>,
+}
+
+impl<'a> StreamedBody<'a> {
+    pub(crate) fn new(bodies: &'a Bodies, body: &'a mut RequestBody, limit: SizeLimit) -> Self {
+        let copy = body.is_kept().then(Default::default);
+        body.keep(None);
+        Self { chunks: BodyChunks::new(bodies, body, limit), copy }
+    }
+
+    /// Like [`BodyChunks::next`].
+    pub(crate) async fn next(
+        &mut self,
+        is_split_open: impl FnOnce() -> bool,
+    ) -> Result<Option<Bytes>, Failure> {
+        let next = self.chunks.next().await;
+        let Some((mut copy, mut memory)) = self.copy.take() else { return next };
+        let BodyChunks { bodies, body, limit, .. } = &mut self.chunks;
+        match &next {
+            Ok(Some(piece)) => {
+                let len = copy.len() + piece.len();
+                if (len <= COPY_BYTES_MAX || is_split_open())
+                    && bodies.widen(&mut memory, body.tenant(), len, limit.bytes).is_ok()
+                {
+                    copy.extend_from_slice(piece);
+                    self.copy = Some((copy, memory));
+                }
+            }
+            Err(failure) if !failure.is_of_credential() => {}
+            Ok(None) | Err(_) => body.keep_copy(copy.freeze(), memory),
+        }
+        next
     }
 }

@@ -45,6 +45,12 @@ pub(super) struct Routing {
     route: Option<RouteNo>,
 }
 
+impl Routing {
+    pub(super) fn of(route: RouteNo) -> Self {
+        Self { peer: None, route: Some(route) }
+    }
+}
+
 /// Serves all routes, on a node that has an engine.
 pub(super) struct OwnerService {
     pub(super) app: Arc<App>,
@@ -90,7 +96,7 @@ impl OwnerService {
         }
     }
 
-    fn bind(&self, route: &'static Route) -> Bound<'_> {
+    pub(super) fn bind(&self, route: &'static Route) -> Bound<'_> {
         match &route.serve {
             Serve::AnyNode(handler) => Bound::AnyNode(handler, &self.owner.handle),
             Serve::Owner(handler) => Bound::Owner(handler, &self.owner),
@@ -346,6 +352,10 @@ impl App {
             let bind = found(Bound::Owner(handler, owner));
             match self.route(head, body, &mut Routing::default(), bind).await {
                 Ok(reply) => owner.record_success(head, &request).await.map(|()| reply),
+                // The cluster that answers the request records it.
+                Err(failure) if self.config.store.forward_moved && failure.is_of_placement() => {
+                    Err(failure)
+                }
                 Err(failure) => {
                     Err(owner.record_failure(&self.access, head, &request, failure).await)
                 }

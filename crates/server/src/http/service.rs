@@ -23,7 +23,7 @@ use crate::http::access::ClockAndBuckets;
 use crate::http::dispatch::OwnerService;
 use crate::http::held_batches::HeldBatches;
 use crate::http::owner::OwnerState;
-use crate::http::standby::{Pool, Standby};
+use crate::http::standby::{Forwarding, Pool, Standby};
 use crate::http::{Access, App, Node, Peer, Reply, RequestBody, Shutdown, Telemetry, uplink};
 use crate::metrics::Metrics;
 
@@ -92,8 +92,14 @@ impl Service {
             }
             StartAs::Standby(cluster) => {
                 let identity = app.config.store.forwards().then(|| Arc::clone(&cluster.identity));
+                let forwarding = app.config.store.forward_moved.then(|| {
+                    // A quarter of the HTTP/2 streams stays for the buckets of this cluster.
+                    let streams_max = app.config.http2_streams_max;
+                    let requests_max = shares.to_other_clusters.min(streams_max - streams_max / 4);
+                    Forwarding::new(&app.config, &cluster, tls.clone(), requests_max)
+                });
                 let pool = Pool::new(tls, identity, shares.to_owner);
-                Serving::Standby(Standby::new(&app, cluster, pool, state))
+                Serving::Standby(Standby::new(&app, cluster, pool, forwarding, state))
             }
         };
         Ok(Arc::new(Self { app, serving }))
@@ -139,7 +145,13 @@ impl Service {
             body: RequestBody,
             peer: Option<Peer>,
         ) -> Replying {
+            if it.forwarding.is_some() {
+                return Box::pin(it.answer_or_forward(head, body, peer));
+            }
             Box::pin(it.answer(head, body, peer))
+        }
+        if let Some(node) = self.standby().filter(|node| node.forwarding.is_some()) {
+            return as_standby(Arc::clone(node), head, body, peer);
         }
         match self.current() {
             CurrentRole::Owner(owner) => Box::pin(Arc::clone(owner).answer(head, body, peer)),

@@ -3,7 +3,7 @@
 //! (`forward.rs`). It has no engine.
 //!
 //! After the promotion, `../service.rs` gives requests to an [`OwnerService`] with the same limits,
-//! so connections stay open.
+//! so connections stay open. With `--forward-moved`, requests begin in `moved.rs` in both roles.
 
 mod client_address;
 mod connection;
@@ -14,6 +14,7 @@ mod hold;
 mod identity;
 mod link;
 mod monitor;
+mod moved;
 mod pool;
 mod reads;
 mod response;
@@ -31,7 +32,7 @@ use http::{Method, StatusCode};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::forward::{Forwarded, Forwarder};
+use self::forward::{Forwarded, Forwarder, MovedTo};
 use self::link::Link;
 use super::dispatch::{OwnerService, Routing, found};
 use super::handlers::{metrics, refusals};
@@ -39,11 +40,12 @@ use super::owner::OwnerState;
 use super::request::validation;
 use super::route::{Bound, Handler, Recorded, Route, RouteName, Serve};
 use super::router::{self, RouteNo};
-use super::uplink::identity::options;
+use super::uplink::identity::standby_options;
 use super::{App, Failure, Node, Peer, Reply, RequestBody};
 use crate::auth::Denied;
 use crate::cluster::Cluster;
 
+pub(super) use self::moved::Forwarding;
 pub(super) use self::pool::Pool;
 
 /// What a worker needs as a standby.
@@ -51,6 +53,8 @@ pub(super) struct Standby {
     app: Arc<App>,
     pub(super) cluster: Arc<Cluster>,
     pool: Arc<Pool>,
+    /// Set with `--forward-moved`.
+    pub(super) forwarding: Option<Forwarding>,
     link: watch::Sender<Link>,
     owner_state: Arc<OwnerState>,
     promoted: OnceLock<Arc<OwnerService>>,
@@ -61,16 +65,26 @@ impl Standby {
         app: &Arc<App>,
         cluster: Arc<Cluster>,
         pool: Arc<Pool>,
+        forwarding: Option<Forwarding>,
         owner_state: Arc<OwnerState>,
     ) -> Arc<Self> {
         let (app, link) = (Arc::clone(app), watch::Sender::new(Link::Down(link::STARTING.into())));
-        Arc::new(Self { app, cluster, pool, link, owner_state, promoted: OnceLock::new() })
+        Arc::new(Self {
+            app,
+            cluster,
+            pool,
+            forwarding,
+            link,
+            owner_state,
+            promoted: OnceLock::new(),
+        })
     }
 
     /// The standby of another worker, which has connections of its own.
     pub(super) fn for_worker(&self, app: &Arc<App>) -> Arc<Self> {
         let cluster = Arc::clone(&self.cluster);
-        Self::new(app, cluster, self.pool.for_worker(), Arc::clone(&self.owner_state))
+        let forwarding = self.forwarding.as_ref().map(Forwarding::for_worker);
+        Self::new(app, cluster, self.pool.for_worker(), forwarding, Arc::clone(&self.owner_state))
     }
 
     /// Starts the tasks that keep the uplink open, and that report reads to the owner.
@@ -79,9 +93,12 @@ impl Standby {
         drop(tokio::spawn(Arc::clone(self).keep_reporting_reads()));
     }
 
-    /// Closes the connections to the owner that no request has used recently.
+    /// Closes the connections to other nodes that no request has used recently.
     pub(super) fn close_idle_connections(&self) {
         self.pool.close_idle(self.app.config.idle_timeout);
+        if let Some(forwarding) = &self.forwarding {
+            forwarding.free_unused(self.app.config.idle_timeout);
+        }
     }
 
     /// What serves the requests of this worker after the promotion.
@@ -107,7 +124,9 @@ impl Standby {
         let mut reply = 'reply: {
             let answer = match Self::find_route(&mut head) {
                 Err(failure) => Err(failure),
-                Ok(_) if head.method == Method::OPTIONS => Ok(options(&head.headers, None)),
+                Ok(_) if head.method == Method::OPTIONS => {
+                    Ok(standby_options(&head.headers, &app.config, &self.cluster))
+                }
                 Ok(route)
                     if let Some(handler) =
                         route.and_then(|no| self.own_handler(&head, no.route())) =>
@@ -163,7 +182,8 @@ impl Standby {
         is_own.then_some(handler)
     }
 
-    /// `None` if this node has become the owner. The body is unread then.
+    /// `None` if this node has become the owner. The body is unread then, as after a response with
+    /// [`MovedTo`].
     async fn ask_owner(
         &self,
         head: &mut Parts,
@@ -185,8 +205,19 @@ impl Standby {
             Err(reason) => {
                 let redirects = app.config.store.redirect && !is_scrape;
                 let is_recorded = route.is_some_and(|no| no.route().audit_log != Recorded::Never);
-                let forwarder =
-                    Forwarder { app, cluster, pool, head, is_live, is_recorded, redirects };
+                // The 421 of a revocation is about a key, and not about a bucket.
+                let follows_moves = self.forwarding.is_some()
+                    && route.is_some_and(|no| no.route().name != RouteName::RevokeKey);
+                let forwarder = Forwarder {
+                    app,
+                    cluster,
+                    pool,
+                    head,
+                    is_live,
+                    is_recorded,
+                    redirects,
+                    follows_moves,
+                };
                 let forwarded = Box::pin(forwarder.run(body)).await;
                 if let Ok(Forwarded::Response(_)) = forwarded {
                     app.telemetry.worker().proxied(reason).add(1);
@@ -203,6 +234,9 @@ impl Standby {
             reply
         };
         let reply = match forwarded {
+            Ok(Forwarded::Response(reply)) if reply.extensions().get::<MovedTo>().is_some() => {
+                return Some(reply);
+            }
             // The owner has accepted the API key of the scraper.
             Ok(Forwarded::Response(reply)) if is_scrape && reply.status().is_success() => {
                 finish(Box::pin(metrics::scrape(&self.node(), app, head)).await)

@@ -34,12 +34,21 @@ impl Tenant {
     /// The only bucket of a server, or the server itself. It may use a whole limit.
     pub(crate) const SOLE: Self = Self(None);
 
+    /// The buckets of all other clusters together. No bucket has an even hash.
+    pub(crate) const FORWARDED: Self = Self(NonZeroU64::new(2));
+
     /// The tenant of `bucket` on a server with this many buckets.
     #[inline]
     pub(crate) fn new(bucket: &str, buckets: usize) -> Self {
         if buckets <= usize::from(!bucket.is_empty()) {
             return Self::SOLE;
         }
+        Self::named(bucket)
+    }
+
+    /// The tenant of `bucket` among several.
+    #[inline]
+    pub(crate) fn named(bucket: &str) -> Self {
         let mut hasher = DefaultHasher::new();
         hasher.write(bucket.as_bytes());
         Self(NonZeroU64::new(hasher.finish() | 1))

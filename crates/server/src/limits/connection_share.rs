@@ -37,8 +37,9 @@ impl ConnectionShare {
         permit.is_some()
     }
 
-    /// Called when the connection has ended. Its requests may outlive it.
+    /// Called at the latest when the connection has ended. Its requests may outlive it.
     pub(crate) fn release(&self) {
         *self.permit.lock() = None;
+        self.is_settled.store(false, Ordering::Relaxed);
     }
 }

@@ -119,6 +119,9 @@ pub(crate) struct WorkerMetrics {
     pub(crate) uplink_requests: Count,
     /// Checks of standbys, and batches of messages on their uplinks.
     pub(crate) from_standbys: Count,
+    /// Requests that another cluster has answered, and those for it that this node has refused.
+    pub(crate) forwarded: Count,
+    pub(crate) not_forwarded: Count,
     proxied: [Count; ProxyReason::ALL.len()],
     denied: [Count; DENIALS.len()],
     /// The busiest streams of the worker.

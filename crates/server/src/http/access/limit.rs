@@ -81,6 +81,18 @@ impl Access {
         self.charge_connection(head, || tenant).map(|()| tenant)
     }
 
+    /// Counts the connection of a request for another cluster, and takes the permit of a live read.
+    /// The credential is unchecked, so all such requests together have the share of one bucket.
+    pub(crate) fn admit_forwarded(
+        &self,
+        head: &Parts,
+        is_live: bool,
+    ) -> Result<Option<LiveReaderPermit>, Failure> {
+        self.charge_connection(head, || Tenant::FORWARDED)?;
+        let reader = is_live.then(|| self.admission.admit_live_reader(|| Tenant::FORWARDED, false));
+        reader.transpose().map_err(refuse_reader)
+    }
+
     /// Counts the connection of a request for its bucket, or refuses the request.
     #[inline]
     pub(crate) fn charge_connection(
@@ -132,15 +144,19 @@ impl Access {
         let user = add_user_reader().transpose().map_err(Failure::many_user_readers)?;
         let is_operator = principal(head).is_some_and(Principal::is_operator);
         let tenant = || self.tenant_of(head);
-        let refuse = |limit| match limit {
-            ReaderLimit::Count(max) => {
-                Failure::busy("Too many live readers are connected.", max).named("max-live-readers")
-            }
-            ReaderLimit::Memory(bytes) => Failure::no_reader_memory(bytes),
-        };
-        let mut permit = self.admission.admit_live_reader(tenant, is_operator).map_err(refuse)?;
+        let mut permit =
+            self.admission.admit_live_reader(tenant, is_operator).map_err(refuse_reader)?;
         permit.user = user;
         permit.browser = self.config.dev.as_ref().and_then(|_| self.browser_readers.add(head));
         Ok(permit)
+    }
+}
+
+fn refuse_reader(limit: ReaderLimit) -> Failure {
+    match limit {
+        ReaderLimit::Count(max) => {
+            Failure::busy("Too many live readers are connected.", max).named("max-live-readers")
+        }
+        ReaderLimit::Memory(bytes) => Failure::no_reader_memory(bytes),
     }
 }

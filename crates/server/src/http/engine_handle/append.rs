@@ -60,13 +60,15 @@ impl EngineHandle {
         limit: SizeLimit,
     ) -> Result<(BufferedBody, Option<StreamId>), Failure> {
         let bound = body.incarnation();
+        let is_kept = body.is_kept();
         let (taken, incarnation) = {
             let mut taken = pin!(bodies.take(body, limit));
             if let Poll::Ready(taken) = poll_fn(|cx| Poll::Ready(taken.as_mut().poll(cx))).await {
                 return Ok((taken?, bound));
             }
             let found = match self.metadata_for_write(name).await.map(|stream| stream.id) {
-                // A standby's next attempt needs the whole body.
+                // The next attempt needs the whole body.
+                Err(failure) if is_kept && failure.is_of_placement() => Err(failure),
                 Err(failure) if !matches!(&self.0, Via::Uplink(uplink) if uplink.has_ended()) => {
                     return Err(failure);
                 }

@@ -219,7 +219,7 @@ impl UplinkRequest {
     }
 
     /// Ends the attempt, because only the owner can serve the request.
-    pub(super) fn decline(&self) -> Failure {
+    pub(crate) fn decline(&self) -> Failure {
         self.failure(Fault::Declined)
     }
 

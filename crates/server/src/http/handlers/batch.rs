@@ -83,6 +83,14 @@ pub(crate) async fn append(owner: &Owner, call: Call<'_>, stream_ref: StreamRef)
             Err(_full) => break,
         }
     }
+    // Only a request that is refused as a whole is held or forwarded.
+    if app.config.store.forward_moved
+        && let Some(Err(refusal)) = outcomes.first()
+        && refusal.is_of_placement()
+        && outcomes.iter().all(Result::is_err)
+    {
+        return Err(refusal.clone().into());
+    }
     let last = outcomes.iter().flatten().next_back();
     let (tag, tail) =
         (last.map(|last| last.tag), last.map_or(metadata.tail, |last| last.next_offset));

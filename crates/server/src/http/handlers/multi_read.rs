@@ -107,28 +107,51 @@ struct Follower {
 impl Follower {
     async fn long_poll(mut self, head: &Parts) -> HandlerResult {
         let wait = long_poll::Wait::begin(&self.reader.app.config, head);
-        let signals = head.extensions.get::<Arc<ConnectionSignals>>();
+        let forwards_moved = self.reader.app.config.store.forward_moved;
         let page_bytes = self.reader.app.config.read_page_bytes;
         let mut page =
             page::read(&mut self.reader, Entries::All, Framing::Object, page_bytes).await?;
         while !page.has_news && Instant::now() < wait.deadline {
             // A page without news is made again later, so that a waiting client takes no memory.
+            // Behind a fence that is not possible, and a start such as `now` cannot be forwarded.
+            let positions = forwards_moved.then(|| Bytes::copy_from_slice(&page.text));
             drop(page);
-            self.watches.update(&mut self.reader).await;
-            self.reader.engine.forbid_retry();
-            let closed = OptionFuture::from(signals.map(|signals| signals.closed()));
-            let result = tokio::select! {
-                result = self.watches.wait(&mut self.reader, wait.deadline) => result?,
-                Some(()) = closed => WaitResult::Stop,
+            let result;
+            (page, result) = match (self.next_page(head, wait.deadline).await, positions) {
+                (Err(failure), Some(positions))
+                    if failure.is_of_placement() || failure.is_of_credential() =>
+                {
+                    let reply = respond::json_body(StatusCode::OK, Body::Full(positions));
+                    return Ok(wait.confirm(reply));
+                }
+                (next, _) => next?,
             };
-            page = page::read(&mut self.reader, Entries::All, Framing::Object, page_bytes).await?;
-            self.watches.check_access(&self.reader)?;
             if result == WaitResult::Stop {
                 break;
             }
         }
         self.reader.count_streams(head, page.with_messages).await;
         Ok(wait.confirm(reply(&self.reader.app.encoders, head, page)))
+    }
+
+    /// The page of a long-poll after one wait.
+    async fn next_page(
+        &mut self,
+        head: &Parts,
+        deadline: Instant,
+    ) -> Result<(MultiPage, WaitResult), Failure> {
+        self.watches.update(&mut self.reader).await;
+        self.reader.engine.forbid_retry();
+        let signals = head.extensions.get::<Arc<ConnectionSignals>>();
+        let closed = OptionFuture::from(signals.map(|signals| signals.closed()));
+        let result = tokio::select! {
+            result = self.watches.wait(&mut self.reader, deadline) => result?,
+            Some(()) = closed => WaitResult::Stop,
+        };
+        let page_bytes = self.reader.app.config.read_page_bytes;
+        let page = page::read(&mut self.reader, Entries::All, Framing::Object, page_bytes).await?;
+        self.watches.check_access(&self.reader)?;
+        Ok((page, result))
     }
 
     async fn events(mut self, head: &Parts) -> HandlerResult {

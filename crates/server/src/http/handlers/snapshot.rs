@@ -29,7 +29,7 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 
 use crate::blocking::UPLOAD;
 use crate::http::access::admission::with_access_of;
-use crate::http::bodies::BodyChunks;
+use crate::http::bodies::StreamedBody;
 use crate::http::engine_handle::lookup::ATTEMPTS_MAX;
 use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::{blocking, read};
@@ -124,9 +124,10 @@ async fn store(
     let blob = BlobId(random::id());
     let engine = Arc::clone(&owner.engine);
     let mut upload = blocking(move || SnapshotUpload::begin(&engine, blob, &content)).await?;
-    let mut pieces = BodyChunks::new(bodies, body, bodies.longest_snapshot());
+    let mut pieces = StreamedBody::new(bodies, body, bodies.longest_snapshot());
     let mut buffer = BytesMut::with_capacity(PIECE_BYTES);
-    while let Some(piece) = pieces.next().await? {
+    let is_split_open = || owner.engine.placement().is_some_and(|known| known.open.is_some());
+    while let Some(piece) = pieces.next(is_split_open).await? {
         buffer.extend_from_slice(&piece);
         if buffer.len() >= PIECE_BYTES {
             upload = write(upload, buffer.split().freeze()).await?;

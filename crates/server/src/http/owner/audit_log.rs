@@ -60,14 +60,19 @@ impl Owner {
         head: &mut Parts,
         action: &'static str,
     ) -> Arc<RecordedRequest> {
-        let policy = config.store.peer_policy();
-        let address = self.members().address_behind_standby(&self.engine, policy, head).await;
-        let address = address.or_else(|| client(config, head).map(|client| client.address));
+        let address = self.client_address(config, head).await;
         let request = Arc::new(RecordedRequest { action, address, recording: OnceLock::new() });
         head.extensions.insert(Arc::clone(&request));
         let ids = RequestIds::of_request(head);
         head.extensions.insert(ids);
         request
+    }
+
+    /// The address of the client, also behind a standby or a node of another cluster.
+    pub(crate) async fn client_address(&self, config: &Config, head: &Parts) -> Option<IpAddr> {
+        let policy = config.store.peer_policy();
+        let address = self.members().address_behind_node(&self.engine, policy, head).await;
+        address.or_else(|| client(config, head).map(|client| client.address))
     }
 
     /// The record for the command of a request, if its route is recorded. Once a handler has called

@@ -22,7 +22,7 @@ use crate::auth::Principal;
 use crate::forwarded::X_FORWARDED_FOR;
 use crate::http::response::failure::BrokenBody;
 use crate::http::response::respond::Failure;
-use crate::limits::Tenant;
+use crate::limits::{Permit, Tenant};
 
 /// The first bytes of each body are not counted in the memory budget. Most bodies are not longer,
 /// and their number is limited by the number of requests.
@@ -69,8 +69,10 @@ pub(crate) struct RequestBody {
 /// What another attempt to serve a request needs of its body.
 #[derive(Default)]
 struct Replay {
-    /// The body, if this attempt has read it. `None` while it is partly read.
+    /// What this attempt has read of the body. `None` if some of that is not at hand.
     read: Option<Bytes>,
+    /// Counts `read`, unless the handler does.
+    memory: Option<Permit>,
     /// The incarnation that an attempt has bound the write to.
     incarnation: Option<StreamId>,
 }
@@ -180,18 +182,34 @@ impl RequestBody {
         }
     }
 
-    /// Notes that the whole body was read, or with `None` that its reading begins.
+    /// Whether another attempt may need the body, which is still unread.
+    pub(crate) fn is_kept(&self) -> bool {
+        self.replay.as_ref().is_some_and(|replay| replay.read.is_some())
+    }
+
+    /// Like [`Self::keep`], for a copy with its own memory.
+    pub(crate) fn keep_copy(&mut self, copy: Bytes, memory: Option<Permit>) {
+        if let Some(replay) = &mut self.replay {
+            replay.read = Some(copy);
+            replay.memory = memory;
+        }
+    }
+
+    /// Notes all that was read of the body, or with `None` that its reading begins.
     pub(crate) fn keep(&mut self, body: Option<&Bytes>) {
         if let Some(replay) = &mut self.replay {
             replay.read = body.cloned();
         }
     }
 
-    /// The bytes for [`Self::put_back`]. `None` if the body was read only in part.
+    /// The bytes for [`Self::put_back`]. `None` if they were not kept.
     pub(crate) fn end_attempt(&mut self) -> Option<Bytes> {
-        // The next attempt begins its own check, and the owner checks a proxied body.
+        // The next attempt begins its own checks, and the owner checks a proxied body.
         self.digest = None;
-        self.replay.as_mut().map_or(Some(Bytes::new()), |replay| replay.read.take())
+        self.principal = None;
+        let Some(replay) = &mut self.replay else { return Some(Bytes::new()) };
+        replay.memory = None;
+        replay.read.take()
     }
 
     /// The incarnation that an earlier attempt has bound the write to.
@@ -209,11 +227,15 @@ impl RequestBody {
         match &self.source {
             Source::Empty => Some(0),
             Source::Http1(body) => {
-                let early = self.early.iter().flatten().next().map_or(0, Bytes::len);
-                body.size_hint().exact().map(|rest| rest + early as u64)
+                body.size_hint().exact().map(|rest| rest + self.buffered_len() as u64)
             }
             Source::Http2(source) => source.declared_len,
         }
+    }
+
+    /// The number of unread bytes that are in memory.
+    pub(crate) fn buffered_len(&self) -> usize {
+        self.early.iter().flatten().next().map_or(0, Bytes::len)
     }
 
     /// The number of bytes read so far.

@@ -293,6 +293,15 @@ impl Failure {
         (problem, headers)
     }
 
+    /// Whether a split has refused the request: its bucket is fenced, or has moved.
+    pub(crate) fn is_of_placement(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.is_of_placement())
+    }
+
+    pub(crate) fn is_of_credential(&self) -> bool {
+        self.summary().status == StatusCode::UNAUTHORIZED
+    }
+
     pub(crate) fn summary(&self) -> Summary {
         let of = |it: &Problem| Summary { status: it.status, code: it.code, effect: it.effect };
         match self {

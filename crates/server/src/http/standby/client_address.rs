@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! Headwater-Client: <address> <member id> <proof>
+//! Headwater-Forwarded-Client: <address> <member id> <proof> <store>
 //! ```
 //! The owner accepts the address from a node that could open an uplink with this id and proof.
+//! A node of another cluster sends the second header, with the store that has its object.
 
 use std::net::IpAddr;
 
@@ -12,7 +14,7 @@ use tokio::time::timeout;
 
 use super::link::REGISTRATION_WAIT;
 use crate::cluster::{Claim, Cluster, Role};
-use crate::http::owner::members::CLIENT;
+use crate::http::owner::members::{CLIENT, FORWARDED_CLIENT};
 use crate::http::respond;
 
 /// Waits a short time until a new standby has its object in the store, where the owner looks it up.
@@ -25,7 +27,23 @@ pub(super) async fn wait_for_registration(cluster: &Cluster) {
 
 /// Adds the header to a request for the owner of `claim`.
 pub(super) fn add(headers: &mut HeaderMap, address: IpAddr, cluster: &Cluster, claim: Claim) {
+    respond::insert(headers, CLIENT, with_proof(address, cluster, claim));
+}
+
+/// The same for the owner of another cluster.
+pub(super) fn add_for_other_cluster(
+    headers: &mut HeaderMap,
+    address: IpAddr,
+    cluster: &Cluster,
+    claim: Claim,
+    own_store: &str,
+) {
+    let client = with_proof(address, cluster, claim);
+    respond::insert(headers, FORWARDED_CLIENT, format_args!("{client} {own_store}"));
+}
+
+fn with_proof(address: IpAddr, cluster: &Cluster, claim: Claim) -> String {
     let (member, proof) = (cluster.member_id(), cluster.identity.proof_for(claim.owner));
     let proof = blake3::Hash::from(proof).to_hex();
-    respond::insert(headers, CLIENT, format!("{address} {member:032x} {proof}"));
+    format!("{address} {member:032x} {proof}")
 }

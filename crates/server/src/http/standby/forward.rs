@@ -8,7 +8,7 @@ use std::sync::Arc;
 use headwater_core::wire::problem::Effect;
 use headwater_uplink::RETRY_PAUSE;
 use http::request::Parts;
-use http::{Request, StatusCode, header};
+use http::{HeaderMap, Request, StatusCode, header};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::Connection;
@@ -23,6 +23,7 @@ use crate::limits::{LiveReaderPermit, Tenant};
 use crate::node_url::NodeUrl;
 
 /// A request on its way to the owner.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(super) struct Forwarder<'a> {
     pub(super) app: &'a App,
     pub(super) cluster: &'a Arc<Cluster>,
@@ -34,6 +35,21 @@ pub(super) struct Forwarder<'a> {
     pub(super) is_recorded: bool,
     /// Whether the client is told to go to the owner itself.
     pub(super) redirects: bool,
+    /// Whether it goes on to the cluster that a 421 names.
+    pub(super) follows_moves: bool,
+}
+
+/// The extension of a 421 whose request can be sent again, with the store of the other cluster.
+#[derive(Clone)]
+pub(super) struct MovedTo(pub(super) Arc<str>);
+
+/// One attempt to pass a request on to the node at `url`.
+pub(super) struct Relay<'a> {
+    pub(super) app: &'a App,
+    pub(super) pool: &'a Arc<Pool>,
+    pub(super) head: &'a Parts,
+    pub(super) is_live: bool,
+    pub(super) url: &'a NodeUrl,
 }
 
 /// What has become of a request.
@@ -47,7 +63,7 @@ pub(super) enum Forwarded {
 }
 
 /// Why an attempt has no response.
-enum Failed {
+pub(super) enum Failed {
     /// The owner has got nothing.
     Unsent(String),
     /// The owner has answered that it cannot serve, and has applied nothing.
@@ -59,12 +75,33 @@ enum Failed {
 }
 
 /// What a request keeps from one attempt to the next.
-struct Held<'a> {
+pub(super) struct Held<'a> {
     body: &'a mut RequestBody,
     copy: BodyCopy,
     tenant: Tenant,
     /// A live read also takes a connection of this node's own clients.
     reader: Option<Arc<LiveReaderPermit>>,
+}
+
+impl<'a> Held<'a> {
+    /// Admits a request for a bucket that leaves this cluster, or has left it.
+    pub(super) fn for_other_cluster(
+        app: &App,
+        head: &Parts,
+        body: &'a mut RequestBody,
+        is_live: bool,
+    ) -> Result<Self, Failure> {
+        let tenant = Tenant::FORWARDED;
+        let reader = app.access.admit_forwarded(head, is_live)?.map(Arc::new);
+        body.charge_to(|| tenant);
+        let copy = BodyCopy::counting(&app.bodies, body)?;
+        Ok(Self { body, copy, tenant, reader })
+    }
+
+    /// Makes the body unread again. Returns false if that is not possible.
+    pub(super) fn rewind(&mut self) -> bool {
+        self.copy.rewind(self.body)
+    }
 }
 
 impl Forwarder<'_> {
@@ -82,15 +119,13 @@ impl Forwarder<'_> {
         let mut deadline = None;
         loop {
             let (role, began) = (self.cluster.role(), Instant::now());
-            let reason = match self.attempt(&role, &mut held).await {
+            let reason = match Box::pin(self.attempt(&role, &mut held)).await {
                 Ok(forwarded) => return Ok(forwarded),
                 Err(Failed::Refused(failure)) => return Err(failure),
                 Err(Failed::Unanswered(reason)) if !is_read => {
                     return Err(Failure::owner_unavailable(&reason, Effect::Unknown));
                 }
-                Err(Failed::Declined(reason) | Failed::Unanswered(reason))
-                    if !held.copy.rewind(held.body) =>
-                {
+                Err(Failed::Declined(reason) | Failed::Unanswered(reason)) if !held.rewind() => {
                     return Err(Failure::owner_unavailable(&reason, Effect::NotApplied));
                 }
                 Err(Failed::Declined(reason)) if !self.is_live => {
@@ -182,54 +217,33 @@ impl Forwarder<'_> {
 
     async fn exchange(
         &self,
-        mut connection: Connection,
+        connection: Connection,
         permit: Permit,
         owner: &NodeUrl,
-        Held { body, copy, tenant, reader }: &mut Held<'_>,
+        held: &mut Held<'_>,
     ) -> Result<Reply, Failed> {
-        let mut request = Request::new(());
-        *request.method_mut() = self.head.method.clone();
-        *request.uri_mut() = headers::target(self.head);
-        *request.headers_mut() = headers::for_owner(&self.app.config, self.head, owner);
+        let Self { app, pool, head, is_live, .. } = *self;
+        let claim = connection.claim;
+        let mut headers = headers::for_owner(&app.config, head, owner);
         // The source of a split does not know this node as a member.
-        let names_client = self.is_recorded && !connection.claim.is_of_source;
-        if let Some(client) = client(&self.app.config, self.head).filter(|_| names_client) {
-            client_address::add(
-                request.headers_mut(),
-                client.address,
-                self.cluster,
-                connection.claim,
-            );
+        let names_client = self.is_recorded && !claim.is_of_source;
+        if let Some(client) = client(&app.config, head).filter(|_| names_client) {
+            client_address::add(&mut headers, client.address, self.cluster, claim);
         }
-        let (request, uploader) = upload::attach(request, body);
-        let broken = |error: &dyn Error| format!("the connection to {owner} has failed: {error}");
-        // A refusal may come before the end of the body.
-        let response = tokio::select! {
-            biased;
-            response = connection.sender.try_send_request(request) => response,
-            Err(failure) = uploader.run(&self.app.bodies, body, copy) => {
-                return Err(Failed::Refused(failure));
-            }
-        };
-        let response = response.map_err(|mut error| match error.take_message() {
-            Some(_request) => Failed::Unsent(broken(&error.into_error())),
-            None => Failed::Unanswered(broken(&error.into_error())),
-        })?;
+        let relay = Relay { app, pool, head, is_live, url: owner };
+        let mut reply =
+            relay.run(connection, permit, headers, held, self.interrupted(claim)).await?;
         self.cluster.note_owner_reached();
-        let (claim, interrupted) = (connection.claim, self.interrupted(connection.claim));
-        let (permits, pool) =
-            ((permit, reader.clone()), body.is_end().then(|| Arc::clone(self.pool)));
-        let response =
-            response.map(|body| response::pieces(body, connection, permits, pool, interrupted));
-        let is_read = is_read(&self.head.method, &self.head.uri);
-        let reply =
-            response::reply(&self.app.budgets, *tenant, response, is_read, self.is_live).await;
-        let reply = reply.map_err(|error| Failed::Unanswered(broken(&error)))?;
-        let reply = reply.map_err(Failed::Refused)?;
-        if claim.is_of_source && response::has_moved_here(&self.app.config, &reply) {
+        if claim.is_of_source && response::has_moved_here(&app.config, &reply) {
             return Err(Failed::Declined("the bucket is moving to this cluster".into()));
         }
-        response::declined(self.head, &reply).map_or(Ok(reply), |it| Err(Failed::Declined(it)))
+        if self.follows_moves
+            && let Some(store) = response::moved_to(&reply).map(Arc::from)
+            && held.rewind()
+        {
+            reply.extensions_mut().insert(MovedTo(store));
+        }
+        response::declined(head, &reply).map_or(Ok(reply), |why| Err(Failed::Declined(why)))
     }
 
     /// Resolves when the owner of `claim` must not be waited for any longer, with the reason.
@@ -244,5 +258,44 @@ impl Forwarder<'_> {
                 () = cluster.cut_off.notified(), if is_live => "the owner does not answer",
             }
         }
+    }
+}
+
+impl Relay<'_> {
+    /// Sends the request with `headers`. `interrupted` ends the wait for the body of the response.
+    pub(super) async fn run(
+        &self,
+        mut connection: Connection,
+        permit: Permit,
+        headers: HeaderMap,
+        Held { body, copy, tenant, reader }: &mut Held<'_>,
+        interrupted: impl Future<Output = &'static str> + Send + 'static,
+    ) -> Result<Reply, Failed> {
+        let Self { app, head, is_live, url, .. } = *self;
+        let mut request = Request::new(());
+        *request.method_mut() = head.method.clone();
+        *request.uri_mut() = headers::target(head);
+        *request.headers_mut() = headers;
+        let (request, uploader) = upload::attach(request, body);
+        let broken = |error: &dyn Error| format!("the connection to {url} has failed: {error}");
+        // A refusal may come before the end of the body.
+        let response = tokio::select! {
+            biased;
+            response = connection.sender.try_send_request(request) => response,
+            Err(failure) = uploader.run(&app.bodies, body, copy) => {
+                return Err(Failed::Refused(failure));
+            }
+        };
+        let response = response.map_err(|mut error| match error.take_message() {
+            Some(_request) => Failed::Unsent(broken(&error.into_error())),
+            None => Failed::Unanswered(broken(&error.into_error())),
+        })?;
+        let permits = (permit, reader.clone());
+        let pool = body.is_end().then(|| Arc::clone(self.pool));
+        let response =
+            response.map(|body| response::pieces(body, connection, permits, pool, interrupted));
+        let is_read = is_read(&head.method, &head.uri);
+        let reply = response::reply(&app.budgets, *tenant, response, is_read, is_live).await;
+        reply.map_err(|error| Failed::Unanswered(broken(&error)))?.map_err(Failed::Refused)
     }
 }

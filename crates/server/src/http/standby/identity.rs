@@ -3,7 +3,7 @@
 use std::io;
 
 use headwater_uplink::Protocol;
-use headwater_uplink::trust::Transport;
+use headwater_uplink::trust::{Transport, node_id_mac};
 use http::request::Builder;
 use http::{Request, Response, StatusCode, header};
 use hyper::upgrade::Upgraded;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::connection::Connection;
 use crate::cluster::Claim;
-use crate::http::uplink::identity::{EPOCH, STORE, Upgrade};
+use crate::http::uplink::identity::{EPOCH, STANDBY, STORE, Upgrade};
 use crate::node_url::NodeUrl;
 
 /// Checks that the peer has made the connection's claim. Returns false if it does not know this
@@ -80,6 +80,9 @@ async fn upgraded(response: Response<Vec<u8>>) -> io::Result<Option<Upgraded>> {
 
 /// Whether the response has an epoch. Fails if that is not the one of `claim`.
 fn has_epoch(response: &Response<Vec<u8>>, claim: Claim) -> io::Result<bool> {
+    if claim.is_of_standby() && named_standby(response).is_none_or(|(id, _)| id != claim.owner) {
+        return Err(not_the_standby());
+    }
     match response.headers().get(EPOCH) {
         Some(epoch) if *epoch != claim.epoch.to_string() => Err(not_the_owner()),
         epoch => Ok(epoch.is_some()),
@@ -88,6 +91,7 @@ fn has_epoch(response: &Response<Vec<u8>>, claim: Claim) -> io::Result<bool> {
 
 fn request(claim: Claim, url: &NodeUrl) -> Builder {
     let request = Request::options("/").header(header::HOST, url.authority.as_str());
+    let request = if claim.is_of_standby() { request.header(STANDBY, "?") } else { request };
     request.header(STORE, format!("{:032x}", claim.store))
 }
 
@@ -101,6 +105,33 @@ pub(super) async fn check_readiness(connection: &mut Connection, url: &NodeUrl) 
 pub(super) async fn readiness(connection: &mut Connection, url: &NodeUrl) -> io::Result<Value> {
     let request = Request::get("/-/readyz").header(header::HOST, url.authority.as_str());
     Ok(serde_json::from_slice(connection.ask(request).await?.body()).unwrap_or_default())
+}
+
+/// Whether the peer serves clients, in either role.
+pub(super) async fn is_ready(connection: &mut Connection, url: &NodeUrl) -> io::Result<bool> {
+    let request = Request::get("/-/readyz?role=any").header(header::HOST, url.authority.as_str());
+    Ok(connection.ask(request).await?.status() == StatusCode::OK)
+}
+
+/// The id of the standby whose member object has `token_hash`, as the peer names it.
+pub(super) async fn standby_id(
+    connection: &mut Connection,
+    url: &NodeUrl,
+    token_hash: &[u8; 32],
+) -> io::Result<u128> {
+    match named_standby(&connection.ask(request(connection.claim, url)).await?) {
+        Some((id, mac)) if mac == node_id_mac(token_hash, id) => Ok(id),
+        _ => Err(not_the_standby()),
+    }
+}
+
+fn named_standby(response: &Response<Vec<u8>>) -> Option<(u128, blake3::Hash)> {
+    let (id, mac) = response.headers().get(STANDBY)?.to_str().ok()?.split_once(' ')?;
+    Some((u128::from_str_radix(id, 16).ok()?, blake3::Hash::from_hex(mac).ok()?))
+}
+
+fn not_the_standby() -> io::Error {
+    io::Error::other("the server at this address is not the standby that the store names")
 }
 
 fn not_the_owner() -> io::Error {

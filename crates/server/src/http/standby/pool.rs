@@ -98,6 +98,10 @@ impl Pool {
         Ok(Permit { _request: take(requests, detail)?, _live_read: live_read })
     }
 
+    pub(super) fn connections_max(&self) -> u64 {
+        self.shared.requests.max()
+    }
+
     /// An unused connection to the owner with `claim`.
     pub(super) fn take(&self, claim: Claim) -> Option<Connection> {
         let mut idle = self.idle.lock();
@@ -131,6 +135,20 @@ impl Pool {
             connection.ready().await.map(|()| connection)
         };
         timeout(CONNECT_TIMEOUT, connecting).await?
+    }
+
+    /// What [`Self::connect`] needs for the standby of another cluster that has `token_hash`.
+    pub(super) async fn identify_standby(
+        &self,
+        url: &NodeUrl,
+        store: u128,
+        token_hash: &[u8; 32],
+    ) -> io::Result<Claim> {
+        let unknown = Claim::of_standby(store, 0);
+        let tls = self.shared.tls.as_ref();
+        let mut connection = Connection::open(url, unknown, tls, self.descriptor().await?).await?;
+        let node_id = identity::standby_id(&mut connection, url, token_hash).await?;
+        Ok(Claim::of_standby(store, node_id))
     }
 
     /// A new connection, and whether its peer knows [`identity::check`].

@@ -20,7 +20,6 @@ use crate::config::Config;
 use crate::http::request::head::is_read;
 use crate::http::response::PIECE_BYTES_MAX;
 use crate::http::response::body::Stream;
-use crate::http::response::failure::moved_link;
 use crate::http::{Body, Budgets, HandlerResult, Reply};
 use crate::limits::{SMALL_BYTES, Tenant};
 
@@ -95,11 +94,18 @@ pub(super) async fn reply(
     Ok(Ok(Response::from_parts(head, body)))
 }
 
+/// The store that `reply` names, if it is a 421.
+pub(super) fn moved_to(reply: &Reply) -> Option<&str> {
+    if reply.status() != StatusCode::MISDIRECTED_REQUEST {
+        return None;
+    }
+    let link = str::from_utf8(reply.headers().get(header::LINK)?.as_bytes()).ok()?;
+    Some(link.strip_prefix('<')?.rsplit_once('>')?.0)
+}
+
 /// Whether `reply` says that a split has moved the bucket to this node's own store.
 pub(super) fn has_moved_here(config: &Config, reply: &Reply) -> bool {
-    let own = || config.store.url().map(|url| moved_link(&url.to_string()));
-    reply.status() == StatusCode::MISDIRECTED_REQUEST
-        && reply.headers().get(header::LINK).zip(own()).is_some_and(|(link, own)| *link == own)
+    moved_to(reply).zip(config.store.url()).is_some_and(|(store, own)| store == own.to_string())
 }
 
 /// The owner's reason, if `reply` shows that it cannot serve and the request may be sent again.

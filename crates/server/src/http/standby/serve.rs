@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::link::Link;
 use super::{Standby, headers, hold};
 use crate::auth::Principal;
+use crate::http::access::admission::principal;
 use crate::http::bodies::BodyMemory;
 use crate::http::dispatch::{Routing, found};
 use crate::http::engine_handle::uplink::{Retry, UplinkRequest};
@@ -84,6 +85,14 @@ impl Standby {
         let engine = EngineHandle::over(Arc::clone(&uplink));
         let bind = found(Bound::AnyNode(handler, &engine));
         let mut answer = self.app.route(head, body, &mut Routing::default(), bind).await;
+        // The owner names the other cluster. A key that has ended after the admission may be there.
+        if self.forwarding.is_some()
+            && let Err(failure) = &answer
+            && (failure.is_of_placement()
+                || failure.is_of_credential() && principal(head).is_some())
+        {
+            drop(uplink.decline());
+        }
         // This node's own limits do not depend on the keys, and must not load the owner.
         if !answer.as_ref().is_err_and(is_overload)
             && let Err(failure) = uplink.confirm().await

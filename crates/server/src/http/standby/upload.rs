@@ -63,6 +63,14 @@ impl BodyCopy {
         body.put_back(std::mem::take(&mut self.bytes).freeze());
         !self.is_lost
     }
+
+    /// An empty copy whose memory counts the part of `body` that was put back.
+    pub(super) fn counting(bodies: &Bodies, body: &RequestBody) -> Result<Self, Failure> {
+        let mut copy = Self::default();
+        let len = body.buffered_len();
+        bodies.widen(&mut copy.memory, body.tenant(), len, len as u64)?;
+        Ok(copy)
+    }
 }
 
 /// Gives `request` a body with the framing of `body`.

@@ -9,16 +9,23 @@
 //! that the owner runs: its kernel accepts connections while it is paused.
 //!
 //! With `Upgrade`, the same request begins TLS or opens an uplink.
+//!
+//! A node of another cluster adds `Headwater-Standby: ?` to check a standby of that store. It gets
+//! `Headwater-Standby: <node id> <MAC of the id>`, and can begin TLS too.
 
 use headwater_core::wire::problem::MEDIA_TYPE;
 use headwater_engine::Remote;
 use headwater_uplink::Protocol;
+use headwater_uplink::trust::node_id_mac;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
 
+use crate::cluster::{Cluster, Role};
+use crate::config::Config;
 use crate::http::{Failure, Reply, respond};
 
 pub(crate) const STORE: HeaderName = HeaderName::from_static("headwater-store");
 pub(crate) const EPOCH: HeaderName = HeaderName::from_static("headwater-epoch");
+pub(crate) const STANDBY: HeaderName = HeaderName::from_static("headwater-standby");
 
 /// What a standby can turn a connection into.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +73,26 @@ pub(crate) fn options(headers: &HeaderMap, remote: Option<&Remote>) -> Reply {
         if let Some(upgrade) = Upgrade::of(headers).filter(|_| epoch > 0) {
             *reply.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
             reply.headers_mut().extend(upgrade.headers());
+        }
+    }
+    reply
+}
+
+/// A standby's response to `OPTIONS`. One that redirects cannot serve another cluster's clients.
+pub(crate) fn standby_options(headers: &HeaderMap, config: &Config, cluster: &Cluster) -> Reply {
+    let mut reply = options(headers, None);
+    if headers.contains_key(STANDBY)
+        && config.store.forwards()
+        && let Role::Standby { claim, .. } = cluster.role()
+        && !claim.is_of_source
+        && headers.get(STORE).is_some_and(|store| *store == format!("{:032x}", claim.store))
+    {
+        let id = cluster.identity.node_id;
+        let mac = node_id_mac(&cluster.identity.token_hash(), id);
+        respond::insert(reply.headers_mut(), STANDBY, format_args!("{id:032x} {mac}"));
+        if Upgrade::of(headers) == Some(Upgrade::Tls) {
+            *reply.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+            reply.headers_mut().extend(Upgrade::Tls.headers());
         }
     }
     reply

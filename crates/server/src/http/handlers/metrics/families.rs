@@ -27,6 +27,9 @@ pub(super) fn gather(node: &Node, app: &App, space: Space, files: &FilesByKind) 
     if app.config.store.durable_in.is_some() {
         families.extend(super::object_store::uplinks(&app.budgets, metrics));
     }
+    if app.config.store.forward_moved {
+        families.push(super::object_store::forwarded(metrics));
+    }
     // A standby has no data. Alerts would mistake its zeros for measurements.
     if let Node::Owner(owner) = node {
         families.extend(data(owner, &app.config, metrics));

@@ -99,3 +99,13 @@ pub(super) fn uplinks(budgets: &Budgets, metrics: &Metrics) -> [Family; 6] {
             .help("Requests that this node has passed on to the owner, by reason."),
     ]
 }
+
+/// The metric of a node with `--forward-moved`.
+pub(super) fn forwarded(metrics: &Metrics) -> Family {
+    let outcomes = [
+        ("answered", metrics.sum(|worker| worker.forwarded.get())),
+        ("failed", metrics.sum(|worker| worker.not_forwarded.get())),
+    ];
+    counter("headwater_forwarded_requests", by("outcome", outcomes))
+        .help("Requests for another cluster, by whether that has answered them.")
+}
