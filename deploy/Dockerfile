@@ -6,12 +6,12 @@ COPY . .
 # For `--version`: the context has no git metadata.
 ARG HEADWATER_BUILD_COMMIT
 RUN cargo build --profile dist --locked --bin headwater
-RUN mkdir /data
+RUN install -d -m 1777 /volume/data
 
 FROM gcr.io/distroless/cc-debian13:nonroot
 COPY --from=build /src/target/dist/headwater /usr/local/bin/headwater
-# A new volume has the owner of what it covers.
-COPY --from=build --chown=nonroot:nonroot /data /data
+# A new volume has the owner and the mode of /data, so any user id can write to it.
+COPY --from=build --chown=nonroot:nonroot /volume /
 VOLUME /data
 EXPOSE 4437
 # IPv4 and, where the host has it, IPv6.

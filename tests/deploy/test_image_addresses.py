@@ -4,8 +4,10 @@ Each test has a network of its own, with loopback as its only interface.
 """
 
 import http.client
+import json
 import os
 import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -30,7 +32,7 @@ class Addresses(unittest.TestCase):
         self.addCleanup(network.leave)
 
     def assert_serves(self, url, hosts, wrapper=()):
-        variables, _program, arguments = image()
+        variables, program, arguments = image()
         variables["HEADWATER_DATA_DIR"] = self.enterContext(tempfile.TemporaryDirectory())
         variables["HEADWATER_ROOT_KEY"] = "k" * 32
         options = {"env": variables, "stdout": subprocess.PIPE, "text": True}
@@ -44,7 +46,10 @@ class Addresses(unittest.TestCase):
             self.addCleanup(connection.close)
             connection.request("GET", "/-/readyz")
             self.assertEqual(connection.getresponse().status, 200)
-        check = subprocess.run([BINARY, "check"], timeout=GUARD_SECONDS, **options)
+        dockerfile = (ROOT / "deploy/Dockerfile").read_text()
+        health = json.loads(re.search(r"^HEALTHCHECK .* CMD (.*)", dockerfile, re.M)[1])
+        self.assertEqual(health[0], program)
+        check = subprocess.run([BINARY, *health[1:]], timeout=GUARD_SECONDS, **options)
         self.assertEqual(check.stdout, "ready\n")
 
     def test_it_serves_ipv4_and_ipv6_also_where_sockets_default_to_ipv6_only(self):

@@ -29,7 +29,7 @@ LEAST = {
     "rootKey": {"existingSecret": "root"},
     "store": {"url": "s3://bucket/prefix"},
 }
-TERM = {"topologyKey": "rack"}
+TERM = {"topologyKey": "rack", "labelSelector": {"matchLabels": {"team": "streams"}}}
 MOST = {
     "image": "headwater:1",
     "imagePullPolicy": "Always",

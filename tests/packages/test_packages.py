@@ -182,14 +182,15 @@ class Container(Debian):
             match instruction, *text.split():
                 case "ARG", "TARGETARCH":
                     self.environment[text] = self.type("dpkg --print-architecture").strip()
-                case "WORKDIR", folder:
-                    self.type(f"mkdir -p /build{folder}")
+                case "ADD", archive, to:
+                    self.type(f"mkdir -p /build{to}; tar -xf {context}/{archive} -C /build{to}")
                 case "COPY", source, to:
                     self.type(f"mkdir -p $(dirname /build{to}); cp {context}/{source} /build{to}")
                 case "COPY", "--from=build", source, to:
                     self.type(f"cp /build{source} {to}")
                 case "COPY", "--from=build", "--chown=nonroot:nonroot", source, to:
-                    self.type(f"cp -r /build{source} {to}; chown {self.NONROOT} {to}")
+                    self.type(f"chown -R {self.NONROOT} /build{source}")
+                    self.type(f"cp -a /build{source}/* {to}")
                 case "ENV", setting:
                     self.environment.update([setting.replace("[::]", "127.0.0.1").split("=")])
                 case "ENTRYPOINT" | "CMD", *_:
@@ -202,7 +203,7 @@ class Container(Debian):
         wheel = next(self.dist.glob("*.whl"))
         if int(re.search(r"manylinux_2_(\d+)", wheel.name)[1]) > self.GLIBC_MINOR:
             self.skipTest("the binary needs a newer glibc than the image has")
-        build, export, run = terminal.block(PAGE, "docker build")
+        build, export, run, _wait = terminal.block(PAGE, "docker build")
         (name,) = re.findall(r"-e (\w+)", run)
         self.environment[name] = self.on_host(f"{export}; printf %s ${name}")
         with self.timed("image context"):
