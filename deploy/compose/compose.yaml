@@ -3,7 +3,7 @@ name: headwater
 
 # The image sets the listen address, the data directory and --auth.
 x-settings: &settings
-  HEADWATER_DURABLE_IN: ${HEADWATER_DURABLE_IN:?set it in .env, for example to s3://BUCKET/PREFIX}
+  HEADWATER_DURABLE_IN: ${HEADWATER_DURABLE_IN:?set it in .env, for example to s3://S3_BUCKET/PREFIX}
   HEADWATER_ROOT_KEY: ${HEADWATER_ROOT_KEY:?set it in .env, from openssl rand -hex 32}
   # HAProxy is one of them, so its clients get compression and are limited by their own address.
   HEADWATER_TRUSTED_PROXIES: 10.44.37.0/24
@@ -50,6 +50,8 @@ services:
 
   balancer:
     image: haproxy:3.2
+    # After the image's SIGUSR1, HAProxy refuses new clients while it waits for live readers.
+    stop_signal: SIGTERM
     restart: unless-stopped
     ports: ["127.0.0.1:4437:4437"]
     networks: { default: { ipv4_address: 10.44.37.10 } }

@@ -26,7 +26,7 @@ rootKey:
   value: ""
 
 store:
-  # Required. s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
+  # Required. s3://S3_BUCKET/PREFIX, gs://GCS_BUCKET/PREFIX or az://CONTAINER/PREFIX.
   url: ""
   # A Secret whose keys are variables of docs/stores.md, such as AWS_SECRET_ACCESS_KEY.
   existingSecret: ""
@@ -41,13 +41,15 @@ serviceAccountName: ""
 tlsSecret: ""
 
 # Networks whose X-Forwarded-* headers count: those of the ingress and of the nodes themselves.
+# With a NodePort or LoadBalancer Service, also set service.externalTrafficPolicy to Local.
+# Otherwise outside clients arrive from these networks, and can forge their address.
 trustedProxies: []
 
 # Further variables for all nodes, from docs/configuration.md and docs/stores.md. No secrets.
 #   AWS_REGION: eu-central-1
 #   HEADWATER_STORE_DELETE_AFTER: 7d
 # For the new cluster of a split (docs/guides/several-clusters.md), the store.url of the old one:
-#   HEADWATER_SPLIT_FROM: s3://BUCKET/PREFIX
+#   HEADWATER_SPLIT_FROM: s3://S3_BUCKET/PREFIX
 env: {}
 # Secrets and ConfigMaps with further variables, such as { secretRef: { name: NAME } }.
 envFrom: []
@@ -85,6 +87,7 @@ networkPolicy:
     - podSelector: {}
 
 # The same for all nodes, since each can become the owner.
+# Near the memory limit, the cluster refuses new streams with 507.
 resources:
   requests:
     cpu: "1"

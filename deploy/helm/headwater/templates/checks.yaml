@@ -2,7 +2,7 @@
 {{- include "headwater.addDefaults" . }}
 
 {{- $_ := required "set image: build deploy/Dockerfile and push it to your registry" .Values.image }}
-{{- $_ = required "set store.url, for example to s3://BUCKET/PREFIX" .Values.store.url }}
+{{- $_ = required "set store.url, for example to s3://S3_BUCKET/PREFIX" .Values.store.url }}
 
 {{- with .Values.rootKey }}
 {{- $_ = required "set rootKey.existingSecret or rootKey.value" (or .existingSecret .value) }}
