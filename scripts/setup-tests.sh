@@ -2,7 +2,7 @@
 # Installs the libraries and programs of the tests into this checkout, unless they are current:
 # npm packages, a Python environment in .venv, and the programs from conda-forge in .cache.
 #
-#   scripts/setup-tests.sh          all of them
+#   scripts/setup-tests.sh          all but `engines`, which needs root and 2 GB
 #   scripts/setup-tests.sh PART...  only these
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -35,6 +35,25 @@ from_conda() {
     --override-channels --channel conda-forge --file "$1"
 }
 
+# A Debian 13 system in a folder, from the mirror that this system uses.
+from_debian() {
+  local mirror
+  # shellcheck disable=SC2016 # apt expands it.
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)
+  mkdir -p "$2"
+  unshare --mount --pid --fork --mount-proc mmdebstrap --quiet --variant=apt \
+    --dpkgopt=force-unsafe-io --include="$(paste -sd, "$1")" trixie "$2" ${mirror:+"$mirror"}
+}
+
+engines() {
+  if [ "$EUID" = 0 ] && command -v mmdebstrap >/dev/null; then
+    install debian tests/engines/debian-packages.txt .cache/engines/debian
+    conda_packages tests/engines/conda-packages.txt .cache/engines/conda
+  else
+    echo "warning: without root and mmdebstrap, the container engines are not installed" >&2
+  fi
+}
+
 npm_packages() {
   if ! node -e "process.exit(parseInt(process.versions.node) >= $NODE_MAJOR ? 0 : 1)"; then
     echo "error: please install Node $NODE_MAJOR or newer, with npm" >&2
@@ -58,6 +77,7 @@ for part; do
     conformance) npm_packages conformance ;;
     deploy) conda_packages tests/deploy/conda-packages.txt .cache/deploy ;;
     editing | identity | import | injection | runtimes) npm_packages "tests/$part" ;;
+    engines) engines ;;
     lint | stock)
       npm_packages "tests/$part"
       conda_packages "tests/$part/conda-packages.txt" ".cache/$part"

@@ -1,0 +1,26 @@
+"""The commands of the manual, as they stand there."""
+
+import pathlib
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path[1:1] = [str(ROOT / "tests/docs"), str(ROOT / "tests/packages")]
+
+import production  # noqa: E402
+import terminal  # noqa: E402
+
+INSTALL = "docs/install.md"
+GUIDE = "docs/guides/three-nodes.md"
+
+block = terminal.block
+operations = production.operations
+
+
+def script(page, first):
+    """The block that begins with `first`."""
+    return "\n".join(block(page, first))
+
+
+def chart_values():
+    (values,) = terminal.code_blocks(GUIDE, "yaml")
+    return values

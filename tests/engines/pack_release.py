@@ -1,0 +1,41 @@
+"""usage: pack_release.py BINARY FOLDER
+
+Writes the last release's deploy/ to FOLDER, with its Debian package and image context in dist/.
+Its own script packs them. The other packages are left out, since a debug binary is too large.
+"""
+
+import pathlib
+import subprocess
+import sys
+import tempfile
+from importlib.machinery import SourceFileLoader
+from types import ModuleType
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/released"))
+
+from releases import RELEASES  # noqa: E402
+
+
+def pack(checkout, program):
+    package = sys.modules["package"] = ModuleType("package")
+    package.__file__ = str(checkout / "scripts/package")
+    SourceFileLoader("package", package.__file__).exec_module(package)
+    # Cargo would download the dependencies of that version for their licences.
+    package.read_licenses = lambda: ""
+    with tempfile.TemporaryDirectory() as work:
+        stripped = pathlib.Path(work, "headwater")
+        subprocess.run(["strip", "-o", stripped, program], check=True)
+        release = package.read_release(stripped, stripped.parent, checkout / "dist")
+        binary = package.read_binary(stripped)
+        package.pack_image_context(release, [binary])
+        package.pack_deb(release, binary)
+
+
+if __name__ == "__main__":
+    folder = pathlib.Path(sys.argv[2])
+    folder.mkdir()
+    commit = list(RELEASES.values())[-1]
+    files = subprocess.check_output(["git", "archive", commit, "deploy", "scripts"], cwd=ROOT)
+    subprocess.run(["tar", "-xC", folder], input=files, check=True)
+    pack(folder, sys.argv[1])
