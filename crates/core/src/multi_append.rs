@@ -137,6 +137,7 @@ pub fn decide(
     over_quota: QuotaCheck<'_>,
 ) -> Result<MultiDecision, ShardNo> {
     let mut draft = Draft {
+        appends,
         view,
         now,
         over_quota,
@@ -179,6 +180,7 @@ pub fn decide(
 
 /// Entries that are decided, but not applied yet.
 struct Draft<'a> {
+    appends: &'a [StreamAppend],
     view: &'a View<'a>,
     now: Now,
     over_quota: QuotaCheck<'a>,
@@ -221,7 +223,7 @@ impl Draft<'_> {
     fn decide(&self, append: &StreamAppend, changed: &mut Changed) -> Result<Decision, Undecided> {
         let (shard, now) = (self.view.shard(append.shard)?, self.now);
         let state = if changed.copy.is_some() || !changed.unapplied.is_empty() {
-            changed.state(shard, &append.name, &self.group)
+            changed.state(shard, &append.name, self)
         } else if let Some(create) = &append.create
             && shard.live(&append.name, now).is_err()
         {
@@ -238,16 +240,18 @@ impl Draft<'_> {
 }
 
 impl Changed {
-    /// The stream `name` of `shard` after the entries of `group`.
-    fn state(&mut self, shard: &State, name: &StreamName, group: &[Logged]) -> &State {
+    /// The stream `name` of `shard` after the entries of `draft`.
+    fn state(&mut self, shard: &State, name: &StreamName, draft: &Draft<'_>) -> &State {
         let copy = self.copy.get_or_insert_with(|| {
             let mut copy = Box::new(State::new(shard.shard));
             if let Some(stream) = shard.find(name) {
-                copy.streams.insert(stream.clone());
+                let own = draft.appends.iter().filter(|append| append.name == *name);
+                let ids = own.filter_map(|append| Some(&*append.append().producer.as_ref()?.id));
+                copy.streams.insert(stream.copy_for_appends(ids));
             }
             copy
         });
-        for Logged { entry, .. } in &group[std::mem::take(&mut self.unapplied)] {
+        for Logged { entry, .. } in &draft.group[std::mem::take(&mut self.unapplied)] {
             if entry.stream().is_some_and(|id| id.shard() == shard.shard) {
                 copy.apply(entry);
             }

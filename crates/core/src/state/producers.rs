@@ -26,6 +26,9 @@ const NO_BATCH: RecordRange = RecordRange { start: Record(0), next: Record(0) };
 /// Up to this many producers are in an array of their exact size.
 const FEW_MAX: usize = 16;
 
+/// The most producers that a partial copy has for one append.
+const COPIED_AN_APPEND: usize = 3;
+
 /// The memory of a producer without its id, in that array and in the trees of [`Many`].
 const FEW_BYTES: usize = 80;
 const MANY_BYTES: usize = 200;
@@ -65,6 +68,10 @@ pub(crate) struct Many {
     id_bytes: usize,
     /// What `by_id` has for [`LAST_FORGOTTEN`]. Each new producer of a full stream needs it.
     last_forgotten: Option<ProducerState>,
+    /// How many producers a [partial copy](Producers::partial_copy) only counts.
+    omitted: usize,
+    /// How many of those are temporary.
+    omitted_temporary: usize,
 }
 
 pub(crate) fn is_temporary(id: &str) -> bool {
@@ -76,7 +83,7 @@ impl Producers {
     pub(crate) fn len(&self) -> usize {
         let entries = match self {
             Self::Few(few) => few.len(),
-            Self::Many(many) => many.by_id.len(),
+            Self::Many(many) => many.by_id.len() + many.omitted,
         };
         entries - usize::from(self.last_forgotten().is_some())
     }
@@ -85,7 +92,7 @@ impl Producers {
     pub(crate) fn temporary_count(&self) -> usize {
         match self {
             Self::Few(few) => few.iter().filter(|(id, _)| is_real_temporary(id)).count(),
-            Self::Many(many) => many.temporary.len(),
+            Self::Many(many) => many.temporary.len() + many.omitted_temporary,
         }
     }
 
@@ -152,6 +159,26 @@ impl Producers {
             Self::Few(_) => self.get(LAST_FORGOTTEN).map(|(_, state)| state),
             Self::Many(many) => many.last_forgotten.as_ref(),
         }
+    }
+
+    /// A copy that is enough to decide one append for each of `ids`. Such an append needs its own
+    /// producer, and forgets or renews at most one of those that are idle longest.
+    pub(crate) fn partial_copy<'a>(&self, ids: impl Iterator<Item = &'a str>) -> Self {
+        let Self::Many(many) = self else { return self.clone() };
+        let ids: Vec<_> = ids.chain([LAST_FORGOTTEN]).collect();
+        if self.len() <= FEW_MAX + COPIED_AN_APPEND * ids.len() {
+            return self.clone();
+        }
+        let oldest =
+            many.temporary.iter().take(ids.len()).chain(many.others.iter().take(ids.len()));
+        let oldest = oldest.filter_map(|idle| self.get(&idle.id));
+        let mut copy = Box::<Many>::default();
+        for (id, state) in oldest.chain(ids.iter().filter_map(|id| self.get(id))) {
+            copy.insert(id, *state);
+        }
+        copy.omitted = many.by_id.len() - copy.by_id.len();
+        copy.omitted_temporary = many.temporary.len() - copy.temporary.len();
+        Self::Many(copy)
     }
 
     /// Raises [`Self::forgotten_until`] to `at`.
@@ -316,6 +343,45 @@ mod tests {
             prop_assert_eq!(matches!(producers, Producers::Many(_)), map.len() > FEW_MAX);
             if map.len() > FEW_MAX {
                 prop_assert_eq!(producers.oldest_other(), by_idleness(false).pop_first());
+            }
+        }
+    }
+
+    /// Renews `id`, or adds it in the place of the producer that is idle longest. Returns all that
+    /// the decision on such an append can see.
+    fn append(producers: &mut Producers, id: &Arc<str>) -> String {
+        let known = producers.get(id).map(|(_, state)| *state);
+        let oldest = [producers.temporary().next(), producers.oldest_other()];
+        let counts = [producers.len(), producers.temporary_count()];
+        let seen = format!("{known:?} {oldest:?} {counts:?} {:?}", producers.forgotten_until());
+        if let Some(idle) = oldest.into_iter().flatten().min().filter(|_| known.is_none()) {
+            producers.remove(&idle.id);
+            producers.note_forgotten(idle.since);
+        }
+        producers.insert(id, ProducerState { epoch: 0, seq: 1, at: NodeTime(9), last: NO_BATCH });
+        seen
+    }
+
+    proptest! {
+        #[test]
+        fn appends_see_the_same_in_a_partial_copy(
+            times in prop::collection::vec(0..10u64, 60),
+            temporary in 0..90usize,
+            numbers in prop::collection::vec(0..90usize, 0..12),
+        ) {
+            let prefix = |no| if no < temporary { TEMPORARY_PREFIX } else { "k" };
+            let id = |no| Arc::<str>::from(format!("{}{no}", prefix(no)));
+            let mut whole = Producers::default();
+            whole.note_forgotten(NodeTime(1));
+            for (no, at) in times.into_iter().map(NodeTime).enumerate() {
+                whole.insert(&id(no), ProducerState { epoch: 0, seq: 0, at, last: NO_BATCH });
+            }
+            let ids: Vec<_> = numbers.into_iter().map(id).collect();
+            let mut copy = whole.partial_copy(ids.iter().map(|id| &**id));
+            let copied = copy.range(Bound::Unbounded).count();
+            prop_assert!(copied <= COPIED_AN_APPEND * (ids.len() + 1));
+            for id in &ids {
+                prop_assert_eq!(append(&mut copy, id), append(&mut whole, id));
             }
         }
     }

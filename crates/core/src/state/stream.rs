@@ -236,6 +236,21 @@ impl Stream {
         self.extra.as_ref().map_or(0, |extra| extra.producers.len())
     }
 
+    /// A copy that is enough to decide appends: any without a producer, and one for each of `ids`.
+    pub(crate) fn copy_for_appends<'a>(&'a self, ids: impl Iterator<Item = &'a str>) -> Self {
+        let extra = self.extra.as_deref().map(|extra| {
+            Box::new(Extra {
+                life: extra.life.clone(),
+                producers: extra.producers.partial_copy(ids.chain(extra.closed_by.as_deref())),
+                closed_by: extra.closed_by.clone(),
+                attributes: extra.attributes.clone(),
+                history: extra.history.clone(),
+                rare: extra.rare.clone(),
+            })
+        });
+        Self { name: self.name.clone(), content: self.content.clone(), extra, ..*self }
+    }
+
     /// Whether any fork still needs bytes of this stream.
     pub fn has_forks(&self) -> bool {
         self.rare().is_some_and(|rare| !rare.forks.is_empty())
