@@ -127,6 +127,14 @@ impl Checkpoints {
         backlog >= bytes.max(replay_bytes_max) || self.log.store.has_many_log_files(bytes)
     }
 
+    /// Whether checkpoints still write less than the log, with one after `log_bytes`. If their size
+    /// has raised the replay limit, the usual ones write that much already.
+    pub(super) fn allows_another_after(&self, log_bytes: u64) -> bool {
+        let Options { replay_bytes_max, is_replay_adaptive, .. } = *self.log.store.options();
+        let bytes = self.estimated_bytes();
+        bytes <= log_bytes && (bytes < replay_bytes_max || !is_replay_adaptive)
+    }
+
     /// About how many bytes a checkpoint of all shards would have.
     pub(super) fn estimated_bytes(&self) -> u64 {
         let before = self.checkpointed_streams.load(Ordering::Relaxed);
@@ -162,9 +170,21 @@ impl Checkpoints {
         match selection {
             LogSelection::Selected => {}
             LogSelection::NeedsEnd(lsn) => _ = self.writer.end_log_file(lsn, usage),
-            LogSelection::NeedsCheckpoint => self.start_unless_pending()?,
+            LogSelection::NeedsCheckpoint => self.cover_durable_log()?,
         }
         Ok(selection)
+    }
+
+    /// Unless one is in progress, starts a checkpoint that covers all durable groups. A usual one
+    /// covers less if a long unchanged shard gets a write meanwhile.
+    fn cover_durable_log(&self) -> Result<(), Error> {
+        let durable = self.log.store.durable();
+        if self.start_next()?
+            && let Some(pending) = &mut *self.pending.lock()
+        {
+            pending.images.covered = durable;
+        }
+        Ok(())
     }
 
     /// Starts a checkpoint that has all entries so far. Returns false while an earlier one runs.

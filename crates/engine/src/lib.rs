@@ -24,11 +24,11 @@ pub mod digest;
 mod disk_space;
 mod distribute;
 mod durable;
+mod early_compaction;
 mod error;
 mod expiry;
 mod feed;
 mod fork_holds;
-mod idle_compaction;
 mod inspect;
 mod lease;
 mod listing;
@@ -104,7 +104,7 @@ use blob_uses::BlobUses;
 use changes::RecentChanges;
 use clock::{Clock, NodeClock};
 use disk_space::DiskSpace;
-use idle_compaction::IdleCompaction;
+use early_compaction::EarlyCompaction;
 use log::PostCommit;
 use shards::Shards;
 
@@ -148,7 +148,7 @@ pub struct Engine {
     remote: Option<Remote>,
     was_prepared: bool,
     recent_changes: RecentChanges,
-    idle_compaction: IdleCompaction,
+    early_compaction: EarlyCompaction,
     disk_space: DiskSpace,
     splitting: split::Splitting,
     orders: Mutex<scan::Orders>,

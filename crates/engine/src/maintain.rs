@@ -30,7 +30,7 @@ impl Engine {
         busy |= self.blob_uses.remove_unused(self.log.store.blobs());
         let Self { log, checkpoints, .. } = self;
         busy |= log.store.attempt(Task::Checkpoint, || {
-            Ok(checkpoints.step()? || self.idle_compaction.step(now.node, log, checkpoints)?)
+            Ok(checkpoints.step()? || self.early_compaction.step(now.node, log, checkpoints)?)
         })?;
         busy |= self.maintain_split()?;
         busy |= self.disk_space.step(now.node, log, checkpoints)?;

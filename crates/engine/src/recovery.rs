@@ -23,7 +23,7 @@ use super::changes::RecentChanges;
 use super::clock::NodeClock;
 use super::deletions::{OldestDeletion, earlier};
 use super::disk_space::DiskSpace;
-use super::idle_compaction::IdleCompaction;
+use super::early_compaction::EarlyCompaction;
 use super::log::PostCommit;
 use super::shard::Shard;
 use super::shards::Shards;
@@ -158,7 +158,7 @@ pub(super) fn open(
         log: log(),
         orders: Mutex::default(),
         splitting: Splitting::default(),
-        idle_compaction: IdleCompaction::default(),
+        early_compaction: EarlyCompaction::default(),
         disk_space: DiskSpace::new(node_clock.now().node, &the_log, oldest_deletion.is_some()),
         was_prepared: matches!(derivation, Derivation::Prepared(_)),
         remote,

@@ -96,6 +96,13 @@ impl Node {
         }
     }
 
+    /// Does one step of background work, which takes half a second.
+    pub(crate) fn step(&self) {
+        self.engine.maintain().unwrap();
+        self.engine.commit().unwrap();
+        self.clock.pass(500);
+    }
+
     /// Lets others use or free disk space.
     pub(crate) fn leave_free(&self, bytes: u64) {
         let used = self.disk.capacity().unwrap() - self.disk.available().unwrap();

@@ -23,6 +23,8 @@ pub struct CheckpointWriter {
     images: Vec<(ShardNo, Lsn, BlockRef)>,
     /// Replaces those of the manifest. They must include all deletions in the images.
     pub deletions: Option<Deletions>,
+    /// A durable group up to which the newest image of each shard has all entries.
+    pub covered: Lsn,
 }
 
 impl CheckpointWriter {
@@ -35,7 +37,7 @@ impl CheckpointWriter {
     ) -> Result<Self> {
         let mut file = BackgroundFile::create(disk, log, path(number))?;
         file.write(&header(number, directory_id))?;
-        Ok(Self { number, file, images: Vec::new(), deletions: None })
+        Ok(Self { number, file, images: Vec::new(), deletions: None, covered: Lsn::ZERO })
     }
 
     /// Adds the image of `shard`, which includes all its entries up to `lsn`.

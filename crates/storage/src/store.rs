@@ -153,6 +153,8 @@ pub struct Store<T> {
     allocator: Arc<Allocator>,
     allocation_timeout: AllocationTimeout,
     backlog: Arc<ReplayBacklog>,
+    /// The number of entries with data since the start.
+    appends: AtomicU64,
     log_writer: LogWriter<T>,
     /// Held during a commit: the file with the newest frame.
     committing: Mutex<FileNo>,

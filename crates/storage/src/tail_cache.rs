@@ -11,13 +11,16 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use headwater_format::log_file::FileNo;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 
 /// Shorter frames are not counted as shared.
 const SHARED_BYTES_MIN: usize = 64 << 10;
 
 /// The maximum number of bytes that one read copies while too many frames are shared.
 const COPIED_BYTES_MAX: usize = 64 << 10;
+
+/// The most frames that are removed at a time. Commits wait meanwhile.
+const REMOVED_FRAMES_MAX: usize = 256;
 
 /// The content of the tail cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,8 +29,6 @@ pub struct CachedLogs {
     pub last: FileNo,
     /// The bytes of all frames.
     pub bytes: u64,
-    /// The number of their entries with data.
-    pub appends: usize,
 }
 
 /// Frames in log order. The oldest are removed when the total exceeds `bytes_max`.
@@ -40,7 +41,6 @@ pub(crate) struct TailCache {
 struct Frames {
     queue: VecDeque<CachedFrame>,
     bytes: u64,
-    appends: usize,
     /// Frames that have left the cache while readers were using parts of them.
     shared: Vec<Bytes>,
     shared_bytes: u64,
@@ -50,7 +50,6 @@ struct CachedFrame {
     file_no: FileNo,
     position: u64,
     bytes: Bytes,
-    appends: usize,
 }
 
 /// Moves forward through the two slices of the queue.
@@ -69,17 +68,10 @@ impl TailCache {
 
     /// Adds the frame at `position` of file `file_no`, and removes the oldest ones above the limit.
     /// Returns one of the removed frames, so that its memory can be reused.
-    pub(crate) fn push(
-        &self,
-        file_no: FileNo,
-        position: u64,
-        bytes: Bytes,
-        appends: usize,
-    ) -> Option<Bytes> {
+    pub(crate) fn push(&self, file_no: FileNo, position: u64, bytes: Bytes) -> Option<Bytes> {
         let mut frames = self.frames.write();
         frames.bytes += bytes.len() as u64;
-        frames.appends += appends;
-        frames.queue.push_back(CachedFrame { file_no, position, bytes, appends });
+        frames.queue.push_back(CachedFrame { file_no, position, bytes });
         let mut gone = None;
         while frames.bytes > self.bytes_max {
             gone = frames.remove_oldest().or(gone);
@@ -93,12 +85,18 @@ impl TailCache {
     /// Removes the frames of the files before `file_no`.
     pub(crate) fn remove_before(&self, file_no: FileNo) {
         let mut frames = self.frames.write();
+        let mut removed = Vec::new();
         while frames.queue.front().is_some_and(|oldest| oldest.file_no < file_no) {
-            frames.remove_oldest();
+            removed.push(frames.remove_oldest());
+            if removed.len() == REMOVED_FRAMES_MAX {
+                RwLockWriteGuard::unlocked_fair(&mut frames, || removed.clear());
+            }
         }
         // The queue takes as much memory as small frames do.
         let capacity = 2 * frames.queue.len();
         frames.queue.shrink_to(capacity);
+        // Before the last frames are freed.
+        drop(frames);
     }
 
     /// Frees frames that have left the cache and have no readers.
@@ -151,8 +149,8 @@ impl TailCache {
 
     /// What the cache has. `None` if it is empty.
     pub(crate) fn content(&self) -> Option<CachedLogs> {
-        let Frames { queue, bytes, appends, .. } = &*self.frames.read();
-        Some(CachedLogs { last: queue.back()?.file_no, bytes: *bytes, appends: *appends })
+        let Frames { queue, bytes, .. } = &*self.frames.read();
+        Some(CachedLogs { last: queue.back()?.file_no, bytes: *bytes })
     }
 
     /// The file of the oldest frame in the cache.
@@ -163,6 +161,11 @@ impl TailCache {
     /// The file of the oldest frame in the cache, and its position there.
     pub(crate) fn oldest_frame(&self) -> Option<(FileNo, u64)> {
         self.frames.read().queue.front().map(|held| (held.file_no, held.position))
+    }
+
+    /// The same for the newest frame.
+    pub(crate) fn newest_frame(&self) -> Option<(FileNo, u64)> {
+        self.frames.read().queue.back().map(|held| (held.file_no, held.position))
     }
 }
 
@@ -205,8 +208,7 @@ impl<'a> Cursor<'a> {
 impl Frames {
     /// Removes the oldest frame. Returns it, unless it counts as shared.
     fn remove_oldest(&mut self) -> Option<Bytes> {
-        let CachedFrame { bytes: oldest, appends, .. } = self.queue.pop_front()?;
-        self.appends -= appends;
+        let oldest = self.queue.pop_front()?.bytes;
         self.bytes -= oldest.len() as u64;
         if oldest.len() < SHARED_BYTES_MIN || oldest.is_unique() {
             return Some(oldest);
@@ -236,9 +238,9 @@ mod tests {
     #[test]
     fn the_newest_frames_are_found_by_file_and_position() {
         let tail_cache = TailCache::new(30);
-        tail_cache.push(1, 50, Bytes::from_static(b"0123456789"), 1);
-        tail_cache.push(1, 60, Bytes::from_static(b"abcdefghij"), 1);
-        tail_cache.push(2, 50, Bytes::from_static(b"ABCDEFGHIJ"), 1);
+        tail_cache.push(1, 50, Bytes::from_static(b"0123456789"));
+        tail_cache.push(1, 60, Bytes::from_static(b"abcdefghij"));
+        tail_cache.push(2, 50, Bytes::from_static(b"ABCDEFGHIJ"));
         assert_eq!(tail_cache.get(1, 52, 3).as_deref(), Some(&b"234"[..]));
         assert_eq!(tail_cache.get(1, 60, 10).as_deref(), Some(&b"abcdefghij"[..]));
         assert_eq!(tail_cache.get(2, 59, 1).as_deref(), Some(&b"J"[..]));
@@ -246,20 +248,20 @@ mod tests {
             assert_eq!(tail_cache.get(file_no, position, len), None, "{file_no} {position} {len}");
         }
         assert!(tail_cache.holds(1, 69) && !tail_cache.holds(1, 70));
-        tail_cache.push(2, 60, Bytes::from_static(b"!"), 1);
+        tail_cache.push(2, 60, Bytes::from_static(b"!"));
         assert_eq!((tail_cache.holds(1, 52), tail_cache.holds(1, 60)), (false, true));
         assert_eq!(tail_cache.oldest_file(), Some(1));
-        assert_eq!(tail_cache.content(), Some(CachedLogs { last: 2, bytes: 21, appends: 3 }));
+        assert_eq!(tail_cache.content(), Some(CachedLogs { last: 2, bytes: 21 }));
     }
 
     #[test]
     fn ranges_are_joined_at_any_distance_if_all_are_cached() {
         let tail_cache = TailCache::new(205);
         for no in 0..200 {
-            tail_cache.push(1, 900 + 2 * no, Bytes::from_static(b"no"), 1);
+            tail_cache.push(1, 900 + 2 * no, Bytes::from_static(b"no"));
         }
         for no in 0..100 {
-            tail_cache.push(2, 50 + 2 * u64::from(no), vec![0, no].into(), 1);
+            tail_cache.push(2, 50 + 2 * u64::from(no), vec![0, no].into());
         }
         assert!(!tail_cache.frames.read().queue.as_slices().1.is_empty(), "the queue wraps");
         for distance in 1..100 {
@@ -276,12 +278,23 @@ mod tests {
     }
 
     #[test]
+    fn any_number_of_frames_before_a_file_is_removed() {
+        let tail_cache = TailCache::new(u64::MAX);
+        for position in 0..=2 * REMOVED_FRAMES_MAX as u64 {
+            tail_cache.push(1, position, Bytes::from_static(b"a"));
+        }
+        tail_cache.push(2, 50, Bytes::from_static(b"bc"));
+        tail_cache.remove_before(2);
+        assert_eq!(tail_cache.content(), Some(CachedLogs { last: 2, bytes: 2 }));
+    }
+
+    #[test]
     fn a_cleared_cache_is_empty_and_accepts_new_frames() {
         let tail_cache = TailCache::new(10);
-        tail_cache.push(1, 50, Bytes::from_static(b"01234"), 1);
+        tail_cache.push(1, 50, Bytes::from_static(b"01234"));
         tail_cache.clear();
         assert_eq!((tail_cache.get(1, 50, 1), tail_cache.oldest_file()), (None, None));
-        tail_cache.push(2, 50, Bytes::from_static(b"0123456789"), 1);
+        tail_cache.push(2, 50, Bytes::from_static(b"0123456789"));
         assert_eq!(
             (tail_cache.get(2, 59, 1).as_deref(), tail_cache.oldest_file()),
             (Some(&b"9"[..]), Some(2))
@@ -292,8 +305,7 @@ mod tests {
     fn evicted_frames_that_readers_share_are_bounded() {
         let len = u32::try_from(SHARED_BYTES_MIN).unwrap();
         let tail_cache = TailCache::new(2 * u64::from(len));
-        let push =
-            |no| tail_cache.push(1, u64::from(no * len), vec![7; SHARED_BYTES_MIN].into(), 1);
+        let push = |no| tail_cache.push(1, u64::from(no * len), vec![7; SHARED_BYTES_MIN].into());
         let get = |no: u32, part| tail_cache.get(1, no * len, part);
         push(0);
         let whole = get(0, len).unwrap();
@@ -314,7 +326,7 @@ mod tests {
     #[test]
     fn a_frame_larger_than_the_cache_leaves_it_empty() {
         let tail_cache = TailCache::new(4);
-        tail_cache.push(1, 50, Bytes::from_static(b"01234"), 1);
+        tail_cache.push(1, 50, Bytes::from_static(b"01234"));
         assert_eq!((tail_cache.get(1, 50, 1), tail_cache.oldest_file()), (None, None));
     }
 }

@@ -1,6 +1,8 @@
 //! Commits: a frame first becomes durable, then readable, and only then counts as durable for other
 //! threads.
 
+use std::sync::atomic::Ordering;
+
 use bytes::Bytes;
 use headwater_core::ids::{Lsn, NodeTime};
 use headwater_format::error::{Error, Result};
@@ -100,7 +102,8 @@ impl<T: Send> Store<T> {
             self.location.note_checked(FileRef::log(file.no), position..position + len);
         }
         self.backlog.add(last, len);
-        if let Some(gone) = self.tail_cache.push(file.no, position, share(bytes), placed.len()) {
+        self.appends.fetch_add(placed.len() as u64, Ordering::Relaxed);
+        if let Some(gone) = self.tail_cache.push(file.no, position, share(bytes)) {
             self.log_writer.recycle(gone);
         }
         let added = self.location.add_frame(&file, summary, &placed);

@@ -2,7 +2,7 @@
 //!
 //! - Log files are compacted into segments in batches. They must be outside of the tail cache and
 //!   covered by the checkpoint.
-//! - The engine [selects](super::selection) smaller batches when it is idle or short of space.
+//! - The engine [selects](super::selection) smaller batches, and files in the tail cache.
 //! - Segments that are not final are [merged](super::merges) when a level has several.
 //! - Files in which a [survey](super::survey) has found enough unneeded data are rewritten.
 //! - A [purge](super::purge) selects further files.
@@ -261,7 +261,10 @@ impl<T: Send> Store<T> {
         }
         self.location.replace_segments(&replaced, &written);
         let logs = inputs.iter().filter(|file_ref| file_ref.segment.is_none());
-        self.location.retire(&logs.map(|file_ref| file_ref.file_no).collect());
+        let logs: BTreeSet<_> = logs.map(|file_ref| file_ref.file_no).collect();
+        self.location.retire(&logs);
+        // Lookups prefer an index in memory, so that has to go before its file can.
+        self.release_logs_before(logs.last().map_or(0, |last| last + 1));
         self.epochs.retire(inputs.iter().copied().map(retired));
         state.compacting.forget(&inputs);
         state.compacting.note_segments(&state.manifest);
@@ -336,7 +339,8 @@ impl<T: Send> Store<T> {
         let hot = self.tail_cache.oldest_file().unwrap_or(FileNo::MAX);
         let ready = state.manifest.files.iter().filter(|(no, indexed)| {
             let is_readable = !state.compacting.unreadable.contains(&FileRef::log(*no));
-            indexed.last_lsn <= saved && *no < hot && is_readable
+            let is_due = *no < hot || *no <= state.compacting.last_selected;
+            indexed.last_lsn <= saved && is_due && is_readable
         });
         ready.map(|(no, indexed)| (*no, indexed.len)).collect()
     }

@@ -239,6 +239,7 @@ impl<T: Send> Store<T> {
                 tail_cache: Arc::clone(&tail_cache),
             }),
             epochs: Arc::new(EpochGuards::default()),
+            appends: AtomicU64::new(0),
             freed: AtomicU64::new(0),
             has_deletions: AtomicBool::new(false),
             allocation_timeout: AllocationTimeout::new(options.allocation_timeout),

@@ -1,10 +1,13 @@
 //! Selects log files for compaction, although they are less than a batch. In a log file or in the
 //! tail cache, a stream that was written beside many others is read one append at a time.
 
+use std::sync::atomic::Ordering;
+
 use headwater_core::ids::Lsn;
 use headwater_format::log_file::FileNo;
 
 use super::Store;
+use super::state::ManifestState;
 use crate::location::FileRef;
 use crate::tail_cache::CachedLogs;
 
@@ -33,6 +36,11 @@ impl<T: Send> Store<T> {
         self.backlog.written()
     }
 
+    /// The number of entries with data since the start.
+    pub fn appends_written(&self) -> u64 {
+        self.appends.load(Ordering::Relaxed)
+    }
+
     /// The bytes of a batch of log files, divided by `divisor`.
     pub fn part_of_batch(&self, divisor: u64) -> u64 {
         BYTES_MIN.max(self.options.compact_bytes / divisor)
@@ -41,6 +49,22 @@ impl<T: Send> Store<T> {
     /// What the tail cache has. `None` if it is empty.
     pub fn cached_logs(&self) -> Option<CachedLogs> {
         self.tail_cache.content()
+    }
+
+    /// Whether the tail cache has frames that a compaction is about to release.
+    pub fn caches_selected_logs(&self) -> bool {
+        let last_selected = self.manifest_state().compacting.last_selected;
+        self.tail_cache.oldest_file().is_some_and(|oldest| oldest <= last_selected)
+    }
+
+    /// The newest log file, or the one before it if the newest has fewer than `bytes_min`.
+    pub fn newest_log(&self, bytes_min: u64) -> Option<FileNo> {
+        let (newest, position) = self.tail_cache.newest_frame().unwrap_or((FileNo::MAX, 0));
+        if position >= bytes_min {
+            return Some(newest);
+        }
+        let indexed = self.location.indexed_files().into_iter().map(|(no, _)| no);
+        indexed.chain(self.location.unindexed_files()).filter(|no| *no < newest).max()
     }
 
     /// The newest log file that the tail cache does not have whole, if the cache lacks enough bytes
@@ -59,8 +83,8 @@ impl<T: Send> Store<T> {
         older.last().filter(|_| bytes >= bytes_min).map(|(no, _)| *no)
     }
 
-    /// Lets [`Store::compact`] replace the log files up to `last`, and removes their frames from
-    /// the tail cache.
+    /// Lets [`Store::compact`] replace the log files up to `last`. Their frames stay in the tail
+    /// cache until then.
     pub fn select_logs(&self, last: FileNo) -> LogSelection {
         let mut state = self.manifest_state();
         let durable = self.durable();
@@ -72,8 +96,23 @@ impl<T: Send> Store<T> {
         if last >= manifest.floor || is_behind {
             return LogSelection::NeedsCheckpoint;
         }
-        self.tail_cache.remove_before(last + 1);
         state.compacting.last_selected = state.compacting.last_selected.max(last);
         LogSelection::Selected
+    }
+
+    /// Releases the selected log files that no compaction reads: unneeded and unreadable ones.
+    pub(super) fn release_skipped_logs(&self, state: &ManifestState) {
+        let ManifestState { manifest, compacting, .. } = state;
+        let mut logs = manifest.files.iter().map(|(no, _)| *no);
+        let next = logs.find(|no| !compacting.unreadable.contains(&FileRef::log(*no)));
+        self.release_logs_before(next.unwrap_or(FileNo::MAX).min(compacting.last_selected + 1));
+    }
+
+    /// Frees the cached frames of the log files before `no`, and the indexes of all uncached ones.
+    pub(super) fn release_logs_before(&self, no: FileNo) {
+        if self.tail_cache.oldest_file().is_some_and(|oldest| oldest < no) {
+            self.tail_cache.remove_before(no);
+        }
+        self.location.evict_indexes(self.tail_cache.oldest_file());
     }
 }

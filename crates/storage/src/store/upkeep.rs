@@ -35,7 +35,7 @@ impl<T: Send> Store<T> {
         self.health.check()?;
         self.end_file_for_mirror();
         self.tail_cache.settle();
-        self.location.evict_indexes(self.tail_cache.oldest_file());
+        self.release_skipped_logs(&state);
         for path in self.allocator.take_skipped() {
             self.remove(&mut state, path);
         }
@@ -126,9 +126,8 @@ impl<T: Send> Store<T> {
             manifest.shards[shard.index()] = ShardRef { lsn: saved, image: Some(*block) };
         }
         for (saved, touched) in manifest.shards.iter_mut().zip(touched.iter()) {
-            if *touched <= saved.lsn {
-                saved.lsn = saved.lsn.max(durable);
-            }
+            let valid = if *touched <= saved.lsn { durable } else { checkpoint.covered };
+            saved.lsn = saved.lsn.max(valid);
         }
         manifest.lsn = durable;
         manifest.newest_time = self.log_writer.newest_time();
