@@ -98,6 +98,8 @@ impl EngineHandle {
             Failure::Refused(
                 Refusal::StreamNotFound | Refusal::StreamDeleted | Refusal::BucketNotFound,
             ) => return failure,
+            // The request may still be held or forwarded.
+            Failure::Refused(refusal) if refusal.is_of_placement() => return failure,
             Failure::Refused(Refusal::Trimmed { stream, .. }) => (Some(*stream), None),
             Failure::Refused(refusal) => (None, refusal.current_tag()),
             Failure::Problem(problem, _) if matches!(problem.status.as_u16(), 400 | 413..=416) => {
