@@ -9,12 +9,15 @@
 //! long walk. In an object store, `search.rs` does that with fewer round trips.
 
 mod bisect;
+mod block;
 mod checked;
 mod download;
+mod handles;
 mod lookup;
 mod query;
 mod search;
 mod segments;
+mod tables;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -37,8 +40,8 @@ use crate::buffer_pool::BufferPool;
 use crate::log::file::LogFile;
 use crate::lru::Lru;
 use crate::mirror::Downloads;
+pub(crate) use block::{IndexedBlock, Layout};
 pub(crate) use download::Miss;
-pub(crate) use lookup::{IndexedBlock, Layout};
 pub(crate) use query::{Blocking, Found, Key, Limit};
 
 /// A file with bytes of streams: log file `file_no`, or the segment that replaces it.
