@@ -8,6 +8,7 @@
 //! *:admin                    everything
 //! ```
 
+mod key_index;
 mod keys;
 mod scope;
 mod template;
@@ -15,6 +16,7 @@ mod template;
 use derive_more::Display;
 
 use crate::ids::{BucketId, StreamName, WallTime};
+pub use key_index::KeyIndex;
 pub use keys::{Key, KeyHash, KeyId};
 pub use scope::{BadScope, SCOPE_BYTES_MAX, SCOPES_MAX, Scope, Scopes};
 pub use template::{Overlap, ScopeTemplate};

@@ -1,14 +1,17 @@
 //! Creates and revokes API keys. They are stored in the log, in the shard of the base namespace.
 
-use std::ops::Bound;
+use std::sync::Arc;
 
-use crate::access::{Key, KeyId, is_over};
+use crate::access::{Key, KeyId};
 use crate::decision::{Decision, Logged, Receipt, Undecided};
 use crate::entry::{Effects, Entry};
 use crate::ids::{BucketId, Lsn};
 use crate::refusal::Refusal;
 use crate::state::{State, View};
 use crate::values::Now;
+
+/// How many expired keys a full table drops at once, unless the new key needs more room.
+const EXPIRED_KEYS_A_GROUP: usize = 256;
 
 pub(crate) fn create(
     view: &View<'_>,
@@ -17,16 +20,17 @@ pub(crate) fn create(
     now: Now,
 ) -> Result<Decision, Undecided> {
     let state = view.shard(KeyId::shard())?;
-    if state.keys.contains_key(&key.id) {
+    if state.key(key.id).is_some() {
         // The id exists already. The caller generates another one.
         return Err(Undecided::Stale);
     }
     let mut group = Vec::new();
-    if state.keys.len() >= keys_max {
+    let excess = (state.keys().len() + 1).saturating_sub(keys_max);
+    if excess > 0 {
         // Expired keys remain visible until their space is needed.
-        let over = state.keys.values().filter(|key| is_over(key.expires_at, now.wall));
-        group.extend(over.map(|key| Entry::KeyRevoked { id: key.id }.into()));
-        if state.keys.len() - group.len() >= keys_max {
+        let expired = state.keys.index().expired(now.wall).take(excess.max(EXPIRED_KEYS_A_GROUP));
+        group.extend(expired.map(|id| Entry::KeyRevoked { id }.into()));
+        if group.len() < excess {
             return Err(Refusal::KeyLimit.into());
         }
     }
@@ -37,8 +41,8 @@ pub(crate) fn create(
 /// The entries that remove all scopes of a deleted bucket from the keys. A later bucket with the
 /// same name may belong to another owner.
 pub(crate) fn forget_bucket(view: &View<'_>, bucket: &BucketId) -> Result<Vec<Logged>, Undecided> {
-    let keys = view.shard(KeyId::shard())?.keys.values();
-    let changed = keys.filter(|key| key.scopes.name(bucket)).map(|key| {
+    let keys = &view.shard(KeyId::shard())?.keys;
+    let changed = keys.index().naming(bucket).filter_map(|id| keys.get(id)).map(|key| {
         let deleted_buckets = [&key.deleted_buckets[..], std::slice::from_ref(bucket)].concat();
         Key { scopes: key.scopes.without(bucket), deleted_buckets, ..key.clone() }
     });
@@ -46,7 +50,7 @@ pub(crate) fn forget_bucket(view: &View<'_>, bucket: &BucketId) -> Result<Vec<Lo
 }
 
 pub(crate) fn revoke(view: &View<'_>, id: KeyId) -> Result<Decision, Undecided> {
-    if !view.shard(KeyId::shard())?.keys.contains_key(&id) {
+    if view.shard(KeyId::shard())?.key(id).is_none() {
         return Err(Refusal::KeyNotFound.into());
     }
     Ok(Decision::Write(vec![Entry::KeyRevoked { id }.into()], Receipt::Done))
@@ -56,18 +60,22 @@ impl State {
     /// All keys that were not revoked, including expired ones, ordered by id. They are in the shard
     /// [`KeyId::shard`].
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &Key> {
-        self.keys.values()
+        self.keys.all().map(Arc::as_ref)
+    }
+
+    /// The same, for work on all of them after the lock of the shard is released.
+    pub fn shared_keys(&self) -> Vec<Arc<Key>> {
+        self.keys.all().cloned().collect()
     }
 
     /// Those of [`Self::keys`] whose ids follow `after`.
     pub fn keys_after(&self, after: Option<KeyId>) -> impl Iterator<Item = &Key> {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
-        self.keys.range((start, Bound::Unbounded)).map(|(_, key)| key)
+        self.keys.after(after)
     }
 
     /// The key with this id.
     pub fn key(&self, id: KeyId) -> Option<&Key> {
-        self.keys.get(&id)
+        self.keys.get(id)
     }
 
     /// The newest entry that added, changed or removed a key.
@@ -76,20 +84,23 @@ impl State {
     }
 
     pub(crate) fn apply_key_created(&mut self, key: &Key) -> Effects {
-        self.keys.insert(key.id, key.clone());
+        self.keys.insert(key.clone());
         Effects::default()
     }
 
     pub(crate) fn apply_key_revoked(&mut self, id: KeyId) -> Effects {
-        self.keys.remove(&id);
+        self.keys.remove(id);
         Effects::default()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
     use super::*;
-    use crate::access::{KeyHash, Scopes};
+    use crate::access::{KeyHash, Scopes, is_over};
     use crate::command::Command;
     use crate::ids::{NodeTime, WallTime};
 
@@ -167,6 +178,65 @@ mod tests {
         // It makes no room if the limit was lowered to the number of the others.
         state.apply(&Entry::KeyCreated(Box::new(Key { expires_at: Some(NOW.wall), ..key(7) })));
         assert_eq!(run(&mut state, &creation(key(99))), Err(Undecided::Refuse(Refusal::KeyLimit)));
+    }
+
+    #[test]
+    fn a_full_table_drops_its_oldest_expired_keys_a_group_at_a_time() {
+        let mut state = State::new(KeyId::shard());
+        for id in 0..1_000 {
+            state.keys.insert(Key { expires_at: Some(WallTime(id % 2)), ..key(id) });
+        }
+        run(&mut state, &Command::CreateKey { key: Box::new(key(1_000)), keys_max: 1_000 })
+            .unwrap();
+        assert_eq!(state.keys().len(), 1_001 - EXPIRED_KEYS_A_GROUP);
+        assert!(state.key(KeyId(1)).is_some() && state.key(KeyId(2)).is_none());
+        // A lower limit needs more than one such group.
+        run(&mut state, &creation(key(1_001))).unwrap();
+        assert_eq!(state.keys().len(), KEYS_MAX);
+    }
+
+    fn any_key() -> impl Strategy<Value = Key> {
+        let scopes = r"((\*|demo2?|/?demo/(a|a\*|\*)):read ){0,3}";
+        (0..10_u64, scopes, prop::option::of(0..10_u64)).prop_map(|(id, scopes, end)| Key {
+            scopes: Scopes::parse(&scopes).unwrap(),
+            expires_at: end.map(WallTime),
+            ..key(id)
+        })
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: RngSeed::Fixed(1),
+            ..ProptestConfig::with_cases(30)
+        })]
+
+        #[test]
+        fn the_index_finds_the_same_keys_as_a_scan(
+            changes in prop::collection::vec((any_key(), 0..20_u64), 30),
+        ) {
+            let bucket = BucketId::parse("demo").unwrap();
+            let mut state = State::new(KeyId::shard());
+            for (created, revoked) in changes {
+                state.keys.insert(created);
+                state.keys.remove(KeyId(revoked));
+            }
+            let naming = state.keys().filter(|key| key.scopes.name(&bucket));
+            prop_assert!(state.keys.index().naming(&bucket).eq(naming.map(|key| key.id)));
+            let mut expired: Vec<_> =
+                state.keys().filter(|key| is_over(key.expires_at, NOW.wall)).collect();
+            expired.sort_by_key(|key| key.expires_at);
+            prop_assert!(state.keys.index().expired(NOW.wall).eq(expired.iter().map(|key| key.id)));
+        }
+    }
+
+    #[test]
+    fn an_image_has_the_keys_of_the_moment_at_which_it_began() {
+        let mut state = State::new(KeyId::shard());
+        state.keys.insert(key(1));
+        let image = state.begin_image();
+        state.keys.remove(KeyId(1));
+        state.keys.insert(key(2));
+        assert!(State::from_image(&image.finish()).unwrap().keys().eq([&key(1)]));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use crate::access::{Key, KeyId};
+use crate::access::KeyId;
 use crate::ids::{BucketId, Lsn, NodeTime, ShardNo, StreamId, StreamName};
 use crate::limits::BucketLimits;
 use crate::refusal::Refusal;
@@ -17,6 +17,7 @@ use crate::values::{Placement, StoredUsage, Subscription, WebhookKey};
 mod boundary;
 mod clock;
 mod image;
+mod key_table;
 mod memory;
 mod names;
 pub(crate) mod producers;
@@ -30,7 +31,8 @@ pub use crate::values::{
 };
 pub(crate) use clock::step as step_clock;
 pub use clock::{CLOCK_STEPS_MAX, CLOCK_TOLERANCE_MS};
-pub use image::{VERSION as IMAGE_VERSION, VERSION_MAX as IMAGE_VERSION_MAX};
+pub use image::{PendingImage, VERSION as IMAGE_VERSION, VERSION_MAX as IMAGE_VERSION_MAX};
+use key_table::KeyTable;
 pub use names::{Listings, Names};
 pub use producers::ProducerState;
 pub use stream::Stream;
@@ -46,7 +48,7 @@ pub struct State {
     /// The counter of the next [`StreamId`] of this shard.
     pub(crate) next_stream: u64,
     /// API keys. They exist only in the shard [`KeyId::shard`].
-    pub(crate) keys: BTreeMap<KeyId, Key>,
+    pub(crate) keys: KeyTable,
     /// The keys that sign webhooks, oldest first, in the same shard.
     pub(crate) webhook_keys: Vec<WebhookKey>,
     /// The steps of the wall clock relative to node time. They exist only in the shard
@@ -148,7 +150,7 @@ impl State {
             streams: Streams::new(),
             buckets,
             next_stream: 0,
-            keys: BTreeMap::new(),
+            keys: KeyTable::default(),
             webhook_keys: Vec::new(),
             clock_steps: Vec::new(),
             placement: None,
@@ -276,7 +278,7 @@ impl State {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{KeyHash, Scopes};
+    use crate::access::{Key, KeyHash, Scopes};
     use crate::content::ContentType;
     use crate::ids::WallTime;
 
@@ -304,7 +306,7 @@ mod tests {
             &|state| state.next_stream = 1,
             &|state| state.streams.insert(stream.clone()),
             &|state| drop(state.buckets.insert(bucket.clone(), Bucket::default())),
-            &|state| drop(state.keys.insert(key.id, key.clone())),
+            &|state| state.keys.insert(key.clone()),
             &|state| state.clock_steps.push(step),
             &|state| state.webhook_keys.push(webhook_key),
         ];

@@ -223,10 +223,10 @@ impl Checkpoints {
             let lsn = shard.applied.max(pending.purged.unwrap_or(Lsn::ZERO));
             let is_whole = pending.whole || pending.purged.is_some();
             if shard.applied > shard.checkpointed || (is_whole && lsn > Lsn::ZERO) {
-                let image = shard.state.image();
+                let image = shard.state.begin_image();
                 let no = shard.state.shard();
                 drop(shard);
-                pending.images.add(no, lsn, &image)?;
+                pending.images.add(no, lsn, &image.finish())?;
                 pending.newest = pending.newest.max(lsn);
                 pending.positions.push((no, lsn));
             }

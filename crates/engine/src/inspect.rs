@@ -131,7 +131,8 @@ impl Engine {
 
     /// The current API keys.
     pub fn keys_now(&self) -> Vec<Key> {
-        self.shards.get(KeyId::shard()).state.keys().cloned().collect()
+        let keys = self.shards.get(KeyId::shard()).state.shared_keys();
+        keys.iter().map(|key| Key::clone(key)).collect()
     }
 
     /// The current state of an API key, if it was not revoked.

@@ -9,6 +9,7 @@
 //! | signed link | `?token=hwl_…` | reading one stream, while its API key is valid and permits it |
 //! | none | | the scopes for anonymous requests |
 
+mod api_keys;
 mod credential_watch;
 mod denied;
 mod jwt;
@@ -19,7 +20,6 @@ mod principal;
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -31,6 +31,7 @@ use http::request::Parts;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
+use api_keys::ApiKeys;
 pub(crate) use credential_watch::CredentialWatch;
 pub(crate) use denied::{Denied, ForbiddenReason, InvalidReason};
 pub use headwater_core::access::{BadScope, LABEL_BYTES_MAX, Scope, ScopeTemplate};
@@ -87,7 +88,7 @@ impl RootKey {
 /// Authenticates requests.
 pub(crate) struct Auth {
     rules: Rules,
-    keys: RwLock<HashMap<KeyId, Arc<Credential>>>,
+    keys: RwLock<ApiKeys>,
     /// Those of `rules`. A standby with an uplink has those of the owner instead.
     root_keys: RwLock<Vec<Arc<Credential>>>,
     jwt: Option<Arc<Jwt>>,
@@ -151,8 +152,10 @@ impl Auth {
     /// older result never replaces a newer one.
     pub(crate) fn reload(&self, read: impl FnOnce() -> Vec<Key>) {
         let mut known = self.keys.write();
-        let stored = read().into_iter().filter(|key| key.id != ROOT);
-        *known = stored.map(|key| (key.id, Arc::new(Credential::of(key)))).collect();
+        *known = ApiKeys::default();
+        for key in read().into_iter().filter(|key| key.id != ROOT) {
+            known.insert(key);
+        }
         drop(known);
         for revoked in &self.keys_revoked {
             revoked.send_replace(());
@@ -163,25 +166,24 @@ impl Auth {
     /// returns `None` if the key was deleted.
     pub(crate) fn reload_one(&self, id: KeyId, read: impl FnOnce() -> Option<Key>) {
         let mut known = self.keys.write();
-        let before = match read().filter(|key| key.id != ROOT) {
-            Some(key) => known.insert(id, Arc::new(Credential::of(key))),
-            None => known.remove(&id),
-        };
+        let was_known = known.remove(id);
+        if let Some(key) = read().filter(|key| key.id != ROOT) {
+            known.insert(key);
+        }
         drop(known);
-        if before.is_some() {
+        if was_known {
             self.key_revoked(id).send_replace(());
         }
     }
 
     /// The ids of the keys whose scopes name a bucket.
     pub(crate) fn naming(&self, bucket: &BucketId) -> Vec<KeyId> {
-        let known = self.keys.read();
-        known.iter().filter(|(_, holder)| holder.scopes.name(bucket)).map(|(id, _)| *id).collect()
+        self.keys.read().index().naming(bucket).collect()
     }
 
-    /// The number of API keys in the table.
-    pub(crate) fn key_count(&self) -> usize {
-        self.keys.read().len()
+    /// The API key that has expired first, if any is expired at `wall`.
+    pub(crate) fn oldest_expired(&self, wall: WallTime) -> Option<KeyId> {
+        self.keys.read().index().expired(wall).next()
     }
 
     /// Authorizes `action` on `subject`, and returns the sender of the request. `wall` is the
@@ -299,7 +301,7 @@ impl Auth {
         let holder = if id == ROOT {
             self.root_keys.read().iter().find(|root| fits(&root.hash)).cloned()
         } else {
-            let holder = self.keys.read().get(&id).cloned();
+            let holder = self.keys.read().get(id).cloned();
             holder.filter(|key| fits(&key.hash))
         };
         holder.filter(|holder| !is_over(holder.expires_at, wall)).ok_or(INVALID)
@@ -308,7 +310,7 @@ impl Auth {
     /// Whether the API key and the signer of the JWT are still valid.
     fn is_valid(&self, key: Option<KeyId>, signer: Option<Signer>) -> bool {
         // The root keys change only with the owner, and that ends all long responses.
-        key.is_none_or(|key| key == ROOT || self.keys.read().contains_key(&key))
+        key.is_none_or(|key| key == ROOT || self.keys.read().get(key).is_some())
             && signer.is_none_or(|signer| self.jwt.as_ref().is_some_and(|jwt| jwt.knows(signer)))
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Bucket, Extra, ProducerState, Rare, State, Stream};
+use crate::access::Key;
 use crate::codec::{Damaged, Decoder, Encoder};
 use crate::content::ContentType;
 use crate::entry::encoding::placement::{put_placement, take_placement};
@@ -66,9 +67,32 @@ const PUBLISH_TIMES: u8 = 64;
 /// The stream has properties, which come last.
 const PROPERTIES: u8 = 128;
 
+/// An image whose API keys are not encoded yet. One shard has all keys, and its streams should not
+/// wait for them.
+pub struct PendingImage {
+    before_keys: Encoder,
+    keys: Vec<Arc<Key>>,
+    after_keys: Encoder,
+}
+
+impl PendingImage {
+    /// Encodes the keys, and returns the image.
+    pub fn finish(self) -> Bytes {
+        let mut e = self.before_keys;
+        e.list(self.keys.iter().map(Arc::as_ref), put_key);
+        e.raw(&self.after_keys.finish());
+        e.finish().into_vec().into()
+    }
+}
+
 impl State {
     /// Encodes the shard.
     pub fn image(&self) -> Bytes {
+        self.begin_image().finish()
+    }
+
+    /// The part of [`Self::image`] that needs the shard.
+    pub fn begin_image(&self) -> PendingImage {
         let mut e = Encoder::default();
         let placement = self.stored_placement();
         let version = if placement.is_some() { VERSION_WITH_PLACEMENT } else { VERSION };
@@ -88,13 +112,13 @@ impl State {
             contents.put(e, &stream.content);
             put_stream(e, stream);
         });
-        e.list(self.keys.values(), put_key);
+        let before_keys = std::mem::take(&mut e);
         e.list(self.clock_steps.iter(), put_clock_step);
         e.list(self.webhook_keys.iter(), put_webhook_key);
         if let Some(placement) = placement {
             put_placement(&mut e, placement);
         }
-        e.finish().into_vec().into()
+        PendingImage { before_keys, keys: self.shared_keys(), after_keys: e }
     }
 
     /// Decodes a shard, without the listings of its buckets. Any bytes give a state or [`Damaged`],
@@ -148,8 +172,7 @@ impl State {
 
     fn read_keys(&mut self, d: &mut Decoder<'_>) -> Result<(), Damaged> {
         d.list("keys", |d| {
-            let key = take_key(d)?;
-            self.keys.insert(key.id, key);
+            self.keys.insert(take_key(d)?);
             Ok(())
         })
     }

@@ -99,8 +99,7 @@ impl Access {
         self.auth.as_ref()
     }
 
-    /// Reloads all API keys that requests are checked against. Called at the start and after each
-    /// durable change of the keys.
+    /// Reloads all API keys that requests are checked against.
     pub(super) fn reload_keys(&self, engine: &Engine) {
         if let Some(auth) = &self.auth {
             auth.reload(|| engine.keys_now());
@@ -114,13 +113,14 @@ impl Access {
         }
     }
 
-    /// Like [`Self::reload_key`] for a new key. To stay within `keys_max`, the server may have
-    /// deleted expired keys, which a full reload removes here too.
-    pub(super) fn add_key(&self, engine: &Engine, id: KeyId, keys_max: usize) {
+    /// Like [`Self::reload_key`] for a new key. Also drops the expired keys that made room for it.
+    pub(super) fn add_key(&self, engine: &Engine, id: KeyId) {
         self.reload_key(engine, id);
-        let is_over = self.auth.as_ref().is_some_and(|auth| auth.key_count() > keys_max);
-        if is_over && engine.key_now(id).is_some() {
-            self.reload_keys(engine);
+        let wall = engine.now().wall;
+        while let Some(expired) = self.auth.as_ref().and_then(|auth| auth.oldest_expired(wall))
+            && engine.key_now(expired).is_none()
+        {
+            self.reload_key(engine, expired);
         }
     }
 

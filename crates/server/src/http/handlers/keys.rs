@@ -71,7 +71,7 @@ pub(crate) async fn create(
         let key = token.key(&wanted.label, &wanted.scopes, lives, now);
         let command = Command::CreateKey { key: Box::new(key.clone()), keys_max };
         let pending = owner.submit(head, &command).await?;
-        match pending.wait_then(|| access.add_key(&owner.engine, key.id, keys_max)).await? {
+        match pending.wait_then(|| access.add_key(&owner.engine, key.id)).await? {
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
             Outcome::Accepted(_) => {
