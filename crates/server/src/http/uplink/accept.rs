@@ -21,6 +21,7 @@ use super::clear_text::ClearTextLink;
 use super::host::OwnerHost;
 use super::settings::shared_settings;
 use crate::auth::Rules;
+use crate::blocking;
 use crate::cluster::{Cluster, Successor};
 use crate::config::Config;
 use crate::http::{App, Owner};
@@ -84,8 +85,13 @@ async fn admit_standby<T: AsyncRead + AsyncWrite + Unpin>(
     match check_hello(&host.app.config, &host.owner, protocol, &hello).await {
         Ok((epoch, proof)) => {
             let root_keys = host.app.config.auth.iter().flat_map(Rules::root_keys).collect();
-            let (session, access) = Session::new(Arc::new(host), protocol, epoch, hello.access);
-            let output = protocol.encode_first(&Welcome::Ok(access), &OwnerInfo { root_keys })?;
+            // The welcome may have all keys and buckets, and this worker has other connections.
+            let welcome = blocking::spawn(move || {
+                let (session, access) = Session::new(Arc::new(host), protocol, epoch, hello.access);
+                let output = protocol.encode_first(&Welcome::Ok(access), &OwnerInfo { root_keys });
+                output.map(|output| (session, output))
+            });
+            let (session, output) = welcome.await??;
             let successor = info.map(|it| cluster.successors.add(hello.member, it.uptime));
             Ok(Admitted { session, output, proof, successor })
         }
