@@ -1,6 +1,7 @@
 //! What readiness, statistics and metrics report of the disk. On a hung volume even the free space
 //! and the list of a directory may not return. Those routes must still answer, to show the outage.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use headwater_engine::Engine;
 use headwater_storage::Kind;
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::blocking;
 use crate::metrics::disk::KINDS;
@@ -17,11 +18,15 @@ use crate::metrics::system::{self, Files};
 /// How long a request waits for the disk. A probe of Kubernetes times out after a second.
 const WAIT_MAX: Duration = Duration::from_millis(750);
 
+/// A folder with this many files is not counted for each scrape: each file takes a system call.
+const MANY_FILES: u64 = 10_000;
+
 /// The last readings of an owner's disk.
 #[derive(Default)]
 pub(in crate::http) struct DiskStatus {
     space: LastReading<Space>,
     files: LastReading<FilesByKind>,
+    large_folders: Arc<Mutex<LargeFolders>>,
 }
 
 /// The space of the disk. A size is `None` if it could not be read.
@@ -54,12 +59,39 @@ impl DiskStatus {
 
     pub(in crate::http) async fn files(&self, data_dir: &Path) -> FilesByKind {
         let data_dir = data_dir.to_owned();
+        let large_folders = Arc::clone(&self.large_folders);
         let read = move || {
             // Snapshot bodies (blobs) are not counted, as there may be one for each stream.
             let kinds = KINDS.iter().filter(|kind| !matches!(**kind, "blob" | "other"));
-            kinds.filter_map(|kind| Some((*kind, system::files(&data_dir.join(kind))?))).collect()
+            let counts = kinds.filter_map(|kind| {
+                let count = || system::files(&data_dir.join(kind));
+                Some((*kind, large_folders.lock().files(kind, Instant::now(), count)?))
+            });
+            counts.collect()
         };
         self.files.renew(read).await
+    }
+}
+
+/// The counts of folders with [`MANY_FILES`]. Each is valid for a millisecond for each file.
+#[derive(Default)]
+struct LargeFolders(BTreeMap<&'static str, (Files, Instant)>);
+
+impl LargeFolders {
+    fn files(
+        &mut self,
+        folder: &'static str,
+        now: Instant,
+        count: impl FnOnce() -> Option<Files>,
+    ) -> Option<Files> {
+        if let Some((files, _)) = self.0.get(folder).filter(|(_, valid_until)| now < *valid_until) {
+            return Some(*files);
+        }
+        let files = count()?;
+        if files.count >= MANY_FILES {
+            self.0.insert(folder, (files, now + Duration::from_millis(files.count)));
+        }
+        Some(files)
     }
 }
 
@@ -85,5 +117,25 @@ impl<T: Clone + Send + 'static> LastReading<T> {
         };
         drop(timeout(WAIT_MAX, renewal).await);
         self.value.lock().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_folder_keeps_its_count_for_a_while() {
+        let start = Instant::now();
+        let mut folders = LargeFolders::default();
+        let mut reported = |folder, second, count| {
+            let now = start + Duration::from_secs(second);
+            folders.files(folder, now, || Some(Files { count, bytes: 0 })).unwrap().count
+        };
+        assert_eq!(reported("segment", 0, 9_999), 9_999);
+        assert_eq!(reported("segment", 0, 50_000), 50_000);
+        assert_eq!(reported("log", 1, 3), 3);
+        assert_eq!(reported("segment", 49, 7), 50_000);
+        assert_eq!(reported("segment", 50, 7), 7);
     }
 }
