@@ -8,7 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use headwater_core::ids::{BlobId, Lineage, Lsn, Offset, Record, ShardNo, StreamId};
+use headwater_core::ids::{BlobId, Lineage, Lsn, NodeTime, Offset, Record, ShardNo, StreamId};
 use headwater_format::footer::Summary;
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{IndexedFile, Manifest};
@@ -48,15 +48,15 @@ struct Stored {
 }
 
 /// 36 MiB of incompressible messages in six log files, and a snapshot.
-static LOGS: LazyLock<Stored> = LazyLock::new(|| write(2_400, 7 * MIB, false));
+static LOGS: LazyLock<Stored> = LazyLock::new(|| write(2_400, 7 * MIB, 0));
 /// The same kinds of streams, with 9 MiB in 128 segments and some small log files.
-static SEGMENTS: LazyLock<Stored> = LazyLock::new(|| write(600, 64 << 10, true));
+static SEGMENTS: LazyLock<Stored> = LazyLock::new(|| write(600, 64 << 10, 128));
 
 fn id(stream: u64) -> StreamId {
     StreamId::new(ShardNo(0), stream)
 }
 
-fn write(rounds: u64, log_file_bytes: u64, compacts: bool) -> Stored {
+fn write(rounds: u64, log_file_bytes: u64, segments: usize) -> Stored {
     let (world, mut rng) = (World::new(), Rng::new(1));
     let settings = Settings { file_slots_max: 1_000, cache_bytes: 64 * MIB, ..settings() };
     let owner = world.standby(&MemDisk::new(), settings).unwrap().take_over().unwrap().unwrap();
@@ -100,12 +100,11 @@ fn write(rounds: u64, log_file_bytes: u64, compacts: bool) -> Stored {
     let mut checkpoint = store.begin_checkpoint().unwrap();
     checkpoint.add(ShardNo(0), store.durable(), b"image").unwrap();
     store.finish_checkpoint(checkpoint).unwrap();
-    let all = |_, start, _| NeededData::starting_at(Some(start), true);
     // Segments are merged only after the last log file.
-    while compacts && world.keys("segment/").len() < 128 {
-        assert!(store.compact(&all).unwrap() | owner.upload(NOW).unwrap());
+    while world.keys("segment/").len() < segments {
+        assert!(store.compact(&need_all).unwrap() | owner.upload(NOW).unwrap());
     }
-    if !compacts {
+    if segments == 0 {
         let mut blob = store.blobs().create(BlobId(1)).unwrap();
         blob.write(&streams[&LONG][..SNAPSHOT_BYTES]).unwrap();
         blob.finish().unwrap();
@@ -436,5 +435,35 @@ fn a_read_does_not_depend_on_searched_files_without_its_data() {
         cold.try_read(LONG, 150_000..180_000).unwrap();
         let expected = if is_lost { Kind::Corrupt } else { Kind::Unavailable };
         assert_eq!(cold.try_read(LONG, 0..15_000).unwrap_err().kind, expected);
+    }
+}
+
+/// All data is needed.
+fn need_all(_: StreamId, start: Offset, _: Offset) -> NeededData {
+    NeededData::starting_at(Some(start), true)
+}
+
+#[test]
+fn a_purge_reads_the_tables_of_segments_side_by_side() {
+    let cold = Cold::new(&SEGMENTS);
+    // The first second of its rate covers all tables.
+    cold.store.age(NodeTime(NOW.node.0 + 1_000));
+    cold.store.begin_rewrite();
+    while cold.store.read_urgent_table(&need_all).unwrap() {}
+    let cost = cold.cost();
+    assert!(cost.requests >= 120 && cost.round_trips <= 10, "{cost:?}");
+}
+
+#[test]
+fn a_survey_and_a_purge_download_only_the_end_of_a_segment() {
+    static LARGE: LazyLock<Stored> = LazyLock::new(|| write(160, MIB, 2));
+    for begin in [Store::note_earlier_deletions, Store::begin_rewrite] {
+        let cold = Cold::new(&LARGE);
+        begin(&cold.store);
+        cold.store.request_survey_if_worthwhile();
+        while cold.cost().requests == 0 {
+            assert!(cold.store.compact(&need_all).unwrap());
+        }
+        cold.assert_cost(2, MIB / 4);
     }
 }

@@ -9,6 +9,7 @@ use derive_more::Display;
 use headwater_format::disk::DiskFile;
 use headwater_format::error::{Error, Result};
 use headwater_format::footer;
+use headwater_format::segment::{self, Segment};
 
 use super::{Blocking, HandleKey, Location};
 use crate::mirror::Downloads;
@@ -18,6 +19,9 @@ const READS_MAX: usize = 4;
 
 /// The trailer of a segment is downloaded with this many bytes, which have its directory.
 const SEGMENT_END_BYTES: u64 = 64 << 10;
+
+/// The most segments whose ends are downloaded at a time. Readers keep half of the requests.
+const SEGMENT_ENDS_MAX: usize = 32;
 
 /// The bytes that a read with [`Blocking::DiskOnly`] would have to download.
 #[derive(Debug, Clone, PartialEq, Eq, Display)]
@@ -35,6 +39,20 @@ impl Location {
     /// `None` if all files are local.
     pub(crate) fn downloads(&self) -> Option<&dyn Downloads> {
         self.downloads.as_deref()
+    }
+
+    /// Downloads the ends of the first few `segments` side by side, unless the first end is local.
+    /// An end has the table of up to 900 runs, for which a plain read would download a whole part.
+    pub(crate) fn prefetch_tables(&self, segments: &[Segment]) {
+        let Some(downloads) = self.downloads() else { return };
+        let end_of = |&Segment { no, len, .. }: &Segment| {
+            (segment::path(no), len.saturating_sub(SEGMENT_END_BYTES)..len)
+        };
+        let mut ends = segments.iter().take(SEGMENT_ENDS_MAX).map(end_of).peekable();
+        if ends.peek().is_some_and(|(path, bytes)| !downloads.is_local(path, bytes)) {
+            // After a failure, the reads try again, and report theirs.
+            drop(downloads.prefetch(&ends.collect::<Vec<_>>()));
+        }
     }
 
     /// Runs a lookup that may wait. It downloads no more than it reads.

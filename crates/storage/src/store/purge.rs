@@ -183,6 +183,7 @@ impl<T: Send> Store<T> {
         let [_, last] = *rewrite.unchecked.get_or_insert([0, manifest.last_segment]);
         let next = self.next_to_check(rewrite, manifest);
         let Some(segment) = next.filter(|_| !self.waits(rewrite)) else { return Ok(has_news) };
+        self.location.prefetch_tables(rewrite.unchecked_segments(manifest));
         match self.usage(FileRef::of_segment(segment), need) {
             Ok((usage, cost)) => {
                 if usage.wasted() > 0 {

@@ -15,7 +15,7 @@ use headwater_format::error::Result;
 use headwater_format::footer::StreamPart;
 use headwater_format::log_file::FileNo;
 
-use super::state::ManifestState;
+use super::state::{ManifestState, find_segment};
 use super::waste::Usage;
 use super::{Store, Task};
 use crate::compaction::{NeededData, RUN_COST_BYTES, Runs};
@@ -129,6 +129,8 @@ impl<T: Send> Store<T> {
         let Some(file_ref) = survey.next_file(&state.manifest) else { return false };
         let task = Task::Table(file_ref.path());
         if self.retries.is_due(&task) {
+            let segment = file_ref.segment.and_then(|no| find_segment(&state.manifest, no));
+            self.location.prefetch_tables(segment.copied().as_slice());
             match self.usage(file_ref, need) {
                 Ok((usage, cost)) => {
                     survey.waste.insert(file_ref, usage);
