@@ -188,6 +188,14 @@ class Alerts(unittest.TestCase):
             self.assertEqual(self.fires(series, 6), set())
             self.assertEqual(self.fires(series, 8), {("HeadwaterStandbyCannotTakeOver", "a:4437")})
 
+    def test_a_standby_that_stays_cold_fires_and_one_that_loads_does_not(self):
+        series = {
+            **SERVERS,
+            f"headwater_standby_cold{{{A}}}": "1x80",
+            f"headwater_standby_cold{{{B}}}": "0x40 1x40",
+        }
+        self.assertEqual(self.fires(series, 16), {("HeadwaterStandbyCold", "a:4437")})
+
     def test_a_split_that_stays_in_a_phase_fires(self):
         def phase(name, values, node=A):
             return {f'headwater_split_phase{{phase="{name}",{node}}}': values}

@@ -8,6 +8,7 @@ from nodes import GUARD_SECONDS, SMALL_FILES, is_ready, metric, readiness, wait_
 from uplinks import JSON, ClusterTest, wait_for_uplinks
 
 PREPARED = "headwater_standby_prepared"
+COLD = "headwater_standby_cold"
 CONTINUED = "continued the prepared state"
 NAMED = "names this node as its successor"
 MIB = 1 << 20
@@ -67,6 +68,7 @@ class PreparedStandbys(ClusterTest):
         self.long_log(owner)
         self.expect(204, owner, "DELETE", "/demo/long")
         self.assertEqual((metric(standby, PREPARED), downloads(gateway, "/body/")), (0, []))
+        self.assertEqual(metric(standby, COLD), 0)
         self.assertEqual(owner.stop(), 0)
         self.assertIn("a checkpoint for the successor", owner.log().split("draining")[0])
         self.check(standby, 1)
@@ -92,6 +94,7 @@ class PreparedStandbys(ClusterTest):
         standby = self.node("standby", "--memory", "32MiB")
         wait_for_log(standby, "lacks the memory")
         self.assertFalse(is_prepared(standby))
+        self.assertEqual(metric(standby, COLD), 1)
         self.assertEqual(self.expect(200, standby, "GET", "/demo/chat0").body, b"[0]")
 
     def test_a_stopping_owner_serves_until_its_successor_is_prepared(self):

@@ -44,6 +44,49 @@ class Memory(unittest.TestCase):
             self.assertEqual(group.kills(), 0)
             self.assertEqual(server.stop(), 0)
 
+    def test_a_group_limits_the_streams_together_with_the_other_state(self):
+        group = MemoryGroup.make("headwater-state", 64 * MIB)
+        if group is None:
+            self.skipTest("needs root to create a control group")
+        self.addCleanup(group.remove)
+        server = self.enterContext(Server.temporary(group=group))
+
+        def status(method, path, body):
+            headers = {"Content-Type": "application/json"}
+            return server.ask(method, path, json.dumps(body), headers).status
+
+        def create(batch):
+            options = {"attrs": {"a": "x" * 8000}}
+            appends = [{"stream": f"s{batch}-{no}", "create": options} for no in range(50)]
+            return status("POST", "/-/append/demo", {"appends": appends, "atomic": True})
+
+        def subscribe(number):
+            streams = [f"linked{no}" for no in range(500)]
+            body = {"type": "pull-wake", "wake_stream": "wakes", "streams": streams}
+            return status("PUT", f"/-/subscriptions/demo/sub{number}", body)
+
+        def left_for_streams():
+            metrics = server.ask("GET", "/-/metrics").body
+            return int(metrics.split(b"\nheadwater_stream_memory_limit_bytes ")[1].split()[0])
+
+        self.assertEqual(status("PUT", "/demo/wakes", []), 201)
+        at_first = left_for_streams()
+        batches = next(batch for batch in range(200) if create(batch) == 507)
+        self.assertGreater(batches * 50 * 8000, 35 * MIB)
+        subscriptions = next(no for no in range(100) if subscribe(no) == 507)
+        at_last = left_for_streams()
+        self.assertLess(at_last, at_first)
+        self.assertEqual(server.ask("PUT", "/other").status, 507)
+        self.assertEqual(status("POST", "/-/keys", {"scopes": ["demo:read"]}), 507)
+        server.restart()
+        self.assertEqual(left_for_streams(), at_last)
+        for no in range(subscriptions):
+            self.assertEqual(server.ask("DELETE", f"/-/subscriptions/demo/sub{no}").status, 204)
+        self.assertEqual(left_for_streams(), at_first)
+        self.assertEqual(status("POST", "/-/keys", {"scopes": ["demo:read"]}), 201)
+        self.assertLess(left_for_streams(), at_first)
+        self.assertEqual(group.kills(), 0)
+
     def test_the_flag_bounds_the_caches_and_the_longest_append(self):
         with Server.temporary("--memory", "64MiB") as server:
             program = server.memory()

@@ -86,8 +86,8 @@ groups:
           runbook: docs/runbook.md#memory-is-full
           summary: "The streams of {{ $labels.instance }} take 80 % of their memory"
           description: >-
-            At 100 %, creates get 507 MEMORY_FULL. Delete streams, raise --memory, or move a bucket
-            to another cluster.
+            At 100 %, creates get 507 MEMORY_FULL. Delete streams, raise --memory or the limit of the
+            container, or move a bucket to another cluster.
 
       - alert: HeadwaterStreamsNearLimit
         expr: headwater_streams >= 0.8 * headwater_streams_max
@@ -299,6 +299,18 @@ groups:
           description: >-
             It may still serve clients, but the cluster has lost redundancy. Its log has the error
             of the object store, or says how much of its disk is free.
+
+      - alert: HeadwaterStandbyCold
+        expr: headwater_standby_cold == 1
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/runbook.md#a-take-over-is-slow
+          summary: "The standby {{ $labels.instance }} stays cold"
+          description: >-
+            At a take-over, writers would wait until it has loaded all streams. Its log has the
+            reason, which usually is a lack of memory.
 
       - alert: HeadwaterReplicaBehind
         expr: headwater_replication_lag_seconds > 60

@@ -97,7 +97,7 @@ pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
     SubscriptionStats, SubscriptionStatus, Subscriptions, Unlocated,
 };
-pub use usage::{MemoryQuota, Quotas, Usage};
+pub use usage::{MemoryQuota, OtherMemory, Quotas, Usage};
 pub use watermark::{CommitWaiter, WAKE_QUEUES_MAX};
 
 use blob_uses::BlobUses;

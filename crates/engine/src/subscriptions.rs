@@ -53,7 +53,7 @@ use super::clock::NodeClock;
 use super::name_index::NameIndex;
 use super::shards::Shards;
 use super::timers::Timers;
-use super::{EngineError, Log, Recording, SubmitOptions, Usage, Writer};
+use super::{EngineError, Log, OtherMemory, Recording, SubmitOptions, Usage, Writer};
 
 /// How many due subscriptions one step advances.
 const TIMERS_A_STEP: usize = 64;
@@ -145,6 +145,8 @@ struct Tracked {
     /// The names under which it is in [`Tracker::explicit`].
     indexed: BTreeSet<StreamName>,
     stored_links: usize,
+    /// What [`OtherMemory`] has counted for its stored state.
+    memory_bytes: usize,
     pending: Pending,
     /// The generation of the newest webhook request, while that waits for its response.
     in_flight: Option<u64>,
@@ -325,6 +327,7 @@ impl Tracker {
             is_paused: false,
             indexed: subscription.explicit.clone(),
             stored_links: 0,
+            memory_bytes: 0,
             pending: Pending::default(),
             in_flight: None,
             deferral: None,
@@ -361,6 +364,8 @@ impl Tracker {
             bucket.patterns.remove(pattern, no);
         }
         bucket.links -= tracked.stored_links + tracked.pending.new_links();
+        self.usage.other_memory.change_subscription(tracked.memory_bytes, 0);
+        self.usage.other_memory.change_new_links(tracked.pending.new_links(), 0);
         if bucket.numbers.is_empty() {
             self.buckets.remove(name.bucket());
         }
@@ -390,6 +395,9 @@ impl Tracker {
         let refreshed = self.shards.with_subscription(name, |found| {
             let before = std::mem::replace(&mut tracked.stored_links, found.link_count());
             bucket.links = bucket.links + tracked.stored_links - before;
+            let memory_bytes = OtherMemory::of_subscription(found);
+            self.usage.other_memory.change_subscription(tracked.memory_bytes, memory_bytes);
+            tracked.memory_bytes = memory_bytes;
             (tracked.is_paused, tracked.has_write_error) = (found.progress.is_paused, false);
             let before = std::mem::replace(&mut tracked.definition, Arc::clone(&found.definition));
             if let Destination::Webhook(url) = &before.config.destination

@@ -5,6 +5,7 @@
 //! in each shard would take up to 256 times the memory, and a pointer to the counters would cost
 //! each idle stream 8 bytes.
 
+mod other_memory;
 mod quota;
 mod reads;
 
@@ -18,6 +19,7 @@ use headwater_core::state::{State, Stream};
 use headwater_core::stream::usage::{InheritedBytes, Sharing};
 use parking_lot::Mutex;
 
+pub use self::other_memory::OtherMemory;
 pub(crate) use self::quota::MemoryUse;
 pub use self::quota::{MemoryQuota, Quotas};
 use self::reads::UnloggedReads;
@@ -39,6 +41,8 @@ pub struct Usage {
     streams: AtomicU64,
     /// See [`Self::memory_bytes`].
     memory: AtomicU64,
+    /// The memory of the state besides streams.
+    pub other_memory: OtherMemory,
     /// Whether any bucket has had a limit of bytes in this run. Until then, appends skip the check.
     has_byte_limit: AtomicBool,
     /// The number of buckets with a rate limit. Without any, requests skip the lookup.
@@ -76,6 +80,7 @@ impl Usage {
             snapshots,
             streams,
             memory,
+            other_memory: OtherMemory::default(),
             has_byte_limit,
             rate_limits,
         }
@@ -108,8 +113,9 @@ impl Usage {
         self.rate_limits.load(Ordering::Relaxed) > 0
     }
 
-    /// Adds the buckets of a recovered shard.
+    /// Adds the buckets and the keys of a recovered shard.
     pub(super) fn restore_buckets(&self, state: &State) {
+        self.other_memory.count_keys(state);
         let base = BucketId::base();
         let of_base = state.bucket(&base).ok().map(|bucket| (&base, bucket));
         for (id, bucket) in state.buckets_after("").chain(of_base) {
@@ -209,7 +215,10 @@ impl Usage {
     }
 
     fn after(&self, shard: &mut Shard, entry: &Entry, before: Option<Stored>) {
-        let Some(id) = entry.stream() else { return self.follow_bucket(entry) };
+        let Some(id) = entry.stream() else {
+            self.other_memory.count_keys(&shard.state);
+            return self.follow_bucket(entry);
+        };
         let counted = shard.state.stream(id);
         if counted.is_some_and(|stream| stream.name.is_internal()) {
             return;

@@ -32,6 +32,9 @@ use crate::certificates::node_key::NodeKey;
 use crate::config::Config;
 use crate::node_url::NodeUrl;
 
+/// How long a new standby delays its readiness for its first uplink.
+const FIRST_UPLINK_WAIT: Duration = Duration::from_secs(5);
+
 /// This node's view of its cluster.
 pub(crate) struct Cluster {
     /// The URL of this node.
@@ -42,6 +45,8 @@ pub(crate) struct Cluster {
     pub(crate) client: OnceLock<Arc<Client>>,
     /// Set when this node has first tried to reach an owner.
     pub(crate) first_check: SetOnce<()>,
+    /// Set when the first uplink is open, has failed, or is not needed.
+    first_uplink: SetOnce<()>,
     /// Whether this node has answered a readiness check with 200 as a standby.
     pub(crate) was_ready: AtomicBool,
     /// What this process shows to other nodes: as the owner, and as a standby.
@@ -174,6 +179,7 @@ impl Cluster {
             access,
             client,
             first_check,
+            first_uplink: SetOnce::new(),
             was_ready,
             role,
             listing,
@@ -309,6 +315,17 @@ impl Cluster {
     /// Records an attempt to reach an owner.
     pub(crate) fn note_checked(&self) {
         let _not_the_first = self.first_check.set(()).is_err();
+    }
+
+    /// Records that an uplink is open, has failed, or is not needed.
+    pub(crate) fn note_uplink_settled(&self) {
+        let _not_the_first = self.first_uplink.set(()).is_err();
+    }
+
+    /// Waits until the owner knows this standby, if it can. A deploy stops the owner as soon as the
+    /// standby is ready, and the owner waits only for the load of a standby that it knows.
+    pub(crate) async fn wait_for_first_uplink(&self) {
+        drop(tokio::time::timeout(FIRST_UPLINK_WAIT, self.first_uplink.wait()).await);
     }
 
     /// The engine, once this node is the owner.

@@ -5,6 +5,7 @@ use headwater_os::platform;
 use rustix::process::{Resource, getrlimit};
 
 use crate::config::Config;
+use crate::memory::MemoryPlan;
 
 /// Descriptors outside the shares: the lock and the newest files of the log, the listening socket,
 /// and files that are open briefly, such as certificates.
@@ -37,6 +38,8 @@ const CONNECTIONS_ENOUGH: usize = 2000;
 pub(crate) struct DescriptorLimits {
     /// Connections at a time.
     pub(crate) connections: usize,
+    /// Further connections, which wait.
+    pub(crate) waiting: usize,
     /// Concurrent requests that read or write the body of a snapshot, each with an open file.
     pub(crate) files: usize,
     /// Files that storage keeps open.
@@ -68,7 +71,8 @@ impl DescriptorLimits {
         let threads = (workers + 2) * RUNTIME + uplinks;
         let taken = platform::current().open_fds().unwrap_or(3) + threads + OWN + store;
         let free = limit.saturating_sub(taken);
-        let Some(shares) = divide(free, workers, connections_max) else {
+        let waiting_max = MemoryPlan::of_this_process(config).waiting_connections;
+        let Some(shares) = divide(free, workers, connections_max, waiting_max) else {
             let needed = taken + STORAGE_MIN + FILES_MIN + WEBHOOKS_MIN + CONNECTIONS_MIN;
             return Err(format!(
                 "this process may open {limit} files, but needs {needed} or more: raise the limit \
@@ -117,20 +121,32 @@ pub(crate) fn limit() -> Option<u64> {
 
 /// Divides the free descriptors: up to a quarter for storage, an eighth each for snapshots and
 /// webhooks, the rest for connections. `None` if a share would be too small.
-fn divide(free: u64, workers: u64, connections_max: usize) -> Option<DescriptorLimits> {
+///
+/// Waiting connections get those that nothing else needs, and at least an eighth of the share of
+/// webhooks.
+fn divide(
+    free: u64,
+    workers: u64,
+    connections_max: usize,
+    waiting_max: usize,
+) -> Option<DescriptorLimits> {
     let rest = free.checked_sub(STORAGE_MIN + FILES_MIN + WEBHOOKS_MIN + CONNECTIONS_MIN)?;
     let storage = (STORAGE_MIN + rest / 4).min(STORAGE_MAX);
     let files = FILES_MIN + rest / 8;
     let webhooks = WEBHOOKS_MIN + rest / 8;
     let count = |n| usize::try_from(n).unwrap_or(usize::MAX);
     let connections = connections_max.min(count(free - storage - files - webhooks));
+    let others = count(free - storage) - connections;
+    let unused = others.saturating_sub(count(files + webhooks).max(connections));
+    let waiting = unused.max(count(webhooks / 8)).min(waiting_max);
     Some(DescriptorLimits {
         connections,
-        to_owner: count(free - storage) - connections,
+        waiting,
+        to_owner: others - waiting,
         to_other_clusters: 0,
         files: count(files),
         storage: count(storage),
-        webhooks: count(webhooks),
+        webhooks: count(webhooks).min(others - waiting - count(files)),
         workers: count(workers),
     })
 }
@@ -151,7 +167,7 @@ mod tests {
     fn forwarding_takes_descriptors_of_clients_only_if_there_are_no_others() {
         let sockets = |of: DescriptorLimits| of.connections + of.to_owner + of.to_other_clusters;
         for free in [17, 1000, 1 << 20] {
-            let before = divide(free, 1, 16_384).unwrap();
+            let before = divide(free, 1, 16_384, 4096).unwrap();
             let after = before.with_forwarding();
             assert_eq!(sockets(after), sockets(before));
             assert!(after.to_other_clusters > 0 && after.to_owner >= after.files + after.webhooks);
@@ -161,16 +177,17 @@ mod tests {
 
     #[test]
     fn descriptor_shares_meet_their_minimums_and_sum_to_the_free_count() {
-        assert_eq!(divide(16, 1, usize::MAX), None);
+        assert_eq!(divide(16, 1, usize::MAX, 4096), None);
         for free in [17, 40, 200, 1000, 20_000, 1 << 20] {
-            let shares = divide(free, 1, usize::MAX).unwrap();
+            let shares = divide(free, 1, usize::MAX, 4096).unwrap();
             let DescriptorLimits { connections, files, storage, webhooks, .. } = shares;
-            assert_eq!(connections + files + storage + webhooks, usize::try_from(free).unwrap());
+            let sum = connections + shares.waiting + files + storage + webhooks;
+            assert_eq!(sum, usize::try_from(free).unwrap());
             assert_eq!(shares.to_owner, files + webhooks);
             assert!(connections as u64 >= CONNECTIONS_MIN + (free - 17) / 2, "{free}");
             assert!(files as u64 >= FILES_MIN && storage as u64 >= STORAGE_MIN, "{free}");
         }
-        let many = divide(1 << 20, 1, 16_384).unwrap();
-        assert_eq!((many.connections, many.storage), (16_384, 256));
+        let many = divide(1 << 20, 1, 16_384, 4096).unwrap();
+        assert_eq!((many.connections, many.waiting, many.storage), (16_384, 4096, 256));
     }
 }

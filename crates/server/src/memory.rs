@@ -27,12 +27,16 @@ const CACHE_DIVISOR: u64 = 32;
 /// The state that a standby prepares leaves it the limit divided by this number, for new clients.
 const STANDBY_SPARE_DIVISOR: u64 = 4;
 
+/// The same after its claim. A load that needs more gives way to a cold recovery, whose downloads
+/// are on the disk.
+const SUCCESSOR_SPARE_DIVISOR: u64 = 8;
+
 /// The entries of an object store's segments get the limit divided by this number.
 const SEGMENTS_DIVISOR: u64 = 4;
 
 /// The memory for one segment of the full length: in the manifest, the index, the inventory and a
 /// segment list, and in their copies during a change.
-const BYTES_A_SEGMENT: u64 = 800;
+pub(crate) const BYTES_A_SEGMENT: u64 = 800;
 
 /// The memory that an idle server uses.
 const IDLE_BYTES: u64 = 8 << 20;
@@ -49,6 +53,17 @@ const LIMIT_BYTES_AN_ENCODER: u64 = 4 << 20;
 const FIXED_BYTES: u64 = 16 << 20;
 const FIXED_BYTES_WITH_STORE: u64 = 56 << 20;
 
+/// The same under the limit of a container, without a margin for connections.
+const CONTAINER_FIXED_BYTES_WITH_STORE: u64 = 40 << 20;
+
+/// The most connections that wait beyond `--max-connections`: as many as in the kernel's queue.
+pub(crate) const WAITING_MAX: usize = 4096;
+
+/// The limit allows one waiting connection for each this many bytes. One takes about 3 KB, or up to
+/// 40 KB with TLS.
+const LIMIT_BYTES_A_WAITING: u64 = 32 << 10;
+const LIMIT_BYTES_A_WAITING_WITH_TLS: u64 = 512 << 10;
+
 /// All sizes that follow the memory limit.
 ///
 /// The plan lowers a size that has its default value, also if the operator has given that value: a
@@ -57,8 +72,7 @@ const FIXED_BYTES_WITH_STORE: u64 = 56 << 20;
 pub struct MemoryPlan {
     /// The smaller of `--memory` and the limit of the container.
     pub limit: Option<u64>,
-    /// The memory for streams. Only `--memory` sets it, since a server in a container may have more
-    /// streams already.
+    /// The memory for streams. It is larger under the limit of a container than with `--memory`.
     pub stream_quota: Option<MemoryQuota>,
     /// The `--max-body-memory` in force.
     pub body_bytes: u64,
@@ -70,7 +84,11 @@ pub struct MemoryPlan {
     pub encoders: usize,
     /// A standby keeps the state only while its process takes at most this much memory.
     pub standby_bytes_max: Option<u64>,
-    /// How many segments of an object store fit. The server warns of more, and refuses nothing.
+    /// The same after its claim.
+    pub successor_bytes_max: Option<u64>,
+    /// How many connections may wait beyond `--max-connections`.
+    pub waiting_connections: usize,
+    /// How many segments of an object store fit. The server warns of more.
     pub segments_max: Option<usize>,
     /// The sizes that have no setting.
     pub buffers: BufferSizes,
@@ -92,6 +110,8 @@ impl MemoryPlan {
             log_file_bytes: config.log_file_bytes,
             encoders: config.encoders_max,
             standby_bytes_max: limit.map(|limit| limit - limit / STANDBY_SPARE_DIVISOR),
+            successor_bytes_max: limit.map(|limit| limit - limit / SUCCESSOR_SPARE_DIVISOR),
+            waiting_connections: WAITING_MAX,
             segments_max: limit.map(|limit| count(limit / SEGMENTS_DIVISOR, BYTES_A_SEGMENT)),
             buffers: config.buffers,
         };
@@ -113,7 +133,15 @@ impl MemoryPlan {
             if !config.is_encoders_max_given {
                 plan.encoders = plan.encoders.min(count(limit, LIMIT_BYTES_AN_ENCODER));
             }
+        } else {
+            plan.stream_quota = Some(container_quota(limit, config.store.url().is_some()));
         }
+        let a_waiting = if config.tls.is_some() {
+            LIMIT_BYTES_A_WAITING_WITH_TLS
+        } else {
+            LIMIT_BYTES_A_WAITING
+        };
+        plan.waiting_connections = WAITING_MAX.min(count(limit, a_waiting));
         plan.buffers = plan.buffers.within(limit);
         plan
     }
@@ -184,7 +212,25 @@ fn longest_append(config: &Config, limit: u64) -> u64 {
 fn stream_quota(limit: u64, has_store: bool) -> MemoryQuota {
     let fixed = if has_store { FIXED_BYTES_WITH_STORE } else { FIXED_BYTES };
     let sixteenth = limit.saturating_sub(fixed).max(limit / 8) / 16;
-    MemoryQuota { limit, create_max: 9 * sixteenth, enlarge_max: 10 * sixteenth }
+    MemoryQuota {
+        limit,
+        create_max: 9 * sixteenth,
+        enlarge_max: 10 * sixteenth,
+        covers_all_state: false,
+    }
+}
+
+/// Like [`stream_quota`] with 16/20 and 17/20. The operator has asked for no refusals, so they
+/// begin only shortly before the kernel would kill this process and each successor.
+fn container_quota(limit: u64, has_store: bool) -> MemoryQuota {
+    let fixed = if has_store { CONTAINER_FIXED_BYTES_WITH_STORE } else { FIXED_BYTES };
+    let twentieth = limit.saturating_sub(fixed).max(limit / 4) / 20;
+    MemoryQuota {
+        limit,
+        create_max: 16 * twentieth,
+        enlarge_max: 17 * twentieth,
+        covers_all_state: true,
+    }
 }
 
 #[cfg(test)]
@@ -208,12 +254,19 @@ mod tests {
         let limit = 128 * MIB;
         let expected = MemoryPlan {
             limit: Some(limit),
-            stream_quota: Some(MemoryQuota { limit, create_max: 63 * MIB, enlarge_max: 70 * MIB }),
+            stream_quota: Some(MemoryQuota {
+                limit,
+                create_max: 63 * MIB,
+                enlarge_max: 70 * MIB,
+                covers_all_state: false,
+            }),
             body_bytes: 16 * MIB,
             response_bytes: 16 * MIB,
             log_file_bytes: 4 * MIB,
             encoders: 32,
             standby_bytes_max: Some(96 * MIB),
+            successor_bytes_max: Some(112 * MIB),
+            waiting_connections: 4096,
             segments_max: Some(41_943),
             buffers: BufferSizes {
                 compaction_bytes: 16 * MIB,
@@ -227,6 +280,15 @@ mod tests {
         };
         assert_eq!(MemoryPlan::new(&with_memory(128), None), expected);
         assert_eq!(MemoryPlan::new(&with_memory(4096), Some(limit)), expected);
+    }
+
+    #[test]
+    fn a_container_leaves_the_streams_more_than_the_setting() {
+        let create_mib = |container_mib: u64| {
+            let plan = MemoryPlan::new(&Config::default(), Some(container_mib * MIB));
+            plan.stream_quota.unwrap().create_max / MIB
+        };
+        assert_eq!([16, 64, 128, 2048].map(create_mib), [3, 38, 89, 1625]);
     }
 
     #[test]

@@ -15,10 +15,12 @@ mod idle;
 mod io;
 mod open;
 mod pace;
+mod queue;
 mod resumed;
 mod revocation;
 mod sendfile;
 mod timeout_socket;
+mod waiting;
 mod worker;
 
 use std::pin::Pin;
@@ -58,10 +60,10 @@ async fn connection(
     socket: TcpStream,
     permit: ConnectionPermit,
     tls: Option<Current>,
+    _counted: Option<OpenGuard>,
 ) {
     // `TCP_NODELAY`: without it, small responses would wait for more data.
     let _refused = socket.set_nodelay(true).is_err();
-    let _counted = OpenGuard::connection(service.app.telemetry.worker());
     // Boxed, so that this memory is freed before a live response continues.
     let mut ended =
         Box::pin(serve_protocol(Arc::clone(&service), table, socket, permit.clone(), tls)).await;
@@ -122,6 +124,11 @@ async fn serve_protocol(
     };
     match opened {
         Opened::Http1(io) => {
+            let io = if permit.is_admitted() {
+                io.into()
+            } else {
+                Box::pin(waiting::hold_http1(io, &permit)).await
+            };
             let (state, is_of_standby) = (table.register().await, false.into());
             Http1 { service, state, signals, peer, permit, is_of_standby }.serve(io).await
         }

@@ -23,6 +23,7 @@ mod splitting;
 mod stepped;
 mod store;
 mod store_tasks;
+mod systemd;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -87,6 +88,9 @@ pub fn run(config: Config, ready: impl FnOnce(SocketAddr)) -> Result<(), RunErro
         return Err(RunError::Config(reason.into()));
     }
     let passed = passed_sockets()?;
+    if let Err(error) = systemd::starting() {
+        tracing::warn!(%error, "cannot notify systemd");
+    }
     let addresses: io::Result<Vec<_>> = passed.iter().map(TcpListener::local_addr).collect();
     let addresses = addresses.map_err(RunError::System)?;
     // Prefer an address beyond loopback: it is the one that requires credentials.
@@ -178,12 +182,6 @@ fn prepare(config: Config) -> Result<Prepared, RunError> {
         tracing::info!(
             "without credentials, any web page opened in a browser on this machine can use the \
              server; --allowed-hosts localhost refuses pages of other sites"
-        );
-    }
-    if config.store.url().is_some() && config.store.delete_after > config.purge_within / 2 {
-        tracing::warn!(
-            "the object store keeps deleted data for longer than --purge-within, because \
-             --store-delete-after is more than half of it"
         );
     }
     let shares =

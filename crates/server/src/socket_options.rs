@@ -1,11 +1,23 @@
 //! The socket options that differ between operating systems. Each has a portable implementation.
 
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::net::SocketAddr;
 use std::time::Duration;
 
 #[cfg(target_os = "linux")]
 use headwater_format::disk::is_portable_forced;
 use socket2::{SockRef, TcpKeepalive};
+
+/// The address of a Unix socket. On Linux, a leading `@` stands for the abstract namespace.
+pub(crate) fn unix_address(name: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = name.as_encoded_bytes().strip_prefix(b"@") {
+        use std::os::linux::net::SocketAddrExt as _;
+        return SocketAddr::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(name)
+}
 
 /// Holds back incomplete packets, or sends them. `TCP_NOPUSH` of macOS is no replacement: its
 /// manual does not promise that clearing it sends them.

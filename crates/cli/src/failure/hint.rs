@@ -152,7 +152,9 @@ fn advice(code: &str) -> Option<&'static str> {
         "BUCKET_BYTES_LIMIT" => {
             "the bucket is full: delete streams, or discard old data with `headwater retain`"
         }
-        "MEMORY_FULL" => "delete streams, or raise --memory of `headwater serve`",
+        "MEMORY_FULL" => {
+            "delete streams, or raise --memory of `headwater serve` or the limit of its container"
+        }
         "INVALID_RETENTION_RULE" => "`headwater retention-rule --help` lists the directives",
         "SUBSCRIPTION_ALREADY_EXISTS" => {
             "`headwater subscription update` changes settings, `headwater subscription link` adds \

@@ -7,7 +7,7 @@ use crate::units::SizeArg;
 #[derive(Debug, clap::Args)]
 pub(super) struct MemoryArgs {
     /// Memory limit. Caches, default budgets and streams each get a share (else 507) [default: that
-    /// of the container or systemd unit, without a share for streams].
+    /// of the container or systemd unit, with a larger share for streams].
     #[arg(
         long = "memory", env = "HEADWATER_MEMORY", value_name = "SIZE", id = "memory",
         value_parser = memory_limit, help_heading = LIMITS

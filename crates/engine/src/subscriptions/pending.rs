@@ -232,6 +232,7 @@ impl Tracker {
             return None;
         }
         *links = *links + usize::from(is_new_link) - usize::from(was_new_link);
+        self.usage.other_memory.change_new_links(was_new_link.into(), is_new_link.into());
         let (cursor, retained) = (link.acked.unwrap_or(trimmed.start), trimmed.end);
         let before =
             pending.streams.insert(id, PendingStream { is_new_link, from: cursor.max(retained) });
@@ -258,6 +259,7 @@ impl Tracker {
         let removed = pending.streams.remove(&id)?;
         pending.unannounced.remove(&id);
         self.buckets.get_mut(name.bucket())?.links -= usize::from(removed.is_new_link);
+        self.usage.other_memory.change_new_links(removed.is_new_link.into(), 0);
         if pending.is_empty() {
             pending.since = None;
             self.timers.set(no, NodeTime(0));

@@ -12,7 +12,7 @@ use headwater_core::state::{Bucket, Now, State};
 use headwater_core::stream::read::StreamMetadata;
 use parking_lot::MutexGuard;
 
-use super::Usage;
+use super::{OtherMemory, Usage};
 use crate::BucketCounters;
 use crate::shards::Locked;
 
@@ -55,6 +55,9 @@ pub struct MemoryQuota {
     pub create_max: u64,
     /// From here on, existing streams cannot grow. It is more, so that they stay writable.
     pub enlarge_max: u64,
+    /// Whether buckets, keys, subscriptions and segments count too. New ones of the first three are
+    /// then refused from `enlarge_max` on.
+    pub covers_all_state: bool,
 }
 
 /// What a write needs memory for.
@@ -146,15 +149,17 @@ impl Usage {
         Now { is_memory_full, ..self.clock.now() }
     }
 
-    /// The refusal of a group that enlarges a stream, if the memory is full.
+    /// The refusal of a group that enlarges the state, if the memory is full.
     #[inline]
     pub(crate) fn refuse_enlarging(
         &self,
         locked: &Locked<'_>,
         group: &[Logged],
     ) -> Option<Refusal> {
+        let covers_all_state = || self.quotas().memory.is_some_and(|quota| quota.covers_all_state);
         let enlarges = |Logged { entry, .. }: &Logged| {
             locked.get(entry.shard()).is_some_and(|state| state.is_enlarged_by(entry))
+                || (OtherMemory::is_enlarged_by(entry) && covers_all_state())
         };
         self.refuse_memory(MemoryUse::Enlarge).filter(|_| group.iter().any(enlarges))
     }
@@ -162,14 +167,26 @@ impl Usage {
     #[inline]
     pub(crate) fn refuse_memory(&self, wanted: MemoryUse) -> Option<Refusal> {
         let quota = self.quotas.get()?.memory.as_ref()?;
-        let is_full = self.memory_bytes() >= quota.max(wanted);
+        let is_full = self.memory_bytes() >= self.left_for_streams(quota, wanted);
         is_full.then_some(Refusal::MemoryFull { limit: quota.limit })
+    }
+
+    /// The [`Self::memory_bytes`] from which creates are refused.
+    pub fn memory_bytes_max(&self) -> Option<u64> {
+        Some(self.left_for_streams(&self.quotas().memory?, MemoryUse::Create))
+    }
+
+    #[inline]
+    fn left_for_streams(&self, quota: &MemoryQuota, wanted: MemoryUse) -> u64 {
+        let taken =
+            if quota.covers_all_state { self.other_memory.bytes(self.bucket_count()) } else { 0 };
+        quota.max(wanted).saturating_sub(taken)
     }
 
     /// Whether the quota allows `wanted` for several writes.
     pub(crate) fn has_spare_memory(&self, wanted: MemoryUse) -> bool {
         self.quotas().memory.is_none_or(|quota| {
-            let max = quota.max(wanted);
+            let max = self.left_for_streams(&quota, wanted);
             self.memory_bytes() < max - (max / SPARE_DIVISOR).min(SPARE_BYTES_MAX)
         })
     }

@@ -105,6 +105,7 @@ pub(crate) struct WorkerMetrics {
     pub(crate) producer_fenced: Count,
     pub(crate) producer_gaps: Count,
     pub(crate) connections: Gauge,
+    pub(crate) waiting_connections: Gauge,
     pub(crate) accepted: Count,
     live: [Gauge; LiveKind::ALL.len()],
     pub(crate) slow_readers: Count,

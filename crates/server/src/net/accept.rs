@@ -12,12 +12,14 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use socket2::SockRef;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::Instant;
 
+use super::queue::{Admission, ConnectionQueue};
 use crate::blocking::WorkerLoad;
+use crate::descriptors::DescriptorLimits;
 use crate::limits::ConnectionShare;
-use crate::{limits, socket_options};
+use crate::socket_options;
 
 /// How long to pause after an error of the server, such as a lack of file descriptors.
 const REST: Duration = Duration::from_millis(50);
@@ -36,16 +38,32 @@ pub(super) struct ConnectionPermit {
 }
 
 struct PermitGuard {
-    _permit: OwnedSemaphorePermit,
+    /// Empty while the connection waits. It is returned first, so that the next one need not wait.
+    served: SetOnce<OwnedSemaphorePermit>,
+    _open: OwnedSemaphorePermit,
     load: Arc<WorkerLoad>,
     share: Arc<ConnectionShare>,
 }
 
 impl ConnectionPermit {
     /// A permit that also counts in `load` while it exists.
-    pub(super) fn new(permit: OwnedSemaphorePermit, load: Arc<WorkerLoad>) -> Self {
+    pub(super) fn new(open: OwnedSemaphorePermit, load: Arc<WorkerLoad>) -> Self {
         load.add();
-        Self { held: Arc::new(PermitGuard { _permit: permit, load, share: Arc::default() }) }
+        let held = PermitGuard { served: SetOnce::new(), _open: open, load, share: Arc::default() };
+        Self { held: Arc::new(held) }
+    }
+
+    /// Lets the connection serve all requests.
+    pub(super) fn admit(&self, served: OwnedSemaphorePermit) {
+        let _admitted_already = self.held.served.set(served).is_err();
+    }
+
+    pub(super) fn is_admitted(&self) -> bool {
+        self.held.served.initialized()
+    }
+
+    pub(super) async fn admitted(&self) {
+        let _served = self.held.served.wait().await;
     }
 
     pub(super) fn share(&self) -> &Arc<ConnectionShare> {
@@ -64,18 +82,19 @@ impl Drop for PermitGuard {
 pub(crate) struct Accepted {
     pub(super) socket: TcpStream,
     pub(super) permit: OwnedSemaphorePermit,
+    pub(super) admission: Admission,
 }
 
 /// The listening sockets.
 pub(crate) struct Acceptor {
     listeners: Vec<TcpListener>,
-    permits: Arc<Semaphore>,
+    queue: ConnectionQueue,
     logged: Option<Instant>,
 }
 
 impl Acceptor {
-    /// Accepts at most `permits` connections at a time.
-    pub(crate) fn new(listeners: Vec<TcpListener>, permits: usize) -> Self {
+    /// Accepts as many connections at a time as `limits` lets be served or wait.
+    pub(crate) fn new(listeners: Vec<TcpListener>, limits: DescriptorLimits) -> Self {
         for listener in &listeners {
             // The socket listens already. This call only makes its queue longer.
             if let Err(error) = SockRef::from(listener).listen(BACKLOG) {
@@ -85,7 +104,8 @@ impl Acceptor {
                 socket_options::tune_for_loopback(&listener.into());
             }
         }
-        Self { listeners, permits: limits::permits(permits), logged: None }
+        let queue = ConnectionQueue::new(limits.connections, limits.waiting);
+        Self { listeners, queue, logged: None }
     }
 
     pub(crate) fn sockets(&self) -> Vec<BorrowedFd<'_>> {
@@ -99,8 +119,7 @@ impl Acceptor {
 
     /// Waits for the next connection and a free permit. Safe to cancel.
     pub(crate) async fn accept(&mut self) -> Accepted {
-        let permits = Arc::clone(&self.permits);
-        let permit = permits.acquire_owned().await.expect("the semaphore is never closed");
+        let permit = self.queue.reserve().await;
         loop {
             // The socket is removed from this thread's runtime, so that a worker can add it to its
             // own. The order of the listeners rotates, so that a busy one does not delay the
@@ -112,7 +131,7 @@ impl Acceptor {
             });
             let accepted = next.await.and_then(|(socket, _)| socket.into_std());
             match accepted {
-                Ok(socket) => return Accepted { socket, permit },
+                Ok(socket) => return Accepted { socket, permit, admission: self.queue.enter() },
                 Err(error) if is_of_the_client(&error) => {}
                 Err(error) => {
                     self.log(&error);

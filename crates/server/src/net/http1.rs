@@ -95,8 +95,7 @@ pub(super) struct Http1 {
 
 impl Http1 {
     /// Serves requests until the connection ends or a live response continues without hyper.
-    pub(super) async fn serve(&self, io: Io) -> ConnectionOutcome {
-        let mut io = Resumed::from(io);
+    pub(super) async fn serve(&self, mut io: Resumed) -> ConnectionOutcome {
         let Self { service, state, signals, .. } = self;
         loop {
             io = match Box::pin(self.serve_with_hyper(io)).await {
@@ -149,7 +148,10 @@ impl Http1 {
         // A file in an object store could block the worker in `sendfile`.
         let may_sendfile = matches!(io.io, Plain(_)) && config.store.durable_in.is_none();
         let respond = service_fn(|request| self.respond(request, may_sendfile, &continuation));
-        let mut connection = builder(config).serve_connection(TokioIo::new(io), respond);
+        // A connection beyond the limit gets only the request that has let it pass.
+        let mut connection = builder(config)
+            .keep_alive(self.permit.is_admitted())
+            .serve_connection(TokioIo::new(io), respond);
         let stop = self
             .drive(|cx, ends_keep_alive| {
                 if ends_keep_alive {

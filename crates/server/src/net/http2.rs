@@ -32,6 +32,7 @@ use self::metered::Metered;
 use self::streams::{ResponseChunk, StreamStatus, Streams};
 use super::accept::ConnectionPermit;
 use super::io::{Io, timeout_socket};
+use super::waiting::must_wait;
 use crate::config::Config;
 use crate::http::{ConnectionSignals, Peer, Service, Shutdown, UnreadBodies};
 use crate::socket_options;
@@ -114,6 +115,9 @@ pub(super) async fn serve(
             biased;
             accepted = accept(&mut connection, &unread, signals) => match accepted {
                 Some(Ok((mut request, answer))) => {
+                    if must_wait(&request, permit) {
+                        permit.admitted().await;
+                    }
                     // In the second half of the drain timeout, new requests are refused, so that no
                     // write is in flight at its end.
                     let is_last = closes_at

@@ -17,9 +17,12 @@ use tokio::task::JoinSet;
 use super::accept::{Accepted, ConnectionPermit};
 use super::connection;
 use super::connections::{ConnectionTable, ConnectionTimeouts};
+use super::queue::Admission;
+use super::waiting::serve_in_turn;
 use crate::blocking::WorkerLoad;
 use crate::certificates::Current;
 use crate::http::Service;
+use crate::metrics::OpenGuard;
 
 /// The longest interval between checks of a worker's connections. The runtime uses a system call to
 /// wake the thread when a new timer is earlier than all others, even on the same thread. This
@@ -53,6 +56,7 @@ struct Worker {
 struct Assigned {
     socket: std::net::TcpStream,
     permit: ConnectionPermit,
+    admission: Admission,
 }
 
 /// The number of workers: one for each core, up to [`WAKE_QUEUES_MAX`].
@@ -92,12 +96,12 @@ impl Workers {
     }
 
     /// Gives a connection to the worker with the smallest load.
-    pub(crate) fn serve(&self, Accepted { socket, permit }: Accepted) {
+    pub(crate) fn serve(&self, Accepted { socket, permit, admission }: Accepted) {
         let idlest = self.workers.iter().min_by_key(|worker| worker.load.get());
         if let Some(worker) = idlest {
             let permit = ConnectionPermit::new(permit, Arc::clone(&worker.load));
             // A worker that has ended accepts no connections.
-            let _draining = worker.sockets.send(Assigned { socket, permit }).is_err();
+            let _draining = worker.sockets.send(Assigned { socket, permit, admission }).is_err();
         }
     }
 
@@ -179,13 +183,24 @@ async fn serve(
     tls: Option<Current>,
 ) {
     let (mut connections, mut draining) = (JoinSet::new(), service.app.shutdown.draining());
-    let begin = |connections: &mut JoinSet<()>, Assigned { socket, permit }| {
-        match tokio::net::TcpStream::from_std(socket) {
-            Ok(socket) => {
-                let (service, table) = (Arc::clone(service), Arc::clone(table));
-                connections.spawn(connection(service, table, socket, permit, tls.clone()));
+    let begin = |connections: &mut JoinSet<()>, Assigned { socket, permit, admission }| {
+        let socket = match tokio::net::TcpStream::from_std(socket) {
+            Ok(socket) => socket,
+            Err(error) => return tracing::warn!(%error, "cannot serve a connection"),
+        };
+        let run = |permit, counted| {
+            connection(Arc::clone(service), Arc::clone(table), socket, permit, tls.clone(), counted)
+        };
+        match admission {
+            Admission::Served(served) => {
+                permit.admit(served);
+                let counted = OpenGuard::connection(service.app.telemetry.worker());
+                connections.spawn(run(permit, Some(counted)));
             }
-            Err(error) => tracing::warn!(%error, "cannot serve a connection"),
+            Admission::Waiting(turn) => {
+                let connection = Box::pin(run(permit.clone(), None));
+                connections.spawn(serve_in_turn(Arc::clone(service), turn, permit, connection));
+            }
         }
     };
     loop {

@@ -194,8 +194,8 @@ impl<'a> Candidate<'a> {
             return None;
         }
         let client = self.cluster.client.get()?;
-        let bytes_max = MemoryPlan::of_this_process(config).standby_bytes_max;
-        Preparer::start(Arc::clone(client), Arc::clone(&self.cluster), bytes_max).ok()
+        let plan = MemoryPlan::of_this_process(config);
+        Preparer::start(Arc::clone(client), Arc::clone(&self.cluster), plan).ok()
     }
 }
 

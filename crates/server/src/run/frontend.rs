@@ -16,6 +16,7 @@ use super::hand_over;
 use super::restart::{self, NextRun};
 use super::signals::{ShutdownKind, ShutdownSignal};
 use super::sockets::Sockets;
+use super::systemd;
 use crate::audit_log::AuditLog;
 use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
 use crate::config::Config;
@@ -81,7 +82,7 @@ impl Frontend {
         let (telemetry, stop) = (Telemetry::new(metrics, traces), Shutdown::new(draining));
         let service = Service::new(start, config, shares, telemetry, audit_log, stop, tls.clone());
         let service = service.map_err(|bad_keys| RunError::Config(bad_keys.to_string()))?;
-        let acceptor = Acceptor::new(sockets.listeners, shares.connections);
+        let acceptor = Acceptor::new(sockets.listeners, shares);
         let workers =
             Workers::start(&service, shares.workers, tls.as_ref()).map_err(RunError::System)?;
         let reload = shutdown.reload_signal(tls.is_some()).map_err(RunError::System)?;
@@ -124,6 +125,7 @@ impl Frontend {
                 () = accepting => {}
                 () = follow(self.certificates, self.reload) => {}
                 () = announce(service, tls, ready) => {}
+                () = notify_systemd(service) => {}
                 () = service.monitor_owner() => {}
                 () = metrics.keep_history() => {}
                 () = report_dropped_audit_records(service) => {}
@@ -223,11 +225,23 @@ async fn announce(service: &Service, tls: Option<Current>, ready: impl FnOnce(So
     std::future::pending::<()>().await;
 }
 
+/// Ends the start of the unit. Unlike [`announce`], it does not wait for a first certificate, which
+/// may depend on units that start later. Never returns.
+async fn notify_systemd(service: &Service) {
+    service.started().await;
+    if let Some(cluster) = service.cluster() {
+        cluster.wait_for_first_uplink().await;
+    }
+    systemd::ready();
+    std::future::pending::<()>().await;
+}
+
 /// Waits for a stop signal, then for the shutdown delay, in which load balancers see that the
 /// server is not ready, and for the successor of an owner. Returns true after a second stop signal.
 async fn until_drain(service: &Arc<Service>, shutdown: &mut ShutdownSignal) -> bool {
     let delay = service.app.config.shutdown_delay;
     let kind = shutdown.next().await;
+    systemd::stopping();
     restart::disable();
     if kind != ShutdownKind::Delayed || !service.may_have_been_ready() {
         return false;
@@ -298,7 +312,9 @@ async fn watch_lease(service: &Arc<Service>) {
 async fn warn_of_quotas(service: &Arc<Service>) {
     let quotas = service.app.config.limits.quotas;
     let of_streams = async { quota_warnings::watch(service.engine().await, quotas).await };
-    let of_process = quota_warnings::watch_process(quotas.memory, service.app.config.strict_memory);
+    // Under the limit of a container, the kernel lets no process take more.
+    let of_setting = quotas.memory.filter(|quota| !quota.covers_all_state);
+    let of_process = quota_warnings::watch_process(of_setting, service.app.config.strict_memory);
     let segments_max = MemoryPlan::of_this_process(&service.app.config).segments_max;
     let of_segments =
         async { quota_warnings::watch_segments(service.engine().await, segments_max).await };

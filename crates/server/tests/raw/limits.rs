@@ -82,6 +82,32 @@ fn connections_beyond_the_limit_wait_and_are_served_in_the_end() {
 }
 
 #[test]
+fn a_full_server_answers_monitoring_ahead_of_waiting_clients() {
+    let server = Headwater::with(|config| config.connections_max = 1);
+    let mut inside = server.connect();
+    inside.ask("PUT", "/demo/x", TEXT, b"").expect(201);
+    let append = request("POST", "/demo/x", TEXT, b"a");
+    let silent = server.connect();
+    let mut waiting = server.connect();
+    waiting.send(&append);
+    for (method, path) in [("GET", "/-/readyz?role=any"), ("HEAD", "/-/healthz")] {
+        let mut probe = server.connect();
+        probe.send([request(method, path, "", b""), append.clone()].concat());
+        assert_eq!(probe.answer(method).expect(200).get("connection"), Some("close"));
+        probe.ended();
+    }
+    wait_for("two clients and the scrape wait", Duration::from_mins(1), || {
+        let metrics = server.ask("GET", "/-/metrics", "", b"").expect(200).text();
+        assert!(metrics.contains("\nheadwater_connections 1\n"), "{metrics}");
+        metrics.contains("\nheadwater_connections_waiting 3\n")
+    });
+    assert_eq!(inside.ask("GET", "/demo/x", "", b"").text(), "");
+    drop((inside, silent));
+    waiting.answer("POST").expect(204);
+    assert_eq!(waiting.ask("GET", "/demo/x", "", b"").text(), "a");
+}
+
+#[test]
 fn snapshot_downloads_do_not_exhaust_the_descriptors_of_storage() {
     let server = Process::start("slow=60000 log=1048576", "ulimit -n 64");
     server.ask("PUT", "/demo/x", TEXT, b"x").expect(201);

@@ -351,6 +351,31 @@ fn a_stalled_handshake_times_out_and_frees_its_connection_slot() {
 }
 
 #[test]
+fn a_full_server_answers_monitoring_in_each_protocol() {
+    let authority = Authority::new();
+    let server = Headwater::with(|config| {
+        config.tls = Some(authority.sign("server"));
+        config.connections_max = 1;
+    });
+    let connect = || Secure::open(server.address(), authority.any_client(&[]));
+    let mut inside = connect();
+    inside.ask("GET", "/demo", b"").expect(200);
+    server.ask("GET", "/-/healthz", "", b"").expect(200);
+    connect().ask("GET", "/-/metrics", b"").expect(200);
+    run(async {
+        let mut client = http_2(server.address(), authority.any_client(&["h2"])).await;
+        let created = client.send("PUT", "/demo/x", &[], b"").await;
+        let mut scraper = http_2(server.address(), authority.any_client(&["h2"])).await;
+        for path in ["/-/metrics", "/-/readyz", "/-/metrics"] {
+            scraper.ask("GET", path, &[], b"").await.expect(200);
+        }
+        inside.ask("GET", "/demo/x", b"").expect(404);
+        drop(inside);
+        assert_eq!(created.await.unwrap().status(), 201);
+    });
+}
+
+#[test]
 fn live_readers_are_served_over_tls_and_end_with_the_drain() {
     let authority = Authority::new();
     let tls = authority.sign("server");

@@ -289,7 +289,12 @@ fn producers_of(stream: &Stream) -> BTreeMap<Arc<str>, NodeTime> {
 /// Room for a few producers in each stream, for some dozens, or for all.
 fn draw_quota(rng: &mut Rng) -> MemoryQuota {
     let enlarge_max = *rng.pick(&[2_000, 8_000, UNLIMITED]);
-    MemoryQuota { limit: enlarge_max, create_max: enlarge_max, enlarge_max }
+    MemoryQuota {
+        limit: enlarge_max,
+        create_max: enlarge_max,
+        enlarge_max,
+        covers_all_state: false,
+    }
 }
 
 fn open(

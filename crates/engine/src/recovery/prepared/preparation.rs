@@ -90,9 +90,12 @@ impl Preparation {
     }
 
     /// The state at the `claim` of this node. `None` if the take-over has to be cold.
-    pub fn finish(mut self, client: &Arc<Client>, claim: &Version) -> Option<Prepared> {
-        // A cold recovery would need the same memory.
-        let has_room: HasRoom<'_> = &|_| true;
+    pub fn finish(
+        mut self,
+        client: &Arc<Client>,
+        claim: &Version,
+        has_room: HasRoom<'_>,
+    ) -> Option<Prepared> {
         let moved = self.leave_source(client, has_room);
         let mut state = self.state?;
         moved

@@ -114,6 +114,9 @@ async fn forwards(config: &Config, cluster: &Cluster) -> bool {
             return true;
         }
         drop(tokio::time::timeout(FIRST_CHECK_WAIT, cluster.first_check.wait()).await);
+        if cluster.contact().is_ready(cluster::now()) {
+            cluster.wait_for_first_uplink().await;
+        }
     }
     let (contact, now) = (cluster.contact(), cluster::now());
     if cluster.reaches_store() {

@@ -133,11 +133,15 @@ impl Standby {
                 }
             };
             self.link.send_replace(link);
+            if role != Role::Starting {
+                cluster.note_uplink_settled();
+            }
             if timeout(pause, changed()).await.is_ok() {
                 self.link.send_replace(Link::Down("the owner has changed".into()));
             }
         }
         wanted.fall();
+        cluster.note_uplink_settled();
         self.link.send_replace(Link::Refused);
     }
 
@@ -229,6 +233,7 @@ impl Standby {
         let is_replaced = |role: &Role| role.epoch().is_none_or(|newest| newest > *epoch);
         self.link.send_replace(Link::Up(Arc::clone(client)));
         self.app.telemetry.worker().uplinks.rise();
+        self.cluster.note_uplink_settled();
         let ended: io::Result<()> = tokio::select! {
             // Replies that have arrived come first. They are also read after a write has failed.
             biased;

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _};
-use headwater_engine::Remote;
+use headwater_engine::{Preparedness, Remote};
 use headwater_uplink::trust::Proof;
 use headwater_uplink::wire::{Hello, OwnerInfo, StandbyInfo, Welcome};
 use headwater_uplink::{Protocol, SILENCE_MAX, Session, codec};
@@ -93,6 +93,10 @@ async fn admit_standby<T: AsyncRead + AsyncWrite + Unpin>(
             });
             let (session, output) = welcome.await??;
             let successor = info.map(|it| cluster.successors.add(hello.member, it.uptime));
+            if let Some(successor) = successor.as_ref().filter(|_| protocol >= Protocol::V4) {
+                // Until its first report, so that a stop signal before that waits for it too.
+                successor.set_preparedness(Preparedness::Preparing);
+            }
             Ok(Admitted { session, output, proof, successor })
         }
         Err(reason) => {

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use headwater_replication::layout::Version;
 use parking_lot::{Condvar, Mutex};
 
 use crate::cluster::{self, Cluster};
+use crate::memory::MemoryPlan;
 
 /// The state leaves this much of the machine's memory to others, or one part in this many if that
 /// is less.
@@ -27,8 +29,8 @@ pub(super) struct Preparer {
 
 struct Shared {
     cluster: Arc<Cluster>,
-    /// See [`crate::memory::MemoryPlan::standby_bytes_max`].
-    memory_bytes_max: Option<u64>,
+    plan: MemoryPlan,
+    has_claimed: AtomicBool,
     /// A later order replaces one that the thread has not begun.
     order: Mutex<Option<Order>>,
     ordered: Condvar,
@@ -48,10 +50,10 @@ impl Preparer {
     pub(super) fn start(
         client: Arc<Client>,
         cluster: Arc<Cluster>,
-        memory_bytes_max: Option<u64>,
+        plan: MemoryPlan,
     ) -> io::Result<Self> {
         let (order, ordered) = Default::default();
-        let shared = Arc::new(Shared { cluster, memory_bytes_max, order, ordered });
+        let shared = Arc::new(Shared { cluster, plan, has_claimed: false.into(), order, ordered });
         let own = Arc::clone(&shared);
         let thread = thread::Builder::new().name("prepare".to_owned()).spawn(move || {
             let _needed = AbortOnPanic::new("the thread that prepares a take-over");
@@ -73,6 +75,7 @@ impl Preparer {
 
     /// The state at `claim`. This waits for a load in progress, which ends sooner than a new one.
     pub(super) fn finish(mut self, claim: &Version) -> Option<Prepared> {
+        self.shared.has_claimed.store(true, Ordering::Relaxed);
         self.shared.give(Order::Finish(claim.clone()));
         self.thread.take()?.join().ok()?
     }
@@ -102,7 +105,9 @@ impl Shared {
                 Order::FollowSource(source, newest) => {
                     preparation.step_in_source(&source, newest.as_ref(), self);
                 }
-                Order::Finish(claim) => return preparation.finish(client, &claim),
+                Order::Finish(claim) => {
+                    return preparation.finish(client, &claim, &|bytes| self.has_room(bytes));
+                }
                 Order::Stop => return None,
             }
         }
@@ -115,13 +120,16 @@ impl PreparationHost for Shared {
     }
 
     fn has_room(&self, bytes: u64) -> bool {
-        // After its claim, this node needs the state in any case.
-        if matches!(*self.order.lock(), Some(Order::Finish(_))) {
-            return true;
-        }
         let platform = platform::current();
         let used = platform.anonymous_bytes().or_else(|| platform.usage().resident_bytes);
-        fits(bytes, used.unwrap_or(0), self.memory_bytes_max, platform.machine_memory())
+        let used = used.unwrap_or(0);
+        let machine = platform.machine_memory();
+        if self.has_claimed.load(Ordering::Relaxed) {
+            // This node needs the state in any case, so it leaves nothing to others on its machine.
+            return fits(bytes, used, self.plan.successor_bytes_max, None)
+                && machine.is_none_or(|machine| machine.available >= bytes);
+        }
+        fits(bytes, used, self.plan.standby_bytes_max, machine)
     }
 
     fn report(&self, preparedness: Preparedness) {

@@ -1,10 +1,12 @@
-//! Warns in the log before `--memory` or `--max-streams` refuses creates, and when the segments
-//! or the process exceed their memory.
+//! Warns in the log before the memory limit or `--max-streams` refuses creates, and when the
+//! segments or the process exceed their memory.
 
 use std::time::Duration;
 
 use headwater_engine::{Engine, MemoryQuota, Quotas};
 use headwater_os::platform;
+
+use crate::memory::BYTES_A_SEGMENT;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const SEGMENTS_CHECK_INTERVAL: Duration = Duration::from_mins(1);
@@ -21,12 +23,14 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
     let mut streams = Warning::at_percent(WARN_PERCENT);
     while quotas.memory.is_some() || quotas.streams_max.is_some() {
         let bytes = engine.usage.memory_bytes();
-        if let Some(quota) = quotas.memory.filter(|quota| memory.is_due(bytes, quota.create_max)) {
+        if let Some(limit) =
+            engine.usage.memory_bytes_max().filter(|max| memory.is_due(bytes, *max))
+        {
             tracing::warn!(
                 bytes,
-                limit = quota.create_max,
+                limit,
                 "the streams take 80 % of their memory, and creates will get MEMORY_FULL at the \
-                 limit: delete streams, or raise --memory"
+                 limit: delete streams, or raise --memory or the limit of the container"
             );
         }
         let count = engine.usage.stream_count();
@@ -43,7 +47,8 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
     std::future::pending::<()>().await;
 }
 
-/// Never returns. `segments_max` is that of [`crate::MemoryPlan`].
+/// Also counts the segments in the quota. Never returns.
+/// `segments_max` is that of [`crate::MemoryPlan`].
 pub(super) async fn watch_segments(engine: &Engine, segments_max: Option<usize>) {
     let Some((remote, limit)) = engine.remote().zip(segments_max) else {
         return std::future::pending().await;
@@ -51,6 +56,7 @@ pub(super) async fn watch_segments(engine: &Engine, segments_max: Option<usize>)
     let mut warning = Warning::at_percent(100);
     loop {
         let segments = remote.segment_count();
+        engine.usage.other_memory.set_segment_bytes(segments as u64 * BYTES_A_SEGMENT);
         if warning.is_due(segments as u64, limit as u64) {
             tracing::warn!(
                 segments,

@@ -57,7 +57,7 @@ impl Process {
     ) -> Option<Prepared> {
         let Preparer { preparation, is_started, .. } = &self.preparer;
         task::wait_until(|| !is_started.get() || preparation.borrow().is_some());
-        preparation.take()?.finish(client, claim)
+        preparation.take()?.finish(client, claim, &|_| true)
     }
 
     /// Compares the engine of a prepared take-over with a cold recovery from the store.

@@ -22,7 +22,7 @@ pub(super) fn gather(node: &Node, app: &App, space: Space, files: &FilesByKind) 
     families.extend(refusals(metrics));
     families.extend(connections(app));
     if app.config.store.url().is_some() {
-        families.extend(super::object_store::families(node, metrics));
+        families.extend(super::object_store::families(node, &app.config, metrics));
     }
     if app.config.store.durable_in.is_some() {
         families.extend(super::object_store::uplinks(&app.budgets, metrics));
@@ -45,7 +45,7 @@ pub(super) fn gather(node: &Node, app: &App, space: Space, files: &FilesByKind) 
 fn data(owner: &Owner, config: &Config, metrics: &Metrics) -> Vec<Family> {
     let mut families = Vec::from(appends(owner, metrics));
     families.extend(log(owner, metrics));
-    families.extend(storage(owner, config, metrics));
+    families.extend(storage(owner, metrics));
     families.extend(contents(owner, config));
     families.extend(subscriptions(owner));
     families.push(
@@ -141,16 +141,19 @@ fn refusals(metrics: &Metrics) -> [Family; 3] {
     ]
 }
 
-fn connections(app: &App) -> [Family; 13] {
+fn connections(app: &App) -> [Family; 14] {
     let metrics = app.telemetry.metrics();
     let readers = LiveKind::ALL.map(|kind| (kind.name(), metrics.sum(|it| it.live(kind).get())));
+    let waiting = metrics.sum(|worker| worker.waiting_connections.get());
     let certificate = &metrics.certificate;
     let orders = [("obtained", certificate.obtained.get()), ("failed", certificate.failed.get())];
     [
         gauge("headwater_connections", one(metrics.sum(|it| it.connections.get())))
             .help("Open connections."),
         gauge("headwater_connections_max", one(app.budgets.connections_max()))
-            .help("Limit of open connections; others wait in the kernel."),
+            .help("Limit of open connections; others wait."),
+        gauge("headwater_connections_waiting", one(waiting))
+            .help("Further connections that wait because of that limit."),
         counter("headwater_connections_accepted", count(metrics, |it| &it.accepted))
             .help("Accepted connections."),
         gauge("headwater_live_readers", by("kind", readers))
@@ -197,14 +200,14 @@ fn log(owner: &Owner, metrics: &Metrics) -> [Family; 6] {
     ]
 }
 
-fn storage(owner: &Owner, config: &Config, metrics: &Metrics) -> [Family; 4] {
-    let memory_max = config.limits.quotas.memory.map(|quota| quota.create_max);
+fn storage(owner: &Owner, metrics: &Metrics) -> [Family; 4] {
+    let memory_max = owner.engine.usage.memory_bytes_max();
     let written = metrics.written.kinds().map(|(kind, it)| (kind, it.bytes.get()));
     [
         gauge("headwater_stream_memory_bytes", one(owner.engine.usage.memory_bytes()))
             .help("Estimated memory of all streams."),
         gauge("headwater_stream_memory_limit_bytes", known(memory_max))
-            .help("With --memory, the estimate at which creates are refused."),
+            .help("With a memory limit, the estimate at which creates are refused."),
         counter("headwater_disk_written_bytes", by("file", written))
             .help("Bytes written to files, by kind; compaction writes segments."),
         gauge("headwater_recovery_seconds", one(metrics.recovery.lock().as_secs_f64()))

@@ -6,6 +6,7 @@ use headwater_core::values::SplitPhase;
 use headwater_engine::{Preparedness, Remote};
 use headwater_replication::{Client, Operation};
 
+use crate::config::Config;
 use crate::http::{Budgets, Node};
 use crate::metrics::family::{Family, by, counter, gauge, known, one};
 use crate::metrics::{Metrics, ProxyReason};
@@ -17,7 +18,7 @@ const OPERATIONS: [(&str, Operation); 4] = [
     ("list", Operation::List),
 ];
 
-pub(super) fn families(node: &Node, metrics: &Metrics) -> [Family; 14] {
+pub(super) fn families(node: &Node, config: &Config, metrics: &Metrics) -> [Family; 15] {
     let (remote, cluster) = match node {
         Node::Owner(it) => (it.engine.remote(), None),
         Node::Standby(cluster) => (None, Some(cluster)),
@@ -37,6 +38,7 @@ pub(super) fn families(node: &Node, metrics: &Metrics) -> [Family; 14] {
         [("store", u64::from(lacks_store)), ("disk", u64::from(metrics.blockers.is_disk_full()))]
     });
     let is_prepared = cluster.map(|it| *it.preparedness.borrow() == Preparedness::Prepared);
+    let is_cold = is_prepared.map(|is_prepared| !is_prepared && !config.store.cold_standby);
     let split = match node {
         Node::Owner(it) if owner.is_some() => {
             Some(it.engine.open_split().map(|it| it.phase.name()))
@@ -73,6 +75,8 @@ pub(super) fn families(node: &Node, metrics: &Metrics) -> [Family; 14] {
             .help("1 while this standby could not take over and accept writes, by reason."),
         gauge("headwater_standby_prepared", known(is_prepared.map(u64::from)))
             .help("1 while this standby has the metadata of all streams in memory."),
+        gauge("headwater_standby_cold", known(is_cold.map(u64::from)))
+            .help("1 while this standby is not prepared, unless it has --cold-standby."),
         gauge("headwater_replication_lag_seconds", known(lag_seconds))
             .help("Age of the oldest acknowledged write that the replica lacks."),
         gauge("headwater_replication_lag_bytes", known(lag.map(|lag| lag.bytes)))

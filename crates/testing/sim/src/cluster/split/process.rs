@@ -248,7 +248,7 @@ impl takeover::Candidate for Start<'_> {
 
     fn catch_up(&mut self, owner: &Owner) -> Recovery {
         self.prepared =
-            self.preparation.take().and_then(|it| it.finish(self.client, owner.claim()));
+            self.preparation.take().and_then(|it| it.finish(self.client, owner.claim(), &|_| true));
         if self.prepared.is_some() { Recovery::Prepared } else { Recovery::Cold }
     }
 

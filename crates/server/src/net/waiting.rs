@@ -1,0 +1,75 @@
+//! What a connection beyond the limit may do until its turn: health checks and metrics.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use http::Request;
+use tokio::io::AsyncReadExt as _;
+
+use super::accept::ConnectionPermit;
+use super::io::Io;
+use super::queue::Turn;
+use super::resumed::Resumed;
+use crate::http::Service;
+use crate::metrics::OpenGuard;
+
+const MONITORING_METHODS: [&str; 2] = ["GET", "HEAD"];
+const MONITORING_PATHS: [&str; 3] = ["/-/healthz", "/-/readyz", "/-/metrics"];
+
+/// Enough of a request for such a method and path, and the byte after them. No request is shorter.
+const BEGINNING_BYTES: u64 = 16;
+
+/// Runs `connection`, and admits its `permit` at its turn.
+pub(super) async fn serve_in_turn(
+    service: Arc<Service>,
+    turn: Turn,
+    permit: ConnectionPermit,
+    mut connection: Pin<Box<impl Future<Output = ()>>>,
+) {
+    let metrics = service.app.telemetry.worker();
+    metrics.waiting_connections.rise();
+    let served = tokio::select! {
+        biased;
+        served = turn.wait() => served,
+        () = &mut connection => None,
+    };
+    metrics.waiting_connections.fall();
+    if let Some(served) = served {
+        permit.admit(served);
+        let _counted = OpenGuard::connection(metrics);
+        connection.await;
+    }
+}
+
+/// Holds an HTTP/1.1 connection until it is admitted, has ended, or begins with a request of
+/// monitoring. It has no buffers of hyper meanwhile.
+pub(super) async fn hold_http1(mut io: Io, permit: &ConnectionPermit) -> Resumed {
+    let mut beginning = Vec::new();
+    let may_pass = async {
+        let mut limited = (&mut io).take(BEGINNING_BYTES);
+        while let Ok(1..) = limited.read_buf(&mut beginning).await {}
+        limited.limit() > 0 || begins_monitoring(&beginning)
+    };
+    tokio::select! {
+        biased;
+        () = permit.admitted() => {}
+        true = may_pass => {}
+    }
+    Resumed { unused: beginning.into(), io }
+}
+
+/// Whether `request` has to wait until its connection is admitted.
+pub(super) fn must_wait<B>(request: &Request<B>, permit: &ConnectionPermit) -> bool {
+    !permit.is_admitted()
+        && !is_monitoring(request.method().as_str().as_bytes(), request.uri().path().as_bytes())
+}
+
+fn begins_monitoring(beginning: &[u8]) -> bool {
+    let words: Vec<_> = beginning.splitn(3, |byte| b" ?".contains(byte)).collect();
+    matches!(words[..], [method, path, _] if is_monitoring(method, path))
+}
+
+fn is_monitoring(method: &[u8], path: &[u8]) -> bool {
+    MONITORING_METHODS.iter().any(|known| known.as_bytes() == method)
+        && MONITORING_PATHS.iter().any(|known| known.as_bytes() == path)
+}
