@@ -32,6 +32,11 @@ static CURRENT: LazyLock<&dyn Platform> = LazyLock::new(|| {
     }
 });
 
+/// The id of the user whose permissions this process has.
+pub fn user_id() -> u32 {
+    rustix::process::geteuid().as_raw()
+}
+
 /// The implementation that this process uses.
 pub fn current() -> &'static dyn Platform {
     *CURRENT

@@ -8,7 +8,7 @@ use headwater_server::config::{Config, Dev};
 use headwater_server::hosts::{Host, Hosts};
 use headwater_server::self_signed::{self, SelfSigned};
 
-use crate::commands::serve::serve;
+use crate::commands::serve::{denied_hint, serve};
 use crate::config::Layers;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Paint, Screen, say};
@@ -35,6 +35,10 @@ pub(crate) struct Args {
     /// Also serve the files of this folder under /-/app/, on the origin of the streams.
     #[arg(long = "static", value_name = "DIR", value_parser = folder)]
     static_dir: Option<PathBuf>,
+    /// Allow listening beyond loopback, as in a container. Whoever reaches the port may do
+    /// everything.
+    #[arg(long)]
+    insecure: bool,
     #[command(flatten)]
     cors: CorsArgs,
     #[command(flatten)]
@@ -54,12 +58,16 @@ const BUCKET: &str = "demo";
 
 pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
     logging::start(&args.log, screen);
+    if !args.insecure && !args.place.listen.ip().is_loopback() {
+        return Err(exposed(args.place.listen));
+    }
     let own = args.tls.then(|| certificate(&args.place)).transpose()?;
     let public_host = args.public_url.as_deref().and_then(Host::of_url);
     let has_page = args.static_dir.is_some();
     let config = Config {
         listen: args.place.listen,
         data_dir: args.place.data_dir,
+        insecure: args.insecure,
         tls: own.as_ref().map(|own| own.tls.clone()),
         bucket: Some(BUCKET.to_owned()),
         allowed_hosts: Some(Hosts::of_this_machine(public_host)),
@@ -74,6 +82,15 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
     })
 }
 
+fn exposed(listen: SocketAddr) -> Failure {
+    let what = format!("{listen} is reachable from other machines, and `dev` has no credentials");
+    Failure::new(Exit::Usage, what).hint(format!(
+        "allow this with --insecure; in a container, publish the port only to its host, with \
+         `-p 127.0.0.1:{port}:{port}`",
+        port = listen.port()
+    ))
+}
+
 fn folder(text: &str) -> Result<PathBuf, &'static str> {
     Some(PathBuf::from(text)).filter(|path| path.is_dir()).ok_or("there is no such folder")
 }
@@ -83,7 +100,8 @@ fn certificate(place: &LocationArgs) -> Result<SelfSigned, Failure> {
     let folder = beside(&place.data_dir, "tls");
     self_signed::obtain(&folder, place.listen.ip()).map_err(|error| {
         let what = format!("cannot create a certificate in {}", folder.display());
-        Failure::because(Exit::Failed, what, &error)
+        let failure = Failure::because(Exit::Failed, what, &error);
+        denied_hint(&error, &folder).into_iter().fold(failure, Failure::hint)
     })
 }
 
@@ -95,7 +113,11 @@ fn welcome(
     screen: Screen,
 ) {
     let scheme = if own.is_some() { "https" } else { "http" };
-    let url = format!("{scheme}://{bound}");
+    let url = if bound.ip().is_unspecified() {
+        format!("{scheme}://127.0.0.1:{}", bound.port())
+    } else {
+        format!("{scheme}://{bound}")
+    };
     let (shown, trust) = own.map_or_else(Default::default, |SelfSigned { tls, fingerprint }| {
         let file = tls.certificate.display();
         (

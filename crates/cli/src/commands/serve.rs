@@ -3,6 +3,8 @@
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::thread;
 
 use headwater_server::RunError;
@@ -73,6 +75,7 @@ pub(crate) fn serve(
             tracing::warn!("--{key} is lowered to {in_force}, {reason}");
         }
     }
+    log_late_erasure(config, layers);
     crate::platform::return_free_pages(config.reader_memory_limit());
     let scheme = config.scheme();
     headwater_server::run(config.clone(), move |bound| {
@@ -91,6 +94,20 @@ pub(crate) fn serve(
         }
     })
     .map_err(|error| stopped(&error, config))
+}
+
+/// It is a warning only if the operator has asked for a deadline, which the server then misses.
+fn log_late_erasure(config: &Config, layers: &Layers) {
+    const LATE: &str = "the object store keeps deleted data for longer than --purge-within, \
+                        because --store-delete-after is more than half of it";
+    if config.store.url().is_none() || config.store.delete_after <= config.purge_within / 2 {
+        return;
+    }
+    if layers.is_given("purge-within") {
+        tracing::warn!("{LATE}");
+    } else {
+        tracing::info!("{LATE}");
+    }
 }
 
 fn stopped(error: &RunError, config: &Config) -> Failure {
@@ -122,7 +139,13 @@ fn hint(error: &RunError, config: &Config) -> Option<String> {
                     AWS_*, GOOGLE_* or AZURE_*";
         return Some(hint.to_owned());
     }
-    // The hints below are about addresses only. A directory can be denied, too.
+    match error {
+        RunError::Open(_) | RunError::Store(..) => return denied_hint(error, &config.data_dir),
+        RunError::Certificate(bad) if bad.why.contains("Permission denied") => {
+            return Some(own_user());
+        }
+        _ => {}
+    }
     let RunError::Listen(asked, cause) = error else { return None };
     match cause.kind() {
         io::ErrorKind::AddrInUse => Some(format!(
@@ -134,6 +157,34 @@ fn hint(error: &RunError, config: &Config) -> Option<String> {
         }
         _ => None,
     }
+}
+
+/// If the system has denied access to `folder`, names its owner and the user of this process.
+pub(super) fn denied_hint(error: &(dyn Error + 'static), folder: &Path) -> Option<String> {
+    if !is_denied(error) {
+        return None;
+    }
+    let folder = std::path::absolute(folder).ok()?;
+    let (existing, metadata) =
+        folder.ancestors().find_map(|path| Some((path, path.metadata().ok()?)))?;
+    Some(format!(
+        "{}, and {} belongs to user id {}; give the server {} and all in it, with chown, or with \
+         fsGroup in Kubernetes",
+        own_user(),
+        existing.display(),
+        metadata.uid(),
+        folder.display()
+    ))
+}
+
+fn own_user() -> String {
+    format!("the server runs as user id {}", headwater_os::platform::user_id())
+}
+
+fn is_denied(error: &(dyn Error + 'static)) -> bool {
+    std::iter::successors(Some(error), |error| (*error).source())
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| cause.kind() == io::ErrorKind::PermissionDenied)
 }
 
 #[cfg(test)]

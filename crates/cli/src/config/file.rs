@@ -68,7 +68,7 @@ impl File {
         for path in places {
             match read(path) {
                 Ok(bytes) => return Self::decode(path, bytes).map(Some),
-                Err(error) if named.is_none() && error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) if named.is_none() && is_absent(path, &error) => {}
                 Err(error) => return Err(Failure::of_file(Exit::Usage, "read", path)(error)),
             }
         }
@@ -134,6 +134,17 @@ impl Entry {
     pub(crate) fn flags(&self) -> impl Iterator<Item = String> {
         let values = if self.is_default { &[] } else { &self.values[..] };
         values.iter().map(|value| format!("--{}={value}", self.key))
+    }
+}
+
+/// Whether `error` means that a default path has no file. That includes a working directory which
+/// the user may not enter, such as the home of an image's own user. An unreadable file or a closed
+/// `/etc/headwater` is an error: without its settings, the server might require no credentials.
+fn is_absent(path: &Path, error: &io::Error) -> bool {
+    match error.kind() {
+        io::ErrorKind::NotFound => true,
+        io::ErrorKind::PermissionDenied => path.is_relative() && path.symlink_metadata().is_err(),
+        _ => false,
     }
 }
 
