@@ -59,9 +59,9 @@ const CONTAINER_FIXED_BYTES_WITH_STORE: u64 = 40 << 20;
 /// The most connections that wait beyond `--max-connections`: as many as in the kernel's queue.
 pub(crate) const WAITING_MAX: usize = 4096;
 
-/// The limit allows one waiting connection for each this many bytes. One takes about 3 KB, or up to
+/// The limit allows one waiting connection for each this many bytes. One takes about 7 KB, or up to
 /// 40 KB with TLS.
-const LIMIT_BYTES_A_WAITING: u64 = 32 << 10;
+const LIMIT_BYTES_A_WAITING: u64 = 64 << 10;
 const LIMIT_BYTES_A_WAITING_WITH_TLS: u64 = 512 << 10;
 
 /// All sizes that follow the memory limit.
@@ -266,7 +266,7 @@ mod tests {
             encoders: 32,
             standby_bytes_max: Some(96 * MIB),
             successor_bytes_max: Some(112 * MIB),
-            waiting_connections: 4096,
+            waiting_connections: 2048,
             segments_max: Some(41_943),
             buffers: BufferSizes {
                 compaction_bytes: 16 * MIB,
