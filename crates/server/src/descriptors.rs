@@ -137,7 +137,8 @@ fn divide(
     let count = |n| usize::try_from(n).unwrap_or(usize::MAX);
     let connections = connections_max.min(count(free - storage - files - webhooks));
     let others = count(free - storage) - connections;
-    let unused = others.saturating_sub(count(files + webhooks).max(connections));
+    // Each client may need a connection to the owner, and one to another cluster.
+    let unused = others.saturating_sub(count(files + webhooks) + 2 * connections);
     let waiting = unused.max(count(webhooks / 8)).min(waiting_max);
     Some(DescriptorLimits {
         connections,
