@@ -763,6 +763,20 @@ const GROUPS = {
       ],
       reads: CARGO,
     },
+    engines: {
+      purpose: "the deployment files work in Docker, Podman, Compose, systemd and Kubernetes",
+      seconds: 450,
+      run: ["need_history", "tests/engines/run"],
+      needs: ["build"],
+      paths: [
+        "tests/engines/",
+        /^deploy\/(?!clusters|npm)/,
+        "scripts/package",
+        "tests/packages/production.py",
+      ],
+      load: "quiet",
+      reads: CARGO,
+    },
     proxies: {
       purpose: "clients survive a restart behind nginx, HAProxy, Caddy and Apache",
       seconds: 57,
