@@ -41,6 +41,7 @@ use crate::units::DurationArg;
 ///
 /// With --split, each round splits the target of the round before. From the second round on, owners
 /// on both sides are killed or paused. After the purges, no side may have data of the other.
+/// The nodes have --forward-moved, and each one has a client that never changes its node.
 ///
 /// Exit code 0: no violation. 1: a violation; the data are kept for analysis. 2: the run could not
 /// start. 130: interrupted; the completed rounds were checked.

@@ -1,7 +1,7 @@
 //! Splits under load, with faults on both sides. The target of each round is the next source.
 //!
 //! One bucket moves in each round. Each source keeps one further bucket, which has moved until
-//! then. Clients send each request to either cluster.
+//! then. Each node has a client that stays with it, and one more client changes between all nodes.
 
 mod journal;
 mod side;
@@ -22,9 +22,11 @@ use crate::run::Settings;
 use crate::world::World;
 
 const MOVING_BUCKET: &str = "moves";
-const MOVING_STREAMS: usize = 3;
+const MOVING_STREAMS: usize = 4;
 /// The faults of each round but the first.
 const FAULTS: u32 = 3;
+/// A node does not forward a request that has passed this many clusters.
+const HOPS_MAX: usize = 8;
 
 /// The clusters of a run.
 pub struct Splits<'a> {
@@ -71,10 +73,13 @@ impl Splits<'_> {
             buckets.extend(staying.iter().map(|it| it.bucket.as_str()));
             let body = json!({"target": target.url, "buckets": buckets});
             let request = Request::new("POST", "/-/split").json(&body);
-            let (over, both) = (AtomicBool::new(false), [source.client(), target.client()]);
+            let over = AtomicBool::new(false);
+            let nodes = [source.each_node(), target.each_node()].concat();
+            // The bucket that stays is last, so its client has a node of the target.
+            let routes = [&nodes[..]].into_iter().chain(nodes.chunks(1));
             thread::scope(|scope| {
-                for journal in moving.iter_mut().chain([&mut stays]) {
-                    scope.spawn(|| journal.work(world, &both, &over));
+                for (journal, nodes) in moving.iter_mut().chain([&mut stays]).zip(routes) {
+                    scope.spawn(|| journal.work(world, nodes, &over));
                 }
                 let split = self.split(world, [&mut source, &mut target], &request);
                 over.store(true, Ordering::SeqCst);
@@ -118,7 +123,7 @@ impl Splits<'_> {
         Ok(())
     }
 
-    /// A cluster must have its own streams. It must refuse `foreign`, and erase its data.
+    /// A cluster must have its own streams. It must not serve `foreign` itself, and erase its data.
     fn audit(
         &self,
         world: &World,
@@ -127,7 +132,8 @@ impl Splits<'_> {
         foreign: &Journal,
     ) -> Result<(), String> {
         own.iter().try_for_each(|journal| journal.audit(world, side))?;
-        let answer = side.call(&Request::new("HEAD", foreign.path()))?;
+        let hops = ["1.1 headwater-cluster-0"; HOPS_MAX].join(", ");
+        let answer = side.call(&Request::new("HEAD", foreign.path()).header("Via", hops))?;
         if answer.status != 421 {
             return Err(format!("{} answers for {}: {}", side.url, foreign.path(), answer.brief()));
         }

@@ -2,10 +2,11 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Instant;
 
 use super::side::Side;
 use crate::addresses::Addresses;
-use crate::cluster::POLL_INTERVAL;
+use crate::cluster::{POLL_INTERVAL, TIMEOUT};
 use crate::http::{Client, Request};
 use crate::rng::{Rng, hash};
 use crate::world::World;
@@ -48,20 +49,30 @@ impl Journal {
         Ok(())
     }
 
-    /// Appends and reads the tail until `over`. It often changes the node and the cluster.
-    pub(super) fn work(&mut self, world: &World, clusters: &[Addresses; 2], over: &AtomicBool) {
+    /// Appends and reads the tail until `over`, and often changes between `nodes`. After that, each
+    /// of them must acknowledge an append.
+    pub(super) fn work(&mut self, world: &World, nodes: &[Addresses], over: &AtomicBool) {
         let mut rng = Rng::of(self.seed, &[world.round().into()]);
-        while !over.load(Ordering::SeqCst) && world.breaches().is_empty() {
-            let mut client = Client::new(&clusters[usize::from(rng.one_in(2))]);
+        let goes_on = || !over.load(Ordering::SeqCst) && world.breaches().is_empty();
+        for node in nodes.iter().cycle().take_while(|_| goes_on()) {
+            let mut client = Client::new(node);
             while !rng.one_in(20) && self.request(world, &mut client, rng.one_in(4)) {}
+        }
+        let began = Instant::now();
+        for mut client in nodes.iter().map(Client::new) {
+            while world.breaches().is_empty() && !self.request(world, &mut client, false) {
+                if began.elapsed() > TIMEOUT {
+                    world.breach(format!("after the split, a node does not serve {}", self.path()));
+                }
+            }
         }
     }
 
-    /// Returns whether the cluster has answered for the stream.
+    /// Returns whether the node has answered for the stream.
     fn request(&mut self, world: &World, client: &mut Client, is_read: bool) -> bool {
         let request = if is_read { Request::new("HEAD", self.path()) } else { self.append() };
         world.count("operations", 1);
-        let answer = client.call(&request).ok().filter(|it| !matches!(it.status, 421 | 503));
+        let answer = client.call(&request).ok().filter(|answer| answer.status != 503);
         let Some(answer) = answer else {
             world.count("retries", 1);
             thread::sleep(POLL_INTERVAL);

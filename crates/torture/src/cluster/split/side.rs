@@ -15,7 +15,7 @@ use crate::process::Launch;
 use crate::run::check_log;
 use crate::world::World;
 
-/// After this time, a client of a paused node tries another one.
+/// After this time, a client of a paused node sends its request again.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 pub(super) struct Side {
@@ -24,6 +24,8 @@ pub(super) struct Side {
     pub(super) url: String,
     addresses: Addresses,
     nodes: [Node; 2],
+    /// The address of each node alone. A restart changes it.
+    each_node: [Addresses; 2],
 }
 
 impl Side {
@@ -40,6 +42,7 @@ impl Side {
         let (folder, url, mut launch) = (folder_of(number), url_of(number), launch.clone());
         launch.flags.extend(Options { url: url.clone(), ..options.clone() }.flags());
         launch.flags.extend(number.checked_sub(1).map(|it| format!("--split-from={}", url_of(it))));
+        launch.flags.push("--forward-moved".into());
         launch.data_dir.push(&folder);
         launch.log = launch.data_dir.join("server.log");
         let addresses = Addresses::new(TIMEOUT, BACKOFF, think_time);
@@ -49,15 +52,16 @@ impl Side {
         };
         let node = |name| node(name).map_err(|error| format!("cannot prepare {folder}: {error}"));
         let mut nodes = [node("node-a")?, node("node-b")?];
-        nodes.iter_mut().try_for_each(|node| node.ensure_running(world).map(drop))?;
-        Ok(Self { folder, url, addresses, nodes })
+        let each_node = [(); 2].map(|()| Addresses::new(PATIENCE, BACKOFF, think_time));
+        for (node, alone) in nodes.iter_mut().zip(&each_node) {
+            alone.add(node.ensure_running(world)?);
+        }
+        Ok(Self { folder, url, addresses, nodes, each_node })
     }
 
-    /// The addresses for clients that repeat their requests.
-    pub(super) fn client(&self) -> Addresses {
-        let mut addresses = self.addresses.clone();
-        addresses.timeout = PATIENCE;
-        addresses
+    /// The addresses for clients that repeat their requests at one node.
+    pub(super) fn each_node(&self) -> &[Addresses] {
+        &self.each_node
     }
 
     /// The first response other than 503.
@@ -93,7 +97,8 @@ impl Side {
         world: &World,
         pause: Option<Duration>,
     ) -> Result<(), String> {
-        let node = &mut self.nodes[usize::from(self.nodes[1].address().is_some_and(is_owner))];
+        let index = usize::from(self.nodes[1].address().is_some_and(is_owner));
+        let node = &mut self.nodes[index];
         if let Some(pause) = pause {
             world.count("pauses", 1);
             node.signal(Signal::STOP);
@@ -102,8 +107,11 @@ impl Side {
             return Ok(());
         }
         world.count("kills", 1);
+        if let Some(address) = node.address() {
+            self.each_node[index].remove(address);
+        }
         node.stop(world, Signal::KILL)?;
-        node.ensure_running(world).map(drop)
+        node.ensure_running(world).map(|address| self.each_node[index].add(address))
     }
 
     /// Waits until all earlier deletions are erased.
