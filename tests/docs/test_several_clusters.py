@@ -26,6 +26,8 @@ ROOT_KEY = secrets.token_hex(32)
 SHARED, A, B = 4437, 4441, 4442
 #: A pause between the requests of a client, to leave the processor to the servers.
 CLIENT_PAUSE_SECONDS = 0.02
+#: No node forwards a request with this `Via`, so its answer shows where HAProxy has sent it.
+LAST_HOP = ", ".join(["1.1 headwater-cluster-0"] * 8)
 
 
 def setUpModule():
@@ -36,17 +38,17 @@ def on_loopback(text):
     return text.replace("10.0.", "127.0.")
 
 
-EXPORTS, OLD_NODES, HAPROXY, CREATE, NEW_NODES, ROUTE, SPLIT, STATUS = commands(
+EXPORTS, OLD_NODES, HAPROXY, CREATE, NEW_NODES, SPLIT, STATUS, ROUTE, _HELM = commands(
     map(on_loopback, code_blocks(GUIDE, "sh")))
 SOURCE_EXPORTS, IMPORT, RECREATE, PAUSE, SWITCH = commands(code_blocks(MOVE_GUIDE, "sh"))
 
 
-def ask(method, path, body=None, port=SHARED, key=ROOT_KEY):
+def ask(method, path, body=None, port=SHARED, key=ROOT_KEY, via=LAST_HOP):
     """The answer of HAProxy, or `None` without one."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_SECONDS)
     headers = {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
     with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
-        connection.request(method, path, body, headers)
+        connection.request(method, path, body, headers | ({"Via": via} if via else {}))
         return Answer(connection.getresponse())
     return None
 
@@ -70,7 +72,7 @@ class Clients:
         for number in itertools.count():
             if self.is_stopped.wait(CLIENT_PAUSE_SECONDS):
                 return
-            if status("POST", self.stream, str(number)) == 204:
+            if status("POST", self.stream, str(number), via=None) == 204:
                 self.acknowledged.append(number)
             else:
                 self.failures += 1
@@ -78,7 +80,7 @@ class Clients:
     def follow(self):
         offset = "-1"
         while not self.is_stopped.wait(CLIENT_PAUSE_SECONDS):
-            answer = ask("GET", f"{self.stream}?offset={offset}")
+            answer = ask("GET", f"{self.stream}?offset={offset}", via=None)
             if answer and answer.status == 200:
                 self.read += json.loads(answer.body)
                 offset = answer["stream-next-offset"]
@@ -193,10 +195,10 @@ class SeveralClusters(Terminal):
         globex = self.start_clients("/globex/orders")
         self.serve(NEW_NODES)
         self.wait_for(B)
-        self.run_block(ROUTE)
-        acme.wait_for_progress()
         self.run_block(SPLIT)
         self.run_block(STATUS)
+        acme.wait_for_progress()
+        self.run_block(ROUTE)
         self.assert_nothing_is_lost(acme)
         self.assert_nothing_is_lost(globex)
         self.assertEqual(globex.failures, 0)
