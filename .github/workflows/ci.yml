@@ -71,7 +71,8 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.group }}
-      - run: .ci/run ${{ matrix.group }}
+      # The engines need control groups of version 1, which these runners lack.
+      - run: .ci/run ${{ matrix.group }} --without=engines
 
   packages:
     runs-on: ubuntu-24.04

@@ -26,12 +26,14 @@ const USAGE = `usage:
   ./test all               all groups but \`release\`, on the release build; see docs/testing.md
 
   --release                use the release build, as \`all\` does; naming the step \`build\` does too
+  --without=NAME           leave out this step or group, unless another step needs it
   --plan                   list the steps that would run
 
 Named steps and \`changed\` use the binary in HEADWATER_BINARY, or else the incremental debug build.
 The times below are processor time with the release build, on a Xeon at 2 GHz.`
 
 const FLAGS = ["--release", "--plan", "--help", "-h"]
+const WITHOUT = "--without="
 
 /**
  * @param {string} message
@@ -163,13 +165,17 @@ async function runAll(jobs, choice) {
 }
 
 const words = process.argv.slice(2)
-const names = words.filter((word) => !FLAGS.includes(word))
+const names = words.filter((word) => !FLAGS.includes(word) && !word.startsWith(WITHOUT))
 if (words.includes("--help") || words.includes("-h")) {
   console.log(help())
 } else {
   const choice = choose(names, words.includes("--release") || names.includes("build"))
   const { isRelease, binary } = choice.mode
-  const jobs = plan(STEPS, choice.steps, { isRelease, hasBinary: binary !== undefined })
+  const omitted = words
+    .filter((word) => word.startsWith(WITHOUT))
+    .flatMap((word) => stepsNamed(word.slice(WITHOUT.length)))
+  const steps = choice.steps.filter((step) => !omitted.includes(step))
+  const jobs = plan(STEPS, steps, { isRelease, hasBinary: binary !== undefined })
   if (words.includes("--plan")) {
     for (const job of jobs) console.log([job.name, ...argumentsOf(job, choice)].join(" "))
   } else if (jobs.length > 0) {

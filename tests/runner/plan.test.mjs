@@ -49,6 +49,11 @@ test("the help has the processor time of each step of ./test all", () => {
   for (const { name } of ALL) assert.match(help, new RegExp(`^  ${name} +[1-9]\\d* s `, "m"))
 })
 
+test("--without leaves out a step, but not one that another needs", () => {
+  const words = ["--plan", "fmt", "deny", "--without=fmt", "--without=linters"]
+  assert.equal(execFileSync("./test", words, { encoding: "utf8" }), "linters\ndeny\n")
+})
+
 test("a step gets the debug build, the release build or the given binary", () => {
   const steps = ["python_package", "sdk_python"]
   assert.deepEqual(planned(["sdk_python"], DEBUG), ["debug", ...steps])
