@@ -20,7 +20,7 @@ class Refusals(SplitTest):
         refused(self.target, "acme", "--split-from")
         new = self.new_node("new")
         refused(self.url, "acme", "both clusters have the prefix")
-        refused("s3://elsewhere/b", "acme", "same bucket")
+        refused("s3://elsewhere/b", "acme", "only in the prefix")
         refused(f"{self.url}/log", "acme", "among the objects")
         refused(self.target, "acne", "acne")
         gateway.fault = lambda *request: 501 if self.writes_to_target(*request) else None

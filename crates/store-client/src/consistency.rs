@@ -2,10 +2,10 @@
 
 use ::url::Url;
 
-const TIGRIS: &str = "a Tigris bucket is eventually consistent between regions unless its \
+const TIGRIS: &str = "a store at Tigris is eventually consistent between regions unless its \
                       location type is Single-region or Multi-region: use one of these";
 const ACCESS_POINT: &str = "a Multi-Region Access Point is eventually consistent between its \
-                            buckets: use the endpoint of one region";
+                            regions: use the endpoint of one region";
 const SECONDARY: &str = "the secondary endpoint of a storage account is eventually consistent: \
                          use the primary one";
 

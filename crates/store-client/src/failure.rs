@@ -125,7 +125,7 @@ fn with_code(request: Request, response: &Response<'_>, code: &str) -> (ErrorKin
             | "KMS.KeyUnavailableException" | "AccountBeingCreated" | "temporarily_unavailable")
             => (Transient, "the service is busy or unavailable"),
         (307, _)
-            => (Transient, "a new bucket is not yet known in all regions: check AWS_REGION"),
+            => (Transient, "a new store is not yet known in all regions: check AWS_REGION"),
 
         // Damage on the way
         (_, "BadDigest" | "XAmzContentSHA256Mismatch" | "XAmzContentChecksumMismatch"
@@ -148,14 +148,14 @@ fn with_code(request: Request, response: &Response<'_>, code: &str) -> (ErrorKin
 
         // The address
         (_, "NoSuchBucket")
-            => (Refused, "create the bucket, or check its name and the endpoint"),
+            => (Refused, "create the store at its provider, or check its name and the endpoint"),
         (_, "ContainerNotFound" | "ContainerBeingDeleted")
             => (Refused, "create the container, or check its name"),
         (_, "NoSuchKey" | "BlobNotFound")
             => (Transient, "check the endpoint and AWS_VIRTUAL_HOSTED_STYLE_REQUEST"),
         _ if mentions(&["virtual host", "virtual-host"]) || matches!(code,
             "SecondLevelDomainForbidden" | "PathStyleDomainForbidden" | "VirtualHostDomainRequired")
-            => (Refused, "set AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true, and use the bucket's host"),
+            => (Refused, "set AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true, and use the store's host"),
         (300..400, _) | (_, "AuthorizationHeaderMalformed" | "InvalidRegion" | "InvalidRegionName"
             | "IllegalLocationConstraintException")
             => return (Refused, region_advice(response)),
@@ -170,13 +170,13 @@ fn with_code(request: Request, response: &Response<'_>, code: &str) -> (ErrorKin
 
         // The rules of the bucket
         (403, _) if mentions(&["(sse-c)", "customer provided keys", "customer-provided keys"])
-            => (Refused, "the bucket blocks SSE-C, as new buckets of S3 do: set its \
+            => (Refused, "the store blocks SSE-C, as new S3 buckets do: set its \
                           BlockedEncryptionTypes to NONE, or use AWS_SSE_KMS_KEY_ID in place of \
                           AWS_SSE_CUSTOMER_KEY_BASE64"),
         (403, _) if mentions(&["kms:"])
-            => (Refused, "allow kms:GenerateDataKey and kms:Decrypt for the bucket's key"),
+            => (Refused, "allow kms:GenerateDataKey and kms:Decrypt for the store's key"),
         (400 | 403 | 409 | 501, _) if is_kms
-            => (Refused, "check that the bucket's encryption key is enabled, and allow \
+            => (Refused, "check that the store's encryption key is enabled, and allow \
                           kms:GenerateDataKey and kms:Decrypt or their like"),
         (400 | 501, _) if mentions(&["encryption", "kms"])
             => (Refused, ENCRYPTION),
@@ -249,7 +249,7 @@ fn region_advice(response: &Response<'_>) -> String {
 fn permission_advice(request: Request, api: Option<Api>) -> String {
     let [s3, azure, google] = match request {
         Request::Put(_) | Request::Create(_) => [
-            "s3:PutObject; a bucket policy may also demand AWS_SERVER_SIDE_ENCRYPTION",
+            "s3:PutObject; an S3 bucket policy may also demand AWS_SERVER_SIDE_ENCRYPTION",
             "blobs/write",
             "storage.objects.create and storage.objects.delete",
         ],

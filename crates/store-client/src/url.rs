@@ -1,9 +1,9 @@
-//! The URL of a prefix in a bucket.
+//! The URL of a prefix in an object store.
 
 use std::fmt;
 use std::str::FromStr;
 
-const FORMS: &str = "use s3://BUCKET[/PREFIX], gs://BUCKET[/PREFIX] or az://CONTAINER[/PREFIX]";
+const FORMS: &str = "use s3://NAME[/PREFIX], gs://NAME[/PREFIX] or az://NAME[/PREFIX]";
 /// Half of the longest key that the stores accept.
 const PREFIX_BYTES_MAX: usize = 512;
 /// The folders that a server writes below its prefix, as `docs/format.md` lists them.
@@ -22,8 +22,7 @@ const FOLDERS: [&str; 12] = [
     "unused/",
 ];
 
-/// `s3://BUCKET[/PREFIX]`, `gs://BUCKET[/PREFIX]` or `az://CONTAINER[/PREFIX]`. A trailing slash is
-/// ignored.
+/// `s3://NAME[/PREFIX]`, `gs://NAME[/PREFIX]` or `az://NAME[/PREFIX]`. A trailing slash is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreUrl {
     pub(crate) scheme: Scheme,
@@ -44,7 +43,7 @@ impl StoreUrl {
     /// lies among those of the other.
     pub fn check_sibling(&self, other: &Self) -> Result<(), String> {
         if self.scheme != other.scheme || self.bucket != other.bucket {
-            return Err(format!("{self} and {other} must be in the same bucket of the store"));
+            return Err(format!("{self} and {other} may differ only in the prefix"));
         }
         if self == other {
             return Err(format!("both clusters have the prefix {self}: choose another one"));
@@ -80,10 +79,12 @@ impl FromStr for StoreUrl {
         };
         let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
         if !is_name(bucket) {
-            return Err("the bucket needs a name of ASCII letters, digits, '-', '_' and '.'".into());
+            return Err("the store needs a name of ASCII letters, digits, '-', '_' and '.'".into());
         }
         if bucket.ends_with("--x-s3") {
-            return Err("directory buckets are not supported: their listings are unsorted".into());
+            return Err(
+                "S3 directory buckets are not supported: their listings are unsorted".into()
+            );
         }
         Ok(Self { scheme, bucket: bucket.to_owned(), prefix: parse_prefix(prefix)? })
     }

@@ -31,7 +31,7 @@ const FORKS_SHOWN: u32 = 20;
 /// streams with their names and attributes, replaced snapshots and discarded messages: in the data
 /// directory, the object store and the caches. An object store keeps them for --store-delete-after,
 /// and the command waits for that. It does not reach earlier backups, or old versions of objects in
-/// a versioned bucket.
+/// a store with versioning.
 ///
 /// The server goes on if the command is interrupted. Requires a key with the scope `*:admin` if the
 /// server uses --auth.

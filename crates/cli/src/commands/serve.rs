@@ -40,8 +40,8 @@ Examples:
   headwater serve --listen 0.0.0.0:80 --auth --public-url https://streams.example.com
   headwater serve --config /etc/headwater/config.toml
   headwater serve --listen 0.0.0.0:443 --auth --tls-cert chain.pem --tls-key key.pem
-  headwater serve --data-dir /data --replicate s3://my-bucket/replica
-  headwater serve --data-dir /cache --durable-in s3://my-bucket/streams
+  headwater serve --data-dir /data --replicate s3://my-store/replica
+  headwater serve --data-dir /cache --durable-in s3://my-store/streams
   HEADWATER_MAX_APPEND_SIZE=64MiB headwater serve --data-dir /data";
 
 pub(crate) fn run(args: Args, layers: &Layers, screen: Screen) -> Outcome {

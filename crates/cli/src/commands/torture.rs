@@ -137,9 +137,9 @@ Examples:
   headwater torture
   headwater torture --rounds 1000 --seed 7 --report torture.json
   headwater torture --dir /mnt/disk-to-trust/torture --round-ms 50..2000
-  headwater torture --durable-in s3://my-bucket/tests --rounds 16
-  headwater torture --durable-in s3://my-bucket/tests --split --rounds 8
-  headwater torture --durable-in s3://my-bucket/tests --soak --rounds 1000 --time-limit 1h";
+  headwater torture --durable-in s3://my-store/tests --rounds 16
+  headwater torture --durable-in s3://my-store/tests --split --rounds 8
+  headwater torture --durable-in s3://my-store/tests --soak --rounds 1000 --time-limit 1h";
 
 /// Maximum violations printed. Later ones are often consequences of the first.
 const PRINTED_MAX: usize = 100;

@@ -12,7 +12,7 @@ const STORE: &str = "Object store";
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 pub(crate) struct ObjectStoreArgs {
-    /// Keep a replica in `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.
+    /// Keep a replica in `s3://NAME/PREFIX`, `gs://NAME/PREFIX` or `az://NAME/PREFIX`.
     /// Writes wait only for the disk.
     #[arg(long, env = "HEADWATER_REPLICATE", value_name = "URL", help_heading = STORE)]
     replicate: Option<StoreUrl>,

@@ -38,7 +38,7 @@ const FAILURE_TIME_MAX: Duration = Duration::from_mins(2);
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// The --durable-in of the new nodes: another prefix in the bucket of the old store.
+    /// The --durable-in of the new nodes: the URL of the old store with another prefix.
     #[arg(value_name = "TARGET")]
     target: StoreUrl,
 
