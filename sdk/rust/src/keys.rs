@@ -1,14 +1,16 @@
 //! API keys.
 
 use std::fmt;
+use std::io::{self, Write as _};
 use std::time::Duration;
 
-use http::Method;
+use http::header::LINK;
+use http::{HeaderMap, Method};
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::client::AsyncHeadwater;
-use crate::error::{Result, ignoring};
+use crate::error::Result;
 use crate::items::Items;
 use crate::path::segment;
 use crate::retry::Patience;
@@ -48,6 +50,10 @@ pub struct NewApiKey {
     pub key: ApiKey,
     /// The credential. The server cannot show it again.
     pub token: String,
+    /// The stores of the clusters that have buckets of its scopes since a split. It is not valid
+    /// there.
+    #[serde(default)]
+    pub other_clusters: Vec<String>,
 }
 
 impl fmt::Debug for NewApiKey {
@@ -72,9 +78,41 @@ impl AsyncHeadwater {
         Items::of_listing(self.session.request(Method::GET, "/-/keys"), "keys")
     }
 
-    /// Revokes an API key, if it exists.
+    /// Revokes an API key, if it exists. Warns on stderr if another cluster may still accept it.
     pub async fn revoke_key(&self, id: &str) -> Result<()> {
-        let request = self.session.request(Method::DELETE, &format!("/-/keys/{}", segment(id)?));
-        ignoring(&["KEY_NOT_FOUND"], request.send().await)
+        for store in self.revoke_key_in_cluster(id).await? {
+            let warning =
+                format!("the key {id} may still be valid in {store}: revoke it there too");
+            drop(writeln!(io::stderr(), "headwater: {warning}"));
+        }
+        Ok(())
     }
+
+    /// Revokes an API key, if it exists. Returns the stores of the other clusters that may have a
+    /// copy since a split. Fails at once with `BUCKET_MOVED` if only another cluster can have it.
+    pub async fn revoke_key_in_cluster(&self, id: &str) -> Result<Vec<String>> {
+        let request = self.session.request(Method::DELETE, &format!("/-/keys/{}", segment(id)?));
+        let mut retry = self.session.retry(self.session.patience());
+        loop {
+            let failure = match request.attempt().await {
+                Ok(response) => return Ok(duplicates(response.headers())),
+                Err(failure) => failure,
+            };
+            match failure.error.code() {
+                Some("KEY_NOT_FOUND") => return Ok(Vec::new()),
+                // The request names no bucket, so no change of a route can help.
+                Some("BUCKET_MOVED") => return Err(failure.error),
+                _ => retry.wait(failure).await?,
+            }
+        }
+    }
+}
+
+fn duplicates(headers: &HeaderMap) -> Vec<String> {
+    let fields = headers.get_all(LINK).iter().filter_map(|field| field.to_str().ok());
+    fields
+        .flat_map(|field| field.split(','))
+        .filter_map(|link| link.trim().strip_prefix('<')?.strip_suffix(">; rel=\"duplicate\""))
+        .map(str::to_owned)
+        .collect()
 }

@@ -1,7 +1,7 @@
 /** API keys. All methods need the scope `*:admin`. */
 
 import { jsonBody } from "./codec.js"
-import { ignore } from "./errors.js"
+import { hasCode, ignore } from "./errors.js"
 import type { CallOptions, Connection } from "./http/connection.js"
 import { readJson } from "./http/exchange.js"
 import { encodeSegment } from "./path.js"
@@ -26,6 +26,7 @@ interface WireKey {
   label: string
   expires_at_ms: number | null
   token: string
+  other_clusters?: string[]
 }
 
 export class Keys {
@@ -36,13 +37,17 @@ export class Keys {
     this.#connection = connection
   }
 
-  /** Only this result has the token. It is not retried, because a retry would create a second key. */
-  async create(options: KeyOptions): Promise<Key & { token: string }> {
+  /**
+   * Only this result has the token. It is not retried, because a retry would create a second key.
+   * After a split, `otherClusters` have buckets of its scopes, but do not accept it.
+   */
+  async create(options: KeyOptions): Promise<Key & { token: string; otherClusters?: string[] }> {
     const { scopes, label, expiresInSeconds, signal } = options
     const body = jsonBody({ scopes, label, expires_in_seconds: expiresInSeconds })
     const request = { method: "POST", ...body, signal, retryForMs: 0 }
     const key = await this.#connection.open("/-/keys", request, readJson<WireKey>)
-    return { ...toKey(key), token: key.token }
+    const otherClusters = key.other_clusters
+    return { ...toKey(key), token: key.token, ...(otherClusters && { otherClusters }) }
   }
 
   async list({ signal }: CallOptions = {}): Promise<Key[]> {
@@ -50,10 +55,26 @@ export class Keys {
     return page.keys.map(toKey)
   }
 
-  /** Also succeeds if the key does not exist. */
-  async revoke(id: string, { signal }: CallOptions = {}): Promise<void> {
+  /** Also succeeds if the key does not exist. Warns if another cluster may still accept it. */
+  async revoke(id: string, options: CallOptions = {}): Promise<void> {
+    for (const store of await this.revokeInCluster(id, options)) {
+      console.warn(`headwater: the key ${id} may still be valid in ${store}: revoke it there too`)
+    }
+  }
+
+  /**
+   * Returns the stores of the other clusters that may have a copy of the key since a split.
+   * Fails at once with `BUCKET_MOVED` if only another cluster can have it.
+   */
+  async revokeInCluster(id: string, { signal }: CallOptions = {}): Promise<string[]> {
     const path = `/-/keys/${encodeSegment(id)}`
-    await this.#connection.send(path, { method: "DELETE", signal }).catch(ignore("KEY_NOT_FOUND"))
+    // The request names no bucket, so no change of a route can help.
+    const onRetry = (error: unknown) => {
+      if (hasCode(error, "BUCKET_MOVED")) throw error
+    }
+    const request = { method: "DELETE", signal, onRetry }
+    const response = await this.#connection.send(path, request).catch(ignore("KEY_NOT_FOUND"))
+    return response?.headers.get("link")?.match(/[^<>]+(?=>; rel="duplicate")/g) ?? []
   }
 }
 

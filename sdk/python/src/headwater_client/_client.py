@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 
-from ._address import segment
 from ._bucket import AsyncBucket
 from ._credentials import AsyncToken, Credentials
-from ._errors import ignoring
+from ._errors import log
 from ._http import Request, Response, Transport, json_request
 from ._http.with_httpx import HttpxTransport
 from ._listing import entries, pages
 from ._messages import JSON, to_json
 from ._results import Key, SubscriptionInfo, Wake
 from ._retries import NEVER
+from ._revocation import revoke
 from ._runtime import Runtime
 from ._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
 from ._stream import AsyncStream
@@ -149,9 +149,13 @@ class AsyncHeadwater:
         return entries(pages(self._session, "/-/keys", {}, "keys", _key))
 
     async def revoke_key(self, key_id: str) -> None:
-        """Revokes an API key, if it exists."""
-        with ignoring("KEY_NOT_FOUND"):
-            await self._session.request(Request("DELETE", f"/-/keys/{segment(key_id)}"))
+        """Revokes an API key, if it exists. Logs a warning if another cluster may accept it."""
+        for store in await self.revoke_key_in_cluster(key_id):
+            log.warning("the key %s may still be valid in %s: revoke it there too", key_id, store)
+
+    async def revoke_key_in_cluster(self, key_id: str) -> list[str]:
+        """Revokes an API key, and returns the stores of the other clusters that may have a copy."""
+        return await revoke(self._session, key_id)
 
     async def request(
         self,
@@ -194,4 +198,5 @@ class AsyncHeadwater:
 
 def _key(key: dict[str, Any]) -> Key:
     times = key["created_at_ms"], key["expires_at_ms"]
-    return Key(key["key_id"], key["scopes"], key["label"], *times, key.get("token"))
+    others = key.get("other_clusters", [])
+    return Key(key["key_id"], key["scopes"], key["label"], *times, key.get("token"), others)

@@ -116,7 +116,10 @@ class Changes:
 
 @dataclass(frozen=True)
 class Key:
-    """An API key. Only the result of its creation has the `token`."""
+    """An API key. Only the result of its creation has the `token` and `other_clusters`.
+
+    These are the clusters that have buckets of its scopes since a split, but do not accept it.
+    """
 
     key_id: str
     scopes: list[str]
@@ -124,6 +127,7 @@ class Key:
     created_at_ms: int
     expires_at_ms: int | None
     token: str | None = field(default=None, repr=False)
+    other_clusters: list[str] = field(default_factory=list, repr=False)
 
 
 @dataclass(frozen=True)

@@ -176,9 +176,14 @@ impl Headwater {
         self.runner.iterate(self.inner.list_keys())
     }
 
-    /// Revokes an API key, if it exists.
+    /// Revokes an API key, if it exists. Warns on stderr if another cluster may still accept it.
     pub fn revoke_key(&self, id: &str) -> Result<()> {
         self.runner.run(self.inner.revoke_key(id))
+    }
+
+    /// Revokes an API key, and returns the stores of the other clusters that may have a copy.
+    pub fn revoke_key_in_cluster(&self, id: &str) -> Result<Vec<String>> {
+        self.runner.run(self.inner.revoke_key_in_cluster(id))
     }
 
     /// Sends any request: see [`AsyncHeadwater::request`].

@@ -136,8 +136,12 @@ class Headwater:
         return iterate(self._client.list_keys())
 
     def revoke_key(self, key_id: str) -> None:
-        """Revokes an API key, if it exists."""
+        """Revokes an API key, if it exists. Logs a warning if another cluster may accept it."""
         run(self._client.revoke_key(key_id))
+
+    def revoke_key_in_cluster(self, key_id: str) -> list[str]:
+        """Revokes an API key, and returns the stores of the other clusters that may have a copy."""
+        return run(self._client.revoke_key_in_cluster(key_id))
 
     def request(
         self,
