@@ -40,14 +40,15 @@ class Erasure(SplitTest):
         # The purge moves the first streams to segments. The later ones stay in the log.
         self.fill(old, "acme", 1)
         self.fill(old, "globex", 2)
-        self.command(old, "purge")
+        self.command(old, "purge", says="erased\n")
         self.fill(old, "acme", 3)
         self.fill(old, "globex", 4)
         new = self.new_node("new")
         self.split(old, "--bucket=acme")
         self.wait_for_the_end(old, new)
         for url, node, own in [(self.target, new, (1, 3)), (self.url, old, (2, 4))]:
-            self.command(node, "purge")
+            (other,) = {self.url, self.target} - {url}
+            self.command(node, "purge", says=f"does not cover the cluster of {other}, ")
             found = self.marks_at(url, node)
             kept = {mark for number in own for mark in marks_of(number)}
             self.assertEqual({mark: found[mark] for mark in found.keys() - kept}, {})

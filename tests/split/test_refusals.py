@@ -40,12 +40,12 @@ class Refusals(SplitTest):
     def test_neither_cluster_replaces_the_backup_of_the_other_one(self):
         old = self.old_node("old")
         self.create(old, "/acme", "/globex", "/acme/orders", "/globex/orders")
-        self.tool("backup", self.url, "of-old")
+        self.assertNotIn("split", self.tool("backup", self.url, "of-old").stderr)
         new = self.new_node("new")
-        self.split(old, "--bucket=acme")
+        self.split(old, "--bucket=acme", says=f"back up {self.target}")
         self.wait_for_the_end(old, new)
         self.tool("backup", self.target, "of-old", code=USAGE, says="another cluster")
         for _ in range(2):
-            self.tool("backup", self.target, "of-new")
+            self.tool("backup", self.target, "of-new", says=f"cluster of {self.url}, ")
         self.tool("backup", self.url, "of-new", code=USAGE, says="another cluster")
-        self.tool("backup", self.url, "of-old")
+        self.tool("backup", self.url, "of-old", says=f"{self.target}, which has acme")

@@ -11,6 +11,7 @@
 
 pub(crate) mod drop;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::access::{Key, KeyId, Scope, Scopes, is_over};
@@ -116,6 +117,21 @@ impl Placement {
     pub fn elsewhere(&self, bucket: &str) -> Option<&Arc<str>> {
         let is_foreign = |it: &&Received| !it.buckets.contains(bucket) && bucket != INTERNAL_BUCKET;
         self.moved.get(bucket).or_else(|| Some(&self.received.as_ref().filter(is_foreign)?.source))
+    }
+
+    /// The clusters that have got buckets from this one, and the one that it was split from.
+    pub fn other_clusters(&self) -> BTreeSet<&str> {
+        let source = self.received.iter().map(|received| &received.source);
+        self.moved.values().chain(source).map(|store| &**store).collect()
+    }
+
+    /// Those of the other clusters whose buckets `scopes` cover.
+    pub fn other_clusters_of(&self, scopes: &Scopes) -> BTreeSet<&str> {
+        if scopes.iter().any(Scope::is_for_everything) {
+            return self.other_clusters();
+        }
+        let buckets = scopes.iter().map(|scope| scope.bucket().unwrap_or_else(BucketId::base));
+        buckets.filter_map(|bucket| self.elsewhere(bucket.as_str())).map(|store| &**store).collect()
     }
 
     /// Refuses a request for a bucket that this cluster does not serve.

@@ -19,7 +19,10 @@ pub const ROOT: KeyId = KeyId(0);
 
 const PREFIX: &str = "hw_";
 
+const SECRET_BYTES: usize = 32;
+
 /// A new API key with its secret, which is shown once.
+#[derive(Clone)]
 pub struct Token {
     /// The public part.
     pub id: KeyId,
@@ -42,6 +45,13 @@ impl Token {
         };
         let secret = [random::id().to_le_bytes(), random::id().to_le_bytes()].concat();
         Self { id, text: format!("{PREFIX}{id}_{}", URL_SAFE_NO_PAD.encode(secret)) }
+    }
+
+    /// A key that another cluster has generated. `None` unless it has exactly that form.
+    pub fn parse(text: &str) -> Option<Self> {
+        let id = Self::id_of(text)?;
+        let secret = URL_SAFE_NO_PAD.decode(text.strip_prefix(&format!("{PREFIX}{id}_"))?).ok()?;
+        (secret.len() == SECRET_BYTES).then(|| Self { id, text: text.to_owned() })
     }
 
     /// The key as the server stores it. `lives` is its lifetime from now.

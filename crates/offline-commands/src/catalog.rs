@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use headwater_core::access::KeyId;
 use headwater_core::content::ContentType;
 use headwater_core::entry::{Entry, Subject, SubscriptionChange};
 use headwater_core::ids::{BlobId, ShardNo, StreamId, StreamName};
 use headwater_core::state::{Digest, Snapshot, State, Stream};
+use headwater_core::values::Placement;
 use headwater_datadir::{
     Fact, Finding, FoundEntry, Part, Scanned, StreamRange, Value, Verdict, Watcher,
 };
@@ -97,6 +99,11 @@ impl Streams {
     /// All snapshots that have a file, with their streams.
     pub fn snapshots(&self) -> impl Iterator<Item = (StreamId, &Snapshot)> {
         self.all().filter_map(|stream| Some((stream.id, &**stream.application_snapshot()?)))
+    }
+
+    /// Where the buckets are. `None` before the first split.
+    pub fn placement(&self) -> Option<&Placement> {
+        self.states.get(&KeyId::shard().0)?.placement().map(AsRef::as_ref)
     }
 
     /// Whether its end is unknown: the image of its shard is missing, or the stream was never

@@ -228,10 +228,13 @@ impl Client {
         self.put_as(Class::Foreground, key, body)
     }
 
-    /// Copies an object to the same key below `to`. Returns false if it is missing.
-    pub(crate) fn copy(&self, key: &str, to: &StoreUrl) -> Result<bool> {
-        let copy = |timeout| self.count(Operation::Put).copy(key, to, timeout);
-        Ok(self.retry(key, Class::Background, copy)? == Copied::Done)
+    /// Copies an object to the same key below `to`. The inner error is that of a denied copy.
+    pub(crate) fn copy(&self, key: &str, to: &StoreUrl) -> Result<objects::Result<Copied>> {
+        let copy = |timeout| match self.count(Operation::Put).copy(key, to, timeout) {
+            Err(error) if error.is_denied_copy() => Ok(Err(error)),
+            copied => copied.map(Ok),
+        };
+        self.retry(key, Class::Background, copy)
     }
 
     pub(crate) fn delete(&self, key: &str) -> Result<()> {

@@ -23,7 +23,7 @@ pub use part::{
 };
 pub use segment_list::{ListName, ListRef, SegmentList};
 pub use slot::{Batch, LogName, Slot};
-pub use split::{Audited, OpenSplit};
+pub use split::{Audited, NodeSettings, OpenSplit, SettingValues, WeakerAccess};
 pub use stored_file::StoredFile;
 pub use unused::UnusedBlobs;
 

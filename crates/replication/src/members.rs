@@ -7,7 +7,7 @@ use headwater_format::error::{Kind, Result};
 use serde::Serialize;
 
 use crate::failover::Standbys;
-use crate::layout::{Load, Member};
+use crate::layout::{Load, Member, NodeSettings};
 use crate::{Client, Status, parallel};
 
 /// The most members that are read.
@@ -46,7 +46,10 @@ impl Client {
     /// Removes the members that have not reported for `age`. A running one writes its object again.
     pub fn remove_members_older(&self, age: Duration, now: WallTime) -> Result<()> {
         let mut old = self.members()?.into_iter().filter(|(_, member)| member.age(now) > age);
-        old.try_for_each(|(key, _)| self.delete(&key))
+        old.try_for_each(|(key, _)| {
+            self.delete(&NodeSettings::key(&key))?;
+            self.delete(&key)
+        })
     }
 
     /// Whether a standby waits for an uplink.

@@ -9,8 +9,10 @@
 //! decides. The ready version has the files and the log of the source, and looks like that of an
 //! owner that has stopped cleanly. So the target starts with an ordinary take-over.
 
+mod copies;
 mod cut;
 mod follower;
+mod nodes;
 mod target;
 
 use std::sync::atomic::Ordering;
@@ -20,7 +22,8 @@ use headwater_format::error::Result;
 
 pub use self::cut::Cut;
 pub use self::follower::Follower;
-pub use self::target::{Connect, Target};
+pub use self::nodes::RunningNode;
+pub use self::target::{AuditObstacle, Connect, Target};
 use crate::client::Client;
 use crate::layout::{Audited, Member, OpenSplit, Version};
 use crate::owner::Owner;

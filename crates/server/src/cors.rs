@@ -107,6 +107,16 @@ impl Cors {
         Self { buckets: named, others }
     }
 
+    /// The rules in the form of [`Rule::parse`].
+    pub(crate) fn rules(&self) -> impl Iterator<Item = String> {
+        let named = self.buckets.iter().map(|(bucket, origins)| (bucket.as_str(), origins));
+        let all = named.chain(self.others.iter().map(|origins| (ANY, origins)));
+        all.flat_map(|(bucket, origins)| match origins {
+            Origins::Any => vec![format!("{bucket}={ANY}")],
+            Origins::These(all) => all.iter().map(|origin| format!("{bucket}={origin}")).collect(),
+        })
+    }
+
     /// Whether all origins are allowed for everything.
     pub(crate) fn is_open(&self) -> bool {
         self.buckets.is_empty() && matches!(self.others, None | Some(Origins::Any))

@@ -60,6 +60,10 @@ impl Hosts {
         Self::new(more.into_iter().chain([Host(LOCALHOST.to_owned())]))
     }
 
+    pub(crate) fn names(&self) -> &BTreeSet<String> {
+        &self.0
+    }
+
     /// Whether the set contains `host`, which may have a port.
     pub(crate) fn contains(&self, host: &str) -> bool {
         let name = name_of(host).to_ascii_lowercase();

@@ -22,6 +22,7 @@ mod node_url;
 mod notifier;
 mod run;
 mod socket_options;
+mod split_settings;
 pub mod text_file;
 mod wake;
 mod webhook_proxy;

@@ -256,7 +256,12 @@ impl Start {
             let frontend = Frontend::start(prepared, sockets, standby, shutdown)?;
             let service = Arc::clone(&frontend.service);
             let (metrics, stop) = (Arc::clone(&starter.metrics), Arc::clone(&service.app.shutdown));
-            let reports = membership::keep(Arc::clone(&cluster), metrics, Arc::clone(&stop));
+            let reports = membership::keep(
+                Arc::clone(&cluster),
+                Arc::clone(&service.app.config),
+                metrics,
+                Arc::clone(&stop),
+            );
             member = Some(tokio::spawn(reports));
             let started = Election::start(starter, store, Arc::clone(&cluster), stop);
             let election = election.insert(started?);

@@ -13,6 +13,8 @@ const PROXY: &str = "check the endpoint and any proxy before it";
 const ENCRYPTION: &str = "check AWS_SERVER_SIDE_ENCRYPTION, AWS_SSE_KMS_KEY_ID and the key";
 const NO_CONDITIONS: &str = "the store seems to have no conditional writes (If-None-Match)";
 pub(crate) const NO_COPIES: &str = "the store, or a proxy before it, cannot copy objects";
+const S3_COPY_PERMISSIONS: &str = "s3:GetObject on the source and s3:PutObject on the target, and \
+                                   for tagged objects s3:GetObjectTagging and s3:PutObjectTagging";
 const TOO_LARGE: &str = "raise the size limit of the store or proxy, such as client_max_body_size";
 
 /// A failed request. For some calls it is a regular result.
@@ -254,7 +256,7 @@ fn permission_advice(request: Request, api: Option<Api>) -> String {
             "storage.objects.create and storage.objects.delete",
         ],
         Request::Copy => [
-            "s3:GetObject on the source and s3:PutObject on the target",
+            S3_COPY_PERMISSIONS,
             "blobs/read on the source and blobs/write on the target",
             "storage.objects.get on the source, and create and delete on the target",
         ],
@@ -277,6 +279,11 @@ impl Error {
     /// Whether the store has refused the request because of a rate limit.
     pub fn is_throttling(&self) -> bool {
         is_throttling(self)
+    }
+
+    /// Whether S3 has denied a copy. That needs more permissions than a download and an upload.
+    pub fn is_denied_copy(&self) -> bool {
+        self.message.ends_with(S3_COPY_PERMISSIONS)
     }
 }
 

@@ -94,6 +94,7 @@ pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
         let (out, files) = (args.out.display(), Names::from_iter(&saved.replaced).text());
         say(format_args!("warning: the earlier backup in {out} had damaged files: {files}"));
     }
+    name_other_clusters(&saved.report.streams);
     verify::findings(&saved.report, args.json)?;
     let mut fields = copied(&saved.copied);
     fields.push(("streams", saved.report.streams.of_clients().count().into()));
@@ -107,6 +108,25 @@ pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
                 .hint("each line above names a damaged part and its streams"))
         }
         verified => verified,
+    }
+}
+
+/// Says which buckets a backup lacks since a split.
+fn name_other_clusters(streams: &offline::Streams) {
+    let Some(placement) = streams.placement() else { return };
+    for store in placement.other_clusters() {
+        let moved = placement.moved.iter().filter(|(_, to)| ***to == *store);
+        let moved: Vec<_> = moved.map(|(bucket, _)| bucket.as_str().to_owned()).collect();
+        let buckets = if moved.is_empty() {
+            "the other buckets".to_owned()
+        } else {
+            Names::from_iter(&moved).text()
+        };
+        say(format_args!(
+            "warning: this backup does not cover the cluster of {}, which has {buckets} since a \
+             split: back that up to a directory of its own",
+            printable(store)
+        ));
     }
 }
 

@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use crate::address::StreamAddress;
 use crate::client::Client;
 use crate::client::server_args::{RecordArgs, ServerArgs, TableArgs};
-use crate::confirm;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Screen, print, say};
+use crate::output::screen::{Screen, cell, print, say};
 use crate::output::table::{Column, Kind, Table};
 use crate::units::DurationArg;
+use crate::{confirm, input};
 
 /// Create, list and revoke API keys.
 #[derive(Debug, clap::Subcommand)]
@@ -50,6 +50,10 @@ pub(crate) struct Create {
     /// Create the key in this data directory while no server uses it, for the first key.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+
+    /// Read the token of another cluster's key from stdin, and make it valid in this cluster too.
+    #[arg(long, conflicts_with = "data_dir")]
+    token_stdin: bool,
 
     #[command(flatten)]
     common: RecordArgs,
@@ -101,7 +105,7 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
                 let store = link.to_str().ok().and_then(|it| it.strip_prefix('<')?.split_once('>'));
                 if let Some((store, _)) = store {
                     say(format_args!(
-                        "warning: a split has copied the key; revoke it in {store} too"
+                        "warning: since a split, the key may have a copy; revoke it in {store} too"
                     ));
                 }
             }
@@ -119,15 +123,28 @@ fn create(args: Create, screen: Screen) -> Outcome {
         let token = offline::create_key(dir, &args.label, &scopes, lives)?;
         json!({ "key_id": token.id.to_string(), "token": token.reveal() })
     } else {
-        let body = json!({
+        let mut body = json!({
             "label": args.label,
             "scopes": scopes,
             "expires_in_seconds": args.expires.map(|span| span.0.as_secs().max(1)),
         });
+        if args.token_stdin {
+            body["token"] = String::from_utf8_lossy(&input::whole(None)?).trim().into();
+        }
         let client = Client::new(&args.common.server)?;
         let call = client.call(Method::POST, "/-/keys", "create a key");
         call.send_bytes(body.to_string().as_bytes())?.json()?
     };
+    for store in key["other_clusters"].as_array().into_iter().flatten().map(cell) {
+        if args.token_stdin {
+            say(format_args!("note: the cluster of {store} needs the key too, unless it has it"));
+        } else {
+            say(format_args!(
+                "warning: the key is not valid in the cluster of {store}, which has buckets of its \
+                 scopes since a split: repeat the command there with --token-stdin"
+            ));
+        }
+    }
     let field = |name: &'static str| (name, key.get(name).cloned().unwrap_or(Value::Null));
     let fields = [field("key_id"), ("scopes", scopes.join(" ").into()), field("token")];
     screen.record(&fields, args.common.json)

@@ -30,8 +30,8 @@ const FORKS_SHOWN: u32 = 20;
 /// Without this, the server erases it within --purge-within. That covers deleted and expired
 /// streams with their names and attributes, replaced snapshots and discarded messages: in the data
 /// directory, the object store and the caches. An object store keeps them for --store-delete-after,
-/// and the command waits for that. It does not reach earlier backups, or old versions of objects in
-/// a store with versioning.
+/// and the command waits for that. It does not reach earlier backups, the other clusters of a
+/// split, or old versions of objects in a store with versioning.
 ///
 /// The server goes on if the command is interrupted. Requires a key with the scope `*:admin` if the
 /// server uses --auth.
@@ -58,6 +58,13 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.common.server)?;
     let status =
         if args.status { send(&client, Method::GET, "/-/purge")? } else { purge(&client)? };
+    for store in status["other_clusters"].as_array().into_iter().flatten() {
+        say(format_args!(
+            "warning: this does not cover the cluster of {}, which has other buckets since a \
+             split: run the command there too",
+            cell(store)
+        ));
+    }
     let forks = send(&client, Method::GET, &format!("/-/purge/forks?limit={FORKS_SHOWN}"))?;
     for stream in forks["streams"].as_array().into_iter().flatten() {
         let what = match (stream["deleted"] == true, stream["snapshot"] == true) {
@@ -102,7 +109,7 @@ fn purge(client: &Client) -> Result<Value, Failure> {
         // A restart or a take-over forgets the request, but not the deletions.
         status = ask(if is_idle { Method::POST } else { Method::GET })?;
     }
-    say("erased");
+    say(if status["other_clusters"].is_null() { "erased" } else { "erased in this cluster only" });
     Ok(status)
 }
 

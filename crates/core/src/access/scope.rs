@@ -241,6 +241,18 @@ impl Pattern {
         }
     }
 
+    /// Whether it matches all that `other` matches.
+    fn contains(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Everything, _) => true,
+            (_, Self::Everything) | (Self::Stream(_), Self::Prefix(_)) => false,
+            (_, Self::Bucket(bucket)) => self.covers(Subject::Bucket(bucket)),
+            (_, Self::Stream(name)) => self.covers(Subject::Stream(name)),
+            (Self::Bucket(own), Self::Prefix(_)) => other.is_within(own),
+            (Self::Prefix(own), Self::Prefix(prefix)) => prefix.starts_with(own),
+        }
+    }
+
     fn covers(&self, subject: Subject<'_>) -> bool {
         match (self, subject) {
             (Self::Everything, _) => true,
@@ -311,6 +323,18 @@ impl Scopes {
     /// Whether any scope allows `action` on some stream of `bucket`.
     pub fn allow_within(&self, action: Action, bucket: &BucketId) -> bool {
         self.0.iter().any(|scope| scope.includes(action) && scope.pattern.is_within(bucket))
+    }
+
+    /// Whether these scopes allow all that `scope` allows in `bucket`.
+    pub fn include_within(&self, scope: &Scope, bucket: &BucketId) -> bool {
+        if !scope.pattern.is_within(bucket) {
+            return true;
+        }
+        let whole_bucket = Pattern::Bucket(bucket.clone());
+        let pattern = if scope.is_for_everything() { &whole_bucket } else { &scope.pattern };
+        scope.actions.iter().all(|action| {
+            self.0.iter().any(|own| own.includes(*action) && own.pattern.contains(pattern))
+        })
     }
 
     /// Whether any scope allows any action on some stream of `bucket`.

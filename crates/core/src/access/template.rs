@@ -87,6 +87,17 @@ impl ScopeTemplate {
         })
     }
 
+    /// The names of its claims.
+    pub fn claims(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().filter_map(Part::claim)
+    }
+
+    /// Whether the name of the bucket depends on a claim.
+    pub fn has_claim_in_bucket(&self) -> bool {
+        let mut bucket = self.parts.iter().take_while(|part| **part != Part::Char('/'));
+        bucket.any(|part| part.claim().is_some())
+    }
+
     /// The scope with `value` in place of each claim. The values are not parsed or decoded.
     fn fill<'a>(&self, value: impl Fn(&Part) -> Option<&'a str>) -> Option<Scope> {
         let mut name = String::new();

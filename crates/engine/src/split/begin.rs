@@ -1,7 +1,7 @@
-//! Checks the request for a split, and begins it. All calls block, and only the last one changes
-//! anything.
+//! Checks the request for a split, and begins it. All calls block.
 
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_core::access::KeyId;
@@ -9,7 +9,8 @@ use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::split::SplitStep;
 use headwater_core::values::{Cluster, Split, SplitPhase};
-use headwater_replication::split::{Connect, Cut, Target};
+use headwater_replication::Owner;
+use headwater_replication::split::{Connect, Cut, RunningNode, Target};
 use headwater_storage::{Error, Kind};
 
 use crate::{DurableResult, Engine, EngineError, Recording};
@@ -57,7 +58,7 @@ impl Engine {
     /// The split for [`Self::begin_split`], if the buckets, the keys, the nodes and the target
     /// allow it.
     pub fn check_split(&self, request: &SplitRequest, connect: &Connect) -> Result<Split, Refusal> {
-        let owner = self.owner().ok_or_else(|| Refusal::split("the server has no --durable-in"))?;
+        let owner = self.owner_for_split()?;
         self.writer.check_split(SplitStep::Begin(request.split(owner.store_id(), 0)))?;
         if let Some((url, release)) = owner.older_node().map_err(store_refusal)? {
             return Err(Refusal::split(format!(
@@ -70,6 +71,27 @@ impl Engine {
         let target = Target::connect(owner, &request.target, connect).map_err(store_refusal)?;
         let reservation = target.reservation_with_node().map_err(store_refusal)?;
         Ok(request.split(owner.store_id(), reservation.store_id))
+    }
+
+    /// The running nodes of the cluster with the store at `url`, which may be this one.
+    pub fn nodes_of(&self, url: &str, connect: &Connect) -> Result<Vec<RunningNode>, Refusal> {
+        let cluster = Target::connect(self.owner_for_split()?, url, connect);
+        cluster.and_then(|cluster| cluster.running_nodes()).map_err(store_refusal)
+    }
+
+    /// See [`Target::allow_weaker_access`].
+    pub fn allow_weaker_access(
+        &self,
+        target: &str,
+        allows: bool,
+        connect: &Connect,
+    ) -> Result<(), Refusal> {
+        let target = Target::connect(self.owner_for_split()?, target, connect);
+        target.and_then(|target| target.allow_weaker_access(allows)).map_err(store_refusal)
+    }
+
+    fn owner_for_split(&self) -> Result<&Arc<Owner>, Refusal> {
+        self.owner().ok_or_else(|| Refusal::split("the server has no --durable-in"))
     }
 
     /// Looks at all streams and keys.

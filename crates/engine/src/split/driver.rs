@@ -9,7 +9,7 @@ use headwater_core::split::{Side, SplitStep};
 use headwater_core::values::{Split, SplitPhase};
 use headwater_replication::Owner;
 use headwater_replication::layout::{OpenSplit, Version};
-use headwater_replication::split::{Connect, Cut, Target};
+use headwater_replication::split::{AuditObstacle, Connect, Cut, Target};
 use headwater_storage::{Error, Kind};
 
 use crate::Engine;
@@ -38,11 +38,18 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 /// After this long with only failures, a cancelled split ends and leaves its copies behind.
 const CANCEL_TIME: Duration = Duration::from_mins(1);
 
+/// How often the driver looks for a reason why the audit does not end.
+const OBSTACLE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Fails if the nodes of the target must not get the buckets.
+type NodeCheck = dyn Fn(&Target, &Split) -> Result<(), Error> + Send + Sync;
+
 /// Drives the splits of one owner.
 pub struct SplitDriver {
     engine: Arc<Engine>,
     owner: Arc<Owner>,
     connect: Arc<Connect>,
+    check_nodes: Arc<NodeCheck>,
     run: Option<Run>,
     /// Whether an earlier owner has begun the open cancellation. It may still send deletions.
     has_inherited_cancel: bool,
@@ -51,12 +58,14 @@ pub struct SplitDriver {
 /// What this process has done for the open split.
 struct Run {
     target: Target,
+    check_nodes: Arc<NodeCheck>,
     /// The phase that the store shows to operators.
     reported: Option<&'static str>,
     stage: Stage,
     fence_pause: Duration,
     next_fence: Duration,
     failing_since: Option<Duration>,
+    next_obstacle_check: Option<Duration>,
 }
 
 /// How far the copy before one fence is. A round copies the objects that the source had at its
@@ -103,7 +112,20 @@ impl SplitDriver {
         let owner = Arc::clone(engine.owner()?);
         let has_inherited_cancel =
             engine.open_split().is_some_and(|it| it.phase == SplitPhase::Cancel);
-        Some(Self { engine: Arc::clone(engine), owner, connect, run: None, has_inherited_cancel })
+        Some(Self {
+            engine: Arc::clone(engine),
+            owner,
+            connect,
+            check_nodes: Arc::new(|_, _| Ok(())),
+            run: None,
+            has_inherited_cancel,
+        })
+    }
+
+    /// Raises no fence while `check_nodes` fails. Nodes can join the target during the copy.
+    #[must_use]
+    pub fn checking(self, check_nodes: Arc<NodeCheck>) -> Self {
+        Self { check_nodes, ..self }
     }
 
     /// Does one step, and returns the pause before the next one. `None` if no split is open.
@@ -117,16 +139,18 @@ impl SplitDriver {
     }
 
     fn try_step(&mut self, split: &Split) -> Result<Duration, Error> {
-        let Self { engine, owner, connect, run, .. } = self;
+        let Self { engine, owner, connect, check_nodes, run, .. } = self;
         let stepped_at = engine.shards.get(KeyId::shard()).state.keys_touched();
         let is_fenced = matches!(split.phase, SplitPhase::Fence(_));
         // A successor must know the split whose objects it finds, and no earlier owner may serve.
         if !is_fenced && (engine.durable_lsn() < stepped_at || !owner.lease().has_begun()) {
             return Ok(WAIT_PAUSE);
         }
-        let run = match run {
-            Some(run) => run,
-            None => run.insert(Run::new(Target::connect(owner, &split.target.url, &**connect)?)),
+        let run = if let Some(run) = run {
+            run
+        } else {
+            let target = Target::connect(owner, &split.target.url, &**connect)?;
+            run.insert(Run::new(target, Arc::clone(check_nodes)))
         };
         if !is_fenced {
             run.report(owner, split);
@@ -136,16 +160,7 @@ impl SplitDriver {
             SplitPhase::Fence(version) => {
                 run.settle(engine, owner, split, version).inspect_err(|_| run.report(owner, split))
             }
-            SplitPhase::Audit => {
-                let is_audited = match engine.side_in(split) {
-                    Some(Side::Target) => owner.report_audit()?,
-                    _ => run.target.is_audited(split.target.id)?,
-                };
-                if !is_audited {
-                    return Ok(AUDIT_PAUSE);
-                }
-                engine.take_step(SplitStep::Audited).map(|()| Duration::ZERO)
-            }
+            SplitPhase::Audit => run.audit(engine, owner, split),
             SplitPhase::Drop if !engine.has_dropped() => Ok(WAIT_PAUSE),
             SplitPhase::Cancel if run.delete_copies(engine, owner, split)? => Ok(Duration::ZERO),
             SplitPhase::Drop | SplitPhase::Cancel => self.close(split).map(|()| Duration::ZERO),
@@ -167,14 +182,16 @@ impl SplitDriver {
 }
 
 impl Run {
-    fn new(target: Target) -> Self {
+    fn new(target: Target, check_nodes: Arc<NodeCheck>) -> Self {
         Self {
             target,
+            check_nodes,
             reported: None,
             stage: Stage::Start,
             fence_pause: FENCE_PAUSES[0],
             next_fence: Duration::ZERO,
             failing_since: None,
+            next_obstacle_check: None,
         }
     }
 
@@ -259,6 +276,7 @@ impl Run {
             let detail = format!("{url} was emptied during the split: cancel it, and repeat it");
             return Err(Error::format("", detail));
         }
+        (self.check_nodes)(&self.target, split)?;
         Ok(reservation)
     }
 
@@ -335,6 +353,28 @@ impl Run {
         Ok(Duration::ZERO)
     }
 
+    /// Ends the audit if the target has all objects. Otherwise the progress shows any obstacle.
+    fn audit(&mut self, engine: &Engine, owner: &Owner, split: &Split) -> Result<Duration, Error> {
+        let is_audited = match engine.side_in(split) {
+            Some(Side::Target) => owner.report_audit()?,
+            _ => self.target.is_audited(split.target.id)?,
+        };
+        if is_audited {
+            return engine.take_step(SplitStep::Audited).map(|()| Duration::ZERO);
+        }
+        let now = owner.client().clock().now();
+        if now >= *self.next_obstacle_check.get_or_insert(now + OBSTACLE_CHECK_INTERVAL) {
+            self.next_obstacle_check = None;
+            let error = self.target.audit_obstacle()?.map(|obstacle| explain(obstacle, split));
+            let mut progress = engine.splitting.progress.lock();
+            if error.is_some() && error != progress.error {
+                tracing::warn!(error, "the audit of the split cannot end");
+            }
+            progress.error = error;
+        }
+        Ok(AUDIT_PAUSE)
+    }
+
     /// Deletes some copies of a cancelled split. Returns false if the split can end.
     fn delete_copies(
         &mut self,
@@ -359,5 +399,20 @@ impl Run {
         };
         engine.splitting.progress.lock().error = failure;
         Ok(false)
+    }
+}
+
+fn explain(obstacle: AuditObstacle, split: &Split) -> String {
+    let source = &split.source.url;
+    let target = &split.target.url;
+    match obstacle {
+        AuditObstacle::LostObjects(count) => format!(
+            "{target} has lost objects ({count} missing): the log of its owner names them; copy \
+             them from {source} to the same keys"
+        ),
+        AuditObstacle::NoOwner => format!(
+            "no node of {target} serves the buckets: start one; if its log names a missing or \
+             damaged object, copy that from {source} to the same key"
+        ),
     }
 }

@@ -1,25 +1,39 @@
 //! What the owner of the source does in the store of the target.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use headwater_core::state::Now;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_store_client::{self as objects, ObjectStore, StoreUrl};
 
-use super::cut::{Cut, Object, Piece, parts};
+use super::copies::Copies;
+use super::cut::{Cut, Piece};
+use super::nodes::RunningNode;
 use crate::client::Client;
 use crate::clock::millis;
 use crate::layout::{
-    Audited, BLOB_PREFIX, BodyName, FILE_PREFIXES, FileName, Heartbeat, History, Lag, LogName,
-    Member, Origin, Slot, TailLog, Version,
+    Audited, BLOB_PREFIX, BodyName, FILE_PREFIXES, Heartbeat, History, Lag, LogName, Member,
+    Origin, Slot, TailLog, Version, WeakerAccess,
 };
 use crate::owner::Owner;
 use crate::{parallel, versions};
 
 /// About how many objects one step copies.
 const STEP_OBJECTS: usize = 256;
+
+/// The target counts as without an owner if its heartbeat is overdue by this time.
+const HEARTBEAT_DELAY_MAX: Duration = Duration::from_secs(10);
+
+/// Why the audit of a target does not end without an operator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuditObstacle {
+    /// Its owner has found that this many objects are lost.
+    LostObjects(u64),
+    /// No node runs, or each take-over fails.
+    NoOwner,
+}
 
 /// Opens another prefix of the owner's store.
 pub type Connect = dyn Fn(&StoreUrl) -> objects::Result<Arc<dyn ObjectStore>> + Send + Sync;
@@ -38,6 +52,7 @@ pub struct Target {
     /// The rest of the current round.
     pending: Vec<Piece>,
     pending_objects: usize,
+    first_denial: Once,
 }
 
 impl Target {
@@ -57,6 +72,7 @@ impl Target {
             copied_objects: 0,
             pending: Vec::new(),
             pending_objects: 0,
+            first_denial: Once::new(),
         })
     }
 
@@ -71,7 +87,11 @@ impl Target {
                 return Ok(newest.clone());
             }
             (_, Some(source)) => format!("is reserved for a split of {}", source.url),
-            (Some(_), None) => "has data already".to_owned(),
+            (Some(_), None) => {
+                "has data already, as after the start of a node without --split-from: use an empty \
+                 prefix"
+                    .to_owned()
+            }
             (None, None) => "has no node that was started with --split-from".to_owned(),
         };
         Err(Error::format("", format!("{} {problem}", self.url)))
@@ -96,6 +116,25 @@ impl Target {
             return Err(Error::format("", detail));
         }
         Ok(reservation)
+    }
+
+    /// The nodes of the target.
+    pub fn running_nodes(&self) -> Result<Vec<RunningNode>> {
+        self.client.running_nodes()
+    }
+
+    /// Records whether the operator allows [`WeakerAccess`], so that a successor knows it.
+    pub fn allow_weaker_access(&self, allows: bool) -> Result<()> {
+        match (self.allows_weaker_access()?, allows) {
+            (false, true) => self.client.put(WeakerAccess::KEY, &WeakerAccess::encode()),
+            (true, false) => self.client.delete(WeakerAccess::KEY),
+            _ => Ok(()),
+        }
+    }
+
+    /// What [`Self::allow_weaker_access`] has recorded.
+    pub fn allows_weaker_access(&self) -> Result<bool> {
+        Ok(self.client.get(WeakerAccess::KEY, Ok)? == Some(WeakerAccess::encode()))
     }
 
     /// Begins a round with the objects of `cut` that the target lacks. Returns their number.
@@ -126,7 +165,7 @@ impl Target {
             first -= 1;
             objects += self.pending[first].count();
         }
-        let copied = self.copy(&self.copier, &self.pending[first..]);
+        let copied = self.copy_pending(first, &self.copier, &self.client);
         if copied.as_ref().is_err_and(|error| error.kind == Kind::Corrupt) {
             self.pending.clear();
             self.pending_objects = 0;
@@ -149,7 +188,7 @@ impl Target {
         copier.close_after(time);
         client.close_after(time);
         self.begin_round(cut);
-        self.copy(&copier, &self.pending)?;
+        self.copy_pending(0, &copier, &client)?;
         self.note_copied(0);
 
         // All these names are of the owner's epoch, and the target begins with the next one.
@@ -207,6 +246,23 @@ impl Target {
         Ok(self.client.get(Audited::KEY, Ok)? == Some(Audited { store_id }.encode()))
     }
 
+    /// What the heartbeat of the target says. An owner also writes it during a long take-over.
+    pub fn audit_obstacle(&self) -> Result<Option<AuditObstacle>> {
+        let Some(newest) = versions::newest_remaining(&self.client)? else {
+            return Ok(Some(AuditObstacle::NoOwner));
+        };
+        let Some(heartbeat) = versions::heartbeat(&self.client, newest.epoch)? else {
+            return Ok(Some(AuditObstacle::NoOwner));
+        };
+        if heartbeat.missing_objects > 0 {
+            return Ok(Some(AuditObstacle::LostObjects(heartbeat.missing_objects)));
+        }
+        let age_ms = self.client.clock().wall_time().0.saturating_sub(heartbeat.wall.0);
+        let is_silent = age_ms > heartbeat.interval_ms + millis(HEARTBEAT_DELAY_MAX);
+        let fails_to_start = newest.crashes > 0 && heartbeat.serving_ms == 0;
+        Ok((is_silent || fails_to_start).then_some(AuditObstacle::NoOwner))
+    }
+
     /// Deletes some copies of a cancelled split, but no version. Returns false if none is left.
     pub fn delete_some(&self) -> Result<bool> {
         let others = [BLOB_PREFIX, LogName::PREFIX, BodyName::PREFIX, Heartbeat::PREFIX];
@@ -238,24 +294,9 @@ impl Target {
         }
     }
 
-    fn copy(&self, copier: &Client, pieces: &[Piece]) -> Result<()> {
-        let objects: Vec<_> = pieces.iter().copied().flat_map(Piece::objects).collect();
-        let version = &self.owner.claim.version;
-        let log = LogName { epoch: version.epoch, id: version.owner };
-        let lost = |key: &str| Error::corrupt(key, 0, "the object is missing from the source");
-        let copy =
-            |key: String| copier.copy(&key, &self.url)?.then_some(()).ok_or_else(|| lost(&key));
-        let copy_object = |object: &Object| match *object {
-            Object::Slot(slot) => copy(log.key(slot)),
-            Object::List(list) => copy(list.key()),
-            Object::Part(name, part) => copy(name.key(part)),
-            Object::Blob(id) => {
-                let name = FileName::Blob(id);
-                let len = self.owner.uploader.files.reader().file_len(name)?;
-                parts(len.ok_or_else(|| lost(&name.key(0)))?).try_for_each(|it| copy(name.key(it)))
-            }
-        };
-        parallel::map(&objects, copier.settings().concurrency, copy_object).map(drop)
+    fn copy_pending(&self, first: usize, source: &Client, target: &Client) -> Result<()> {
+        let Self { owner, url: target_url, first_denial, .. } = self;
+        Copies { owner, source, target, target_url, first_denial }.run(&self.pending[first..])
     }
 }
 

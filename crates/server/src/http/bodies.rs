@@ -22,6 +22,9 @@ const PROGRESS_BYTES: u64 = 64 * 1024;
 /// The longest copy of a [`StreamedBody`] while no split is open, in bytes.
 const COPY_BYTES_MAX: usize = 8 << 20;
 
+/// The longest copy of a proxied body on a node that expects no split, in bytes.
+const PROXIED_COPY_BYTES_MAX: u64 = 4 << 20;
+
 /// A request body in memory, with its permit from the memory budget.
 pub(crate) struct BufferedBody {
     pub(crate) bytes: Bytes,
@@ -117,6 +120,18 @@ impl Bodies {
             SizeLimit { bytes, setting: Some("max-body-memory") }
         } else {
             limit
+        }
+    }
+
+    /// How long the copy of a proxied body may become, which allows a second attempt. A split
+    /// declines requests of any size. Long copies leave memory for the bodies that need it.
+    pub(crate) fn longest_copy(&self) -> u64 {
+        let store = &self.config.store;
+        let expects_split = store.split_from.is_some() || store.forward_moved;
+        if expects_split && self.memory() <= self.budget.max() / 2 {
+            self.config.longest_body().max(PROXIED_COPY_BYTES_MAX)
+        } else {
+            PROXIED_COPY_BYTES_MAX
         }
     }
 

@@ -215,8 +215,11 @@ impl App {
             if let Some(wait) = self.check_arrival(head, &target, route, engine)? {
                 wait.await?;
             }
-            let Admitted { principal, permit } =
+            let Admitted { mut principal, permit } =
                 self.access.authorize(head, &target, route.permission, route.is_live(head)).await?;
+            if let (Err(failure), Some(engine)) = (&mut principal, engine) {
+                engine.explain_moved_key(head, failure);
+            }
             if let Some(wait) = self.count_request(head, &target, route, engine, &principal)? {
                 wait.await?;
             }

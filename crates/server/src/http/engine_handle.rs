@@ -6,6 +6,7 @@
 pub(super) mod append;
 mod incarnation;
 pub(super) mod lookup;
+mod moved_key;
 pub(super) mod page;
 mod placement;
 mod snapshot;

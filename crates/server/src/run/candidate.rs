@@ -23,7 +23,7 @@ use self::preparer::Preparer;
 use self::standby_disk::StandbyDisk;
 use super::backend::{Backend, Starter, lock};
 use super::error::{RunError, stop_the_process};
-use super::following::Following;
+use super::following::{self, Following};
 use super::restart;
 use super::store::Store;
 use super::store_tasks::StoreTasks;
@@ -90,6 +90,9 @@ impl<'a> Candidate<'a> {
     /// meanwhile. A claimed store is released then, if it answers.
     pub(super) fn run(&mut self, starter: Starter) -> Result<Option<Backend>, RunError> {
         let Some(standby) = self.join(&starter)? else { return Ok(None) };
+        if let Some(source) = &starter.config.store.split_from {
+            following::warn_if_ignored(source, standby.newest());
+        }
         self.starter = Some(starter);
         let backend = takeover::take_over(self, standby);
         self.claimed = None;

@@ -121,3 +121,21 @@ impl Following<'_> {
         }
     }
 }
+
+/// Warns a node that does not follow `source`, unless a split of that has made its store. It is no
+/// error, since a restored target keeps its flags but has no origin.
+pub(super) fn warn_if_ignored(source: &StoreUrl, newest: Option<&Version>) {
+    match newest.and_then(|version| version.origin.as_ref()) {
+        Some(origin) if origin.url == source.to_string() => {}
+        Some(origin) => tracing::warn!(
+            "--split-from {source} is ignored, because a split of {} has made this cluster \
+             already; each split needs an empty prefix",
+            origin.url
+        ),
+        None => tracing::warn!(
+            "--split-from {source} is ignored, because a node has used this prefix or data \
+             directory without it. This is a separate cluster: route no bucket of {source} to it. \
+             For a split, use an empty prefix and an empty data directory"
+        ),
+    }
+}

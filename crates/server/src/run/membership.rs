@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use headwater_os::platform;
 use headwater_replication::Client;
-use headwater_replication::layout::{Load, Member};
+use headwater_replication::layout::{Load, Member, NodeSettings};
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::blocking;
 use crate::cluster::{Cluster, Listing};
+use crate::config::Config;
 use crate::http::Shutdown;
 use crate::metrics::{LiveKind, Metrics, WorkerMetrics};
+use crate::{blocking, split_settings};
 
 /// How often the epoch and the uplinks are checked. A change is reported at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,7 +37,15 @@ struct Counters {
 }
 
 /// Runs until this node drains.
-pub(super) async fn keep(cluster: Arc<Cluster>, metrics: Arc<Metrics>, shutdown: Arc<Shutdown>) {
+pub(super) async fn keep(
+    cluster: Arc<Cluster>,
+    config: Arc<Config>,
+    metrics: Arc<Metrics>,
+    shutdown: Arc<Shutdown>,
+) {
+    let token_hash = cluster.identity.token_hash();
+    let settings =
+        split_settings::to_publish(&config).map(|values| NodeSettings { token_hash, values });
     let reporting = Mutex::new(());
     let stop = async {
         shutdown.drain().await;
@@ -44,13 +53,16 @@ pub(super) async fn keep(cluster: Arc<Cluster>, metrics: Arc<Metrics>, shutdown:
         drop(reporting.lock().await);
     };
     tokio::select! {
-        () = report(&cluster, &metrics, &reporting) => {}
+        () = report(&cluster, settings.as_ref(), &metrics, &reporting) => {}
         () = stop => {}
     }
     if cluster.registered.initialized() {
         let id = cluster.member_id();
-        let _logged_by_the_client =
-            in_store(&cluster, move |client| client.remove_member(id)).await;
+        let remove = move |client: &Client| {
+            client.remove_member(id)?;
+            settings.map_or(Ok(()), |_| client.remove_node_settings(id))
+        };
+        let _logged_by_the_client = in_store(&cluster, remove).await;
     }
 }
 
@@ -59,7 +71,12 @@ pub(super) async fn wait_for_removal(task: JoinHandle<()>) {
     drop(timeout(REMOVAL_WAIT, task).await);
 }
 
-async fn report(cluster: &Cluster, metrics: &Metrics, reporting: &Mutex<()>) {
+async fn report(
+    cluster: &Cluster,
+    settings: Option<&NodeSettings>,
+    metrics: &Metrics,
+    reporting: &Mutex<()>,
+) {
     let (mut before, mut reported) = (Counters::of(metrics), None);
     let mut warned_at = None::<Instant>;
     loop {
@@ -82,7 +99,15 @@ async fn report(cluster: &Cluster, metrics: &Metrics, reporting: &Mutex<()>) {
             let _in_flight = reporting.lock().await;
             let (id, now) = (cluster.member_id(), Counters::of(metrics));
             let member = describe(cluster, metrics, state, &before, &now);
-            let written = in_store(cluster, move |client| client.put_member(id, &member)).await;
+            // The owner removes the objects of a node that has been silent.
+            let was_silent = reported.is_none() || before.at.elapsed() >= 2 * Member::INTERVAL;
+            let settings = settings.filter(|_| was_silent || is_overwritten).cloned();
+            let write = move |client: &Client| {
+                // First, so that no split finds the member without them.
+                settings.map_or(Ok(()), |settings| client.put_node_settings(id, &settings))?;
+                client.put_member(id, &member)
+            };
+            let written = in_store(cluster, write).await;
             let has_failed_before = metrics.blockers.note_write(written.is_err());
             if let Some(error) = written.as_ref().err().filter(|_| !has_failed_before) {
                 tracing::warn!(error, "this node cannot write to the object store");

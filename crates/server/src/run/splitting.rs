@@ -2,16 +2,24 @@
 
 use std::sync::Arc;
 
+use headwater_core::values::Split;
 use headwater_engine::{Engine, SplitDriver};
 use headwater_os::abort::AbortOnPanic;
+use headwater_replication::split::Target;
+use headwater_storage::Error;
 use headwater_store_client as objects;
 
 use crate::blocking;
+use crate::config::Config;
 use crate::http::Service;
+use crate::split_settings::Comparison;
 
 /// Starts the task of a node that has just been promoted. It runs until the drain.
 pub(super) fn start(engine: &Arc<Engine>, service: Arc<Service>) {
     let Some(driver) = SplitDriver::new(engine, Arc::new(objects::connect)) else { return };
+    let config = Arc::clone(&service.app.config);
+    let driver =
+        driver.checking(Arc::new(move |target, split| check_nodes(&config, target, split)));
     let engine = Arc::clone(engine);
     drop(tokio::spawn(async move {
         tokio::select! {
@@ -19,6 +27,13 @@ pub(super) fn start(engine: &Arc<Engine>, service: Arc<Service>) {
             () = service.app.shutdown.drain() => {}
         }
     }));
+}
+
+fn check_nodes(config: &Config, target: &Target, split: &Split) -> Result<(), Error> {
+    match Comparison::new(config, &target.running_nodes()?, &split.buckets).objection() {
+        Some(objection) if !target.allows_weaker_access()? => Err(Error::format("", objection)),
+        _ => Ok(()),
+    }
 }
 
 async fn drive(mut driver: SplitDriver, engine: &Engine, service: &Service) {

@@ -2,8 +2,8 @@
 
 use headwater_replication::Position;
 use headwater_replication::layout::{
-    Body, FileName, Heartbeat, Member, OpenSplit, PAGE_BYTES, PART_BYTES, Pages, Part, SegmentList,
-    Slot, UnusedBlobs, Version,
+    Body, FileName, Heartbeat, Member, NodeSettings, OpenSplit, PAGE_BYTES, PART_BYTES, Pages,
+    Part, SegmentList, Slot, UnusedBlobs, Version,
 };
 
 use crate::fixup;
@@ -32,6 +32,9 @@ pub(crate) fn run(data: &[u8]) {
     }
     if let Ok(member) = Member::decode("", &object) {
         assert_eq!(Member::decode("", &member.encode()).ok(), Some(member));
+    }
+    if let Ok(settings) = NodeSettings::decode("", &object) {
+        assert_eq!(NodeSettings::decode("", &settings.encode()).ok(), Some(settings));
     }
     if let Ok(unused) = UnusedBlobs::decode("", &object) {
         assert_eq!(UnusedBlobs::decode("", &unused.encode()).ok(), Some(unused));

@@ -28,15 +28,16 @@ const FAILURE_TIME_MAX: Duration = Duration::from_mins(2);
 
 /// Move buckets to a new cluster, with all their state.
 ///
-/// First start the new nodes with `--durable-in TARGET --split-from SOURCE`, and route the buckets
-/// to them. --url is the old cluster. Its owner copies its objects, and the new nodes take them
+/// First start the new nodes with `--durable-in TARGET --split-from SOURCE` and the settings of the
+/// old ones. --url is the old cluster. Its owner copies its objects, and the new nodes take them
 /// over. Clients of the moving buckets wait for about one take-over. Afterwards each cluster drops
-/// the buckets of the other, and answers their requests with 421.
+/// the buckets of the other. Nodes without --forward-moved answer their requests with 421.
 ///
 /// The server goes on if the command is interrupted, and the command can be repeated. Requires a
 /// key with the scope `*:admin` if the server uses --auth.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct Args {
     /// The --durable-in of the new nodes: the URL of the old store with another prefix.
     #[arg(value_name = "TARGET")]
@@ -50,6 +51,11 @@ pub(crate) struct Args {
     /// revoked in both.
     #[arg(long)]
     duplicate_keys: bool,
+
+    /// Split although the new nodes admit requests that the old ones refuse, for example because
+    /// they lack --auth.
+    #[arg(long)]
+    allow_weaker_access: bool,
 
     /// Only run the checks, and print what the split would do.
     #[arg(long)]
@@ -80,12 +86,20 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         let fields = [("target", json!(target)), ("cancelled", json!(cancelled))];
         return screen.record(&fields, args.common.json);
     }
-    let body =
+    let mut body =
         json!({ "target": target, "buckets": args.bucket, "duplicate_keys": args.duplicate_keys });
+    // A server of version 0.5.0 refuses this member.
+    if args.allow_weaker_access {
+        body["allow_weaker_access"] = true.into();
+    }
     let post =
         |path| client.call(Method::POST, path, "split").send_json(Some(body.clone()))?.json();
     if args.dry_run {
         let plan = post("/-/split/plan")?;
+        print_notes(&plan);
+        if plan["notes"].is_null() {
+            say("note: this server is too old to compare the access settings of the new nodes");
+        }
         if plan["shared_keys"] != json!([]) && !args.duplicate_keys {
             say("the shared keys stop the split: replace them, or use --duplicate-keys");
         }
@@ -98,14 +112,26 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         it["phase"] == "cancel" || (is_decided(it) && it["target"] != target.as_str())
     })?;
     let begun = post(PATH)?;
+    print_notes(&begun);
     let source = begun["store"].clone();
     let end = watch(&client, begun, |it| it["target"] == target.as_str())?;
     // A node that has passed the requests on to the source belongs to the target by now.
     if end["store"] != target.as_str() && !has_moved_to(&end, &target) {
         return Err(Failure::new(Exit::Conflict, "the split was cancelled"));
     }
+    say(format_args!(
+        "hint: back up {target} to a directory of its own now, since the next backup of {} drops \
+         the moved buckets",
+        cell(&source)
+    ));
     let fields = [("source", source), ("target", json!(target)), ("buckets", json!(args.bucket))];
     screen.record(&fields, args.common.json)
+}
+
+fn print_notes(response: &Value) {
+    for note in response["notes"].as_array().into_iter().flatten() {
+        say(format_args!("note: {}", cell(note)));
+    }
 }
 
 /// Returns false if no split is open.
@@ -159,9 +185,10 @@ fn watch(
         if status["error"].is_null() {
             succeeded_at = Instant::now();
         } else if succeeded_at.elapsed() >= FAILURE_TIME_MAX {
+            let or_cancel = if status["phase"] == "copy" { ", or use --cancel" } else { "" };
             return Err(Failure::new(Exit::Unavailable, "the split makes no progress")
                 .causes([cell(&status["error"])])
-                .hint("the server keeps trying: repeat the command to wait, or use --cancel"));
+                .hint(format!("the server keeps trying: repeat the command to wait{or_cancel}")));
         }
         pause = if is_new { POLL_INTERVALS[0] } else { POLL_INTERVALS[1].min(pause * 2) };
         thread::sleep(pause);

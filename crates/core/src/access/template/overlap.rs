@@ -32,10 +32,6 @@ impl ScopeTemplate {
         }
         common.find(|name| !own.has_same_place(&others, name)).map(Overlap::SameClaim)
     }
-
-    fn claims(&self) -> impl Iterator<Item = &str> {
-        self.parts.iter().filter_map(Part::claim)
-    }
 }
 
 /// The names of the streams that a template matches, for any values.

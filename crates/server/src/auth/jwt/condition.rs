@@ -1,5 +1,7 @@
 //! Conditions on the claims of a JWT (`--jwt-require`).
 
+use std::fmt;
+
 use serde_json::Value;
 
 /// A value that a claim must have, or must not have.
@@ -8,6 +10,12 @@ pub struct ClaimCondition {
     claim: String,
     value: String,
     is_negated: bool,
+}
+
+impl fmt::Display for ClaimCondition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}={}", self.claim, if self.is_negated { "!" } else { "" }, self.value)
+    }
 }
 
 impl ClaimCondition {

@@ -52,7 +52,8 @@ fn row(key: &Key, wall: WallTime, steps: &[ClockStep]) -> Value {
     })
 }
 
-/// `POST /-/keys`: `{"label", "scopes": [...], "expires_in_seconds"}`. Only `scopes` is required.
+/// `POST /-/keys`: `{"label", "scopes": [...], "expires_in_seconds", "token"}`. Only `scopes` is
+/// required.
 pub(crate) async fn create(
     owner: &Owner,
     access: &Access,
@@ -66,17 +67,26 @@ pub(crate) async fn create(
     let wanted = CreateKeyRequest::read(&taken.bytes)?;
     let placement = owner.engine.placement().unwrap_or_default();
     for _ in 0..ATTEMPTS_MAX {
-        let token = Token::with_id(|random| placement.new_key_id(random, &wanted.scopes));
+        let generate = || Token::with_id(|random| placement.new_key_id(random, &wanted.scopes));
+        let token = wanted.token.clone().unwrap_or_else(generate);
         let lives = wanted.expires_in_seconds.map(Duration::from_secs);
         let key = token.key(&wanted.label, &wanted.scopes, lives, now);
         let command = Command::CreateKey { key: Box::new(key.clone()), keys_max };
         let pending = owner.submit(head, &command).await?;
         match pending.wait_then(|| access.add_key(&owner.engine, key.id)).await? {
+            Outcome::Stale if wanted.token.is_some() => {
+                owner.engine.log.after_whole_log(Ok(())).wait().await??;
+                return Err(exists(key.id));
+            }
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
             Outcome::Accepted(_) => {
                 let mut row = row(&key, now.wall, &owner.clock_steps().await?);
                 row["token"] = token.reveal().into();
+                let others = placement.other_clusters_of(&key.scopes);
+                if !others.is_empty() {
+                    row["other_clusters"] = json!(others);
+                }
                 let mut reply = respond::json(StatusCode::CREATED, &row);
                 // Relative to the path of the request.
                 let location = format!("keys/{}", key.id);
@@ -96,12 +106,15 @@ pub(crate) async fn revoke(
     id: &str,
 ) -> HandlerResult {
     let id = KeyId::parse(id).ok_or(Refusal::KeyNotFound)?;
+    let scopes = owner.engine.key_now(id).map(|key| key.scopes).unwrap_or_default();
     let pending = owner.submit(head, &Command::RevokeKey(id)).await?;
     pending.wait_then(|| access.reload_key(&owner.engine, id)).await?.receipt()??;
     let mut reply = respond::status(StatusCode::NO_CONTENT);
-    // The key stays valid in the clusters that have got it in a split.
+    // The key stays valid in the clusters that have got it in a split, or as a copy.
     let placement = owner.engine.placement().unwrap_or_default();
-    for store in placement.keys.get(&id).into_iter().flatten() {
+    let mut others = placement.other_clusters_of(&scopes);
+    others.extend(placement.keys.get(&id).into_iter().flatten().map(|store| &**store));
+    for store in others {
         if let Ok(link) = format!("<{store}>; rel=\"duplicate\"").try_into() {
             reply.headers_mut().append(header::LINK, link);
         }
@@ -110,10 +123,13 @@ pub(crate) async fn revoke(
 }
 
 /// The body of a request that creates a key.
+#[derive(Default)]
 struct CreateKeyRequest {
     label: String,
     scopes: Scopes,
     expires_in_seconds: Option<u64>,
+    /// That of the same key in another cluster.
+    token: Option<Token>,
 }
 
 impl CreateKeyRequest {
@@ -121,8 +137,7 @@ impl CreateKeyRequest {
         let members: Map<String, Value> = serde_json::from_slice(body).map_err(|_error| {
             bad("the body must be a JSON object with scopes, a list of strings")
         })?;
-        let mut wanted =
-            Self { label: String::new(), scopes: Scopes::default(), expires_in_seconds: None };
+        let mut wanted = Self::default();
         for (name, value) in members {
             match (name.as_str(), value) {
                 ("label", Value::String(label)) if label.len() <= LABEL_BYTES_MAX => {
@@ -137,6 +152,11 @@ impl CreateKeyRequest {
                     let seconds =
                         seconds.ok_or_else(|| bad("expires_in_seconds must be above 0"))?;
                     wanted.expires_in_seconds = Some(seconds);
+                }
+                ("token", value) => {
+                    let malformed = || bad("token must be that of a key of another cluster");
+                    wanted.token =
+                        Some(value.as_str().and_then(Token::parse).ok_or_else(malformed)?);
                 }
                 (name, _) => {
                     let name = headwater_core::invalid::shown(name);
@@ -158,6 +178,11 @@ fn scopes(values: &[Value]) -> Result<Scopes, Failure> {
         return Err(bad("a scope must not contain spaces (%20 in a name)"));
     }
     Scopes::parse(&texts.join(" ")).map_err(|error| bad(error.rule))
+}
+
+fn exists(id: KeyId) -> Failure {
+    let detail = format!("This cluster has the key {id} already. Nothing was changed.");
+    Failure::problem(StatusCode::CONFLICT, "KEY_EXISTS", "The API key exists", detail)
 }
 
 fn bad(what: &str) -> Failure {

@@ -12,7 +12,7 @@ use crate::http::{HandlerResult, Owner, Reply, respond};
 
 /// `GET /-/purge`. An owner without a lease could call something erased that its successor keeps.
 pub(crate) async fn status(owner: &Owner) -> HandlerResult {
-    let status = to_json(&owner.engine.purges.status());
+    let status = describe(owner);
     owner.engine.log.wait_for_lease().await?;
     Ok(respond::json(StatusCode::OK, &status))
 }
@@ -20,7 +20,7 @@ pub(crate) async fn status(owner: &Owner) -> HandlerResult {
 /// `POST /-/purge`. The purge goes on after the response.
 pub(crate) fn start(owner: &Owner) -> Reply {
     let requested_at = owner.engine.purges.request();
-    let mut status = to_json(&owner.engine.purges.status());
+    let mut status = describe(owner);
     status["requested_at_ms"] = requested_at.0.into();
     respond::json(StatusCode::ACCEPTED, &status)
 }
@@ -43,6 +43,16 @@ pub(crate) async fn forks(owner: &Owner, head: &Parts) -> HandlerResult {
     };
     let streams: Vec<_> = holds.first.iter().map(entry).collect();
     Ok(respond::json(StatusCode::OK, &json!({ "count": holds.count, "streams": streams })))
+}
+
+fn describe(owner: &Owner) -> Value {
+    let mut status = to_json(&owner.engine.purges.status());
+    let placement = owner.engine.placement().unwrap_or_default();
+    let others = placement.other_clusters();
+    if !others.is_empty() {
+        status["other_clusters"] = json!(others);
+    }
+    status
 }
 
 fn to_json(status: &PurgeStatus) -> Value {

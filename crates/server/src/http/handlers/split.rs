@@ -7,19 +7,21 @@ use headwater_core::ids::BucketId;
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
 use headwater_core::split::{BUCKETS_MAX, SplitStep};
-use headwater_core::values::Split;
+use headwater_core::values::{Split, SplitPhase};
 use headwater_engine::{Engine, SplitPlan, SplitProgress, SplitRequest};
 use headwater_os::random;
+use headwater_replication::split::RunningNode;
 use headwater_store_client::{self as objects, StoreUrl};
 use http::StatusCode;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::blocking;
 use crate::config::Config;
 use crate::http::bodies::SizeLimit;
 use crate::http::owner::audit_log::RecordedRequest;
 use crate::http::{Call, Failure, HandlerResult, Owner, respond};
+use crate::split_settings::{Comparison, note_on_forwarding};
 
 const BODY_MAX: SizeLimit = SizeLimit::fixed(1 << 20);
 
@@ -30,13 +32,32 @@ struct SplitBody {
     buckets: Vec<String>,
     #[serde(default)]
     duplicate_keys: bool,
+    #[serde(default)]
+    allow_weaker_access: bool,
 }
 
-/// A valid request, with the source and the target.
-struct Request(SplitRequest, [StoreUrl; 2]);
+/// A valid request.
+struct Request {
+    split: SplitRequest,
+    source: StoreUrl,
+    target: StoreUrl,
+    allows_weaker_access: bool,
+    config: Arc<Config>,
+}
+
+/// A split that has passed all checks.
+struct Checked {
+    split: Split,
+    new_nodes: Vec<RunningNode>,
+    notes: Vec<String>,
+}
 
 /// `GET /-/split`.
 pub(crate) async fn status(owner: &Owner, config: &Config) -> HandlerResult {
+    Ok(respond::json(StatusCode::OK, &describe(owner, config).await?))
+}
+
+async fn describe(owner: &Owner, config: &Config) -> Result<Value, Failure> {
     let (placement, progress) = (owner.engine.placement(), owner.engine.split_progress());
     let placement = placement.unwrap_or_default();
     owner.engine.log.after_whole_log(Ok(())).wait().await??;
@@ -56,32 +77,46 @@ pub(crate) async fn status(owner: &Owner, config: &Config) -> HandlerResult {
         "moved": moved.collect::<Vec<_>>(),
         "other_buckets_in": placement.received.as_ref().map(|it| &*it.source),
     });
-    Ok(respond::json(StatusCode::OK, &status))
+    Ok(status)
 }
 
-/// `POST /-/split`. A repetition changes nothing.
+/// `POST /-/split`. A repetition changes nothing, except that it can allow weaker access.
 pub(crate) async fn begin(owner: &Owner, mut call: Call<'_>) -> HandlerResult {
     let request = read(&mut call).await?;
     // From here on, only a change gets a record.
     owner.recording(call.head);
-    if !owner.engine.has_begun_split(&request.0) {
-        let (engine, recorded) = (Arc::clone(&owner.engine), RecordedRequest::shared(call.head));
-        let begun = blocking::upload(move || {
-            let split = check(&engine, &request)?;
-            let recording = recorded.as_deref().and_then(RecordedRequest::recording);
-            Ok::<_, Failure>(engine.begin_split(split, recording)?)
-        });
-        begun.await??.wait().await??;
+    let engine = Arc::clone(&owner.engine);
+    if engine.has_begun_split(&request.split) {
+        let is_copying = engine.open_split().is_some_and(|open| open.phase == SplitPhase::Copy);
+        if is_copying && request.allows_weaker_access {
+            blocking::upload(move || record_consent(&engine, &request)).await??;
+        }
+        return accepted(owner, &call.app.config, Vec::new()).await;
     }
-    accepted(owner, &call.app.config).await
+    let recorded = RecordedRequest::shared(call.head);
+    let begin = blocking::upload(move || {
+        let Checked { split, notes, .. } = check(&engine, &request)?;
+        record_consent(&engine, &request)?;
+        let recording = recorded.as_deref().and_then(RecordedRequest::recording);
+        Ok::<_, Failure>((engine.begin_split(split, recording)?, notes))
+    });
+    let (begun, notes) = begin.await??;
+    begun.wait().await??;
+    accepted(owner, &call.app.config, notes).await
 }
 
 /// `POST /-/split/plan`.
 pub(crate) async fn plan(owner: &Owner, mut call: Call<'_>) -> HandlerResult {
     let (mut request, engine) = (read(&mut call).await?, Arc::clone(&owner.engine));
     // The plan lists the keys that would stop the split.
-    request.0.duplicates_keys = true;
-    let split = blocking::upload(move || check(&engine, &request)).await??;
+    request.split.duplicates_keys = true;
+    let checked = blocking::upload(move || {
+        let mut checked = check(&engine, &request)?;
+        let old_nodes = engine.nodes_of(&request.split.source, &objects::connect)?;
+        checked.notes.extend(note_on_forwarding(old_nodes.iter().chain(&checked.new_nodes)));
+        Ok::<_, Refusal>(checked)
+    });
+    let Checked { split, notes, .. } = checked.await??;
     let plan = owner.scan("", move |engine| engine.plan_split(&split)).await?;
     let SplitPlan { objects, bytes, streams, shared_keys, forks } = plan;
     let plan = json!({
@@ -90,6 +125,7 @@ pub(crate) async fn plan(owner: &Owner, mut call: Call<'_>) -> HandlerResult {
         "streams": streams,
         "shared_keys": shared_keys.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "forks": forks,
+        "notes": notes,
     });
     owner.engine.log.after_whole_log(Ok(())).wait().await??;
     Ok(respond::json(StatusCode::OK, &plan))
@@ -98,22 +134,25 @@ pub(crate) async fn plan(owner: &Owner, mut call: Call<'_>) -> HandlerResult {
 /// `DELETE /-/split`.
 pub(crate) async fn cancel(owner: &Owner, call: Call<'_>) -> HandlerResult {
     owner.engine.step_split(SplitStep::Cancel, owner.recording(call.head))?.wait().await??;
-    accepted(owner, &call.app.config).await
+    accepted(owner, &call.app.config, Vec::new()).await
 }
 
 /// The status, with 202 while a split is open.
-async fn accepted(owner: &Owner, config: &Config) -> HandlerResult {
+async fn accepted(owner: &Owner, config: &Config, notes: Vec<String>) -> HandlerResult {
     let is_open = owner.engine.open_split().is_some();
-    let mut reply = status(owner, config).await?;
-    *reply.status_mut() = if is_open { StatusCode::ACCEPTED } else { StatusCode::OK };
-    Ok(reply)
+    let mut status = describe(owner, config).await?;
+    if !notes.is_empty() {
+        status["notes"] = notes.into();
+    }
+    Ok(respond::json(if is_open { StatusCode::ACCEPTED } else { StatusCode::OK }, &status))
 }
 
 async fn read(Call { app, body, .. }: &mut Call<'_>) -> Result<Request, Failure> {
     let taken = app.bodies.take(body, BODY_MAX).await?;
     let body: SplitBody = serde_json::from_slice(&taken.bytes).map_err(|_malformed| {
         invalid(
-            "the body must be a JSON object with target and buckets, and may have duplicate_keys",
+            "the body must be a JSON object with target and buckets, and may have duplicate_keys \
+             and allow_weaker_access",
         )
     })?;
     let target: StoreUrl = body.target.parse().map_err(|why| invalid(format!("target: {why}")))?;
@@ -127,24 +166,38 @@ async fn read(Call { app, body, .. }: &mut Call<'_>) -> Result<Request, Failure>
         return Err(Refusal::split("the server has no --durable-in").into());
     };
     source.check_sibling(&target).map_err(Refusal::split)?;
-    let request = SplitRequest {
+    let split = SplitRequest {
         source: source.to_string(),
         target: target.to_string(),
         buckets,
         duplicates_keys: body.duplicate_keys,
     };
-    Ok(Request(request, [source, target]))
+    let config = Arc::clone(&app.config);
+    Ok(Request { split, source, target, allows_weaker_access: body.allow_weaker_access, config })
 }
 
 /// Runs all checks. It blocks on the store.
-fn check(engine: &Engine, Request(request, [source, target]): &Request) -> Result<Split, Refusal> {
-    let split = engine.check_split(request, &objects::connect)?;
+fn check(engine: &Engine, request: &Request) -> Result<Checked, Refusal> {
+    let Request { source, target, config, .. } = request;
+    let split = engine.check_split(&request.split, &objects::connect)?;
+    let new_nodes = engine.nodes_of(&split.target.url, &objects::connect)?;
+    let comparison = Comparison::new(config, &new_nodes, &split.buckets);
+    if let Some(objection) = comparison.objection().filter(|_| !request.allows_weaker_access) {
+        return Err(Refusal::split(objection));
+    }
+    let notes = comparison.notes();
     let probe = || {
         let (from, to) = (objects::connect(source)?, objects::connect(target)?);
         objects::probe_copy(&*from, &*to, target, random::id())
     };
     let cannot_copy = |error| Refusal::split(format!("the store cannot copy to {target}: {error}"));
-    probe().map(|()| split).map_err(cannot_copy)
+    probe().map_err(cannot_copy)?;
+    Ok(Checked { split, new_nodes, notes })
+}
+
+fn record_consent(engine: &Engine, request: &Request) -> Result<(), Refusal> {
+    let Request { split, allows_weaker_access, .. } = request;
+    engine.allow_weaker_access(&split.target, *allows_weaker_access, &objects::connect)
 }
 
 fn invalid(detail: impl Into<String>) -> Failure {

@@ -18,9 +18,6 @@ use crate::http::bodies::{BodyChunks, BodyMemory, SizeLimit};
 use crate::http::{Bodies, Failure, RequestBody};
 use crate::limits::Tenant;
 
-/// The longest copy of a body, in bytes.
-const COPY_BYTES_MAX: usize = 4 << 20;
-
 /// The body for the connection to the owner.
 pub(super) struct Upload {
     /// `None` marks the end of a complete body.
@@ -48,9 +45,10 @@ pub(super) struct BodyCopy {
 impl BodyCopy {
     fn add(&mut self, bodies: &Bodies, tenant: Tenant, piece: &[u8]) {
         let len = self.bytes.len() + piece.len();
+        let limit = bodies.longest_copy();
         let fits = !self.is_lost
-            && len <= COPY_BYTES_MAX
-            && bodies.widen(&mut self.memory, tenant, len, COPY_BYTES_MAX as u64).is_ok();
+            && len as u64 <= limit
+            && bodies.widen(&mut self.memory, tenant, len, limit).is_ok();
         if fits {
             self.bytes.extend_from_slice(piece);
         } else {

@@ -181,6 +181,7 @@ pub(crate) const PURGE: Schema = object(
         required("total_bytes", COUNT_OR_NULL),
         required("store_keeps_ms", COUNT_OR_NULL),
         required("failed_files", List(&Text)),
+        optional("other_clusters", List(&Text)).about("After a split: each purges by itself."),
     ]],
 );
 
@@ -267,6 +268,7 @@ pub(crate) const NEW_KEY: Schema = closed_object(
     &[&[
         required("scopes", List(&Text)).about("At least one, such as demo/*:read,append."),
         optional("label", Text).about("At most 100 bytes."),
+        optional("token", Text).about("That of a key of another cluster, for a copy of it."),
         optional("expires_in_seconds", COUNT_OR_NULL).about("Above 0."),
     ]],
 );
@@ -282,8 +284,17 @@ const KEY_MEMBERS: &[Member] = &[
 
 const KEY: Schema = object("Key", &[KEY_MEMBERS]);
 
-pub(crate) const CREATED_KEY: Schema =
-    object("CreatedKey", &[KEY_MEMBERS, &[required("token", Text)]]);
+pub(crate) const CREATED_KEY: Schema = object(
+    "CreatedKey",
+    &[
+        KEY_MEMBERS,
+        &[
+            required("token", Text),
+            optional("other_clusters", List(&Text))
+                .about("After a split: those that have buckets of its scopes, and need a copy."),
+        ],
+    ],
+);
 
 pub(crate) const KEYS: Schema =
     object("KeyListing", &[&[required("key_count", Count), required("keys", List(&KEY))], PAGE]);

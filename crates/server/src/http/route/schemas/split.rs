@@ -12,6 +12,7 @@ pub(crate) const NEW_SPLIT: Schema = closed_object(
         required("target", Text).about("The --durable-in of the new cluster."),
         required("buckets", List(&Text)).about("The ids of the buckets that move."),
         optional("duplicate_keys", Boolean).about("Both clusters keep keys for both sides."),
+        optional("allow_weaker_access", Boolean).about("The new nodes may admit more requests."),
     ]],
 );
 
@@ -32,6 +33,7 @@ pub(crate) const STATUS: Schema = object(
         required("moved", List(&MOVED_BUCKET)).about("The buckets that have left this cluster."),
         required("other_buckets_in", TEXT_OR_NULL)
             .about("The source, if a split has made this one."),
+        optional("notes", List(&Text)).about("When a split begins: how the new nodes differ."),
     ]],
 );
 
@@ -43,5 +45,6 @@ pub(crate) const PLAN: Schema = object(
         required("streams", Count).about("The streams that move."),
         required("shared_keys", List(&Text)).about("The ids of keys with scopes on both sides."),
         required("forks", Count).about("The forks whose sources are on the other side."),
+        required("notes", List(&Text)).about("Settings of nodes that the operator should check."),
     ]],
 );

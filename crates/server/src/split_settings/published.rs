@@ -1,0 +1,135 @@
+//! The settings that a node publishes in the store, by the names of their flags.
+//!
+//! Other releases read the values of the named constants, so these keep the syntax of their flags.
+//! All other values are digests, which are only compared.
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+
+use headwater_replication::layout::SettingValues;
+
+use crate::auth::{JwtRules, Rules, ScopeClaim};
+use crate::config::Config;
+use crate::hosts::Hosts;
+
+pub(super) const ALLOWED_HOSTS: &str = "allowed-hosts";
+pub(super) const ANONYMOUS: &str = "anonymous";
+pub(super) const AUTH: &str = "auth";
+pub(super) const CORS: &str = "cors";
+pub(super) const FORWARD_MOVED: &str = "forward-moved";
+pub(super) const JWT_AUDIENCE: &str = "jwt-audience";
+pub(super) const JWT_ISSUER: &str = "jwt-issuer";
+/// A digest, since a URL can contain a secret.
+pub(super) const JWT_KEYS: &str = "jwt-keys";
+/// Digests, since the value of a claim can be a secret.
+pub(super) const JWT_REQUIRE: &str = "jwt-require";
+pub(super) const JWT_SCOPE: &str = "jwt-scope";
+pub(super) const JWT_SCOPE_CLAIM: &str = "jwt-scope-claim";
+
+/// The BLAKE3 context of digests. The hash of a root key signs links, so it is a secret too.
+const CONTEXT: &str = "headwater 2027 published setting";
+
+/// The settings of one node.
+#[derive(Clone, Copy)]
+pub(super) struct Settings<'a>(pub(super) &'a SettingValues);
+
+impl<'a> Settings<'a> {
+    pub(super) fn get(self, name: &str) -> &'a BTreeSet<String> {
+        static NONE: BTreeSet<String> = BTreeSet::new();
+        self.0.get(name).unwrap_or(&NONE)
+    }
+
+    pub(super) fn is_set(self, name: &str) -> bool {
+        !self.get(name).is_empty()
+    }
+
+    /// The names that both nodes have published, but with different values.
+    pub(super) fn differences(self, other: Self) -> impl Iterator<Item = &'a str> {
+        self.0.iter().filter_map(move |(name, own)| (other.0.get(name)? != own).then_some(&**name))
+    }
+}
+
+/// `None` if no split needs them: the node is not of a target, and forwards nothing.
+pub(crate) fn to_publish(config: &Config) -> Option<SettingValues> {
+    (config.store.split_from.is_some() || config.store.forward_moved).then(|| values(config))
+}
+
+pub(super) fn values(config: &Config) -> SettingValues {
+    let mut all = vec![
+        (AUTH, flag(config.auth.is_some())),
+        (ALLOWED_HOSTS, texts(config.allowed_hosts.iter().flat_map(Hosts::names))),
+        (CORS, config.cors.rules().collect()),
+        (FORWARD_MOVED, flag(config.store.forward_moved)),
+    ];
+    all.extend(config.auth.iter().flat_map(of_auth));
+    all.extend(of_service(config));
+    all.into_iter().map(|(name, values)| (name.to_owned(), values)).collect()
+}
+
+type Setting = (&'static str, BTreeSet<String>);
+
+fn of_auth(rules: &Rules) -> Vec<Setting> {
+    let mut all = vec![
+        (ANONYMOUS, texts(rules.anonymous.iter())),
+        (JWT_KEYS, digests(rules.jwt.iter().map(|jwt| &jwt.keys))),
+        ("conceal", digests([rules.conceal])),
+        ("root-key", digests(rules.root_keys().map(|hash| hash.0))),
+    ];
+    all.extend(rules.jwt.iter().flat_map(of_jwts));
+    all
+}
+
+fn of_jwts(rules: &JwtRules) -> [Setting; 6] {
+    let scope_claims = match &rules.scope_claim {
+        ScopeClaim::Standard => texts(["scope", "scp"]),
+        ScopeClaim::Named(name) => texts([name]),
+        ScopeClaim::None => BTreeSet::new(),
+    };
+    [
+        (JWT_AUDIENCE, rules.audiences.clone()),
+        (JWT_ISSUER, rules.issuers.clone()),
+        (JWT_REQUIRE, digests(texts(&rules.conditions))),
+        (JWT_SCOPE, texts(&rules.templates)),
+        (JWT_SCOPE_CLAIM, scope_claims),
+        ("jwt-iat-offset", digests([rules.iat_offset])),
+    ]
+}
+
+/// The other settings that the clients of a bucket, or its operator, would notice.
+fn of_service(config: &Config) -> Vec<Setting> {
+    let settings: &[(&str, &dyn Debug)] = &[
+        ("insecure-peers", &config.store.insecure_peers),
+        ("long-poll-timeout", &config.long_poll_timeout),
+        ("max-append-size", &config.append_bytes_max),
+        ("max-request-rate", &config.limits.rate),
+        ("max-snapshot-size", &config.snapshot_bytes_max),
+        ("max-user-rate", &config.limits.user_rate),
+        ("paused", &config.paused),
+        ("public-metrics", &config.public_metrics),
+        ("public-url", &config.public_url),
+        ("purge-within", &config.purge_within),
+        ("read-page-size", &config.read_page_bytes),
+        ("sse-keep-alive", &config.sse_keep_alive),
+        ("sse-max-duration", &config.sse_max_duration),
+        ("store-delete-after", &config.store.delete_after),
+        ("tls-cert", &config.tls.is_some()),
+        ("trusted-proxies", &config.trusted_proxies),
+        ("webhook-allow", &config.webhooks.allowed),
+        ("webhook-loopback", &config.webhooks.loopback),
+        ("webhook-proxy", &config.webhooks.proxy.is_some()),
+    ];
+    settings.iter().map(|(name, value)| (*name, digests([value]))).collect()
+}
+
+fn flag(is_set: bool) -> BTreeSet<String> {
+    texts(is_set.then_some(true))
+}
+
+fn texts(values: impl IntoIterator<Item = impl ToString>) -> BTreeSet<String> {
+    values.into_iter().map(|value| value.to_string()).collect()
+}
+
+fn digests(values: impl IntoIterator<Item = impl Debug>) -> BTreeSet<String> {
+    let digest = |value| blake3::derive_key(CONTEXT, format!("{value:?}").as_bytes());
+    texts(values.into_iter().map(digest).map(blake3::Hash::from))
+}

@@ -1,0 +1,64 @@
+"""New nodes whose settings differ from those of the old ones."""
+
+from clusters import CONFLICT, FAST, SplitTest, wait_until_it_serves
+from nodes import store, wait_for_log, wait_until
+
+
+class Settings(SplitTest):
+    def nodes_of_target(self):
+        members = store().objects(self.target.rpartition("/")[2] + "/member/")
+        return b"".join(member for _, member in members).decode("latin-1")
+
+    def node_without_auth(self, name):
+        node = self.serve(name, "--durable-in", self.target, "--split-from", self.url)
+        wait_until("the node", lambda: node.url in self.nodes_of_target())
+        return node
+
+    def hold_copies(self, method, path):
+        return 503 if method == "PUT" and self.is_in_target(path) and "/log/" in path else None
+
+    def test_no_node_without_auth_gets_a_bucket_unless_the_operator_allows_it(self):
+        gateway = self.gateway()
+        old = self.old_node("old", gateway=gateway)
+        self.create(old, "/acme", "/acme/orders")
+        new = self.new_node("new", "--conceal", "--forward-moved")
+        notes = self.split(old, "--bucket=acme", "--dry-run").stderr.splitlines()
+        self.assertEqual(len(notes), 2, notes)
+        self.assertIn(f"--conceal differs from that of this cluster at {new.url}", notes[0])
+        self.assertIn(f"--forward-moved is not set at {old.url}:", notes[1])
+
+        early = self.node_without_auth("early")
+        weakness = f"--auth differs at {early.url}"
+        self.split(old, "--bucket=acme", "--dry-run", code=CONFLICT, says=weakness)
+        self.split(old, "--bucket=acme", code=CONFLICT, says=weakness)
+        self.split(old, "--bucket=acme", "--dry-run", "--allow-weaker-access", says=weakness)
+        self.assertEqual(self.copies(), [])
+
+        # The consent to a cancelled split does not hold for the next one.
+        gateway.fault = self.hold_copies
+        request = {"target": self.target, "buckets": ["acme"]}
+        consent = request | {"allow_weaker_access": True}
+        self.assertIn(weakness, self.expect(202, old, "POST", "/-/split", consent).body.decode())
+        self.expect(202, old, "DELETE", "/-/split")
+        gateway.fail_with(None)
+        self.wait_for_the_end(old)
+        self.assertEqual(early.stop(), 0)
+        wait_until("the removal", lambda: early.url not in self.nodes_of_target())
+
+        gateway.fault = self.hold_copies
+        self.expect(202, old, "POST", "/-/split", request)
+        late = self.node_without_auth("late")
+        gateway.fail_with(None)
+        wait_until("the objection", lambda: late.url in (self.get(old, "/-/split")["error"] or ""))
+        self.expect(401, late, "GET", "/acme/orders", key=None)
+        self.split(old, "--bucket=acme", "--allow-weaker-access")
+        self.expect(200, new, "GET", "/acme/orders")
+        self.assertNotIn("is ignored", new.log())
+
+    def test_a_node_warns_if_it_has_begun_a_cluster_without_split_from(self):
+        old = self.old_node("old")
+        first = self.serve("new", "--durable-in", self.target, environment=FAST)
+        self.assertEqual(wait_until_it_serves(first).stop(), 0)
+        for directory in ("new", "empty"):
+            wait_for_log(self.new_node(directory), f"--split-from {self.url} is ignored")
+        self.split(old, "--bucket=demo", code=CONFLICT, says="without --split-from")
