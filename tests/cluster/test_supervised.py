@@ -9,11 +9,13 @@ import time
 from nodes import GUARD_SECONDS, is_ready, metric, wait_for_log, wait_until
 from server import MemoryGroup, ready_url
 from service_manager import NotifySocket
-from uplinks import JSON, PATIENT, ClusterTest
+from uplinks import JSON, PATIENT, ClusterTest, wait_for_uplinks
 
 MIB = 1 << 20
 #: What `create` stores.
 BATCH_BYTES = 100 * 8000
+#: A standby that cannot write to the store for this long becomes ready without an uplink.
+REGISTRATION_SECONDS = 2
 
 
 def create(node, batch):
@@ -76,23 +78,27 @@ class Supervised(ClusterTest):
         self.expect(201, owner, "PUT", "/demo/long", os.urandom(9 * MIB))
         gateway = self.gateway()
         may_load = self.event()
+        may_register = self.event()
+        manifest_times = []
 
-        def slow_store(method, path):
-            if "/body/" in path:
+        def hold_up_the_load_and_the_uplink(method, path):
+            if "/manifest/" in path:
+                manifest_times.append(time.monotonic())
+            elif "/body/" in path:
                 may_load.wait(GUARD_SECONDS)
             elif method == "PUT" and "/member" in path:
-                time.sleep(0.3)
+                may_register.wait(GUARD_SECONDS)
 
-        gateway.fault = slow_store
+        gateway.fault = hold_up_the_load_and_the_uplink
         standby = self.node("standby", gateway=gateway)
-        began = time.monotonic()
         wait_until("readiness", lambda: standby.ask("GET", "/-/readyz?role=any").status == 200)
-        waited = time.monotonic() - began
+        # Its wait begins after it has read a manifest. A slow machine only makes this longer.
+        waited = time.monotonic() - manifest_times[0]
+        self.assertGreater(waited, REGISTRATION_SECONDS, "it has not waited for its uplink")
+        may_register.set()
+        wait_for_uplinks(standby)
         owner.terminate()
-        wait_until("the stop", lambda: "serving until" in owner.log() or "draining" in owner.log())
-        if waited > 1 or "no uplink" in standby.log():
-            self.skipTest("this machine is so slow that the standby may be ready without an uplink")
-        self.assertIn("serving until a standby has prepared", owner.log())
+        wait_for_log(owner, "serving until a standby has prepared")
 
     def test_a_standby_starts_in_its_own_time_and_is_monitored_when_it_is_full(self):
         owner = self.node("owner", "--store-delete-after", "7d")
