@@ -125,10 +125,11 @@ async fn serve_protocol(
     match opened {
         Opened::Http1(io) => {
             let io = if permit.is_admitted() {
-                io.into()
+                Some(io.into())
             } else {
                 Box::pin(waiting::hold_http1(io, &permit)).await
             };
+            let Some(io) = io else { return ConnectionOutcome::Closed };
             let (state, is_of_standby) = (table.register().await, false.into());
             Http1 { service, state, signals, peer, permit, is_of_standby }.serve(io).await
         }

@@ -40,7 +40,7 @@ pub(super) struct ConnectionPermit {
 struct PermitGuard {
     /// Empty while the connection waits. It is returned first, so that the next one need not wait.
     served: SetOnce<OwnedSemaphorePermit>,
-    _open: OwnedSemaphorePermit,
+    open: OwnedSemaphorePermit,
     load: Arc<WorkerLoad>,
     share: Arc<ConnectionShare>,
 }
@@ -49,7 +49,7 @@ impl ConnectionPermit {
     /// A permit that also counts in `load` while it exists.
     pub(super) fn new(open: OwnedSemaphorePermit, load: Arc<WorkerLoad>) -> Self {
         load.add();
-        let held = PermitGuard { served: SetOnce::new(), _open: open, load, share: Arc::default() };
+        let held = PermitGuard { served: SetOnce::new(), open, load, share: Arc::default() };
         Self { held: Arc::new(held) }
     }
 
@@ -60,6 +60,11 @@ impl ConnectionPermit {
 
     pub(super) fn is_admitted(&self) -> bool {
         self.held.served.initialized()
+    }
+
+    /// Whether the queue of waiting connections has at most the place that the acceptor holds.
+    pub(super) fn is_queue_full(&self) -> bool {
+        self.held.open.semaphore().available_permits() == 0
     }
 
     pub(super) async fn admitted(&self) {

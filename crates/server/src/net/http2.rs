@@ -115,8 +115,8 @@ pub(super) async fn serve(
             biased;
             accepted = accept(&mut connection, &unread, signals) => match accepted {
                 Some(Ok((mut request, answer))) => {
-                    if must_wait(&request, permit) {
-                        permit.admitted().await;
+                    if must_wait(&request, permit) && !wait_for_turn(&mut connection, permit).await {
+                        break Ended::Close;
                     }
                     // In the second half of the drain timeout, new requests are refused, so that no
                     // write is in flight at its end.
@@ -205,6 +205,15 @@ fn builder(config: &Config) -> Builder {
         .max_pending_accept_reset_streams(RESET_STREAMS_MAX)
         .max_local_error_reset_streams(Some(FAILED_STREAMS_MAX));
     builder
+}
+
+/// Answers pings until the connection is admitted. Returns false if it ends before.
+async fn wait_for_turn(connection: &mut Connection<'_>, permit: &ConnectionPermit) -> bool {
+    tokio::select! {
+        biased;
+        () = permit.admitted() => true,
+        _ = poll_fn(|cx| connection.poll_closed(cx)) => false,
+    }
 }
 
 /// Accepts the next request. The socket is read only as fast as handlers read their bodies.

@@ -2,12 +2,14 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use http::Request;
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, Interest, Ready};
+use tokio::net::TcpStream;
 
 use super::accept::ConnectionPermit;
-use super::io::Io;
+use super::io::{Io, timeout_socket};
 use super::queue::Turn;
 use super::resumed::Resumed;
 use crate::http::Service;
@@ -18,6 +20,10 @@ const MONITORING_PATHS: [&str; 3] = ["/-/healthz", "/-/readyz", "/-/metrics"];
 
 /// Enough of a request for such a method and path, and the byte after them. No request is shorter.
 const BEGINNING_BYTES: u64 = 16;
+
+/// How often a waiting connection checks whether its client has given up. A socket with an unread
+/// request is always readable, so it cannot signal that.
+const ABANDONED_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs `connection`, and admits its `permit` at its turn.
 pub(super) async fn serve_in_turn(
@@ -30,7 +36,7 @@ pub(super) async fn serve_in_turn(
     metrics.waiting_connections.rise();
     let served = tokio::select! {
         biased;
-        served = turn.wait() => served,
+        served = turn.wait() => Some(served),
         () = &mut connection => None,
     };
     metrics.waiting_connections.fall();
@@ -42,20 +48,38 @@ pub(super) async fn serve_in_turn(
 }
 
 /// Holds an HTTP/1.1 connection until it is admitted, has ended, or begins with a request of
-/// monitoring. It has no buffers of hyper meanwhile.
-pub(super) async fn hold_http1(mut io: Io, permit: &ConnectionPermit) -> Resumed {
+/// monitoring. It has no buffers of hyper meanwhile. `None` if it is [`abandoned`].
+pub(super) async fn hold_http1(mut io: Io, permit: &ConnectionPermit) -> Option<Resumed> {
     let mut beginning = Vec::new();
     let may_pass = async {
         let mut limited = (&mut io).take(BEGINNING_BYTES);
         while let Ok(1..) = limited.read_buf(&mut beginning).await {}
-        limited.limit() > 0 || begins_monitoring(&beginning)
+        if limited.limit() > 0 || begins_monitoring(&beginning) {
+            return true;
+        }
+        let socket = timeout_socket(&io).socket();
+        abandoned(socket, permit).await;
+        false
     };
-    tokio::select! {
+    let goes_on = tokio::select! {
         biased;
-        () = permit.admitted() => {}
-        true = may_pass => {}
+        () = permit.admitted() => true,
+        may_pass = may_pass => may_pass,
+    };
+    goes_on.then(|| Resumed { unused: beginning.into(), io })
+}
+
+/// Resolves when the client has closed its side and the queue is full. Clients that time out and
+/// retry would otherwise keep it full. While there is room, such a client may still get a response.
+async fn abandoned(socket: &TcpStream, permit: &ConnectionPermit) {
+    loop {
+        if permit.is_queue_full()
+            && socket.ready(Interest::READABLE).await.is_ok_and(Ready::is_read_closed)
+        {
+            return;
+        }
+        tokio::time::sleep(ABANDONED_CHECK_INTERVAL).await;
     }
-    Resumed { unused: beginning.into(), io }
 }
 
 /// Whether `request` has to wait until its connection is admitted.
