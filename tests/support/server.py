@@ -229,9 +229,10 @@ class MemoryGroup:
         try:
             folder.mkdir()
             group = cls(folder, first)
-            files = ["memory.limit_in_bytes"] if first else ["memory.max"]
-            for file in files:
-                (folder / file).write_text(str(limit))
+            group.set_limit(limit)
+            swap = folder / ("memory.swappiness" if first else "memory.swap.max")
+            if swap.exists():
+                swap.write_text("0")
             return group
         except OSError:
             if folder.exists():
@@ -240,6 +241,10 @@ class MemoryGroup:
 
     def __init__(self, folder, first):
         self.folder, self.first = folder, first
+
+    def set_limit(self, limit):
+        name = "memory.limit_in_bytes" if self.first else "memory.max"
+        (self.folder / name).write_text(str(limit))
 
     def enter(self, pid):
         (self.folder / "cgroup.procs").write_text(str(pid))

@@ -20,6 +20,7 @@ use headwater_core::stream::usage::{InheritedBytes, Sharing};
 use parking_lot::Mutex;
 
 pub use self::other_memory::OtherMemory;
+use self::quota::CurrentMemoryQuota;
 pub(crate) use self::quota::MemoryUse;
 pub use self::quota::{MemoryQuota, Quotas};
 use self::reads::UnloggedReads;
@@ -31,6 +32,7 @@ use super::shard::Shard;
 pub struct Usage {
     clock: Arc<NodeClock>,
     quotas: OnceLock<Quotas>,
+    memory_quota: CurrentMemoryQuota,
     table: CountersTable,
     reads: UnloggedReads,
     /// Locked only for streams that share messages.
@@ -74,6 +76,7 @@ impl Usage {
         Self {
             clock,
             quotas,
+            memory_quota: CurrentMemoryQuota::default(),
             table,
             reads,
             inherited,

@@ -122,6 +122,16 @@ pub trait Platform: Sync {
         None
     }
 
+    /// [`Platform::memory_limit`] with the swap that this process may use beyond it.
+    fn memory_and_swap_limit(&self) -> Option<u64> {
+        None
+    }
+
+    /// The memory of this process that is in swap.
+    fn swapped_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// The number of bytes that a pipe accepts without blocking after `poll` has reported it ready.
     fn pipe_buf(&self) -> usize {
         PIPE_BUF_MIN

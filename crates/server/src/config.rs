@@ -103,7 +103,9 @@ pub struct Config {
     pub buffers: BufferSizes,
     /// Whether live readers are refused at `memory_limit`: 503. Otherwise they may exceed it.
     pub strict_memory: bool,
-    /// The most connections at a time. Further ones wait in the kernel's queue. The limit is lower
+    /// Whether the state may grow until the limit of a container kills the process.
+    pub no_container_quota: bool,
+    /// The most connections at a time. Further ones wait. The limit is lower
     /// if the process may not open that many files.
     pub connections_max: usize,
     /// The most responses compressed at a time. Further ones are sent uncompressed. 0 turns
@@ -423,6 +425,7 @@ impl Default for Config {
             memory_limit: None,
             buffers: BufferSizes::default(),
             strict_memory: false,
+            no_container_quota: false,
             connections_max: 16_384,
             http2_connection_streams_max: 1024,
             http2_streams_max: 16_384,

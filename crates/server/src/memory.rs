@@ -8,6 +8,8 @@
 //! full at once, and parts that always fitted would refuse loads that leave most of the memory
 //! free. The server warns if the process does exceed the limit.
 
+pub(crate) mod container;
+
 use headwater_engine::MemoryQuota;
 use headwater_os::platform;
 
@@ -53,11 +55,8 @@ const LIMIT_BYTES_AN_ENCODER: u64 = 4 << 20;
 const FIXED_BYTES: u64 = 16 << 20;
 const FIXED_BYTES_WITH_STORE: u64 = 56 << 20;
 
-/// The same under the limit of a container, without a margin for connections.
-const CONTAINER_FIXED_BYTES_WITH_STORE: u64 = 40 << 20;
-
-/// The most connections that wait beyond `--max-connections`: as many as in the kernel's queue.
-pub(crate) const WAITING_MAX: usize = 4096;
+/// The most connections that wait beyond `--max-connections`: as many as its default serves.
+const WAITING_MAX: usize = 16_384;
 
 /// The limit allows one waiting connection for each this many bytes. One takes about 7 KB, or up to
 /// 40 KB with TLS.
@@ -72,7 +71,7 @@ const LIMIT_BYTES_A_WAITING_WITH_TLS: u64 = 512 << 10;
 pub struct MemoryPlan {
     /// The smaller of `--memory` and the limit of the container.
     pub limit: Option<u64>,
-    /// The memory for streams. It is larger under the limit of a container than with `--memory`.
+    /// The memory for streams. Without `--memory`, it is larger, and changes while the server runs.
     pub stream_quota: Option<MemoryQuota>,
     /// The `--max-body-memory` in force.
     pub body_bytes: u64,
@@ -133,8 +132,8 @@ impl MemoryPlan {
             if !config.is_encoders_max_given {
                 plan.encoders = plan.encoders.min(count(limit, LIMIT_BYTES_AN_ENCODER));
             }
-        } else {
-            plan.stream_quota = Some(container_quota(limit, config.store.url().is_some()));
+        } else if !config.no_container_quota {
+            plan.stream_quota = Some(container::quota(limit, config.store.url().is_some(), 0));
         }
         let a_waiting = if config.tls.is_some() {
             LIMIT_BYTES_A_WAITING_WITH_TLS
@@ -217,19 +216,6 @@ fn stream_quota(limit: u64, has_store: bool) -> MemoryQuota {
         create_max: 9 * sixteenth,
         enlarge_max: 10 * sixteenth,
         covers_all_state: false,
-    }
-}
-
-/// Like [`stream_quota`] with 16/20 and 17/20. The operator has asked for no refusals, so they
-/// begin only shortly before the kernel would kill this process and each successor.
-fn container_quota(limit: u64, has_store: bool) -> MemoryQuota {
-    let fixed = if has_store { CONTAINER_FIXED_BYTES_WITH_STORE } else { FIXED_BYTES };
-    let twentieth = limit.saturating_sub(fixed).max(limit / 4) / 20;
-    MemoryQuota {
-        limit,
-        create_max: 16 * twentieth,
-        enlarge_max: 17 * twentieth,
-        covers_all_state: true,
     }
 }
 

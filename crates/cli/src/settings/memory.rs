@@ -21,6 +21,10 @@ pub(super) struct MemoryArgs {
     )]
     pub(super) is_strict: bool,
 
+    /// Without --memory, refuse no streams near the memory limit of the container or systemd unit.
+    #[arg(long, env = "HEADWATER_NO_CONTAINER_QUOTA", help_heading = LIMITS)]
+    pub(super) no_container_quota: bool,
+
     /// Memory for request bodies, except the first 4KiB of each (else 503, or 413 for a single
     /// larger body).
     #[arg(

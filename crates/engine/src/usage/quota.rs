@@ -1,7 +1,7 @@
 //! Refuses writes above the limits of a bucket for streams and bytes, or above the quota of the
 //! whole server.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use headwater_core::command::{Logged, PublishReceipt};
 use headwater_core::ids::BucketId;
@@ -76,11 +76,56 @@ impl MemoryQuota {
     }
 }
 
+/// The [`MemoryQuota`] in force. Each append reads it, so it has no lock. During a change, a write
+/// may see old and new fields.
+#[derive(Default)]
+pub(super) struct CurrentMemoryQuota {
+    is_set: AtomicBool,
+    limit: AtomicU64,
+    create_max: AtomicU64,
+    enlarge_max: AtomicU64,
+    covers_all_state: AtomicBool,
+}
+
+impl CurrentMemoryQuota {
+    fn set(&self, quota: Option<MemoryQuota>) {
+        if let Some(quota) = quota {
+            self.limit.store(quota.limit, Ordering::Relaxed);
+            self.create_max.store(quota.create_max, Ordering::Relaxed);
+            self.enlarge_max.store(quota.enlarge_max, Ordering::Relaxed);
+            self.covers_all_state.store(quota.covers_all_state, Ordering::Relaxed);
+        }
+        self.is_set.store(quota.is_some(), Ordering::Release);
+    }
+
+    #[inline]
+    fn get(&self) -> Option<MemoryQuota> {
+        self.is_set.load(Ordering::Acquire).then(|| MemoryQuota {
+            limit: self.limit.load(Ordering::Relaxed),
+            create_max: self.create_max.load(Ordering::Relaxed),
+            enlarge_max: self.enlarge_max.load(Ordering::Relaxed),
+            covers_all_state: self.covers_all_state.load(Ordering::Relaxed),
+        })
+    }
+}
+
 impl Usage {
     /// Sets the quotas. Must be called once, before the first change.
     pub fn set_quotas(&self, quotas: Quotas) {
         self.has_byte_limit.fetch_or(quotas.bucket_bytes_max.is_some(), Ordering::Relaxed);
-        let _set_already = self.quotas.set(quotas).is_err();
+        if self.quotas.set(quotas).is_ok() {
+            self.set_memory_quota(quotas.memory);
+        }
+    }
+
+    /// Replaces [`Quotas::memory`], at any time.
+    pub fn set_memory_quota(&self, quota: Option<MemoryQuota>) {
+        self.memory_quota.set(quota);
+    }
+
+    /// The estimated memory of the streams and of the other state.
+    pub fn state_memory_bytes(&self) -> u64 {
+        self.memory_bytes() + self.other_memory.bytes(self.bucket_count())
     }
 
     /// The refusal of a snapshot of `len` bytes by the quota, if it is known before its body
@@ -156,7 +201,8 @@ impl Usage {
         locked: &Locked<'_>,
         group: &[Logged],
     ) -> Option<Refusal> {
-        let covers_all_state = || self.quotas().memory.is_some_and(|quota| quota.covers_all_state);
+        let covers_all_state =
+            || self.memory_quota.get().is_some_and(|quota| quota.covers_all_state);
         let enlarges = |Logged { entry, .. }: &Logged| {
             locked.get(entry.shard()).is_some_and(|state| state.is_enlarged_by(entry))
                 || (OtherMemory::is_enlarged_by(entry) && covers_all_state())
@@ -166,14 +212,14 @@ impl Usage {
 
     #[inline]
     pub(crate) fn refuse_memory(&self, wanted: MemoryUse) -> Option<Refusal> {
-        let quota = self.quotas.get()?.memory.as_ref()?;
-        let is_full = self.memory_bytes() >= self.left_for_streams(quota, wanted);
+        let quota = self.memory_quota.get()?;
+        let is_full = self.memory_bytes() >= self.left_for_streams(&quota, wanted);
         is_full.then_some(Refusal::MemoryFull { limit: quota.limit })
     }
 
     /// The [`Self::memory_bytes`] from which creates are refused.
     pub fn memory_bytes_max(&self) -> Option<u64> {
-        Some(self.left_for_streams(&self.quotas().memory?, MemoryUse::Create))
+        Some(self.left_for_streams(&self.memory_quota.get()?, MemoryUse::Create))
     }
 
     #[inline]
@@ -185,7 +231,7 @@ impl Usage {
 
     /// Whether the quota allows `wanted` for several writes.
     pub(crate) fn has_spare_memory(&self, wanted: MemoryUse) -> bool {
-        self.quotas().memory.is_none_or(|quota| {
+        self.memory_quota.get().is_none_or(|quota| {
             let max = self.left_for_streams(&quota, wanted);
             self.memory_bytes() < max - (max / SPARE_DIVISOR).min(SPARE_BYTES_MAX)
         })

@@ -1,5 +1,7 @@
 //! The clocks of Linux, and what it reports in `/proc` and `/sys`.
 
+mod swap;
+
 use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
@@ -107,6 +109,14 @@ impl Platform for Linux {
         files.iter().flat_map(|file| [read_limit(file), read_inherited_limit(file)]).flatten().min()
     }
 
+    fn memory_and_swap_limit(&self) -> Option<u64> {
+        Some(swap::with_swap(self.memory_limit()?, |file| fs::read_to_string(file).ok()))
+    }
+
+    fn swapped_bytes(&self) -> Option<u64> {
+        parse_kib(&fs::read_to_string("/proc/self/status").ok()?, "VmSwap:")
+    }
+
     fn pipe_buf(&self) -> usize {
         PIPE_BUF
     }
@@ -150,11 +160,19 @@ fn anonymous_pages(statm: &str) -> Option<u64> {
 
 /// Parses `/proc/meminfo`, whose numbers are in KiB.
 fn parse_meminfo(text: &str) -> Option<MachineMemory> {
-    let bytes = |name: &str| {
-        let value = text.lines().find_map(|line| line.strip_prefix(name))?;
-        value.split_whitespace().next()?.parse::<u64>().ok()?.checked_mul(1 << 10)
-    };
+    let bytes = |name| parse_kib(text, name);
     Some(MachineMemory { total: bytes("MemTotal:")?, available: bytes("MemAvailable:")? })
+}
+
+/// The bytes in the line that begins with `name` and has a number of KiB.
+fn parse_kib(text: &str, name: &str) -> Option<u64> {
+    parse_line(text, name)?.checked_mul(1 << 10)
+}
+
+/// The number in the line that begins with `name`.
+fn parse_line(text: &str, name: &str) -> Option<u64> {
+    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    value.split_whitespace().next()?.parse().ok()
 }
 
 /// The files with the memory limits of a process whose `/proc/self/cgroup` contains `groups`
@@ -191,8 +209,7 @@ fn read_inherited_limit(limit_file: &Path) -> Option<u64> {
 }
 
 fn parse_inherited_limit(stat: &str) -> Option<u64> {
-    let limit = stat.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "))?;
-    limit.parse().ok().filter(|limit| *limit < UNLIMITED)
+    parse_line(stat, "hierarchical_memory_limit ").filter(|limit| *limit < UNLIMITED)
 }
 
 #[cfg(test)]

@@ -115,7 +115,9 @@ pub(super) async fn serve(
             biased;
             accepted = accept(&mut connection, &unread, signals) => match accepted {
                 Some(Ok((mut request, answer))) => {
-                    if must_wait(&request, permit) && !wait_for_turn(&mut connection, permit).await {
+                    if must_wait(&request, permit)
+                        && !wait_for_turn(&mut connection, permit).await
+                    {
                         break Ended::Close;
                     }
                     // In the second half of the drain timeout, new requests are refused, so that no

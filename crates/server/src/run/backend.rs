@@ -17,6 +17,7 @@ use super::store_tasks::StoreTasks;
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::engine_threads::Threads;
+use crate::memory::container;
 use crate::metrics::Metrics;
 use crate::metrics::disk::Watched;
 
@@ -116,6 +117,7 @@ impl Starter {
             .rules
             .set_snapshot_grace(config.snapshot_grace.as_millis().try_into().unwrap_or(u64::MAX));
         engine.usage.set_quotas(config.limits.quotas);
+        container::update_quota(&engine.usage, &config);
         let mut limits = config.limits.subscriptions;
         limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);
         engine.subscriptions.start(limits);

@@ -22,7 +22,7 @@ use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::http::{Service, Shutdown, StartAs, Telemetry, Traces};
-use crate::memory::MemoryPlan;
+use crate::memory::{MemoryPlan, container};
 use crate::metrics::Metrics;
 use crate::net::{Acceptor, Workers};
 
@@ -131,7 +131,7 @@ impl Frontend {
                 () = report_dropped_audit_records(service) => {}
                 () = watch_for_pauses(metrics) => {}
                 () = watch_commits(service) => {}
-                () = warn_of_quotas(service) => {}
+                () = watch_quotas(service) => {}
                 () = watch_lease(service), if is_in_cluster => {}
             }
         });
@@ -309,7 +309,7 @@ async fn watch_lease(service: &Arc<Service>) {
 }
 
 /// Never returns.
-async fn warn_of_quotas(service: &Arc<Service>) {
+async fn watch_quotas(service: &Arc<Service>) {
     let quotas = service.app.config.limits.quotas;
     let of_streams = async { quota_warnings::watch(service.engine().await, quotas).await };
     // Under the limit of a container, the kernel lets no process take more.
@@ -318,7 +318,9 @@ async fn warn_of_quotas(service: &Arc<Service>) {
     let segments_max = MemoryPlan::of_this_process(&service.app.config).segments_max;
     let of_segments =
         async { quota_warnings::watch_segments(service.engine().await, segments_max).await };
-    tokio::join!(of_streams, of_segments, of_process);
+    let of_container =
+        async { container::follow_limit(&service.engine().await.usage, &service.app.config).await };
+    tokio::join!(of_streams, of_segments, of_process, of_container);
 }
 
 /// Stores the number of dropped records from time to time. Never returns.

@@ -1,0 +1,55 @@
+"""The limit of a container refuses no streams for which the server has the memory."""
+
+import json
+import pathlib
+import sys
+import unittest
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+
+from server import MemoryGroup, Server, eventually
+
+MIB = 1 << 20
+GUARD_SECONDS = 120
+
+
+def create(server, batch, members, count=50):
+    appends = [{"stream": f"s{batch}-{no}", **members} for no in range(count)]
+    body = json.dumps({"appends": appends, "atomic": True})
+    return server.ask("POST", "/-/append/demo", body, {"Content-Type": "application/json"}).status
+
+
+def share(server):
+    metrics = server.ask("GET", "/-/metrics").body
+    return int(metrics.split(b"\nheadwater_stream_memory_limit_bytes ")[1].split()[0])
+
+
+class ContainerQuota(unittest.TestCase):
+    def setUp(self):
+        self.group = MemoryGroup.make("headwater-quota", 64 * MIB)
+        if self.group is None:
+            self.skipTest("needs root to create a control group")
+        self.addCleanup(self.group.remove)
+        self.server = self.enterContext(Server.temporary(group=self.group))
+
+    def test_the_operator_turns_the_refusal_off_or_raises_the_limit(self):
+        server = self.server
+        members = {"create": {"attrs": {"a": "x" * 8000}}}
+        self.assertIn(507, (create(server, batch, members) for batch in range(200)))
+        server.flags = ("--no-container-quota",)
+        server.restart()
+        self.assertEqual(server.ask("PUT", "/demo/first").status, 201)
+        server.flags = ()
+        server.restart()
+        self.assertEqual(server.ask("PUT", "/demo/next").status, 507)
+        self.group.set_limit(128 * MIB)
+        eventually("a create", GUARD_SECONDS, lambda: server.ask("PUT", "/demo/next").status == 201)
+
+    def test_streams_that_take_less_than_their_estimate_get_a_larger_share(self):
+        at_first = share(self.server)
+        # The estimate counts it for each stream, but they share it.
+        members = {"create": {}, "content_type": "text/plain; a=" + "x" * 240}
+        for batch in range(40):
+            self.assertEqual(create(self.server, batch, members, 1000), 200)
+        self.server.restart()
+        eventually("a larger share", GUARD_SECONDS, lambda: share(self.server) > at_first)
