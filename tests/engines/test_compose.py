@@ -47,7 +47,7 @@ class Compose(unittest.TestCase):
         return self.type(f"docker compose exec {node} headwater check || true") == "ready"
 
     def test_the_example_settings_cause_no_warning(self):
-        self.assertNotIn("--purge-within", self.type("docker compose logs"))
+        self.assertNotRegex(self.type("docker compose logs"), "WARN .*--store-delete-after")
 
     def test_a_change_to_the_last_release_and_back_fails_no_request(self):
         with self.machine.load(URL) as report:
