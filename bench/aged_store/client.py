@@ -41,8 +41,9 @@ def in_parallel(function: Callable[[Item], object], items: Iterable[Item]) -> No
 
 
 class Client:
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, key: str | None = None) -> None:
         self.port = port
+        self.headers = {"Authorization": f"Bearer {key}"} if key else {}
         self._connections: dict[int, HTTPConnection] = {}
 
     def close(self) -> None:
@@ -58,7 +59,7 @@ class Client:
         connection = self._connections[thread]
         named = {name.replace("_", "-"): value for name, value in headers.items()}
         content_type = {"Content-Type": "application/json"} if body else {}
-        connection.request(method, path, body or None, content_type | named)
+        connection.request(method, path, body or None, self.headers | content_type | named)
         response = connection.getresponse()
         return response.status, response.read()
 

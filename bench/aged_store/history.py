@@ -1,6 +1,7 @@
 """The second dimension of the aged store: many tiny segments, and many buckets with a key each."""
 
 import json
+import os
 import shutil
 from collections import Counter
 from collections.abc import Iterator
@@ -11,15 +12,16 @@ from pathlib import Path
 import faketime
 from server import Server
 
-from .client import Client, expect, in_parallel, wait_until
+from .bulk import send_all
+from .client import Client, expect, wait_until
 from .generate import clock_of
 from .plan import PERIODS
 from .segments import Manifest
 
 BUCKET = "history"
-#: The streams with a message in each segment, and their shares of its bytes. That of `deleted` is
+#: The streams with a message in each segment, and their shares of its bytes. That of `purged` is
 #: so small that only a purge rewrites a segment for it.
-SHARES = {"kept": 4, "trimmed": 3, "deleted": 1}
+SHARES = {"kept": 4, "trimmed": 3, "purged": 1}
 #: Compaction keeps runs of this length apart from shorter ones, such as those of the audit log.
 LONG_RUN_BYTES = 64 << 10
 MESSAGES_AN_APPEND = 5_000
@@ -47,7 +49,7 @@ class History:
         names, last_file = self._remove_streams(Manifest(directory))
         yield
         with serving(directory) as client:
-            in_parallel(lambda number: _add_customer(client, number), range(self.buckets))
+            add_customers(client, self.buckets)
         manifest = Manifest(directory)
         for record in range(self.segments):
             messages = {
@@ -94,8 +96,10 @@ class History:
 
 
 @contextmanager
-def serving(directory: Path, period: int = LAST_PERIOD) -> Iterator[Client]:
-    server = Server(str(directory), "--shutdown-delay=0s", environment=clock_of(period))
+def serving(directory: Path, period: int | None = None) -> Iterator[Client]:
+    """Without a period, the server has the real clock, which it reads much faster."""
+    environment = {"HEADWATER_CONFIG": os.devnull} if period is None else clock_of(period)
+    server = Server(str(directory), "--shutdown-delay=0s", environment=environment)
     try:
         with closing(Client(server.port)) as client:
             yield client
@@ -110,7 +114,10 @@ def purge(client: Client) -> None:
     wait_until("the purge", lambda: client.get_json("/-/purge")["oldest_deletion_age_ms"] is None)
 
 
-def _add_customer(client: Client, number: int) -> None:
-    bucket = f"customer-{number}"
-    client.call("PUT", f"/{bucket}")
-    client.call("POST", "/-/keys", json.dumps({"scopes": [f"{bucket}:read"]}).encode())
+def add_customers(client: Client, count: int, keys_each: int = 1) -> list[str]:
+    """Returns their buckets."""
+    buckets = [f"customer-{number}" for number in range(count)]
+    send_all(client, "PUT", ((f"/{bucket}", None) for bucket in buckets))
+    keys = (("/-/keys", {"scopes": [f"{bucket}:read"]}) for bucket in buckets * keys_each)
+    send_all(client, "POST", keys)
+    return buckets

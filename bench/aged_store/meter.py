@@ -10,12 +10,13 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple, Protocol
 
 SAMPLE_SECONDS = 0.02
 CHUNK_BYTES = 256 << 10
 #: A client sends a request after the last response, so the request begins a chunk.
-REQUEST = re.compile(rb"(GET|HEAD|PUT|POST|DELETE) (/[^ ?]*)\S* HTTP/1")
-FOLDER_OF_DATA = re.compile(rb"/(blob|file|segment|checkpoint)/")
+REQUEST = re.compile(rb"(GET|HEAD|PUT|POST|DELETE) (/\S*) HTTP/1")
+FOLDER = re.compile(r"(?:/|%2F)(blob|file|segment|checkpoint|body|manifest)(?:/|%2F)")
 
 
 @dataclass
@@ -29,13 +30,37 @@ class Cost:
     descriptors: int = 0
     #: In the directory that the operation writes.
     files: int | None = None
-    #: By method, and by the folder of the object if that has data: `GET blob`, or just `GET`.
+    #: By `kind_of`.
     requests: Counter[str] = field(default_factory=Counter)
-    #: To and from the store.
-    store_bytes: int = 0
+    #: To and from the store, by the same kinds.
+    store_bytes: Counter[str] = field(default_factory=Counter)
     #: The system calls of the server that read a file.
     reads: int = 0
     longest_append_seconds: float = 0
+
+    @property
+    def metadata_bytes(self) -> int:
+        """Those of bodies and segment lists, for each manifest version."""
+        sent = self.store_bytes["PUT body"] + self.store_bytes["GET body"]
+        return sent // max(1, self.requests["PUT manifest"])
+
+
+class Traffic(NamedTuple):
+    """The requests to a store so far, and their bytes, by `kind_of`."""
+
+    requests: Counter[str]
+    sizes: Counter[str]
+
+
+class CountingStore(Protocol):
+    def environment(self) -> dict[str, str]: ...
+
+    def traffic(self) -> Traffic: ...
+
+
+def kind_of(method: str, target: str) -> str:
+    """Such as `GET blob` or `LIST segment`. Commits and heartbeats have just their method."""
+    return " ".join(["LIST" if "prefix=" in target else method, *FOLDER.findall(target)[:1]])
 
 
 class CountingRelay:
@@ -43,20 +68,21 @@ class CountingRelay:
 
     def __init__(self, target: int) -> None:
         self._target = target
-        self.copied_bytes = 0
-        self._requests: Counter[str] = Counter()
+        self._traffic = Traffic(Counter(), Counter())
         self._lock = threading.Lock()
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
-        self.url = f"http://127.0.0.1:{self._listener.getsockname()[1]}"
         threading.Thread(target=self._accept, daemon=True).start()
 
     def close(self) -> None:
         self._listener.shutdown(socket.SHUT_RDWR)
         self._listener.close()
 
-    def requests(self) -> Counter[str]:
+    def environment(self) -> dict[str, str]:
+        return {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self._listener.getsockname()[1]}"}
+
+    def traffic(self) -> Traffic:
         with self._lock:
-            return self._requests.copy()
+            return Traffic(*map(Counter, self._traffic))
 
     def _accept(self) -> None:
         with suppress(OSError):
@@ -65,25 +91,27 @@ class CountingRelay:
                 threading.Thread(target=self._serve, args=[client], daemon=True).start()
 
     def _serve(self, client: socket.socket) -> None:
-        with closing(client), socket.create_connection(("127.0.0.1", self._target)) as store:
-            responses = threading.Thread(target=self._copy, args=[store, client], daemon=True)
-            responses.start()
-            self._copy(client, store)
-            responses.join()
+        kind = ""
 
-    def _copy(self, source: socket.socket, sink: socket.socket) -> None:
-        with suppress(OSError):
-            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while chunk := source.recv(CHUNK_BYTES):
-                if request := REQUEST.match(chunk):
-                    parts = [request[1], *FOLDER_OF_DATA.findall(request[2])]
+        def copy(source: socket.socket, sink: socket.socket) -> None:
+            nonlocal kind
+            with suppress(OSError):
+                sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                while chunk := source.recv(CHUNK_BYTES):
                     with self._lock:
-                        self._requests[b" ".join(parts).decode()] += 1
-                with self._lock:
-                    self.copied_bytes += len(chunk)
-                sink.sendall(chunk)
-        with suppress(OSError):
-            sink.shutdown(socket.SHUT_RDWR)
+                        if request := REQUEST.match(chunk):
+                            kind = kind_of(request[1].decode(), request[2].decode())
+                            self._traffic.requests[kind] += 1
+                        self._traffic.sizes[kind] += len(chunk)
+                    sink.sendall(chunk)
+            with suppress(OSError):
+                sink.shutdown(socket.SHUT_RDWR)
+
+        with closing(client), socket.create_connection(("127.0.0.1", self._target)) as store:
+            responses = threading.Thread(target=copy, args=[store, client], daemon=True)
+            responses.start()
+            copy(client, store)
+            responses.join()
 
 
 def processor_seconds(pid: int) -> float:
@@ -110,7 +138,10 @@ def forget_peak(pid: int) -> None:
 
 @contextmanager
 def peaks(pid: int, cost: Cost) -> Iterator[None]:
-    """Records the most memory and descriptors of a process. It can miss a short peak."""
+    """Records the most memory and descriptors of a process. It can miss a short peak.
+
+    The samples get rarer as the operation goes on.
+    """
     is_done = threading.Event()
 
     def sample() -> None:
@@ -121,7 +152,8 @@ def peaks(pid: int, cost: Cost) -> Iterator[None]:
 
     def sample_until_done() -> None:
         sample()
-        while not is_done.wait(SAMPLE_SECONDS):
+        began = time.monotonic()
+        while not is_done.wait(min(max(SAMPLE_SECONDS, (time.monotonic() - began) / 20), 0.5)):
             sample()
         sample()
 

@@ -9,7 +9,7 @@ from server import Server
 
 from . import reads
 from .client import Client, expect
-from .meter import Cost, CountingRelay
+from .meter import Cost, CountingStore
 from .plan import BLOCK_STREAMS, SMALL_BUCKET, Plan, Stream
 from .runner import Report, Runner
 
@@ -40,11 +40,8 @@ class Operations(Runner):
         self._purge(data)
         self._stop("stop")
 
-    def in_store(self, url: str, relay: CountingRelay) -> None:
-        """Moves the data to the empty store at `url`, which `relay` leads to."""
-        self._use_store(relay)
-        self._start("move to the store", self.folder / "data", f"--replicate={url}")
-        self._stop(None)
+    def in_store(self, url: str, store: CountingStore) -> None:
+        self.move(url, store)
         cache = self.folder / "cache"
         self._start("start", cache, f"--durable-in={url}")
         self._read()
@@ -66,7 +63,7 @@ class Operations(Runner):
         self._command("backup", "backup", source, backup, output=backup)
         self._command("backup again", "backup", source, backup, output=backup)
         # A server locks its directory, so the commands for a disk read its backup.
-        origin = source if self._relay else backup
+        origin = source if self._store else backup
         self._command("verify", "verify", origin)
         self._command("restore", "restore", origin, restored, output=restored)
         self._check_restored(restored)
@@ -109,7 +106,7 @@ class Operations(Runner):
 
     def _purge(self, directory: Path) -> None:
         """Erases one document, and all else that was deleted since the last purge."""
-        document = Stream(self.plan, 0, "doc", 2 if self._relay else 3)
+        document = Stream(self.plan, 0, "doc", 2 if self._store else 3)
         with self._client() as client:
             client.call("DELETE", document.path)
         with self._measure("purge", directory) as cost, self._peaks_of_server(cost):

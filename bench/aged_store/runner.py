@@ -14,7 +14,7 @@ from server import BINARY, Server, ready_url
 
 from . import meter
 from .client import Client, WrongResult, expect, wait_until
-from .meter import Cost, CountingRelay
+from .meter import Cost, CountingStore, Traffic
 
 #: A server is quiet when it takes less than this part of a core, for this many seconds.
 QUIET_LOAD = 0.02
@@ -33,25 +33,33 @@ class Runner:
         self._flags = ("--shutdown-delay=0s", *flags)
         self._place = "disk"
         self._environment = {"HEADWATER_CONFIG": os.devnull}
-        self._relay: CountingRelay | None = None
+        self._store: CountingStore | None = None
+        self._key: str | None = None
         self._server: Server | None = None
 
     def close(self) -> None:
         if self._server:
             self._server.kill()
 
+    def move(self, url: str, store: CountingStore) -> None:
+        """Moves the directory `data` to the empty `url` of `store`."""
+        self._use_store(store)
+        data = self.folder / "data"
+        self._start("move to the store", data, f"--replicate={url}", waits_until_quiet=False)
+        self._stop(None)
+
     @property
     def _running(self) -> Server:
         assert self._server
         return self._server
 
-    def _use_store(self, relay: CountingRelay) -> None:
+    def _use_store(self, store: CountingStore) -> None:
         self._place = "store"
-        self._relay = relay
-        self._environment["AWS_ENDPOINT_URL"] = relay.url
+        self._store = store
+        self._environment |= store.environment()
 
     def _start(
-        self, name: str, directory: Path, *flags: str, waits_until_quiet: bool = True
+        self, name: str | None, directory: Path, *flags: str, waits_until_quiet: bool = True
     ) -> None:
         """A start lasts until the server is ready. With `--replicate`, the replica is complete."""
         self._server = None
@@ -104,8 +112,8 @@ class Runner:
                 output.seek(0)
                 raise WrongResult(f"{command}: {output.read()[-2000:].decode(errors='replace')}")
 
-    def _client(self) -> closing[Client]:
-        return closing(Client(self._running.port))
+    def _client(self, node: Server | None = None) -> closing[Client]:
+        return closing(Client((node or self._running).port, self._key))
 
     @contextmanager
     def _peaks_of_server(self, cost: Cost) -> Iterator[None]:
@@ -116,26 +124,23 @@ class Runner:
     @contextmanager
     def _measure(self, name: str | None, directory: Path | None = None) -> Iterator[Cost]:
         cost = Cost()
-        requests = self._requests()
+        before = self._traffic()
         processor_seconds = meter.processor_seconds(self._server.pid) if self._server else 0
         reads = meter.reads(self._server.pid) if self._server else 0
-        store_bytes = self._store_bytes()
         began = time.monotonic()
         yield cost
         cost.seconds = time.monotonic() - began
         cost.processor_seconds += meter.processor_seconds(self._running.pid) - processor_seconds
-        cost.requests = self._requests() - requests
+        after = self._traffic()
+        cost.requests = after.requests - before.requests
         cost.reads = max(0, meter.reads(self._running.pid) - reads)
-        cost.store_bytes = self._store_bytes() - store_bytes
+        cost.store_bytes = after.sizes - before.sizes
         cost.files = meter.count_files(directory) if directory else None
         if name:
             self._report(self._place, name, cost)
 
-    def _store_bytes(self) -> int:
-        return self._relay.copied_bytes if self._relay else 0
-
-    def _requests(self) -> Counter[str]:
-        return self._relay.requests() if self._relay else Counter()
+    def _traffic(self) -> Traffic:
+        return self._store.traffic() if self._store else Traffic(Counter(), Counter())
 
 
 def _is_replicated(client: Client) -> bool:

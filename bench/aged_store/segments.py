@@ -1,4 +1,4 @@
-"""Reads and writes manifests and tiny segments, as `docs/format.md` describes them.
+"""Reads and writes manifests, bodies and tiny segments, as `docs/format.md` describes them.
 
 A server would need a checkpoint and a manifest for every few segments.
 """
@@ -11,6 +11,8 @@ LEVEL_FINAL = 2**32 - 1
 ENTRY = struct.Struct("<4I3Q")
 RUN = struct.Struct("<3Q11I")
 HEADER_BYTES = 36
+FULL_SEGMENT_BYTES = 64 << 20
+UNUSED_STREAM = 1 << 50
 
 
 def _crc_of_byte(value: int) -> int:
@@ -44,6 +46,35 @@ def _varints(*values: int) -> bytes:
     return bytes(encoded)
 
 
+def _take_varint(data: bytes) -> tuple[int, bytes]:
+    """Returns it with the rest."""
+    end = next(at for at, byte in enumerate(data) if byte < 0x80) + 1
+    return sum((byte & 0x7F) << 7 * at for at, byte in enumerate(data[:end])), data[end:]
+
+
+def _start_of_segments(manifest: bytes) -> int:
+    shards, files = struct.unpack_from("<2I", manifest, 64)
+    return int(100 + 36 * shards + 28 * files)
+
+
+def with_full_segments(body: bytes, count: int, object_lengths: list[int]) -> bytes:
+    """Adds the entries of final segments to the body of a first owner that has no segments."""
+    length, rest = _take_varint(body[12:-4])
+    old = rest[: length - 4]
+    last_lsn, rest = _take_varint(rest[length:])
+    file_count, files = _take_varint(rest)
+    numbers = range(1, count + 1)
+    # Log file 0 never exists, so no lookup visits them.
+    entry = (LEVEL_FINAL, 0, 0, UNUSED_STREAM, UNUSED_STREAM, FULL_SEGMENT_BYTES)
+    entries = b"".join(ENTRY.pack(number, *entry) for number in numbers)
+    start = _start_of_segments(old)
+    manifest = _checked(old[:start] + struct.pack("<2I", count, count) + entries + old[start + 8 :])
+    lengths = _varints(1, FULL_SEGMENT_BYTES, len(object_lengths), *object_lengths)
+    files += b"".join(b"\x16segment/%010d.seg" % number + lengths for number in numbers)
+    counts = _varints(last_lsn, file_count + count)
+    return _checked(body[:12] + _varints(len(manifest)) + manifest + counts + files)
+
+
 class Segment(NamedTuple):
     number: int
     level: int
@@ -60,8 +91,7 @@ class Manifest:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         data = (directory / "MANIFEST").read_bytes()
-        shards, files = struct.unpack_from("<2I", data, 64)
-        start = 100 + 36 * shards + 28 * files
+        start = _start_of_segments(data)
         self._newest, count = struct.unpack_from("<2I", data, start)
         end = start + 8 + ENTRY.size * count
         self.segments = [Segment(*entry) for entry in ENTRY.iter_unpack(data[start + 8 : end])]

@@ -12,6 +12,10 @@ def _seconds(seconds: float) -> str:
     return f"{seconds:.{0 if seconds >= 10 else 1 if seconds >= 1 else 2}f}"
 
 
+def _scaled(count: int, unit: float) -> str:
+    return f"{count / unit:,.1f}" if count else ""
+
+
 COLUMNS: dict[str, Callable[[Cost], str]] = {
     "seconds": lambda cost: _seconds(cost.seconds),
     "processor seconds": lambda cost: _seconds(cost.processor_seconds),
@@ -19,7 +23,8 @@ COLUMNS: dict[str, Callable[[Cost], str]] = {
     "descriptors": lambda cost: f"{cost.descriptors:,}",
     "files": lambda cost: "" if cost.files is None else f"{cost.files:,}",
     "requests to the store": lambda cost: f"{cost.requests.total():,}" if cost.requests else "",
-    "MB to and from it": lambda cost: f"{cost.store_bytes / 1e6:,.1f}" if cost.store_bytes else "",
+    "MB to and from it": lambda cost: _scaled(cost.store_bytes.total(), 1e6),
+    "kB of metadata for each version": lambda cost: _scaled(cost.metadata_bytes, 1e3),
     "reads": lambda cost: f"{cost.reads:,}",
     "longest append, ms": lambda cost: (
         f"{cost.longest_append_seconds * 1000:,.0f}" if cost.longest_append_seconds else ""

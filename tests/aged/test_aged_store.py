@@ -4,23 +4,15 @@ These tests add bounds on counts. The store has more snapshots than any bound th
 independent of its size.
 """
 
-import os
-import sys
-import tempfile
-import unittest
 from contextlib import closing
-from pathlib import Path
-from unittest import mock
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / folder) for folder in ("bench", "tests/support", "tests/stores")]
+from measured import Measured
 
-import stores  # noqa: E402
-from aged_store.generate import generate  # noqa: E402
-from aged_store.meter import CountingRelay  # noqa: E402
-from aged_store.operations import READS, Operations  # noqa: E402
-from aged_store.plan import Plan  # noqa: E402
-from aged_store.reads import SAMPLE  # noqa: E402
+# isort: split
+from aged_store.generate import generate
+from aged_store.operations import READS, Operations
+from aged_store.plan import Plan
+from aged_store.reads import SAMPLE
 
 PLAN = Plan(streams=2400, seed=1)
 SNAPSHOTS = PLAN.streams // 10
@@ -31,25 +23,14 @@ OTHER_FILES_MAX = 60
 FLAGS = ["--log-file-size=1MiB"]
 
 
-class AgedStore(unittest.TestCase):
+class AgedStore(Measured):
     @classmethod
     def setUpClass(cls):
-        cls.costs = {}
-        folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="headwater-aged-")))
-        store = cls.enterClassContext(stores.minio())
-        cls.enterClassContext(mock.patch.dict(os.environ, store.environ(), clear=True))
-        relay = cls.enterClassContext(closing(CountingRelay(store.port)))
-
-        def report(place, name, cost):
-            cls.costs[place, name] = cost
-
-        generate(PLAN, folder / "data", *FLAGS)
-        with closing(Operations(PLAN, folder, report, *FLAGS)) as operations:
+        super().setUpClass()
+        generate(PLAN, cls.folder / "data", *FLAGS)
+        with closing(Operations(PLAN, cls.folder, cls.report, *FLAGS)) as operations:
             operations.on_disk()
-            operations.in_store(f"{store.url}/aged", relay)
-
-    def requests(self, operation, kind):
-        return self.costs["store", operation].requests[kind]
+            operations.in_store(*cls.start_minio())
 
     def test_no_operation_holds_a_descriptor_for_each_snapshot(self):
         for operation, cost in self.costs.items():

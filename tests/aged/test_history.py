@@ -3,49 +3,40 @@
 These tests add bounds on counts. Each bound is below the number of segments.
 """
 
-import os
-import sys
-import tempfile
-import unittest
 from contextlib import closing
-from pathlib import Path
-from unittest import mock
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / folder) for folder in ("bench", "tests/support", "tests/stores")]
+from measured import Measured
 
-import stores  # noqa: E402
-from aged_store.history import History  # noqa: E402
-from aged_store.maintenance import Maintenance  # noqa: E402
-from aged_store.meter import CountingRelay  # noqa: E402
+# isort: split
+from aged_store.history import History
+from aged_store.maintenance import Maintenance
 
 HISTORY = History(segments=200, buckets=20)
 COMPACTED_BYTES = 1 << 20
-FLAGS = ["--memory=64MiB", "--log-file-size=1MiB", "--replay-max=2MiB"]
+FLAGS = ["--memory=64MiB", "--log-file-size=1MiB", "--replay-max=2MiB", "--store-window=5ms"]
 
 
-class ManySegments(unittest.TestCase):
+class ManySegments(Measured):
     @classmethod
     def setUpClass(cls):
-        cls.costs = {}
-        folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="headwater-aged-")))
-        store = cls.enterClassContext(stores.minio())
-        cls.enterClassContext(mock.patch.dict(os.environ, store.environ(), clear=True))
-        relay = cls.enterClassContext(closing(CountingRelay(store.port)))
-
-        def report(place, name, cost):
-            cls.costs[place, name.removeprefix("history: ")] = cost
-
-        with closing(Maintenance(HISTORY, COMPACTED_BYTES, folder, report, *FLAGS)) as maintenance:
+        super().setUpClass()
+        with HISTORY.written_around(cls.folder / "data"):
+            store = cls.start_minio()
+        maintenance = Maintenance(HISTORY, COMPACTED_BYTES, cls.folder, cls.report, *FLAGS)
+        with closing(maintenance):
             maintenance.on_disk()
-            maintenance.in_store(f"{store.url}/history", relay)
+            maintenance.move(*store)
+            maintenance.in_store(*store)
 
-    def requests(self, operation, kind):
-        return self.costs["store", operation].requests[kind]
+    @classmethod
+    def report(cls, place, name, cost):
+        super().report(place, name.removeprefix("history: "), cost)
 
     def test_the_store_has_its_segments(self):
         self.assertGreater(self.costs["disk", "start"].files, HISTORY.segments)
-        self.assertGreater(self.requests("move to the store", "PUT segment"), HISTORY.segments)
+        # The segments that have lost data on the disk are merged.
+        untouched = HISTORY.segments - HISTORY.segments // 20
+        self.assertGreater(self.requests("move to the store", "PUT segment"), untouched)
 
     def test_an_old_page_reads_few_segments(self):
         for page in ("first page", "middle page"):
@@ -56,7 +47,9 @@ class ManySegments(unittest.TestCase):
     def test_a_start_downloads_no_old_segments(self):
         self.assertLess(self.requests("start", "GET segment"), HISTORY.segments // 10)
 
-    def test_steady_writes_and_a_take_over_upload_no_old_segments(self):
-        for operation in ("steady writes", "take-over"):
+    def test_steady_writes_and_a_take_over_upload_no_intact_old_segments(self):
+        rewritten = HISTORY.segments // 20
+        new = HISTORY.segments // 10
+        for operation in ("first compaction", "steady writes", "take-over"):
             with self.subTest(operation):
-                self.assertLess(self.requests(operation, "PUT segment"), HISTORY.segments // 10)
+                self.assertLess(self.requests(operation, "PUT segment"), rewritten + new)
