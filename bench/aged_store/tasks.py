@@ -9,7 +9,7 @@ from pathlib import Path
 from server import Server
 
 from .bulk import send_all
-from .client import expect, wait_until
+from .client import Client, expect, wait_until
 from .history import add_customers, purge
 from .meter import CountingStore
 from .runner import Report
@@ -60,6 +60,8 @@ class Tasks(WaitRunner):
         with ExitStack() as standbys:
             with self._beside_appends("a standby joins"):
                 standby = standbys.enter_context(self._prepared(*flags))
+                with self._client(standby) as client:
+                    wait_until("its uplinks", lambda: _has_all_uplinks(client))
             self._change_keys(standby)
             with self._beside_appends(f"delete {CHANGES} buckets") as client:
                 for _ in range(CHANGES):
@@ -123,3 +125,7 @@ class Tasks(WaitRunner):
                 send_all(client, "PUT", ((path, record) for path in paths))
         with self._beside_appends("checkpoint, purge and deletion of objects") as client:
             purge(client)
+
+
+def _has_all_uplinks(standby: Client) -> bool:
+    return metric(standby, "uplinks") >= metric(standby, "wanted_uplinks")
