@@ -219,6 +219,7 @@ class AfterASplit(ForwardingTest):
         self.check_client_addresses()
         self.check_a_second_split()
         self.check_take_overs()
+        self.check_that_a_crash_ends_a_live_read_regularly()
 
     def check_each_kind_of_route(self, node):
         name = f"at-{node.port}"
@@ -317,6 +318,13 @@ class AfterASplit(ForwardingTest):
             wait_until("the take-over", lambda node=standby: is_ready(node))
             self.expect(204, entry, "DELETE", path)
         self.create(self.old[1], "/acme/after-both")
+
+    def check_that_a_crash_ends_a_live_read_regularly(self):
+        reader = self.begin(self.old[1], "GET", "/acme/after-both?live=sse&offset=now")
+        received = events(reader.getresponse())
+        self.assertEqual(next(received)["event"], "control")
+        self.new[1].kill()
+        self.assertNotIn("data", [event.get("event") for event in received])
 
 
 class Failures(ForwardingTest):

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::Connection;
 use super::pool::{Permit, Pool};
-use super::upload::{self, BodyCopy};
+use super::upload::{self, BodyCopy, ClientWait};
 use super::{client_address, headers, hold, response};
 use crate::cluster::{self, Claim, Cluster, Role};
 use crate::http::request::client::client;
@@ -78,6 +78,7 @@ pub(super) enum Failed {
 pub(super) struct Held<'a> {
     body: &'a mut RequestBody,
     copy: BodyCopy,
+    pub(super) client_wait: ClientWait,
     tenant: Tenant,
     /// A live read also takes a connection of this node's own clients.
     reader: Option<Arc<LiveReaderPermit>>,
@@ -95,7 +96,7 @@ impl<'a> Held<'a> {
         let reader = app.access.admit_forwarded(head, is_live)?.map(Arc::new);
         body.charge_to(|| tenant);
         let copy = BodyCopy::counting(&app.bodies, body)?;
-        Ok(Self { body, copy, tenant, reader })
+        Ok(Self { body, copy, client_wait: ClientWait::NotBegun, tenant, reader })
     }
 
     /// Makes the body unread again. Returns false if that is not possible.
@@ -111,8 +112,13 @@ impl Forwarder<'_> {
         let body = if is_get(&self.head.method) { &mut RequestBody::empty() } else { body };
         let tenant = self.app.access.admit_proxied(self.head)?;
         let reader = self.is_live.then(|| self.app.access.live_permit(self.head).map(Arc::new));
-        let mut held =
-            Held { body, copy: BodyCopy::default(), tenant, reader: reader.transpose()? };
+        let mut held = Held {
+            body,
+            copy: BodyCopy::default(),
+            client_wait: ClientWait::NotBegun,
+            tenant,
+            reader: reader.transpose()?,
+        };
         if self.is_recorded && !self.redirects {
             client_address::wait_for_registration(self.cluster).await;
         }
@@ -129,8 +135,9 @@ impl Forwarder<'_> {
                     return Err(Failure::owner_unavailable(&reason, Effect::NotApplied));
                 }
                 Err(Failed::Declined(reason)) if !self.is_live => {
-                    // The time that the owner has waited for the store counts.
-                    deadline.get_or_insert(began + hold::time(&self.app.config, self.is_live));
+                    // The time that the owner has waited for the store counts, but not the upload.
+                    let from = began + held.client_wait.since(began);
+                    deadline.get_or_insert(from + hold::time(&self.app.config, self.is_live));
                     reason
                 }
                 Err(
@@ -268,7 +275,7 @@ impl Relay<'_> {
         mut connection: Connection,
         permit: Permit,
         headers: HeaderMap,
-        Held { body, copy, tenant, reader }: &mut Held<'_>,
+        Held { body, copy, client_wait, tenant, reader }: &mut Held<'_>,
         interrupted: impl Future<Output = &'static str> + Send + 'static,
     ) -> Result<Reply, Failed> {
         let Self { app, head, is_live, url, .. } = *self;
@@ -282,7 +289,7 @@ impl Relay<'_> {
         let response = tokio::select! {
             biased;
             response = connection.sender.try_send_request(request) => response,
-            Err(failure) = uploader.run(&app.bodies, body, copy) => {
+            Err(failure) = uploader.run(&app.bodies, body, copy, client_wait) => {
                 return Err(Failed::Refused(failure));
             }
         };

@@ -8,11 +8,13 @@ use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Request, StatusCode, header};
 use http_body::Frame;
 use tokio::sync::{Notify, mpsc};
+use tokio::time::Instant;
 
 use crate::http::bodies::{BodyChunks, BodyMemory, SizeLimit};
 use crate::http::{Bodies, Failure, RequestBody};
@@ -31,6 +33,25 @@ pub(super) struct Upload {
 pub(super) struct Uploader {
     pieces: mpsc::Sender<Option<Bytes>>,
     wanted: Arc<Notify>,
+}
+
+/// The last wait of an upload for its client.
+#[derive(Clone, Copy)]
+pub(super) enum ClientWait {
+    NotBegun,
+    Open,
+    EndedAt(Instant),
+}
+
+impl ClientWait {
+    /// The time that the client has taken of the attempt that `began` then.
+    pub(super) fn since(self, began: Instant) -> Duration {
+        match self {
+            Self::NotBegun => Duration::ZERO,
+            Self::Open => began.elapsed(),
+            Self::EndedAt(end) => end.saturating_duration_since(began),
+        }
+    }
 }
 
 /// The part of a body that an attempt has read.
@@ -102,12 +123,15 @@ impl Uploader {
         bodies: &Bodies,
         body: &mut RequestBody,
         copy: &mut BodyCopy,
+        client_wait: &mut ClientWait,
     ) -> Result<(), Failure> {
         self.wanted.notified().await;
         let tenant = body.tenant();
         let mut chunks = BodyChunks::new(bodies, body, SizeLimit::fixed(u64::MAX));
         loop {
+            *client_wait = ClientWait::Open;
             let piece = chunks.next().await?;
+            *client_wait = ClientWait::EndedAt(Instant::now());
             let is_end = piece.is_none();
             copy.add(bodies, tenant, piece.as_deref().unwrap_or_default());
             if self.pieces.send(piece).await.is_err() || is_end {
@@ -138,5 +162,20 @@ impl http_body::Body for Upload {
 
     fn is_end_stream(&self) -> bool {
         self.is_empty
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_the_client_ends_with_its_last_piece() {
+        let second = Duration::from_secs(1);
+        let began = Instant::now() - 2 * second;
+        assert_eq!(ClientWait::NotBegun.since(began), Duration::ZERO);
+        assert_eq!(ClientWait::EndedAt(began + second).since(began), second);
+        assert_eq!(ClientWait::EndedAt(began).since(began + second), Duration::ZERO);
+        assert!(ClientWait::Open.since(began) >= 2 * second);
     }
 }

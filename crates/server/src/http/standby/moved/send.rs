@@ -10,8 +10,8 @@ use headwater_uplink::RETRY_PAUSE;
 use http::HeaderMap;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use super::Routed;
 use super::nodes::OtherNode;
+use super::{Routed, events};
 use crate::cluster::Claim;
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
@@ -49,7 +49,7 @@ impl Routed<'_> {
         if response::has_moved_here(&app.config, &reply) {
             return Err(Refusal::BucketMoved { store }.into());
         }
-        Ok(reply)
+        Ok(events::with_regular_end(reply))
     }
 
     /// Tries the nodes of the cluster until one answers.
@@ -59,6 +59,7 @@ impl Routed<'_> {
         let mut deadline = Instant::now() + timeout;
         let mut was_sent = false;
         loop {
+            let began = Instant::now();
             let permit = self.permit()?;
             let chosen = self.forwarding.clusters.choose(store, self.is_recorded());
             let attempt = match &chosen {
@@ -71,13 +72,16 @@ impl Routed<'_> {
                 Ok(reply) => return Ok(reply),
                 Err(failed) => failed,
             };
-            // The time that a live read has waited for data does not count.
+            // The time that a live read has waited for data does not count, nor that of an upload.
             if let Ok((node, _)) = &chosen
-                && self.is_live()
                 && !matches!(failed, Failed::Unsent(_))
                 && !std::mem::replace(&mut was_sent, true)
             {
-                deadline = deadline.max(node.answered_at() + timeout);
+                deadline = if self.is_live() {
+                    deadline.max(node.answered_at() + timeout)
+                } else {
+                    deadline + held.client_wait.since(began)
+                };
             }
             let (reason, pause) = match failed {
                 Failed::Refused(failure) => return Err(failure),
