@@ -5,13 +5,19 @@ from nodes import store, wait_for_log, wait_until
 
 
 class Settings(SplitTest):
-    def nodes_of_target(self):
-        members = store().objects(self.target.rpartition("/")[2] + "/member/")
-        return b"".join(member for _, member in members).decode("latin-1")
+    def member_keys(self, cluster, node):
+        members = store().objects(cluster.rpartition("/")[2] + "/member/")
+        return [key for key, member in members if node.url.encode() in member]
+
+    def remove(self, node):
+        """A node that stops leaves its object behind if the store is slow."""
+        self.assertEqual(node.stop(), 0)
+        for key in self.member_keys(self.target, node):
+            store().send("DELETE", f"{store().url.removeprefix('s3:/')}/{key}")
 
     def node_without_auth(self, name):
         node = self.serve(name, "--durable-in", self.target, "--split-from", self.url)
-        wait_until("the node", lambda: node.url in self.nodes_of_target())
+        wait_until("the node", lambda: self.member_keys(self.target, node))
         return node
 
     def hold_copies(self, method, path):
@@ -22,6 +28,8 @@ class Settings(SplitTest):
         old = self.old_node("old", gateway=gateway)
         self.create(old, "/acme", "/acme/orders")
         new = self.new_node("new", "--conceal", "--forward-moved")
+        wait_until("the old node", lambda: self.member_keys(self.url, old))
+        wait_until("the new node", lambda: self.member_keys(self.target, new))
         notes = self.split(old, "--bucket=acme", "--dry-run").stderr.splitlines()
         self.assertEqual(len(notes), 2, notes)
         self.assertIn(f"--conceal differs from that of this cluster at {new.url}", notes[0])
@@ -42,8 +50,7 @@ class Settings(SplitTest):
         self.expect(202, old, "DELETE", "/-/split")
         gateway.fail_with(None)
         self.wait_for_the_end(old)
-        self.assertEqual(early.stop(), 0)
-        wait_until("the removal", lambda: early.url not in self.nodes_of_target())
+        self.remove(early)
 
         gateway.fault = self.hold_copies
         self.expect(202, old, "POST", "/-/split", request)
