@@ -6,14 +6,21 @@ import json
 import os
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 
-from . import credentials, nginx
+from . import busy_replay, credentials, nginx
+from .chats import Chats, WrongResponse
 from .quiet import Moment, say, wait_until_quiet
 from .restarts import filled_and_restarted
 from .servers import BUCKET, ROOT, Installation, NotThere, home, proxying, serving
-from .works import PROXIED_RIVAL, TRACE
+from .works import PROXIED_RIVAL, RIVAL, TRACE
+
+sys.path.insert(0, str(ROOT / "tests/stores"))
+
+import stores
 
 #: Beyond the measured seconds: creating streams, filling them, waiting for what is late.
 OVERHEAD_SECONDS_MAX = 240
@@ -58,18 +65,34 @@ def measure(installation, work, name, options, folder):
             return _behind_nginx(installation, work, folder, ask)
         if name == "nginx":
             return _as_static_file(installation, folder, ask)
+        if work.is_busy_replay:
+            return _busy_replay(installation, work, name, folder)
         if work.restarts:
             return filled_and_restarted(installation, name, folder, ask)
         with home(name, folder) as path:
             flags = credentials.server_flags(path) if work.has_tls else []
             with serving(installation, name, path, *flags) as server:
                 return ask(*server, *_client_flags(work, path))
-    except NotThere as error:
+    except (NotThere, WrongResponse, stores.NotInstalled) as error:
         return {"error": str(error)}
 
 
 def _client_flags(work, path):
     return ["--http2", *credentials.client_flags(path, BUCKET)] if work.has_tls else []
+
+
+def _busy_replay(installation, work, name, folder):
+    flags = "" if name in RIVAL else work.arguments
+    environment = None
+    with ExitStack() as stack:
+        if "STORE" in flags:
+            store = stack.enter_context(stores.minio())
+            flags = flags.replace("STORE", f"{store.url}/bench")
+            environment = store.environ()
+        path = stack.enter_context(home(name, folder))
+        server = serving(installation, name, path, *flags.split(), environment=environment)
+        process, url = stack.enter_context(server)
+        return busy_replay.figures(process.pid, Chats(url, BUCKET), name in RIVAL)
 
 
 def _behind_nginx(installation, work, folder, ask):

@@ -4,12 +4,14 @@ from collections.abc import Iterator, Sequence
 
 from .chart import Bar, chart
 from .results import Measured, Setup, cpu_figure, middle
-from .servers import SERVERS
+from .servers import BUILD_NAMES, SERVERS
 from .table import UNITS, number, row, spread
 from .works import MEMORY, WORKS
 
 #: From here on other work on the machine is told beside the figures that it may have changed.
 OTHERS_CORES_MAX = 0.3
+
+BUSY_CLIENT = "none, its client is `bench/harness/busy_replay.py`"
 
 LEADING = """# Benchmarks
 
@@ -21,6 +23,8 @@ names the lowest and the highest lead of the rounds. The CPU lead compares the p
 the same work. `ds-rust` has neither TLS nor compression, so it runs behind nginx where the work
 needs them.
 
+{build}
+
 | work | Headwater | rival | its result | lead | spread | CPU lead | memory MB | its memory MB |
 | --- | ---: | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
 
@@ -29,6 +33,9 @@ REMARKS = """![The results as bars]({image})
 Memory is anonymous memory, so without the program's file and the kernel's page cache. Headwater
 keeps the newest messages in a cache of its own, which grows to 67 MB unless
 [`--memory`](operations.md#memory) reduces it.
+
+The first replay of a recent chat is a mean over all ages up to four minutes. Most take less, and
+those that [wait for a compaction](reference/compaction.md#replays-of-chats) take far more.
 
 The lead in appends depends on the machine, and that over `ds-rust` can vanish, so measure it on
 yours.
@@ -47,6 +54,8 @@ bench/run
 - Client and servers share the machine, so compare figures within one row only.
 - The network is loopback, where smaller responses save no time. A remote reader accepts gzip, and
   sends the `Via` of a proxy.
+- For the first replay, `ds-rust` gets each chat in one append and stays on its disk. The store of
+  `--durable-in` is MinIO on the same machine.
 - Every server but `ceiling` has each write on disk before it answers.
 """
 
@@ -58,7 +67,8 @@ the servers.
 The spread names the lowest and the highest result of the rounds. The lead is the factor by which
 Headwater is ahead of the server in that row. CPU is the server's processor time for each message,
 request or delivery, or for each MB of a long stream. "Sent" is the body of one read on the network,
-while MB/s counts decompressed bytes. Memory is anonymous memory.
+while MB/s counts decompressed bytes. Memory is anonymous memory. The rows of `nginx` are a ceiling:
+it sends Headwater's finished response as a static file.
 
 | work | server | result | spread | lead | CPU µs | sent kB | memory MB |
 | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
@@ -69,7 +79,8 @@ def leading_page(results: Sequence[Measured], details: str, image: str) -> str:
     leading = [it for it in results if WORKS[it.work].leading_rivals]
     rows = [line for measured in leading for line in _leading_rows(measured)]
     servers = [row(it.name, it.what) for it in SERVERS.values() if it.what]
-    parts = [LEADING.format(details=details), *rows, "", REMARKS.format(image=image)]
+    introduction = LEADING.format(details=details, build=_build(results))
+    parts = [introduction, *rows, "", REMARKS.format(image=image)]
     parts += [*_notes(leading), METHOD, *_setups(results), ""]
     return "\n".join([*parts, "| server | |", "| --- | --- |", *servers, ""])
 
@@ -92,6 +103,15 @@ def details_page(results: Sequence[Measured], leading: str) -> str:
     rows = [line for measured in results for line in _detailed_rows(measured)]
     parts = [DETAILS.format(leading=leading), *rows, "", *_notes(results), *_commands(results)]
     return "\n".join([*parts, ""])
+
+
+def _build(results: Sequence[Measured]) -> str:
+    build = "the [profile-guided build](install.md#optimised-build) that the packages have"
+    count = sum(BUILD_NAMES["packages"] in measured.setup.versions for measured in results)
+    if count == len(results):
+        return f"All figures are of {build}."
+    which = "Only some figures are" if count else "No figure here is"
+    return f"{which} of {build}.\nThe [runs](#method) name their builds."
 
 
 def _title(measured: Measured) -> str:
@@ -149,7 +169,8 @@ def _commands(results: Sequence[Measured]) -> Iterator[str]:
     for position, measured in enumerate(results, 1):
         work = WORKS[measured.work]
         others = "".join(f"; for {name} `{it}`" for name, it in work.arguments_of.items())
-        yield f"{position}. `{work.name}` ({len(measured.rounds)}): `{work.arguments}`{others}"
+        client = BUSY_CLIENT if work.is_busy_replay else f"`{work.arguments}`{others}"
+        yield f"{position}. `{work.name}` ({len(measured.rounds)}): {client}"
 
 
 def _notes(results: Sequence[Measured]) -> list[str]:

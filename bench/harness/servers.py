@@ -24,6 +24,13 @@ REDIS_SETTINGS = (
     *("--save", "", "--auto-aof-rewrite-percentage", "0", "--tcp-backlog", "4096"),
 )
 
+#: The choices of `--build`, as the pages name them.
+BUILD_NAMES = {
+    "packages": "profile-guided, as in the packages",
+    "dist": "`--profile dist`, not profile-guided",
+    "release": "`--release`, not profile-guided",
+}
+
 #: What has to be on the `PATH` for a server.
 PROGRAMS = {"redis": "redis-server", "nginx": "nginx", "ds-rust+nginx": "nginx"}
 
@@ -44,7 +51,7 @@ class Server:
 SERVERS = {
     server.name: server
     for server in [
-        Server("headwater", "built with `--profile dist`, unless it was given with `--binary`"),
+        Server("headwater", "the build that its run names; by default that of the packages"),
         Server("headwater-release", "the same, built with `--release`"),
         Server("headwater-before", ""),
         Server("ds-rust", f"crate `durable-streams` {DS_RUST_VERSION}, durable mode (its default)"),
@@ -55,7 +62,7 @@ SERVERS = {
         ),
         Server("node", f"npm's `@durable-streams/server` {NODE_VERSION}, with files (100 open)"),
         Server("redis", "the installed Redis, `appendfsync always`, no dumps or log rewrites"),
-        Server("nginx", "the installed nginx, one process, with Headwater's response as a file"),
+        Server("nginx", "a ceiling, not a rival: one nginx process sends the response as a file"),
         Server("ceiling", "hyper that answers 204 and keeps nothing"),
         Server("ceiling-fsync", "hyper that group-commits bodies by `fdatasync`, then answers 204"),
         Server("ceiling-cores", "the same with a runtime for each core and a prepared file"),
@@ -78,7 +85,7 @@ class Installation:
 
     @property
     def headwater(self):
-        return self.binary or self.target / "dist" / "headwater"
+        return self.binary
 
     def prepare(self, name):
         """Installs `name` if it is a rival and not there yet."""
@@ -96,10 +103,17 @@ class Installation:
         elif name.startswith("ceiling"):
             _build("headwater-ceiling")
 
-    def build(self):
+    def build(self, kind):
         """Headwater, which is also the client of every measurement."""
-        if self.binary is None:
-            _build("headwater")
+        if self.binary is not None:
+            return
+        if kind == "packages":
+            _run([ROOT / "scripts" / "package-build"])
+            host = subprocess.check_output(["rustc", "--print", "host-tuple"], text=True).strip()
+            self.binary = self.target / "packages" / host / "dist" / "headwater"
+        else:
+            _build("headwater", kind)
+            self.binary = self.target / kind / "headwater"
 
     def command(self, name, port, data):
         """The command line that serves `127.0.0.1:port` and keeps its data in `data`."""
@@ -163,11 +177,11 @@ def home(name, folder):
 
 
 @contextmanager
-def serving(installation, name, path, *more):
+def serving(installation, name, path, *more, environment=None):
     """A server on the data in `path` and a free port, with `more` arguments: process and URL."""
     port = _free_port()
     command = [*installation.command(name, port, path / "data"), *more]
-    with _running(name, command, port, path / "output.txt") as process:
+    with _running(name, command, port, path / "output.txt", environment) as process:
         yield process, f"{'redis' if name == 'redis' else 'http'}://127.0.0.1:{port}"
 
 
@@ -197,11 +211,13 @@ def version(name: str) -> str | None:
 
 
 @contextmanager
-def _running(name, command, port, output):
+def _running(name, command, port, output, environment=None):
     with open(output, "wb") as file:
         words = [str(part) for part in command]
         try:
-            process = subprocess.Popen(words, stdout=file, stderr=file, cwd=output.parent)
+            process = subprocess.Popen(
+                words, stdout=file, stderr=file, cwd=output.parent, env=environment
+            )
         except OSError as error:
             raise NotThere(f"{name} does not start: {error}") from error
         try:
@@ -211,8 +227,8 @@ def _running(name, command, port, output):
             _stop(process)
 
 
-def _build(package: str) -> None:
-    _run(["cargo", "build", "--profile", "dist", "--locked", "-p", package], cwd=ROOT)
+def _build(package: str, profile: str = "dist") -> None:
+    _run(["cargo", "build", "--profile", profile, "--locked", "-p", package], cwd=ROOT)
 
 
 def _run(command, cwd=None):

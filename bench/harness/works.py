@@ -8,6 +8,8 @@ BUILDS = ("headwater", "headwater-before")
 TRACE = "sveltecomponent.json"
 CPU = "server_cpu_us_per_op"
 MEMORY = "server_anonymous_mb"
+#: The harness replaces `STORE`. The short window lets it write faster than in real time.
+DURABLE_IN = "--durable-in STORE --store-window 1ms --store-timeout 1m"
 
 
 @dataclass(frozen=True)
@@ -26,6 +28,8 @@ class Work:
     takes_warm_up: bool = False
     #: Then the server is stopped and started again on what it has: see `restarts.py`.
     restarts: bool = False
+    #: `busy_replay.py` is the client, and `arguments` are flags of Headwater's server.
+    is_busy_replay: bool = False
     #: Whether the streams are in a bucket, and not below `/v1/stream`.
     in_bucket: bool = False
     #: With TLS and HTTP/2. Headwater also checks a JWT.
@@ -86,6 +90,13 @@ def _chat(rounds: int) -> Work:
     return Work("chat", title, arguments, ("streams_per_s",), RIVAL, takes_seconds=False)
 
 
+def _busy_chat(name: str, setting: str, flags: str) -> Work:
+    title = f"First replay of a recent chat beside 300 writers{setting}"
+    figures = (CPU, "median_cpu_us", "worst_cpu_us")
+    # One round has 90 samples, and takes a minute or two.
+    return Work(name, title, flags, figures, RIVAL, is_busy_replay=True, rounds=1)
+
+
 def _catch_up(readers: int, size: int, figures: tuple[str, ...] = ("mb_per_s",)) -> Work:
     title = f"Read {size} MiB" + (f" with {readers} readers" if readers > 1 else "")
     arguments = f"catch-up --bytes {size}MiB --size 64KiB --readers {readers}"
@@ -125,6 +136,9 @@ WORKS = {
             takes_warm_up=True,
             leading_rivals=(*RIVAL, "redis"),
         ),
+        _leading(_busy_chat("busy-chat", "", "")),
+        _leading(_busy_chat("busy-chat-store", ", with --durable-in", DURABLE_IN)),
+        _busy_chat("busy-chat-early", ", with --replay-max 96MiB", "--replay-max 96MiB"),
         _append("append-1", "To one stream", "--connections 64 --streams 1 --size 256"),
         _append("append-1000", "To 1,000 streams", "--connections 64 --streams 1000 --size 256"),
         _append("append-16k", "Append 16 KiB", "--connections 64 --streams 64 --size 16KiB"),
@@ -199,7 +213,7 @@ WORKS = {
         _leading(_chat(rounds=200)),
         _remote(_chat(rounds=100), is_leading=True),
         _replay(rounds=20),
-        _remote(_replay(rounds=2), is_leading=True),
+        _remote(_replay(rounds=2)),
         _leading(_catch_up(1, 256, ("mb_per_s", "server_written_per_byte"))),
         _remote(_catch_up(1, 16)),
         _catch_up(8, 256),

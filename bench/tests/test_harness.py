@@ -10,12 +10,12 @@ from xml.etree import ElementTree
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from harness import readme
+from harness import busy_replay, readme
 from harness.credentials import plain_signature
 from harness.measure import turns
 from harness.pages import details_page, leading_chart, leading_page
 from harness.results import Measured, Setup, load
-from harness.servers import ROOT, SERVERS
+from harness.servers import BUILD_NAMES, ROOT, SERVERS
 from harness.table import comparison
 from harness.works import PARTS, WORKS
 
@@ -98,6 +98,13 @@ class PageTest(unittest.TestCase):
         self.assertEqual(leading_chart(results).count("bold"), len(PARTS["leading"]))
         self.assertEqual(second_page(*results).count("| headwater | 777 |"), len(WORKS))
 
+    def test_the_page_says_whether_it_shows_the_build_of_the_packages(self):
+        other = measured("create", {"headwater": 1})
+        packaged = replace(other, setup=replace(SETUP, versions=BUILD_NAMES["packages"]))
+        self.assertIn("All figures are of the [profile-guided", first_page(packaged))
+        self.assertIn("Only some figures are of", first_page(packaged, other))
+        self.assertIn("No figure here is of", first_page(other))
+
     def test_the_chart_has_proportional_bars(self):
         image = leading_chart([measured("create", {"headwater": 40, "ds-rust": 10, "node": 5})])
         _, ours, theirs = ElementTree.fromstring(image).findall("{*}rect")
@@ -142,6 +149,16 @@ class PlanTest(unittest.TestCase):
             needs_proxy = work.has_tls or "--gzip" in work.arguments
             self.assertNotIn("ds-rust" if needs_proxy else "ds-rust+nginx", work.servers, work.name)
             self.assertLessEqual({*work.arguments_of, *work.leading_rivals}, set(work.servers))
+
+    def test_each_replay_on_a_busy_server_is_the_first_of_a_complete_chat(self):
+        replayed = []
+        for generations in range(busy_replay.AGES, busy_replay.AGES + busy_replay.MOMENTS):
+            for age in range(busy_replay.AGES):
+                chats = busy_replay.chats_to_replay(generations, age)
+                ages = {generations - 1 - chat // busy_replay.CHATS for chat in chats}
+                self.assertEqual(ages, {age})
+                replayed += chats
+        self.assertEqual(len(replayed), len(set(replayed)))
 
     def test_each_read_is_also_measured_with_gzip(self):
         commands = ("document", "newcomer", "replay", "catch-up", "bootstrap")
