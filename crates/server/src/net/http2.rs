@@ -73,6 +73,9 @@ const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// responses by then.
 const QUIET: Duration = Duration::from_millis(50);
 
+/// How much more a connection reads while it waits. It has 64 KiB of a memory limit.
+const WAITING_BYTES_MAX: usize = 16 * 1024;
+
 type Connection<'a> = h2::server::Connection<Metered<'a>, ResponseChunk>;
 
 /// A request or an error. `None` when the connection has ended.
@@ -116,7 +119,7 @@ pub(super) async fn serve(
             accepted = accept(&mut connection, &unread, signals) => match accepted {
                 Some(Ok((mut request, answer))) => {
                     if must_wait(&request, permit)
-                        && !wait_for_turn(&mut connection, permit).await
+                        && !wait_for_turn(&mut connection, &unread, permit).await
                     {
                         break Ended::Close;
                     }
@@ -210,7 +213,12 @@ fn builder(config: &Config) -> Builder {
 }
 
 /// Answers pings until the connection is admitted. Returns false if it ends before.
-async fn wait_for_turn(connection: &mut Connection<'_>, permit: &ConnectionPermit) -> bool {
+async fn wait_for_turn(
+    connection: &mut Connection<'_>,
+    unread: &UnreadBodies,
+    permit: &ConnectionPermit,
+) -> bool {
+    unread.take_room(unread.room().saturating_sub(WAITING_BYTES_MAX));
     tokio::select! {
         biased;
         () = permit.admitted() => true,

@@ -71,11 +71,13 @@ mod tests {
     use bytes::Bytes;
     use tokio::net::{TcpListener, TcpStream};
 
+    use super::super::super::accept::ConnectionPermit;
     use super::super::super::timeout_socket::TimeoutSocket;
-    use super::super::accept;
+    use super::super::{accept, wait_for_turn};
     use super::*;
+    use crate::blocking::WorkerLoad;
     use crate::http::{ConnectionSignals, UNREAD_BYTES_MAX};
-    use crate::limits::ResponseMemory;
+    use crate::limits::{ResponseMemory, permits};
 
     const WINDOW: u32 = 32 << 20;
     const BODY: usize = 8 << 20;
@@ -117,6 +119,14 @@ mod tests {
         let (mut request, mut answer) = next.unwrap().unwrap();
         let counted = unread.count(request.body_mut()).unwrap();
         let mut body = request.into_body();
+        // A connection beyond the limit reads little more.
+        let before = body.flow_control().used_capacity();
+        let open = permits(1).try_acquire_owned().unwrap();
+        let permit = ConnectionPermit::new(open, Arc::new(WorkerLoad::new(1)));
+        let waiting = wait_for_turn(&mut connection, &unread, &permit);
+        assert!(tokio::time::timeout(Duration::from_millis(300), waiting).await.is_err());
+        let read = body.flow_control().used_capacity() - before;
+        assert!(read < UNREAD_BYTES_MAX / 2, "{read}");
         // While the body is not read, only a small part of it is in memory.
         let idle = accept(&mut connection, &unread, &signals);
         assert!(tokio::time::timeout(Duration::from_millis(300), idle).await.is_err());
