@@ -25,7 +25,7 @@ use std::sync::Arc;
 
 pub use headwater_core::access::Scopes;
 use headwater_core::access::{Action, Key, KeyHash, KeyId, Subject, is_over};
-use headwater_core::ids::{BucketId, WallTime};
+use headwater_core::ids::{BucketId, NodeTime, WallTime};
 use http::header;
 use http::request::Parts;
 use parking_lot::RwLock;
@@ -110,6 +110,8 @@ struct Credential {
     hash: KeyHash,
     scopes: Scopes,
     expires_at: Option<WallTime>,
+    /// That of an API key. It tells a revoked key from a later copy, which has the same id.
+    created_at: Option<NodeTime>,
     /// Further data of a JWT.
     token: Option<Issued>,
 }
@@ -127,7 +129,8 @@ impl Auth {
             .clone()
             .map(|rules| Watcher::start(rules, revoked.clone(), token_cache_bytes));
         let (hash, scopes) = (KeyHash([0; 32]), rules.anonymous.clone());
-        let anonymous = Arc::new(Credential { hash, scopes, expires_at: None, token: None });
+        let anonymous =
+            Arc::new(Credential { hash, scopes, expires_at: None, created_at: None, token: None });
         let (keys, jwt) = (RwLock::default(), jwt.transpose()?);
         let root_keys = RwLock::new(rules.root_keys().map(Credential::of_root).collect());
         let keys_revoked = (0..=u8::MAX).map(|_| watch::channel(()).0).collect();
@@ -308,9 +311,10 @@ impl Auth {
     }
 
     /// Whether the API key and the signer of the JWT are still valid.
-    fn is_valid(&self, key: Option<KeyId>, signer: Option<Signer>) -> bool {
+    fn is_valid(&self, key: Option<(KeyId, Option<NodeTime>)>, signer: Option<Signer>) -> bool {
+        let exists = |id, at| self.keys.read().get(id).is_some_and(|key| key.created_at == at);
         // The root keys change only with the owner, and that ends all long responses.
-        key.is_none_or(|key| key == ROOT || self.keys.read().get(key).is_some())
+        key.is_none_or(|(id, created_at)| id == ROOT || exists(id, created_at))
             && signer.is_none_or(|signer| self.jwt.as_ref().is_some_and(|jwt| jwt.knows(signer)))
     }
 }
@@ -319,13 +323,14 @@ const INVALID: Denied = Denied::Invalid(InvalidReason::Unknown);
 
 impl Credential {
     fn of_root(hash: KeyHash) -> Arc<Self> {
-        Arc::new(Self { hash, scopes: Scopes::all(), expires_at: None, token: None })
+        let scopes = Scopes::all();
+        Arc::new(Self { hash, scopes, expires_at: None, created_at: None, token: None })
     }
 
     /// The credential of a stored API key.
     fn of(key: Key) -> Self {
-        let Key { hash, scopes, expires_at, .. } = key;
-        Self { hash, scopes, expires_at, token: None }
+        let Key { hash, scopes, expires_at, created_at, .. } = key;
+        Self { hash, scopes, expires_at, created_at: Some(created_at), token: None }
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_core::access::KeyId;
-use headwater_core::ids::WallTime;
+use headwater_core::ids::{NodeTime, WallTime};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -20,7 +20,7 @@ impl Principal {
             (_, token) => (None, token.as_ref().map(|token| token.signer)),
         };
         CredentialWatch {
-            key,
+            key: key.map(|id| (id, self.holder.created_at)),
             signer,
             auth: Arc::clone(&self.auth),
             revoked: key.map_or(&self.auth.revoked, |id| self.auth.key_revoked(id)).subscribe(),
@@ -33,8 +33,8 @@ impl Principal {
 #[derive(Debug)]
 pub(crate) struct CredentialWatch {
     auth: Arc<Auth>,
-    /// The API key that the credential depends on, if there is one.
-    key: Option<KeyId>,
+    /// The API key that the credential depends on, if there is one, and its creation time.
+    key: Option<(KeyId, Option<NodeTime>)>,
     /// The key that signed the JWT.
     signer: Option<Signer>,
     revoked: watch::Receiver<()>,

@@ -173,8 +173,9 @@ impl Jwt {
         let subject = subject.as_bytes().first_chunk().copied().map_or(0, u64::from_le_bytes);
         let token =
             Some(Issued { made_at, signer: known.signer, subject, subject_text, has_unfit_claim });
-        let holder =
-            Credential { hash: KeyHash([0; 32]), scopes, expires_at: Some(ends_at), token };
+        let hash = KeyHash([0; 32]);
+        let expires_at = Some(ends_at);
+        let holder = Credential { hash, scopes, expires_at, created_at: None, token };
         Ok(Verified::new(holder, header.kid.and_then(|id| position(keys, &id))))
     }
 

@@ -83,6 +83,21 @@ fn welch(times: &Times, slowest: f64) -> f64 {
 }
 
 #[test]
+fn a_later_copy_of_a_revoked_key_does_not_continue_its_responses() {
+    let auth = Arc::new(Auth::new(Rules::default(), Box::new(|_bucket| None), 0).unwrap());
+    let token = Token::random();
+    let wall = WallTime(1);
+    let key = |at| Some(token.key("", &Scopes::all(), None, Now::new(NodeTime(at), wall)));
+    auth.reload_one(token.id, || key(1));
+    let watch = auth.principal_of(token.reveal(), wall).unwrap().watch(wall);
+    auth.reload_one(token.id, || key(1));
+    assert!(!watch.is_over());
+    auth.reload_one(token.id, || None);
+    auth.reload_one(token.id, || key(2));
+    assert!(watch.is_over());
+}
+
+#[test]
 #[ignore = "a measurement, for an optimised build: docs/testing.md has the command"]
 fn refusal_timing_does_not_depend_on_the_secret() {
     let now = Now::new(NodeTime(1), WallTime(1));

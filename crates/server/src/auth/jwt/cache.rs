@@ -99,8 +99,9 @@ mod tests {
 
     fn token(expires_at: u64, named_key: Option<usize>) -> Verified {
         let (scopes, expires_at) = (Scopes::default(), Some(WallTime(expires_at)));
+        let hash = KeyHash([0; 32]);
         Verified::new(
-            Credential { hash: KeyHash([0; 32]), scopes, expires_at, token: None },
+            Credential { hash, scopes, expires_at, created_at: None, token: None },
             named_key,
         )
     }
