@@ -258,6 +258,9 @@ fn other_server(streams: &[(&str, &'static str)], headers: &'static str) -> Stri
         let response = match streams.iter().find(|(path, _)| path == asked) {
             None => not_found(),
             Some((_, "")) => answer("403 Forbidden", "", ""),
+            Some((_, html @ "<h1>Sign in")) => {
+                answer("200 OK", "Content-Type: text/html\r\n", html)
+            }
             Some((_, array)) => {
                 let body = if request.line.starts_with("HEAD") { "" } else { array };
                 page("application/json", &(array.len() - 1).to_string(), headers, body)
@@ -284,6 +287,8 @@ fn a_copy_is_continued_from_another_path_unless_that_is_another_stream() {
             let ran = import_first(&[(path, "[1,9]"), (ALICE, of_alice)], &[]);
             assert!(ran.fails_with(4).contains("another path"));
         }
+        let ran = import_first(&[(BOB, "[1,9]"), (ALICE, "<h1>Sign in")], &[]);
+        assert!(ran.fails_with(4).contains("another path"));
         target.create_json(&format!("{bucket}/own"), "[1,9]");
         target
             .run(&["import", &format!("{}/{bucket}/own", target.url), "--as", &name])

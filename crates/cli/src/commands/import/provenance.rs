@@ -64,7 +64,7 @@ fn is_other_stream(
     };
     match source.open_beside(&first_path) {
         Ok(_) => {}
-        Err(failure) if failure.is_missing() || failure.is_foreign() => return Ok(false),
+        Err(failure) if failure.is_missing() => return Ok(false),
         Err(_) => return Ok(known.is_beside(path)),
     }
     // Both paths can lead to one growing stream, so the first path is opened after this read.
