@@ -25,7 +25,8 @@ pub(crate) fn confirms(status: StatusCode, answer: StatusCode) -> bool {
     if answer.is_success() {
         return (status == StatusCode::NO_CONTENT) != (answer == StatusCode::NO_CONTENT);
     }
-    !answer.is_redirection()
+    // A gateway sends these, whatever is behind it.
+    !answer.is_redirection() && !matches!(answer.as_u16(), 408 | 429 | 502..=504)
 }
 
 /// A web page, or a page of messages in answer to a write.
@@ -38,6 +39,7 @@ pub(crate) fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
 /// The application has made the response, and would answer a probe in the same way.
 pub(crate) fn is_from_mock(headers: &HeaderMap) -> bool {
     let is_served = headers.contains_key(DATE) || headers.contains_key(ETAG);
-    !is_served
-        && (!headers.contains_key(CONTENT_TYPE) || headers.contains_key("stream-next-offset"))
+    // A fixed response of `HAProxy` has only its length.
+    let is_bare = !headers.contains_key(CONTENT_TYPE) && !headers.contains_key(CONTENT_LENGTH);
+    !is_served && (is_bare || headers.contains_key("stream-next-offset"))
 }

@@ -136,6 +136,27 @@ const withOwnJson = rewriting((headers) => ({
 }))
 
 if (PROGRAMS.includes(CLIENT)) {
+  scenarios["a proxy's fixed 200 without a date confirms no write"] = async (context) => {
+    const call = await context.client()
+    const { run } = await WRITES.close.prepare(context)
+    intercept(context.proxy, ANY_WRITE, ({ response }) => {
+      response.sendDate = false
+      response.writeHead(200, { ...CORS, "content-length": 0 }).end()
+    })
+    await assert.rejects(run(call), new RegExp(FOREIGN))
+  }
+
+  scenarios["a gateway's refusal of a probe confirms no write"] = async (context) => {
+    const call = await context.client()
+    for (const status of [429, 503]) {
+      const { run } = await WRITES.close.prepare(context)
+      const first = [respond("application/json", '{"ok":true}')]
+      const busy = ({ response }) => response.writeHead(status, CORS).end()
+      intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy)(exchange))
+      await assert.rejects(run(call), new RegExp(FOREIGN))
+    }
+  }
+
   scenarios["each write works if a proxy rewrites its status and body"] = async (context) => {
     await tryEachWrite(context, await context.client(), { fault: withOwnJson })
   }

@@ -10,6 +10,8 @@ import { type Fetch, type Init, Redirects } from "./redirects.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3
+/** A gateway sends these, whatever is behind it. */
+const INCONCLUSIVE = [408, 429, 502, 503, 504]
 const HEADER_OF_WRITE = /^(content|if|stream|producer)-/
 /** The JSON of acknowledgements, subscriptions, buckets and limits, which few callers need. */
 const OPTIONAL_RESULTS = ["next_wake", "lease_ttl_ms", "bucket_id"]
@@ -30,7 +32,7 @@ export async function isRewritten(response: Response, sent: Sent): Promise<boole
   const isEmpty = response.status === 204
   const methodAfterWrite = isEmpty ? "HEAD" : "POST"
   const answer = await probe(isRead ? "GET" : methodAfterWrite, sent).catch(() => undefined)
-  if (!answer) return false
+  if (!answer || INCONCLUSIVE.includes(answer.status)) return false
   return answer.ok ? isEmpty !== (answer.status === 204) : answer.status >= 400
 }
 

@@ -14,6 +14,8 @@ from .redirects import Redirects
 
 # Web frameworks also call an empty body or `OK` HTML.
 MIN_PAGE_BYTES = 3
+# A gateway sends these, whatever is behind it.
+INCONCLUSIVE = (408, 429, 502, 503, 504)
 HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
 
 
@@ -30,7 +32,7 @@ async def is_rewritten(transport: Transport, request: Prepared, response: Respon
         return False
     if answer.status < 300:
         return is_empty != (answer.status == 204)
-    return answer.status >= 400
+    return answer.status >= 400 and answer.status not in INCONCLUSIVE
 
 
 def _is_page(request: Prepared, response: Response) -> bool:
@@ -45,7 +47,9 @@ def _is_from_mock(response: Response) -> bool:
     headers = response.headers
     if "Date" in headers or "ETag" in headers:
         return False
-    return "Content-Type" not in headers or "Stream-Next-Offset" in headers
+    # A fixed response of HAProxy has only its length.
+    is_bare = "Content-Type" not in headers and "Content-Length" not in headers
+    return is_bare or "Stream-Next-Offset" in headers
 
 
 def _probe(request: Prepared, is_empty: bool) -> Prepared:
