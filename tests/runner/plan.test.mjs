@@ -51,7 +51,8 @@ test("the help has the processor time of each step of ./test all", () => {
 
 test("--without leaves out a step, but not one that another needs", () => {
   const words = ["--plan", "fmt", "deny", "--without=fmt", "--without=linters"]
-  assert.equal(execFileSync("./test", words, { encoding: "utf8" }), "linters\ndeny\n")
+  const env = { ...process.env, HEADWATER_BINARY: undefined }
+  assert.equal(execFileSync("./test", words, { encoding: "utf8", env }), "linters\ndeny\n")
 })
 
 test("a step gets the debug build, the release build or the given binary", () => {
