@@ -93,7 +93,14 @@ impl DescriptorLimits {
                 "few file descriptors: raise ulimit -n"
             );
         }
-        Ok(shares)
+        Ok(shares.with_idle_storage())
+    }
+
+    /// A standby keeps no data files open. Their descriptors make up for those that waiting
+    /// connections have taken from its connections to the owner.
+    fn with_idle_storage(self) -> Self {
+        let idle = usize::try_from(self.storage as u64 - STORAGE_MIN).unwrap_or(0);
+        Self { to_owner: self.to_owner + self.waiting.min(idle), ..self }
     }
 
     /// Gives connections to other clusters a third of what clients have and no share needs.
