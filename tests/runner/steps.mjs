@@ -90,7 +90,7 @@ const GROUPS = {
     },
     editors: {
       purpose: "installs Yjs, Loro and the official TypeScript client",
-      seconds: 19,
+      seconds: 13,
       run: "scripts/setup-tests.sh editing",
       paths: ["tests/editing/package"],
     },
@@ -159,7 +159,7 @@ const GROUPS = {
     },
     clippy: {
       purpose: "Clippy has no warning",
-      seconds: 280,
+      seconds: 340,
       run: "cargo clippy $WORKSPACE --all-targets -- -D warnings",
       paths: ["clippy.toml"],
       lints: [RUST],
@@ -210,7 +210,7 @@ const GROUPS = {
   timing: {
     conformance: {
       purpose: "the public conformance suite passes",
-      seconds: 53,
+      seconds: 38,
       run: CONFORMANCE,
       needs: ["debug", "suite"],
       paths: ["conformance/"],
@@ -219,7 +219,7 @@ const GROUPS = {
     },
     standbys: {
       purpose: "the suite passes on three nodes; its TTL tests allow for 500 ms",
-      seconds: 34,
+      seconds: 24,
       run: "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p conformance.py",
       needs: ["build", "suite", "minio"],
       programs: [MINIO],
@@ -232,8 +232,8 @@ const GROUPS = {
       seconds: 26,
       run: "tests/abuse/run --minutes 0.35 --idle 1500 --slow 300 --never 60",
       needs: ["build"],
-      paths: ["tests/abuse/", `${SERVER}/limits`, `${SERVER}/memory`],
-      except: [PROGRAM],
+      paths: ["tests/abuse/"],
+      except: [NOT_SERVER],
       load: "quiet",
     },
     cache: {
@@ -251,14 +251,8 @@ const GROUPS = {
       run: "tests/support/run tests/browsers",
       needs: ["debug", "minio"],
       programs: [MINIO],
-      paths: [
-        CLUSTER_HELPERS,
-        `${SERVER}/auth`,
-        "tests/browsers/",
-        `${SERVER}/cors`,
-        `${SERVER}/hosts`,
-      ],
-      except: [PROGRAM],
+      paths: [CLUSTER_HELPERS, "tests/browsers/"],
+      except: [NOT_SERVER],
       load: "quiet",
     },
     machine: {
@@ -266,18 +260,18 @@ const GROUPS = {
       seconds: 35,
       run: "tests/support/run tests/machine",
       needs: ["build"],
-      paths: ["tests/machine/", "crates/os/", `${SERVER}/memory`],
-      except: [PROGRAM],
+      paths: ["tests/machine/"],
+      except: [NOT_SERVER],
       load: "quiet",
     },
     aged: {
       purpose: "each operation works on a store that is a year old, on a disk and on MinIO",
-      seconds: 34,
+      seconds: 44,
       run: "unittest tests/aged",
       needs: ["build", "minio"],
       programs: ["faketime", MINIO],
-      paths: [/^crates\/(datadir|replication|storage)\/src\//, "tests/aged/", "bench/aged"],
-      except: [PROGRAM],
+      paths: ["tests/aged/", "bench/aged"],
+      except: [NOT_SERVER],
     },
     syscalls: {
       purpose: "a response follows its sync, also if system calls fail",
@@ -336,6 +330,7 @@ const GROUPS = {
       needs: ["debug", "typescript_package"],
       paths: [
         "tests/runtimes/",
+        `${SERVER}/http/access/`,
         "sdk/scenarios/tests/proxy.mjs",
         "sdk/typescript/tests/support.mjs",
       ],
@@ -359,7 +354,7 @@ const GROUPS = {
     },
     editing: {
       purpose: "recorded editing sessions converge despite snapshots, retention and kills",
-      seconds: 80,
+      seconds: 97,
       run: 'node tests/editing/run.mjs --binary "$HEADWATER_BINARY"',
       needs: ["debug", "editors", "typescript_package"],
       paths: ["tests/editing/", /^tests\/data\/.*\.gz$/],
@@ -368,7 +363,7 @@ const GROUPS = {
     },
     examples: {
       purpose: "the examples work in Chromium",
-      seconds: 150,
+      seconds: 99,
       run: 'examples/test "$@"',
       needs: ["debug", "typescript_package", "python_package"],
       paths: ["examples/"],
@@ -393,17 +388,12 @@ const GROUPS = {
     },
     console: {
       purpose: "the server has the current build of the console, and it works in Chromium",
-      seconds: 130,
+      seconds: 94,
       run: "console/test",
       needs: ["debug", "typescript_package", "console_libraries", "minio"],
       programs: [MINIO],
-      paths: [
-        "console/",
-        "crates/server/console/",
-        `${SERVER}/http/handlers/console`,
-        `${SERVER}/metrics/`,
-      ],
-      except: [PROGRAM],
+      paths: ["console/", "crates/server/console/"],
+      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     scenarios: {
@@ -411,14 +401,8 @@ const GROUPS = {
       seconds: 220,
       run: 'sdk/scenarios/test "$@"',
       needs: ["debug", "compile", "typescript_package", "console_libraries", "python_package"],
-      paths: [
-        "sdk/scenarios/",
-        DRIVERS,
-        "sdk/rust/src/",
-        "crates/cli/src/",
-        "crates/server/console/",
-      ],
-      except: [PROGRAM],
+      paths: ["sdk/scenarios/", DRIVERS, "sdk/rust/src/", "crates/server/console/"],
+      except: [NOT_SERVER],
       narrow: clientsOf,
       reads: ["sdk/typescript"],
     },
@@ -427,7 +411,7 @@ const GROUPS = {
   replication: {
     cluster: {
       purpose: "replicas, standbys and erasure work on an object store that fails",
-      seconds: 590,
+      seconds: 370,
       run: [
         "tests/stores/run minio tests/support/run --jobs 8 tests/cluster",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --rounds 8 \\`,
@@ -441,7 +425,7 @@ const GROUPS = {
     },
     split: {
       purpose: "a split keeps the state of its buckets on three stores, and clients lose nothing",
-      seconds: 200,
+      seconds: 74,
       run: [
         "tests/stores/run minio tests/support/run tests/split",
         "tests/stores/run azurite tests/support/run tests/split test_state.",
@@ -557,7 +541,7 @@ const GROUPS = {
     },
     released_rust: {
       purpose: "the Rust package passes the newest release's tests, and reads old data",
-      seconds: 60,
+      seconds: 43,
       run: ["need_history", UNOPTIMISED_TESTS, "sdk/rust/test-released"],
       needs: ["debug", "compile"],
       paths: [
@@ -566,7 +550,7 @@ const GROUPS = {
         "sdk/rust/test-released",
         "sdk/rust/tests/released/",
       ],
-      except: [PROGRAM],
+      except: [NOT_SERVER],
       writes: ["sdk/rust"],
       reads: ["target"],
     },
@@ -583,7 +567,7 @@ const GROUPS = {
     },
     stock: {
       purpose: "stock HTTP clients get each message, directly and behind four proxies",
-      seconds: 32,
+      seconds: 39,
       run: ["scripts/setup-tests.sh stock", "unittest tests/stock"],
       needs: ["debug", "python_libraries"],
       paths: ["tests/stock/", "tests/support/proxy.py", "tests/data/svelte"],
@@ -621,7 +605,7 @@ const GROUPS = {
         "tests/webhooks/",
         /^(sdk|crates)\/.*\/src\/.*(wake|subscription|webhook)/,
       ],
-      except: [PROGRAM],
+      except: [NOT_SERVER],
       load: "long",
       reads: ["sdk/python", "sdk/typescript"],
     },
@@ -657,7 +641,7 @@ const GROUPS = {
     },
     acme: {
       purpose: "certificates are issued and renewed",
-      seconds: 15,
+      seconds: 26,
       run: "tests/support/run tests/acme",
       needs: ["debug"],
       paths: ["tests/acme/"],
@@ -665,7 +649,7 @@ const GROUPS = {
     },
     tls: {
       purpose: "testssl.sh finds no weakness",
-      seconds: 68,
+      seconds: 47,
       run: "unittest tests/tls",
       needs: ["debug"],
       paths: ["tests/tls/", `${SERVER}/certificates`, `${SERVER}/net`],
@@ -673,7 +657,7 @@ const GROUPS = {
     },
     openapi: {
       purpose: "requests, responses and a generated client match the OpenAPI document",
-      seconds: 140,
+      seconds: 120,
       run: "tests/openapi/run && .venv/bin/python -m unittest discover -v -s tests/openapi",
       needs: ["debug", "python_libraries"],
       paths: ["tests/openapi/"],
