@@ -41,6 +41,8 @@ const PROGRAM = /^(crates\/(?!testing\/)[^/]+|sdk\/rust)\/(src\/|assets\/|build\
 /** The crates that `headwater serve` does not call. */
 const NOT_SERVER = /^(crates\/(bench|linearizability|torture)|sdk\/rust)\//
 const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
+/** A Rust test compares their versions with that of the binary. */
+const VERSIONED = /^(deploy\/.*\/Chart\.yaml|sdk\/\w+\/(pyproject\.toml|package\.json))$/
 const DRIVERS = /^sdk\/\w+\/tests\/(driver|operations)/
 /** What a step reads if it calls Cargo, which finds the tests that `released_rust` extracts. */
 const CARGO = ["target", "sdk/rust"]
@@ -304,7 +306,7 @@ const GROUPS = {
         "package.json",
         "sdk/scenarios/tests/proxy.mjs",
       ],
-      except: [PROGRAM],
+      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     sdk_python: {
@@ -349,7 +351,7 @@ const GROUPS = {
       ],
       needs: ["debug", "editors", "typescript_package"],
       paths: ["tests/editing/"],
-      except: [PROGRAM],
+      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     editing: {
@@ -358,7 +360,7 @@ const GROUPS = {
       run: 'node tests/editing/run.mjs --binary "$HEADWATER_BINARY"',
       needs: ["debug", "editors", "typescript_package"],
       paths: ["tests/editing/", /^tests\/data\/.*\.gz$/],
-      except: [PROGRAM],
+      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     examples: {
@@ -366,7 +368,7 @@ const GROUPS = {
       seconds: 99,
       run: 'examples/test "$@"',
       needs: ["debug", "typescript_package", "python_package"],
-      paths: ["examples/"],
+      paths: ["examples/", `${SERVER}/http/handlers/static_files`],
       except: [PROGRAM],
       narrow: exampleTestsOf,
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
@@ -463,6 +465,7 @@ const GROUPS = {
       programs: [MINIO],
       paths: [
         "crates/cli/tests/it/torture.rs",
+        "crates/torture/",
         "crates/testing/model/",
         CLUSTER_HELPERS,
         "tests/stores/",
@@ -480,7 +483,14 @@ const GROUPS = {
       seconds: 590,
       run: 'HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE -- "$@"',
       needs: ["compile"],
-      paths: ["crates/", "sdk/rust/", "bench/ceiling/", "tests/unit/", "tests/injection/cases"],
+      paths: [
+        "crates/",
+        "sdk/rust/",
+        "bench/ceiling/",
+        "tests/unit/",
+        "tests/injection/cases",
+        VERSIONED,
+      ],
       narrow: (causes) => causes.map(({ path, reader }) => (reader ? `module:${reader}` : path)),
       reads: CARGO,
     },
@@ -600,6 +610,7 @@ const GROUPS = {
       programs: [MINIO],
       paths: [
         DRIVERS,
+        "sdk/rust/src/",
         /^sdk\/scenarios\/tests\/(context|proxy)/,
         "tests/support/proxy.py",
         "tests/webhooks/",
@@ -824,6 +835,7 @@ const GROUPS = {
         'exit "$failed"',
       ],
       needs: ["debug", "typescript_package", "python_package"],
+      paths: ["sdk/python/test-released", "sdk/typescript/tests/released.mjs"],
       reads: ["sdk/typescript"],
     },
     older_rust: {
@@ -831,6 +843,7 @@ const GROUPS = {
       seconds: 47,
       run: ["need_history", UNOPTIMISED_TESTS, "sdk/rust/test-released --older"],
       needs: ["debug", "compile"],
+      paths: ["sdk/rust/test-released"],
       writes: ["sdk/rust"],
       reads: ["target"],
     },
