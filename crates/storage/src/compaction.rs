@@ -416,11 +416,14 @@ fn blame(error: Error) -> Result<Error> {
 }
 
 /// Removes segments that are not `named`: output of unfinished compactions, and replaced segments
-/// that were not removed. Segments that cannot be removed are left.
-pub(crate) fn remove_unnamed(disk: &dyn Disk, named: &[Segment]) {
-    for no in disk.list(DIR).unwrap_or_default().iter().filter_map(|name| parse_name(name)) {
+/// that were not removed. Returns false if any of them may be left.
+pub(crate) fn remove_unnamed(disk: &dyn Disk, named: &[Segment]) -> bool {
+    let Ok(names) = disk.list(DIR) else { return false };
+    let mut has_removed_all = true;
+    for no in names.iter().filter_map(|name| parse_name(name)) {
         if named.binary_search_by_key(&no, |segment| segment.no).is_err() {
-            drop(disk.remove(&path(no)));
+            has_removed_all &= disk.remove(&path(no)).is_ok();
         }
     }
+    has_removed_all
 }

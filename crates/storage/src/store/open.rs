@@ -61,7 +61,6 @@ impl Beginning {
         // If a file cannot be removed, upkeep reports it and tries again.
         drop(checkpoint::remove_unnamed(disk, manifest));
         drop(checkpoint::remove_unfinished(disk, manifest));
-        compaction::remove_unnamed(disk, &manifest.segments);
         Ok(())
     }
 }
@@ -178,6 +177,8 @@ impl<T: Send> Store<T> {
         let mut beginning = self.beginning.lock();
         if let Some(left) = &mut *beginning {
             left.run(&*self.disk, &self.location)?;
+            let has_removed_all = compaction::remove_unnamed(&*self.disk, &left.manifest.segments);
+            self.upkeep.lock().may_have_leftover_segments = !has_removed_all;
             self.mirror_files(&left.manifest);
             *beginning = None;
             self.health.set_waiting(false);

@@ -15,6 +15,7 @@ use crate::compaction::{Compaction, Plan};
 use crate::location::FileRef;
 
 /// The current manifest, and the last numbers in use.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct ManifestState {
     pub(super) manifest: Manifest,
     /// The number of the newest checkpoint file that was started.
@@ -25,6 +26,8 @@ pub(super) struct ManifestState {
     pub(super) is_settled: bool,
     /// Whether the files were listed that the start could not remove.
     pub(super) is_surveyed: bool,
+    /// Whether segments may be among them. All upkeep would wait for a listing of many segments.
+    pub(super) may_have_leftover_segments: bool,
     /// Whether that listing has failed, so that `leftover` may lack files.
     pub(super) lacks_leftover: bool,
     /// Unneeded files that could not be removed yet.
@@ -40,6 +43,7 @@ impl ManifestState {
             compacting,
             is_settled: true,
             is_surveyed: false,
+            may_have_leftover_segments: true,
             lacks_leftover: false,
             leftover: BTreeSet::new(),
         }

@@ -378,7 +378,11 @@ impl ManifestState {
     /// Finds files that no manifest names, and chooses higher numbers for new files.
     pub(super) fn find_leftover(&mut self, disk: &dyn Disk) -> Result<()> {
         let logs = numbers(disk, log_file::DIR, log_file::parse_name)?;
-        let segments = numbers(disk, segment::DIR, segment::parse_name)?;
+        let segments = if self.may_have_leftover_segments {
+            numbers(disk, segment::DIR, segment::parse_name)?
+        } else {
+            Vec::new()
+        };
         self.compacting.skip_to(segments.last().copied().unwrap_or(0));
         let checkpoints = checkpoint_numbers(disk)?;
         self.last_started = checkpoints.into_iter().fold(self.last_started, u64::max);

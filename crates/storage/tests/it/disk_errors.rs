@@ -149,6 +149,23 @@ fn a_purge_removes_a_leftover_file_that_the_start_could_not_list() {
     assert!(disk.list("segment").unwrap().is_empty());
 }
 
+#[test]
+fn upkeep_removes_a_leftover_segment_that_the_start_could_not_remove() {
+    let disk = MemDisk::new();
+    save(&Store::open(shared(&disk), small(), start(1), &mut Recorder::default()).unwrap());
+    disk.create(&headwater_format::segment::path(7)).unwrap();
+    let fails = AtomicBool::new(true);
+    let hooked = with_hook(&disk, move |call, path| {
+        let is_removal = call == Call::Remove && path.starts_with("segment");
+        let is_hit = is_removal && fails.swap(false, Ordering::Relaxed);
+        if is_hit { Err(io::Error::from_raw_os_error(INPUT_OUTPUT_ERROR)) } else { Ok(()) }
+    });
+    let store = Store::open(hooked, small(), start(2), &mut Recorder::default()).unwrap();
+    assert_eq!(disk.list("segment").unwrap().len(), 1);
+    upkeep(&store);
+    assert!(disk.list("segment").unwrap().is_empty());
+}
+
 /// Counts the entries that a scan finds despite errors.
 struct Salvage(usize);
 

@@ -52,6 +52,7 @@ fn written(stream_of: impl Fn(u64) -> StreamId) -> (MemDisk, Model) {
 struct Counts {
     segment_reads: AtomicU64,
     segment_bytes: AtomicU64,
+    segment_listings: AtomicU64,
     manifests: AtomicU64,
     now: AtomicU64,
 }
@@ -84,6 +85,7 @@ impl World {
                 Call::Write(len) if path.starts_with(segment::DIR) => {
                     add(&shared.segment_bytes, len as u64);
                 }
+                Call::List if path == segment::DIR => add(&shared.segment_listings, 1),
                 Call::Create if path == manifest::NEXT_PATH => add(&shared.manifests, 1),
                 _ => {}
             }
@@ -170,6 +172,18 @@ fn a_read_does_not_depend_on_the_older_segments_that_it_probes() {
 }
 
 #[test]
+fn upkeep_does_not_list_the_segments_again_after_a_start() {
+    let disk = AGED.0.copy();
+    let unnamed = segment::path(9_999);
+    disk.create(&unnamed).unwrap();
+    let world = World::open(disk, options());
+    upkeep(&world.store);
+    save(&world.store);
+    assert_eq!(take(&world.counts.segment_listings), 1);
+    assert!(world.disk.open(&unnamed).is_err());
+}
+
+#[test]
 fn log_files_are_compacted_while_a_survey_or_a_purge_reads_the_tables() {
     for begin in [TestStore::note_earlier_deletions, TestStore::begin_rewrite] {
         let world = World::open(AGED.0.copy(), Options { compact_bytes: 1, ..options() });
@@ -202,6 +216,17 @@ fn a_purge_of_many_segments_writes_few_manifests() {
     assert_eq!(take(&world.counts.manifests), 2);
     assert_eq!(world.disk.list(segment::DIR).unwrap().len(), 240);
     World::open(world.disk.copy(), options()).check_from(400);
+}
+
+#[test]
+fn a_purge_keeps_its_rewrites_through_a_restart() {
+    let world = World::aged();
+    world.store.begin_rewrite();
+    world.run_until(400, || world.counts.manifests.load(Ordering::Relaxed) > 0);
+    let restarted = World::open(world.disk.copy(), options());
+    assert_eq!(restarted.purge(400), [""; 0]);
+    assert_eq!(take(&restarted.counts.manifests), 1);
+    assert_eq!(restarted.segments().len(), 240);
 }
 
 #[test]
