@@ -58,6 +58,8 @@ pub(crate) struct Cluster {
     pub(crate) has_tried_to_register: SetOnce<()>,
     /// Held while a worker opens its uplink, so that only the first one gets all keys.
     pub(crate) joining: tokio::sync::Mutex<()>,
+    /// Held too once that worker has reached the owner. The others wait longer for this one.
+    pub(crate) welcoming: tokio::sync::Mutex<()>,
     /// Held by the worker that sends the next report of read bytes.
     pub(crate) reporting: tokio::sync::Mutex<()>,
     /// The owner's keys and buckets, while this node is a standby.
@@ -175,6 +177,7 @@ impl Cluster {
             registered,
             has_tried_to_register,
             joining,
+            welcoming: tokio::sync::Mutex::default(),
             reporting,
             access,
             client,

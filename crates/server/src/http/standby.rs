@@ -20,6 +20,7 @@ mod reads;
 mod response;
 mod serve;
 mod upload;
+mod welcome;
 
 use std::sync::{Arc, OnceLock};
 

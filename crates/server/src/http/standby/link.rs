@@ -24,6 +24,7 @@ use tokio::io::{AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
+use super::welcome::WelcomeTimeout;
 use super::{Standby, identity};
 use crate::cluster::{Claim, Role};
 use crate::http::uplink::{ClearTextLink, shared_settings};
@@ -37,8 +38,8 @@ pub(super) const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
 /// How long a worker waits while other ones open their uplinks.
 const TURN_WAIT: Duration = Duration::from_secs(1);
 
-/// How long the owner may take to answer the hello, with all keys and buckets.
-const WELCOME_TIMEOUT: Duration = Duration::from_secs(8);
+/// How long the owner may take to upgrade the connection, and to accept the hello.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// A busy worker writes once in this time, so that the owner gets batches. A quiet one may write
 /// this many times without a pause.
@@ -82,6 +83,7 @@ impl Standby {
         let _needed = AbortOnPanic::new("the uplink of a worker thread");
         let (cluster, mut last_refusal) = (&self.cluster, None);
         let (mut clear_text, wanted) = (None, &self.app.telemetry.worker().wanted_uplinks);
+        let mut welcome_timeout = WelcomeTimeout::new();
         wanted.rise();
         loop {
             let role = cluster.role();
@@ -95,7 +97,7 @@ impl Standby {
                 Role::Standby { claim, .. } if claim.is_of_source => (Link::Refused, Duration::MAX),
                 Role::Standby { claim, owner: Some(url) } if *url != cluster.url => {
                     let opened = tokio::select! {
-                        opened = self.open(url, *claim) => opened,
+                        opened = self.open(url, *claim, &mut welcome_timeout) => opened,
                         () = changed() => continue,
                     };
                     match opened {
@@ -155,44 +157,48 @@ impl Standby {
     }
 
     /// Opens an uplink. The inner error is the owner's reason for a refusal.
-    async fn open(&self, url: &NodeUrl, claim: Claim) -> io::Result<Result<Open, String>> {
+    async fn open(
+        &self,
+        url: &NodeUrl,
+        claim: Claim,
+        welcome_timeout: &mut WelcomeTimeout,
+    ) -> io::Result<Result<Open, String>> {
         let cluster = &self.cluster;
         if timeout(REGISTRATION_WAIT, cluster.registered.wait()).await.is_err() {
             return Ok(Err("this node cannot write to the store".into()));
         }
         let _in_turn = timeout(TURN_WAIT, cluster.joining.lock()).await;
         let mut connection = self.check_owner(url, claim).await?;
-        let welcome = async {
-            let Some((socket, protocol)) = identity::uplink(&mut connection, url).await? else {
-                return Ok(Err("the owner has another version, or a proxy is in between".into()));
-            };
-            let (reader, mut writer) = tokio::io::split(TokioIo::new(socket));
-            let hello = Hello {
-                member: cluster.member_id(),
-                proof: cluster.identity.proof_for(claim.owner),
-                settings: shared_settings(&self.app.config, protocol),
-                access: cluster.access.version(),
-            };
-            let info = StandbyInfo { uptime: cluster.uptime() };
-            writer.write_all(&protocol.encode_first(&hello, &info)?).await?;
-            writer.flush().await?;
-            let mut frames = FramedRead::new(reader, codec::frames(codec::TO_STANDBY_BYTES_MAX));
-            let frame = frames.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
-            let (welcome, info) = protocol.decode_first::<Welcome, OwnerInfo>(&frame)?;
-            let update = match welcome {
-                Ok(update) => update,
-                Err(reason) => return Ok(Err(format!("the owner has refused it: {reason}"))),
-            };
-            let (client, epoch) =
-                (Client::new(protocol, update.version.salt, Duration::ZERO), update.version.epoch);
-            // In version 1, the owner has compared the first root key.
-            let first =
-                || self.app.config.auth.iter().filter_map(|rules| Some(rules.root?.0)).collect();
-            let root_keys = info.map_or_else(first, |info| info.root_keys);
-            self.apply_access(update, &root_keys);
-            Ok(Ok(Open { client, frames, writer, epoch, root_keys, opened_at: Instant::now() }))
+        let _only_welcome = timeout(welcome_timeout.duration(), cluster.welcoming.lock()).await;
+        let upgrade = timeout(HELLO_TIMEOUT, identity::uplink(&mut connection, url));
+        let Some((socket, protocol)) = upgrade.await?? else {
+            return Ok(Err("the owner has another version, or a proxy is in between".into()));
         };
-        timeout(WELCOME_TIMEOUT, welcome).await?
+        let (reader, mut writer) = tokio::io::split(TokioIo::new(socket));
+        let hello = Hello {
+            member: cluster.member_id(),
+            proof: cluster.identity.proof_for(claim.owner),
+            settings: shared_settings(&self.app.config, protocol),
+            access: cluster.access.version(),
+        };
+        let info = StandbyInfo { uptime: cluster.uptime() };
+        timeout(HELLO_TIMEOUT, writer.write_all(&protocol.encode_first(&hello, &info)?)).await??;
+        timeout(HELLO_TIMEOUT, writer.flush()).await??;
+        let mut frames = FramedRead::new(reader, codec::frames(codec::TO_STANDBY_BYTES_MAX));
+        let frame = welcome_timeout.receive(&mut frames).await?;
+        let (welcome, info) = protocol.decode_first::<Welcome, OwnerInfo>(&frame)?;
+        let update = match welcome {
+            Ok(update) => update,
+            Err(reason) => return Ok(Err(format!("the owner has refused it: {reason}"))),
+        };
+        let (client, epoch) =
+            (Client::new(protocol, update.version.salt, Duration::ZERO), update.version.epoch);
+        // In version 1, the owner has compared the first root key.
+        let first =
+            || self.app.config.auth.iter().filter_map(|rules| Some(rules.root?.0)).collect();
+        let root_keys = info.map_or_else(first, |info| info.root_keys);
+        self.apply_access(update, &root_keys);
+        Ok(Ok(Open { client, frames, writer, epoch, root_keys, opened_at: Instant::now() }))
     }
 
     /// Runs an uplink until it fails, or another node has claimed the store.

@@ -60,7 +60,7 @@ pub(crate) async fn serve(
             let _counted = (proof == Proof::Token && !cluster.url.is_https)
                 .then(|| ClearTextLink::new(metrics));
             metrics.uplinks.rise();
-            let pump = Pump { session, frames, output, written: 0 };
+            let pump = Pump { session, frames, welcome_left: output.len(), output, written: 0 };
             let ended = run(app, cluster, successor, pump).await;
             metrics.uplinks.fall();
             ended
@@ -150,11 +150,16 @@ async fn run<T: AsyncRead + AsyncWrite + Unpin>(
                 cluster.successors.remove(&stopping);
             }
         }
+        let was_full = !pump.session.has_room();
+        let welcome_left = pump.welcome_left;
+        let sent = pump.poll_send(cx);
+        // A standby sends nothing until it has the whole welcome.
+        if pump.welcome_left < welcome_left {
+            silence.as_mut().reset(Instant::now() + SILENCE_MAX);
+        }
         if silence.as_mut().poll(cx).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
-        let was_full = !pump.session.has_room();
-        let sent = pump.poll_send(cx);
         if was_full && pump.session.has_room() {
             cx.waker().wake_by_ref();
         }
@@ -170,6 +175,8 @@ struct Pump<'a, T> {
     output: Vec<u8>,
     /// The bytes of `output` that are sent.
     written: usize,
+    /// The bytes of the welcome that are not sent.
+    welcome_left: usize,
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin> Pump<'_, T> {
@@ -206,7 +213,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Pump<'_, T> {
             }
             match ready!(socket.as_mut().poll_write(cx, &self.output[self.written..]))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                len => self.written += len,
+                len => {
+                    self.written += len;
+                    self.welcome_left = self.welcome_left.saturating_sub(len);
+                }
             }
             if self.written == self.output.len() {
                 self.written = 0;
