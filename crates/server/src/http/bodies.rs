@@ -11,6 +11,7 @@ use http::StatusCode;
 use tokio::time::{Instant, Sleep};
 
 use super::request::body::{Received, UNCOUNTED_BYTES};
+use super::request::body_copy::{BodyCopy, CopyFiles};
 use super::{Access, Failure, RequestBody};
 use crate::config::Config;
 use crate::limits::{Budget, Permit, Tenant};
@@ -18,12 +19,6 @@ use crate::limits::{Budget, Permit, Tenant};
 /// The number of bytes that count as progress of a body; its rest does too. Otherwise a client that
 /// sends a byte now and then would hold a connection and memory for ever.
 const PROGRESS_BYTES: u64 = 64 * 1024;
-
-/// The longest copy of a [`StreamedBody`] while no split is open, in bytes.
-const COPY_BYTES_MAX: usize = 8 << 20;
-
-/// The longest copy of a proxied body on a node that expects no split, in bytes.
-const PROXIED_COPY_BYTES_MAX: u64 = 4 << 20;
 
 /// A request body in memory, with its permit from the memory budget.
 pub(crate) struct BufferedBody {
@@ -90,16 +85,26 @@ pub(crate) struct Bodies {
     /// In bytes.
     budget: Arc<Budget>,
     access: Access,
+    pub(super) copy_files: Option<CopyFiles>,
 }
 
 impl Bodies {
     pub(super) fn new(config: &Arc<Config>, access: &Access) -> Self {
         let budget = Budget::new(config.body_bytes_in_flight_max);
-        Self { config: Arc::clone(config), budget, access: access.clone() }
+        Self {
+            config: Arc::clone(config),
+            budget,
+            access: access.clone(),
+            copy_files: CopyFiles::new(config),
+        }
     }
 
     pub(super) fn for_worker(&self, access: &Access) -> Self {
-        Self { budget: Arc::clone(&self.budget), ..Self::new(&self.config, access) }
+        Self {
+            budget: Arc::clone(&self.budget),
+            copy_files: self.copy_files.clone(),
+            ..Self::new(&self.config, access)
+        }
     }
 
     /// The memory that request bodies take, in bytes.
@@ -120,18 +125,6 @@ impl Bodies {
             SizeLimit { bytes, setting: Some("max-body-memory") }
         } else {
             limit
-        }
-    }
-
-    /// How long the copy of a proxied body may become, which allows a second attempt. A split
-    /// declines requests of any size. Long copies leave memory for the bodies that need it.
-    pub(crate) fn longest_copy(&self) -> u64 {
-        let store = &self.config.store;
-        let expects_split = store.split_from.is_some() || store.forward_moved;
-        if expects_split && self.memory() <= self.budget.max() / 2 {
-            self.config.longest_body().max(PROXIED_COPY_BYTES_MAX)
-        } else {
-            PROXIED_COPY_BYTES_MAX
         }
     }
 
@@ -304,39 +297,31 @@ impl<'a> BodyChunks<'a> {
 }
 
 /// A body that its handler does not keep in memory. If another cluster may need it after a split,
-/// it is copied as far as there is memory.
+/// it is copied.
 pub(crate) struct StreamedBody<'a> {
     chunks: BodyChunks<'a>,
-    copy: Option<(BytesMut, BodyMemory)>,
+    copy: Option<Box<BodyCopy>>,
 }
 
 impl<'a> StreamedBody<'a> {
     pub(crate) fn new(bodies: &'a Bodies, body: &'a mut RequestBody, limit: SizeLimit) -> Self {
-        let copy = body.is_kept().then(Default::default);
+        let copy = body.is_kept().then(Box::default);
         body.keep(None);
         Self { chunks: BodyChunks::new(bodies, body, limit), copy }
     }
 
     /// Like [`BodyChunks::next`].
-    pub(crate) async fn next(
-        &mut self,
-        is_split_open: impl FnOnce() -> bool,
-    ) -> Result<Option<Bytes>, Failure> {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         let next = self.chunks.next().await;
-        let Some((mut copy, mut memory)) = self.copy.take() else { return next };
-        let BodyChunks { bodies, body, limit, .. } = &mut self.chunks;
+        let Some(mut copy) = self.copy.take() else { return next };
+        let BodyChunks { bodies, body, .. } = &mut self.chunks;
         match &next {
             Ok(Some(piece)) => {
-                let len = copy.len() + piece.len();
-                if (len <= COPY_BYTES_MAX || is_split_open())
-                    && bodies.widen(&mut memory, body.tenant(), len, limit.bytes).is_ok()
-                {
-                    copy.extend_from_slice(piece);
-                    self.copy = Some((copy, memory));
-                }
+                copy.add(bodies, body.tenant(), piece).await;
+                self.copy = Some(copy);
             }
             Err(failure) if !failure.is_of_credential() => {}
-            Ok(None) | Err(_) => body.keep_copy(copy.freeze(), memory),
+            Ok(None) | Err(_) => body.keep_copy(copy),
         }
         next
     }

@@ -77,7 +77,7 @@ pub(crate) async fn publish(
         owner.engine.usage.refuse_snapshot(&metadata, len, publish.retain).map_or(Ok(()), Err)?;
     }
     let tenant = owner.handle.tenant(stream_ref.name.bucket_str());
-    let uploaded = store(owner, bodies, tenant, publish.content.clone(), body).await?;
+    let uploaded = store(owner, bodies, head, tenant, publish.content.clone(), body).await?;
     publish.blob = Some(uploaded.stored());
     let decided = decide(owner, head, &mut publish, TypedCommand::publish, metering).await;
     discard_unless_published(uploaded).await;
@@ -117,6 +117,7 @@ async fn decide<C: AsCommand>(
 async fn store(
     owner: &Owner,
     bodies: &Bodies,
+    head: &Parts,
     tenant: Tenant,
     content: ContentType,
     body: &mut RequestBody,
@@ -126,13 +127,14 @@ async fn store(
     let mut upload = blocking(move || SnapshotUpload::begin(&engine, blob, &content)).await?;
     let mut pieces = StreamedBody::new(bodies, body, bodies.longest_snapshot());
     let mut buffer = BytesMut::with_capacity(PIECE_BYTES);
-    let is_split_open = || owner.engine.placement().is_some_and(|known| known.open.is_some());
-    while let Some(piece) = pieces.next(is_split_open).await? {
+    while let Some(piece) = pieces.next().await? {
         buffer.extend_from_slice(&piece);
         if buffer.len() >= PIECE_BYTES {
             upload = write(upload, buffer.split().freeze()).await?;
         }
     }
+    // The object store must not get the snapshot of a bucket that has left meanwhile.
+    owner.handle.check_not_moved(head)?;
     let upload = write(upload, buffer.freeze()).await?;
     let thread = UPLOAD.thread(tenant).await;
     Ok(thread.run(move || upload.finish()).await??)

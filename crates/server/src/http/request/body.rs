@@ -15,14 +15,16 @@ use http_body::Body as _;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
+use super::body_copy::BodyCopy;
 use super::body_wake::hold_wake;
 use super::digest::DigestCheck;
+use super::put_back::{Part, PutBack};
 use super::unread::UnreadBody;
 use crate::auth::Principal;
 use crate::forwarded::X_FORWARDED_FOR;
 use crate::http::response::failure::BrokenBody;
 use crate::http::response::respond::Failure;
-use crate::limits::{Permit, Tenant};
+use crate::limits::Tenant;
 
 /// The first bytes of each body are not counted in the memory budget. Most bodies are not longer,
 /// and their number is limited by the number of requests.
@@ -60,7 +62,7 @@ pub(crate) struct RequestBody {
     principal: Option<Arc<Principal>>,
     /// Whom its memory is charged to.
     tenant: Tenant,
-    /// Set by [`Self::begin_attempt`].
+    /// Set by [`Self::begin_attempt`] and [`Self::put_back_part`].
     replay: Option<Box<Replay>>,
     /// Set by [`Self::expect_digest`].
     digest: Option<Box<DigestCheck>>,
@@ -71,8 +73,10 @@ pub(crate) struct RequestBody {
 struct Replay {
     /// What this attempt has read of the body. `None` if some of that is not at hand.
     read: Option<Bytes>,
-    /// Counts `read`, unless the handler does.
-    memory: Option<Permit>,
+    /// In place of `read`, if the handler does not keep the body in memory.
+    copy: Option<Box<BodyCopy>>,
+    /// What follows the early piece, before the rest from the connection.
+    put_back: PutBack,
     /// The incarnation that an attempt has bound the write to.
     incarnation: Option<StreamId>,
 }
@@ -188,10 +192,9 @@ impl RequestBody {
     }
 
     /// Like [`Self::keep`], for a copy with its own memory.
-    pub(crate) fn keep_copy(&mut self, copy: Bytes, memory: Option<Permit>) {
+    pub(crate) fn keep_copy(&mut self, copy: Box<BodyCopy>) {
         if let Some(replay) = &mut self.replay {
-            replay.read = Some(copy);
-            replay.memory = memory;
+            replay.copy = Some(copy);
         }
     }
 
@@ -202,14 +205,16 @@ impl RequestBody {
         }
     }
 
-    /// The bytes for [`Self::put_back`]. `None` if they were not kept.
+    /// The bytes for [`Self::put_back`]. `None` if they were not kept. A copy is put back at once.
     pub(crate) fn end_attempt(&mut self) -> Option<Bytes> {
         // The next attempt begins its own checks, and the owner checks a proxied body.
         self.digest = None;
         self.principal = None;
         let Some(replay) = &mut self.replay else { return Some(Bytes::new()) };
-        replay.memory = None;
-        replay.read.take()
+        match replay.copy.take() {
+            Some(mut copy) => copy.rewind(self).then(Bytes::new),
+            None => replay.read.take(),
+        }
     }
 
     /// The incarnation that an earlier attempt has bound the write to.
@@ -226,15 +231,24 @@ impl RequestBody {
     pub(crate) fn declared_len(&self) -> Option<u64> {
         match &self.source {
             Source::Empty => Some(0),
-            Source::Http1(body) => {
-                body.size_hint().exact().map(|rest| rest + self.buffered_len() as u64)
-            }
+            Source::Http1(body) => body
+                .size_hint()
+                .exact()
+                .map(|rest| rest + self.early_len() as u64 + self.put_back_len()),
             Source::Http2(source) => source.declared_len,
         }
     }
 
     /// The number of unread bytes that are in memory.
     pub(crate) fn buffered_len(&self) -> usize {
+        self.early_len() + self.replay.as_ref().map_or(0, |replay| replay.put_back.memory_len())
+    }
+
+    fn put_back_len(&self) -> u64 {
+        self.replay.as_ref().map_or(0, |replay| replay.put_back.len())
+    }
+
+    fn early_len(&self) -> usize {
         self.early.iter().flatten().next().map_or(0, Bytes::len)
     }
 
@@ -243,11 +257,16 @@ impl RequestBody {
         self.received
     }
 
-    /// Returns all bytes that were read so far, so that the body can be read again.
+    /// Returns the bytes that were read last, so that they can be read again.
     pub(crate) fn put_back(&mut self, bytes: Bytes) {
         if !bytes.is_empty() {
-            self.early = Some(Ok(bytes));
+            self.put_back_part(Part::Memory(bytes));
         }
+    }
+
+    /// Like [`Self::put_back`]. No early piece is left once something was read.
+    pub(super) fn put_back_part(&mut self, part: Part) {
+        self.replay.get_or_insert_default().put_back.prepend(part);
     }
 
     /// Whether the whole body was read.
@@ -257,7 +276,7 @@ impl RequestBody {
             Source::Http1(body) => body.is_end_stream(),
             Source::Http2(source) => source.stream.is_end_stream(),
         };
-        self.early.is_none() && (self.is_over || nothing_comes())
+        self.early.is_none() && (self.is_over || nothing_comes()) && self.put_back_len() == 0
     }
 
     /// The whole of a short body that arrived together with its head, as most do. `None` for a body
@@ -282,6 +301,11 @@ impl RequestBody {
     /// The next piece, or `None` at the end. Pieces are never empty.
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Received>> {
         if let Some(data) = self.early.take() {
+            return Poll::Ready(Some(data));
+        }
+        if let Some(replay) = &mut self.replay
+            && let Some(data) = ready!(replay.put_back.poll_next(cx))
+        {
             return Poll::Ready(Some(data));
         }
         loop {

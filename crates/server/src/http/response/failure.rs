@@ -42,6 +42,8 @@ pub(crate) enum BrokenBody {
     CutShort,
     /// The chunked or length framing is invalid.
     Framing,
+    /// The file with its copy for another attempt cannot be read.
+    CopyLost,
 }
 
 impl From<Refusal> for Failure {
@@ -236,6 +238,10 @@ impl Failure {
         let detail = match broken {
             BrokenBody::CutShort => "The connection ended before the body did.",
             BrokenBody::Framing => "The framing of the body is invalid.",
+            BrokenBody::CopyLost => {
+                let detail = "This node cannot read its copy of the body.";
+                return Self::unavailable("Disk error", detail).with_effect(Effect::NotApplied);
+            }
         };
         Self::problem(StatusCode::BAD_REQUEST, "BROKEN_BODY", "Incomplete request body", detail)
     }

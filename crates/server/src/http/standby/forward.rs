@@ -13,9 +13,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::Connection;
 use super::pool::{Permit, Pool};
-use super::upload::{self, BodyCopy, ClientWait};
+use super::upload::{self, ClientWait};
 use super::{client_address, headers, hold, response};
 use crate::cluster::{self, Claim, Cluster, Role};
+use crate::http::request::body_copy::BodyCopy;
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::{App, Failure, Reply, RequestBody, respond};
@@ -96,7 +97,7 @@ impl<'a> Held<'a> {
         let reader = app.access.admit_forwarded(head, is_live)?.map(Arc::new);
         body.charge_to(|| tenant);
         let copy = BodyCopy::counting(&app.bodies, body)?;
-        Ok(Self { body, copy, client_wait: ClientWait::NotBegun, tenant, reader })
+        Ok(Self { body, copy, client_wait: ClientWait::default(), tenant, reader })
     }
 
     /// Makes the body unread again. Returns false if that is not possible.
@@ -115,7 +116,7 @@ impl Forwarder<'_> {
         let mut held = Held {
             body,
             copy: BodyCopy::default(),
-            client_wait: ClientWait::NotBegun,
+            client_wait: ClientWait::default(),
             tenant,
             reader: reader.transpose()?,
         };
@@ -185,6 +186,7 @@ impl Forwarder<'_> {
         }
         let permit = self.pool.permit(held.tenant, self.is_live).map_err(Failed::Refused)?;
         let connection = self.connect(claim, owner).await?;
+        let given_up = self.given_up(claim, held.client_wait.clone());
         tokio::select! {
             biased;
             reply = self.exchange(connection, permit, owner, held) => {
@@ -193,7 +195,7 @@ impl Forwarder<'_> {
             failure = hold::cancelled(&self.app.shutdown, self.head), if self.is_live => {
                 Err(Failed::Refused(failure))
             }
-            reason = self.interrupted(claim) => Err(Failed::Unanswered(reason.into())),
+            reason = given_up => Err(Failed::Unanswered(reason.into())),
             () = sleep(self.app.config.response_max_duration) => {
                 Err(Failed::Unanswered("the owner has not answered in time".into()))
             }
@@ -251,6 +253,16 @@ impl Forwarder<'_> {
             reply.extensions_mut().insert(MovedTo(store));
         }
         response::declined(head, &reply).map_or(Ok(reply), |why| Err(Failed::Declined(why)))
+    }
+
+    /// Like [`Self::interrupted`]. The source of a finished split still answers, but it may need
+    /// the whole body for that.
+    async fn given_up(&self, claim: Claim, client_wait: ClientWait) -> &'static str {
+        let reason = self.interrupted(claim).await;
+        if claim.is_of_source && !self.is_live && self.cluster.role().source_claim().is_none() {
+            client_wait.over_for(self.app.config.store.timeout).await;
+        }
+        reason
     }
 
     /// Resolves when the owner of `claim` must not be waited for any longer, with the reason.

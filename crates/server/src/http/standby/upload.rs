@@ -10,15 +10,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http::{HeaderValue, Request, StatusCode, header};
 use http_body::Frame;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::http::bodies::{BodyChunks, BodyMemory, SizeLimit};
+use crate::http::bodies::{BodyChunks, SizeLimit};
+use crate::http::request::body_copy::BodyCopy;
 use crate::http::{Bodies, Failure, RequestBody};
-use crate::limits::Tenant;
 
 /// The body for the connection to the owner.
 pub(super) struct Upload {
@@ -36,59 +37,44 @@ pub(super) struct Uploader {
 }
 
 /// The last wait of an upload for its client.
-#[derive(Clone, Copy)]
-pub(super) enum ClientWait {
+#[derive(Clone, Default)]
+pub(super) struct ClientWait(Arc<Mutex<Wait>>);
+
+#[derive(Clone, Copy, Default)]
+enum Wait {
+    #[default]
     NotBegun,
     Open,
     EndedAt(Instant),
 }
 
 impl ClientWait {
+    fn get(&self) -> Wait {
+        *self.0.lock()
+    }
+
+    fn set(&self, wait: Wait) {
+        *self.0.lock() = wait;
+    }
+
     /// The time that the client has taken of the attempt that `began` then.
-    pub(super) fn since(self, began: Instant) -> Duration {
-        match self {
-            Self::NotBegun => Duration::ZERO,
-            Self::Open => began.elapsed(),
-            Self::EndedAt(end) => end.saturating_duration_since(began),
-        }
-    }
-}
-
-/// The part of a body that an attempt has read.
-#[derive(Default)]
-pub(super) struct BodyCopy {
-    bytes: BytesMut,
-    memory: BodyMemory,
-    /// The part was too long, or the memory for bodies was used up.
-    is_lost: bool,
-}
-
-impl BodyCopy {
-    fn add(&mut self, bodies: &Bodies, tenant: Tenant, piece: &[u8]) {
-        let len = self.bytes.len() + piece.len();
-        let limit = bodies.longest_copy();
-        let fits = !self.is_lost
-            && len as u64 <= limit
-            && bodies.widen(&mut self.memory, tenant, len, limit).is_ok();
-        if fits {
-            self.bytes.extend_from_slice(piece);
-        } else {
-            *self = Self { is_lost: true, ..Self::default() };
+    pub(super) fn since(&self, began: Instant) -> Duration {
+        match self.get() {
+            Wait::NotBegun => Duration::ZERO,
+            Wait::Open => began.elapsed(),
+            Wait::EndedAt(end) => end.saturating_duration_since(began),
         }
     }
 
-    /// Makes `body` unread again. Returns false if that is not possible.
-    pub(super) fn rewind(&mut self, body: &mut RequestBody) -> bool {
-        body.put_back(std::mem::take(&mut self.bytes).freeze());
-        !self.is_lost
-    }
-
-    /// An empty copy whose memory counts the part of `body` that was put back.
-    pub(super) fn counting(bodies: &Bodies, body: &RequestBody) -> Result<Self, Failure> {
-        let mut copy = Self::default();
-        let len = body.buffered_len();
-        bodies.widen(&mut copy.memory, body.tenant(), len, len as u64)?;
-        Ok(copy)
+    /// Resolves when the upload has not waited for its client for `time`.
+    pub(super) async fn over_for(&self, time: Duration) {
+        loop {
+            match self.get() {
+                Wait::Open => sleep(time).await,
+                Wait::EndedAt(end) if end.elapsed() < time => sleep_until(end + time).await,
+                Wait::EndedAt(_) | Wait::NotBegun => return,
+            }
+        }
     }
 }
 
@@ -123,17 +109,20 @@ impl Uploader {
         bodies: &Bodies,
         body: &mut RequestBody,
         copy: &mut BodyCopy,
-        client_wait: &mut ClientWait,
+        client_wait: &ClientWait,
     ) -> Result<(), Failure> {
+        client_wait.set(Wait::NotBegun);
         self.wanted.notified().await;
         let tenant = body.tenant();
         let mut chunks = BodyChunks::new(bodies, body, SizeLimit::fixed(u64::MAX));
         loop {
-            *client_wait = ClientWait::Open;
+            client_wait.set(Wait::Open);
             let piece = chunks.next().await?;
-            *client_wait = ClientWait::EndedAt(Instant::now());
+            client_wait.set(Wait::EndedAt(Instant::now()));
             let is_end = piece.is_none();
-            copy.add(bodies, tenant, piece.as_deref().unwrap_or_default());
+            if let Some(piece) = &piece {
+                copy.add(bodies, tenant, piece).await;
+            }
             if self.pieces.send(piece).await.is_err() || is_end {
                 return Ok(());
             }
@@ -171,11 +160,12 @@ mod tests {
 
     #[test]
     fn the_time_of_the_client_ends_with_its_last_piece() {
+        let since = |state, began| ClientWait(Arc::new(Mutex::new(state))).since(began);
         let second = Duration::from_secs(1);
         let began = Instant::now() - 2 * second;
-        assert_eq!(ClientWait::NotBegun.since(began), Duration::ZERO);
-        assert_eq!(ClientWait::EndedAt(began + second).since(began), second);
-        assert_eq!(ClientWait::EndedAt(began).since(began + second), Duration::ZERO);
-        assert!(ClientWait::Open.since(began) >= 2 * second);
+        assert_eq!(since(Wait::NotBegun, began), Duration::ZERO);
+        assert_eq!(since(Wait::EndedAt(began + second), began), second);
+        assert_eq!(since(Wait::EndedAt(began), began + second), Duration::ZERO);
+        assert!(since(Wait::Open, began) >= 2 * second);
     }
 }
