@@ -95,6 +95,11 @@ pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
         say(format_args!("warning: the earlier backup in {out} had damaged files: {files}"));
     }
     name_other_clusters(&saved.report.streams);
+    let placement = saved.report.streams.placement();
+    if saved.published && placement.is_some_and(|placement| !placement.moved.is_empty()) {
+        let out = args.out.display();
+        say(format_args!("warning: {out} keeps no earlier backup of the moved buckets"));
+    }
     verify::findings(&saved.report, args.json)?;
     let mut fields = copied(&saved.copied);
     fields.push(("streams", saved.report.streams.of_clients().count().into()));
