@@ -26,6 +26,9 @@ pub(crate) struct Comparison<'a> {
     /// The same for all other differences.
     different: BTreeMap<String, BTreeSet<&'a str>>,
     unknown: BTreeSet<&'a str>,
+    opens_audit_log: bool,
+    /// Whether one of the nodes has `--forward-moved`, which asks for the strict check.
+    is_strict: bool,
 }
 
 impl<'a> Comparison<'a> {
@@ -35,12 +38,15 @@ impl<'a> Comparison<'a> {
         buckets: &BTreeSet<BucketId>,
     ) -> Self {
         let own = published::values(config);
-        let mut comparison = Self::default();
+        let mut comparison = Self { is_strict: config.store.forward_moved, ..Self::default() };
         for RunningNode { url, settings } in nodes {
             let Some(settings) = settings else {
                 comparison.unknown.insert(url);
                 continue;
             };
+            comparison.is_strict |= Settings(settings).is_set(FORWARD_MOVED);
+            comparison.opens_audit_log |=
+                weaker::opens_audit_log(Settings(&own), Settings(settings));
             let weaker = weaker::settings(Settings(&own), Settings(settings), buckets);
             for name in Settings(&own).differences(Settings(settings)) {
                 if name != FORWARD_MOVED && !weaker.contains(&name) {
@@ -56,16 +62,16 @@ impl<'a> Comparison<'a> {
 
     /// Why the split needs the consent of the operator, as a clause.
     pub(crate) fn objection(&self) -> Option<String> {
-        let weaknesses = self.weaknesses()?;
+        let weaknesses = self.weaknesses().filter(|_| self.is_strict || self.opens_audit_log)?;
         Some(format!(
             "{weaknesses}; restart them with the settings of this cluster, or split with \
              --allow-weaker-access"
         ))
     }
 
-    /// One line for each difference.
+    /// One line for each difference that is no weakness.
     pub(crate) fn notes(&self) -> Vec<String> {
-        let mut notes = Vec::from_iter(self.weaknesses());
+        let mut notes = Vec::new();
         for (name, nodes) in &self.different {
             notes.push(format!("--{name} differs from that of this cluster at {}", list(nodes)));
         }
@@ -79,7 +85,8 @@ impl<'a> Comparison<'a> {
         notes
     }
 
-    fn weaknesses(&self) -> Option<String> {
+    /// How the target protects less, as a clause.
+    pub(crate) fn weaknesses(&self) -> Option<String> {
         let describe = |(name, nodes)| format!("--{name} differs at {}", list(nodes));
         let all: Vec<_> = self.weaker.iter().map(describe).collect();
         (!all.is_empty()).then(|| {

@@ -30,10 +30,17 @@ pub(super) fn start(engine: &Arc<Engine>, service: Arc<Service>) {
 }
 
 fn check_nodes(config: &Config, target: &Target, split: &Split) -> Result<(), Error> {
-    match Comparison::new(config, &target.running_nodes()?, &split.buckets).objection() {
-        Some(objection) if !target.allows_weaker_access()? => Err(Error::format("", objection)),
-        _ => Ok(()),
+    let nodes = target.running_nodes()?;
+    let comparison = Comparison::new(config, &nodes, &split.buckets);
+    if let Some(objection) = comparison.objection()
+        && !target.allows_weaker_access()?
+    {
+        return Err(Error::format("", objection));
     }
+    if let Some(weaknesses) = comparison.weaknesses() {
+        tracing::warn!("the split goes on, although {weaknesses}");
+    }
+    Ok(())
 }
 
 async fn drive(mut driver: SplitDriver, engine: &Engine, service: &Service) {

@@ -59,7 +59,7 @@ fn compare<'a>(source: &str, nodes: &'a [RunningNode]) -> Comparison<'a> {
 }
 
 #[test]
-fn a_target_that_admits_more_is_refused_and_one_that_admits_less_is_noted() {
+fn a_target_that_admits_more_is_reported_and_one_that_admits_less_is_noted() {
     for (strict, weak, setting) in [
         ("auth", "", "auth"),
         ("keys=k", "", "auth"),
@@ -85,7 +85,29 @@ fn a_target_that_admits_more_is_refused_and_one_that_admits_less_is_noted() {
         let weaker: Vec<_> = compare(strict, &[node(weak)]).weaker.into_keys().collect();
         assert_eq!(weaker, [setting], "{strict} to {weak}");
         assert_is_only_noted(weak, strict, setting);
+        assert_eq!(compare(weak, &[node(weak)]).weaknesses(), None);
         assert_eq!(compare(weak, &[node(weak)]).notes(), [""; 0]);
+    }
+}
+
+#[test]
+fn without_forwarding_only_a_target_that_opens_the_audit_log_is_refused() {
+    let is_refused =
+        |source: &str, target: &str| compare(source, &[node(target)]).objection().is_some();
+    for (source, target, opens_audit_log) in [
+        ("auth", "", true),
+        ("auth", "anonymous=*:admin", true),
+        ("claim=none", "keys=k", true),
+        ("claim=none", "claim=scope", false),
+        ("auth", "anonymous=*:read", false),
+        ("auth", "anonymous=acme:admin", false),
+        ("auth", "keys=k", false),
+        ("aud=a iss=a require=a=1", "aud=b iss=b", false),
+        ("host=a.example cors=*=https://a.example", "", false),
+    ] {
+        assert_eq!(is_refused(source, target), opens_audit_log, "{source} to {target}");
+        assert!(is_refused(&format!("{source} forward"), target), "{source} to {target}");
+        assert!(is_refused(source, &format!("{target} forward")), "{source} to {target}");
     }
 }
 
@@ -112,7 +134,7 @@ fn a_difference_that_opens_no_moving_bucket_is_only_noted() {
 fn assert_is_only_noted(source: &str, target: &str, setting: &str) {
     let nodes = [node(target)];
     let comparison = compare(source, &nodes);
-    assert_eq!(comparison.objection(), None, "{source} to {target}");
+    assert_eq!(comparison.weaknesses(), None, "{source} to {target}");
     let note = format!("--{setting} differs from that of this cluster at http://new");
     assert_eq!(comparison.notes(), [note]);
 }

@@ -132,6 +132,9 @@ fn print_notes(response: &Value) {
     for note in response["notes"].as_array().into_iter().flatten() {
         say(format_args!("note: {}", cell(note)));
     }
+    if let Some(warning) = response.get("warning") {
+        say(format_args!("warning: {}", cell(warning)));
+    }
 }
 
 /// Returns false if no split is open.

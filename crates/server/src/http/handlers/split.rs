@@ -49,7 +49,26 @@ struct Request {
 struct Checked {
     split: Split,
     new_nodes: Vec<RunningNode>,
+    remarks: Remarks,
+}
+
+/// What the operator should know of the settings of the nodes.
+#[derive(Default)]
+struct Remarks {
     notes: Vec<String>,
+    warning: Option<String>,
+}
+
+impl Remarks {
+    fn add_to(self, mut response: Value) -> Value {
+        if !self.notes.is_empty() {
+            response["notes"] = self.notes.into();
+        }
+        if let Some(warning) = self.warning {
+            response["warning"] = warning.into();
+        }
+        response
+    }
 }
 
 /// `GET /-/split`.
@@ -91,18 +110,18 @@ pub(crate) async fn begin(owner: &Owner, mut call: Call<'_>) -> HandlerResult {
         if is_copying && request.allows_weaker_access {
             blocking::upload(move || record_consent(&engine, &request)).await??;
         }
-        return accepted(owner, &call.app.config, Vec::new()).await;
+        return accepted(owner, &call.app.config, Remarks::default()).await;
     }
     let recorded = RecordedRequest::shared(call.head);
     let begin = blocking::upload(move || {
-        let Checked { split, notes, .. } = check(&engine, &request)?;
+        let Checked { split, remarks, .. } = check(&engine, &request)?;
         record_consent(&engine, &request)?;
         let recording = recorded.as_deref().and_then(RecordedRequest::recording);
-        Ok::<_, Failure>((engine.begin_split(split, recording)?, notes))
+        Ok::<_, Failure>((engine.begin_split(split, recording)?, remarks))
     });
-    let (begun, notes) = begin.await??;
+    let (begun, remarks) = begin.await??;
     begun.wait().await??;
-    accepted(owner, &call.app.config, notes).await
+    accepted(owner, &call.app.config, remarks).await
 }
 
 /// `POST /-/split/plan`.
@@ -113,10 +132,11 @@ pub(crate) async fn plan(owner: &Owner, mut call: Call<'_>) -> HandlerResult {
     let checked = blocking::upload(move || {
         let mut checked = check(&engine, &request)?;
         let old_nodes = engine.nodes_of(&request.split.source, &objects::connect)?;
-        checked.notes.extend(note_on_forwarding(old_nodes.iter().chain(&checked.new_nodes)));
+        let note = note_on_forwarding(old_nodes.iter().chain(&checked.new_nodes));
+        checked.remarks.notes.extend(note);
         Ok::<_, Refusal>(checked)
     });
-    let Checked { split, notes, .. } = checked.await??;
+    let Checked { split, remarks, .. } = checked.await??;
     let plan = owner.scan("", move |engine| engine.plan_split(&split)).await?;
     let SplitPlan { objects, bytes, streams, shared_keys, forks } = plan;
     let plan = json!({
@@ -125,25 +145,22 @@ pub(crate) async fn plan(owner: &Owner, mut call: Call<'_>) -> HandlerResult {
         "streams": streams,
         "shared_keys": shared_keys.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "forks": forks,
-        "notes": notes,
+        "notes": [],
     });
     owner.engine.log.after_whole_log(Ok(())).wait().await??;
-    Ok(respond::json(StatusCode::OK, &plan))
+    Ok(respond::json(StatusCode::OK, &remarks.add_to(plan)))
 }
 
 /// `DELETE /-/split`.
 pub(crate) async fn cancel(owner: &Owner, call: Call<'_>) -> HandlerResult {
     owner.engine.step_split(SplitStep::Cancel, owner.recording(call.head))?.wait().await??;
-    accepted(owner, &call.app.config, Vec::new()).await
+    accepted(owner, &call.app.config, Remarks::default()).await
 }
 
 /// The status, with 202 while a split is open.
-async fn accepted(owner: &Owner, config: &Config, notes: Vec<String>) -> HandlerResult {
+async fn accepted(owner: &Owner, config: &Config, remarks: Remarks) -> HandlerResult {
     let is_open = owner.engine.open_split().is_some();
-    let mut status = describe(owner, config).await?;
-    if !notes.is_empty() {
-        status["notes"] = notes.into();
-    }
+    let status = remarks.add_to(describe(owner, config).await?);
     Ok(respond::json(if is_open { StatusCode::ACCEPTED } else { StatusCode::OK }, &status))
 }
 
@@ -185,14 +202,14 @@ fn check(engine: &Engine, request: &Request) -> Result<Checked, Refusal> {
     if let Some(objection) = comparison.objection().filter(|_| !request.allows_weaker_access) {
         return Err(Refusal::split(objection));
     }
-    let notes = comparison.notes();
+    let remarks = Remarks { notes: comparison.notes(), warning: comparison.weaknesses() };
     let probe = || {
         let (from, to) = (objects::connect(source)?, objects::connect(target)?);
         objects::probe_copy(&*from, &*to, target, random::id())
     };
     let cannot_copy = |error| Refusal::split(format!("the store cannot copy to {target}: {error}"));
     probe().map_err(cannot_copy)?;
-    Ok(Checked { split, new_nodes, notes })
+    Ok(Checked { split, new_nodes, remarks })
 }
 
 fn record_consent(engine: &Engine, request: &Request) -> Result<(), Refusal> {

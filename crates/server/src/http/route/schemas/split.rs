@@ -34,6 +34,7 @@ pub(crate) const STATUS: Schema = object(
         required("other_buckets_in", TEXT_OR_NULL)
             .about("The source, if a split has made this one."),
         optional("notes", List(&Text)).about("When a split begins: how the new nodes differ."),
+        optional("warning", Text).about("When a split begins: how the new nodes protect less."),
     ]],
 );
 
@@ -46,5 +47,6 @@ pub(crate) const PLAN: Schema = object(
         required("shared_keys", List(&Text)).about("The ids of keys with scopes on both sides."),
         required("forks", Count).about("The forks whose sources are on the other side."),
         required("notes", List(&Text)).about("Settings of nodes that the operator should check."),
+        optional("warning", Text).about("How the new nodes protect less."),
     ]],
 );
