@@ -118,7 +118,8 @@ class Server:
                 stderr=log,
                 text=True,
                 env={**kept, **self.environment},
-                preexec_fn=self._prepare,
+                # Without this function, Python starts the server without a copy of itself.
+                preexec_fn=self._prepare if self.open_files or self.group else None,
                 pass_fds=kept_open,
             )
         self.pid = self.process.pid
