@@ -4,6 +4,7 @@ with stores.moto() as store:
     subprocess.run([program, store.url], env=store.environ())
 """
 
+import atexit
 import base64
 import hmac
 import json
@@ -12,6 +13,7 @@ import re
 import shutil
 import socket
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -173,7 +175,7 @@ def seaweedfs() -> Iterator[Store]:
         (processes.folder / "s3.json").write_text(json.dumps({"identities": identities}))
         servers = ("master", "volume", "filer", "s3")
         names = [f"{server}.{port}" for server in servers for port in ("port", "port.grpc")]
-        ports = dict(zip(names, _free_ports(len(names)), strict=True))
+        ports = {name: _free_port() for name in names}
         for server in servers:
             # No flag moves these sockets.
             left = Path(f"/tmp/seaweedfs-{server}-grpc-{ports[f'{server}.port.grpc']}.sock")
@@ -274,13 +276,16 @@ def _require(*programs: str | Path) -> None:
 
 
 def _free_port() -> int:
-    return _free_ports(1)[0]
-
-
-def _free_ports(count: int) -> list[int]:
-    with ExitStack() as stack:
-        listeners = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(count)]
-        return [int(listener.getsockname()[1]) for listener in listeners]
+    """A port for a listener with SO_REUSEADDR. Linux assigns it to no other socket meanwhile."""
+    reservation = socket.socket()
+    atexit.register(reservation.close)
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind((HOST, 0))
+    port: int = reservation.getsockname()[1]
+    if sys.platform != "linux":
+        # Other systems would refuse the store too.
+        reservation.close()
+    return port
 
 
 def _is_listening(port: int) -> bool:
