@@ -28,6 +28,8 @@ from server import BINARY, Server, eventually, temporary_folder  # noqa: E402
 GUARD_SECONDS = 120
 #: With the default of 10 s, a request on a busy machine could get 503.
 STORE_TIMEOUT = {"HEADWATER_STORE_TIMEOUT": "1m"}
+#: For a test that waits for the timeout, while its other requests have to succeed.
+REACHABLE_TIMEOUT = ("--store-timeout", "5s")
 #: The races of a first start test the store, with 640 requests. `torture` and the guides run them.
 NO_RACES = {"HEADWATER_TEST_NO_RACES": "1"}
 USAGE, UNAVAILABLE, DAMAGED, EXCEPT_DAMAGED = 2, 6, 7, 8

@@ -84,8 +84,13 @@ class Bootstraps(ClusterTest):
         self.assertEqual((served(standby), proxied(standby)), (2, 2))
         # A standby reports its last reads before it stops.
         self.assertEqual(standby.stop(), 0)
-        usage = json.loads(self.expect(200, owner, "GET", "/-/usage/demo").body)
-        self.assertEqual(usage["read_bytes"], 4 * len(snapshot) + 2 * len(update))
+
+        def read_bytes():
+            return json.loads(self.expect(200, owner, "GET", "/-/usage/demo").body)["read_bytes"]
+
+        expected = 4 * len(snapshot) + 2 * len(update)
+        wait_until("the last report", lambda: read_bytes() >= expected)
+        self.assertEqual(read_bytes(), expected)
 
     def test_an_owner_of_version_2_sends_the_snapshot_itself(self):
         relay = Relay(self, replace=(b"headwater-uplink/[34]", b"headwater-uplink/0"))

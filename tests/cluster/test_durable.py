@@ -12,6 +12,7 @@ import time
 from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
 from nodes import (
     GUARD_SECONDS,
+    REACHABLE_TIMEOUT,
     is_ready,
     metric,
     paused,
@@ -56,7 +57,7 @@ class Durable(ClusterTest):
     def test_without_its_store_the_owner_acknowledges_and_shows_nothing(self):
         gateway = self.gateway()
         waits = ["--long-poll-timeout", "10m", "--sse-max-duration", "10m"]
-        node = self.durable("a", "--store-timeout", "2s", *waits, gateway=gateway)
+        node = self.durable("a", *REACHABLE_TIMEOUT, *waits, gateway=gateway)
         for path in ["/demo/a", "/demo/idle"]:
             self.assertEqual(node.ask("PUT", path, b"").status, 201)
 
@@ -118,8 +119,8 @@ class Durable(ClusterTest):
 
     def test_a_key_loses_its_rights_though_the_delete_has_timed_out(self):
         gateway, root_key = self.gateway(), "k" * 32
-        node = self.durable("a", "--auth", "--root-key", root_key, "--store-timeout", "2s",
-                            gateway=gateway)
+        flags = ("--auth", "--root-key", root_key, *REACHABLE_TIMEOUT)
+        node = self.durable("a", *flags, gateway=gateway)
         root = {"Authorization": f"Bearer {root_key}", "Content-Type": "application/json"}
         revoked, orphaned = (
             json.loads(node.ask("POST", "/-/keys", json.dumps({"scopes": [scope]}), root).body)

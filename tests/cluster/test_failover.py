@@ -67,7 +67,10 @@ class Failover(ClusterTest):
         self.assertEqual(metric(standby, "headwater_cluster_epoch"), 1)
 
     def test_the_owner_names_the_standby_that_has_started_last_unless_that_stops(self):
-        owner, older, newer = self.cluster(put_seconds=0)
+        # A slow admission makes a standby look younger, so each joins before the next one starts.
+        owner, older = self.cluster(standbys=1, put_seconds=0)
+        newer = self.node("newer")
+        wait_for_uplinks(newer)
         stopping = self.node("stopping", "--shutdown-delay", "1h")
         wait_for_uplinks(stopping)
         self.assertEqual(readiness(stopping, "?role=any")["status"], "standby")

@@ -5,7 +5,7 @@ import random
 import subprocess
 import threading
 
-from nodes import GUARD_SECONDS, is_ready, wait_until
+from nodes import GUARD_SECONDS, REACHABLE_TIMEOUT, is_ready, wait_until
 from server import BINARY
 from uplinks import ClusterTest
 
@@ -77,7 +77,7 @@ class ManyStreams(ClusterTest):
         for name in ["cold", "other"]:
             data = json.dumps(random.randbytes(1_000_000).hex()).encode()
             self.assertEqual(node.ask("PUT", f"/demo/{name}", data, JSON).status, 201)
-        self.evict(node, 4_000_000, "--store-timeout", "3s")
+        self.evict(node, 4_000_000, *REACHABLE_TIMEOUT)
 
         def hold_downloads(method, path):
             if method == "GET" and ("/file/" in path or "/segment/" in path):

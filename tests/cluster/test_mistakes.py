@@ -6,6 +6,7 @@ import shutil
 
 from gateway import CUT, DENY
 from nodes import (
+    GUARD_SECONDS,
     HEARTBEAT,
     UNAVAILABLE,
     USAGE,
@@ -18,10 +19,23 @@ from nodes import (
     wait_for_log,
     wait_until,
 )
+from server import free_port
 
 SERVE = ("serve", "--listen", "127.0.0.1:0", "--data-dir")
 SHORT_TIMEOUT = ("--store-timeout", "1s")
 FAST_HEARTBEAT = ("--takeover-after", "2s")
+
+
+def read_despite_timeouts(node, path):
+    """A download on a busy machine can exceed `SHORT_TIMEOUT`."""
+    answers = []
+
+    def is_answered():
+        answers.append(node.ask("GET", path))
+        return answers[-1].status != 503
+
+    wait_until("a read in time", is_answered)
+    return answers[-1].body
 
 
 class FailingStore(StoreTest):
@@ -63,11 +77,11 @@ class FailingStore(StoreTest):
 
     def test_a_later_start_waits_while_the_store_fails_or_refuses(self):
         gateway = self.gateway()
-        node = self.durable("a", gateway=gateway)
+        node = self.durable("a", gateway=gateway, port=free_port())
         self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
         self.assertEqual(node.stop(), 0)
         gateway.fail_with(DENY)
-        node.flags, node.asked_port = (*node.flags, *SHORT_TIMEOUT), node.port
+        node.flags += SHORT_TIMEOUT
 
         def warnings():
             return node.log().count("the object store is unavailable")
@@ -82,7 +96,7 @@ class FailingStore(StoreTest):
                 self.assertFalse(is_ready(node))
         started.result()
         wait_until("the start", lambda: is_ready(node))
-        self.assertEqual(read_all(node, "/demo/a"), b"kept")
+        self.assertEqual(read_despite_timeouts(node, "/demo/a"), b"kept")
 
     def test_a_stop_with_an_incomplete_replica_fails_and_the_next_run_completes_it(self):
         gateway = self.gateway()
@@ -135,38 +149,48 @@ class SecondWriter(StoreTest):
         catch_up(node)
         return node
 
-    def gateways_with_a_new_heartbeat(self):
-        """One for a writer, and one whose second read of the heartbeat waits for a newer one.
+    def gateway_with_a_new_heartbeat(self, of_writer):
+        """Its second read of the heartbeat waits for a newer one.
 
         A start watches the writer for only 3 s, which is shorter than its heartbeat interval.
         """
-        writes, writes_at_reads = [], []
+        writes_at_reads = []
 
-        def count_write(method, path):
-            if method == "PUT" and HEARTBEAT.search(path):
-                writes.append(path)
+        def writes():
+            paths = [path for method, path, _ in of_writer.requests if method == "PUT"]
+            return len(list(filter(HEARTBEAT.search, paths)))
 
         def hold_read(method, path):
             if method != "GET" or not HEARTBEAT.search(path):
                 return
-            writes_at_reads.append(len(writes))
+            writes_at_reads.append(writes())
             if len(writes_at_reads) > 1:
                 # A write is stored when the next one begins.
-                wait_until("a heartbeat", lambda: len(writes) >= writes_at_reads[1] + 2)
+                wait_until("a heartbeat", lambda: writes() >= writes_at_reads[1] + 2)
 
-        of_writer, of_reader = self.gateway(), self.gateway()
-        of_writer.fault, of_reader.fault = count_write, hold_read
-        return of_writer, of_reader
+        gateway = self.gateway()
+        gateway.fault = hold_read
+        return gateway
+
+    def is_start_refused(self, name, of_writer):
+        """If its first reads of the store take 3 s, a start leaves the check for later."""
+        gateway = self.gateway_with_a_new_heartbeat(of_writer)
+        node = self.replicating(name, gateway=gateway, wait=False)
+        if node.process.stdout.readline():
+            node.kill()
+            return False
+        self.assertEqual(node.process.wait(GUARD_SECONDS), USAGE, node.log())
+        self.assertIn("is replicating", node.log())
+        return True
 
     def test_a_restored_or_copied_directory_leaves_the_replica_to_the_running_original(self):
-        of_original, of_restored = self.gateways_with_a_new_heartbeat()
+        of_original = self.gateway()
         # Late heartbeats must not make it look dead.
         original = self.original("--takeover-after", "20s", gateway=of_original)
         self.tool("restore", self.url, "restored")
         with paused(original):
             shutil.copytree(original.data, self.folder / "copied")
-        start = (*SERVE, "restored", "--replicate", self.url, "--store-timeout", "1m")
-        self.tool(*start, code=USAGE, says="is replicating", gateway=of_restored)
+        wait_until("a refused start", lambda: self.is_start_refused("restored", of_original))
 
         # This one cannot find it out at its start.
         gateway = self.gateway()

@@ -2,20 +2,26 @@
 
 import json
 import os
+import select
 import threading
 
 from nodes import GUARD_SECONDS, SMALL_FILES, is_ready, metric, readiness, wait_for_log, wait_until
-from uplinks import JSON, ClusterTest, wait_for_uplinks
+from uplinks import JSON, ClusterTest, finish, wait_for_uplinks
 
 PREPARED = "headwater_standby_prepared"
 COLD = "headwater_standby_cold"
 CONTINUED = "continued the prepared state"
 NAMED = "names this node as its successor"
+WAIT_IS_OVER = "stopping before the successor is ready"
 MIB = 1 << 20
 
 
 def is_prepared(standby):
     return metric(standby, PREPARED) == 1
+
+
+def has_response(connection):
+    return bool(select.select([connection.sock], [], [], 0)[0])
 
 
 def downloads(gateway, folder):
@@ -32,7 +38,7 @@ class PreparedStandbys(ClusterTest):
         self.expect(200, node, "POST", "/-/append/demo", json.dumps({"appends": appends}), JSON)
 
     def long_log(self, owner):
-        """More than a recovery reads unnoticed."""
+        """More than a recovery reads unnoticed. An owner compacts it after 10 s without writes."""
         self.expect(201, owner, "PUT", "/demo/long", b"")
         for _ in range(3):
             self.expect(204, owner, "POST", "/demo/long", os.urandom(3 * MIB))
@@ -80,9 +86,8 @@ class PreparedStandbys(ClusterTest):
         wait_for_uplinks(prepared)
         wait_for_uplinks(cold)
         self.create(owner, 0, 1)
-        self.long_log(owner)
-        self.expect(204, owner, "DELETE", "/demo/long")
         wait_until("the preparation", lambda: is_prepared(prepared))
+        self.long_log(owner)
         self.assertEqual(owner.stop(), 0)
         wait_for_log(prepared, NAMED)
         self.assertNotIn(NAMED, cold.log())
@@ -100,7 +105,7 @@ class PreparedStandbys(ClusterTest):
     def test_a_stopping_owner_serves_until_its_successor_is_prepared(self):
         owner, gateway, may_load = self.node("owner"), self.gateway(), threading.Event()
         self.addCleanup(may_load.set)
-        self.long_log(owner)
+        wait_until("a version to load", lambda: self.status()["manifest_version"] > 0)
 
         def hold_up_the_load(_method, path):
             if "/body/" in path:
@@ -110,9 +115,13 @@ class PreparedStandbys(ClusterTest):
         standby = self.node("standby", gateway=gateway)
         wait_for_uplinks(standby)
         self.create(standby, 0, 1)
+        self.long_log(owner)
         owner.terminate()
         wait_for_log(owner, "serving until a standby has prepared")
-        self.expect(204, standby, "DELETE", "/demo/long")
+        delete = self.begin(standby, "DELETE", "/demo/long")
+        # The owner waits for 5 s. After that, the request needs the successor.
+        wait_until("the response", lambda: has_response(delete) or WAIT_IS_OVER in owner.log())
         may_load.set()
+        self.assertEqual(finish(delete).status, 204)
         self.check(standby, 1)
         wait_for_log(standby, CONTINUED)

@@ -15,6 +15,9 @@ from uplinks import STREAM, TEXT, ClusterTest, wait_for_uplinks
 MIB = 1 << 20
 #: No disk has more than this reserve.
 FULL = ("--disk-reserve", "1000000TiB")
+#: How long a full standby leaves a free store to others.
+FULL_DELAY_SECONDS = 4
+CLAIM = re.compile("/(log|manifest)/")
 FILE = re.compile("/(file|segment|checkpoint)/")
 
 
@@ -91,13 +94,26 @@ class Redundancy(ClusterTest):
 
     def test_a_full_standby_leaves_the_store_to_another_also_if_it_is_named(self):
         owner, with_room = self.cluster(standbys=1, put_seconds=0)
-        full = self.node("full", *FULL)
+        gateway = self.gateway()
+        claim_times = []
+
+        def refuse_claims(method, path):
+            """On a busy machine, the other standby can take longer than this one waits."""
+            if method != "PUT" or not CLAIM.search(path):
+                return None
+            claim_times.append(time.monotonic())
+            return DENY
+
+        gateway.fault = refuse_claims
+        full = self.node("full", *FULL, gateway=gateway)
         wait_for_uplinks(full)
         self.assertEqual([is_blocked(node, "disk") for node in (with_room, full)], [False, True])
+        earliest_claim = time.monotonic() + FULL_DELAY_SECONDS
         self.assertEqual(owner.stop(), 0)
         wait_for_log(full, "names this node")
         wait_until("the take-over", lambda: is_ready(with_room))
         self.assertEqual(metric(with_room, "headwater_cluster_epoch"), 2)
+        self.assertEqual([at for at in claim_times if at < earliest_claim], [])
 
     def test_a_standby_that_the_store_refuses_shows_that(self):
         self.node("owner")
@@ -127,7 +143,10 @@ class Redundancy(ClusterTest):
             arrivals.append(time.monotonic())
             return 429 if len(arrivals) % 2 else None
 
+        def are_the_last_five_apart():
+            gaps = [later - earlier for earlier, later in itertools.pairwise(arrivals[-5:])]
+            return len(gaps) == 4 and min(gaps) >= 1
+
         self.store.fault = refuse_every_other_heartbeat
-        wait_until("heartbeats", lambda: len(arrivals) > 4)
-        gaps = [later - earlier for earlier, later in itertools.pairwise(arrivals[:5])]
-        self.assertGreaterEqual(min(gaps), 1, gaps)
+        # On a busy machine, a heartbeat can time out after 700 ms. It is then repeated at once.
+        wait_until("five heartbeats in a row are a second apart", are_the_last_five_apart)

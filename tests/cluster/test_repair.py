@@ -6,6 +6,7 @@ import time
 from gateway import CUT
 from nodes import (
     DAMAGED,
+    REACHABLE_TIMEOUT,
     SMALL_FILES,
     StoreTest,
     catch_up,
@@ -19,6 +20,7 @@ from nodes import (
 from server import files
 
 FAST_HEARTBEAT = ("--takeover-after", "1s")
+APPEND_PAUSE_SECONDS = 0.25
 SNAPSHOT = f"/demo/a/snapshot/{0:020}"
 
 
@@ -160,7 +162,7 @@ class DamagedFile(StoreTest):
 class Progress(StoreTest):
     def test_a_commit_that_the_store_refuses_for_good_does_not_stop_later_writes(self):
         gateway = self.gateway()
-        node = self.durable("a", "--store-timeout", "3s", "--takeover-after", "3s", gateway=gateway)
+        node = self.durable("a", *REACHABLE_TIMEOUT, "--takeover-after", "3s", gateway=gateway)
         self.assertEqual(node.ask("PUT", "/demo/a", b"one;").status, 201)
         gateway.body_bytes_max = 1 << 20
         self.assertEqual(node.ask("POST", "/demo/a", bytes(1_200_000)).status, 503)
@@ -186,5 +188,6 @@ class Progress(StoreTest):
         until = time.monotonic() + 2 * takeover_seconds
         while time.monotonic() < until:
             self.assertEqual(owner.ask("POST", "/demo/a", b"x").status, 204)
+            time.sleep(APPEND_PAUSE_SECONDS)
         self.assertEqual((readiness(standby)["status"], self.status()["epoch"]), ("standby", 1))
         wait_until("the take-over from the idle owner", lambda: is_ready(standby))

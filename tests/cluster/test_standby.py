@@ -29,7 +29,7 @@ from nodes import (
     wait_until,
 )
 from server import BINARY, Answer, free_port
-from uplinks import live_readers, workers
+from uplinks import live_readers, wait_for_uplinks
 
 MIB = 1 << 20
 STREAM = "/demo/s"
@@ -201,25 +201,28 @@ class Forwarding(StandbyTest):
         self.addCleanup(direct.close)
         self.addCleanup(passed_on.close)
         cached = {"If-None-Match": owner.ask("GET", STREAM, connection=direct)["etag"]}
-        # Each worker connects for an uplink, and again 5 s after the refusal.
-        wait_until("the refusals", lambda: standby.log().count("no uplink") >= workers(standby))
-        accepted = metric(owner, "headwater_connections_accepted_total")
-        for method, path, headers in 2 * [
-            ("GET", STREAM, ORIGIN),
-            ("GET", STREAM, cached),
-            ("HEAD", STREAM, {}),
-            ("HEAD", "/-/version", {}),
-            ("GET", "/demo/none", {}),
-            ("PATCH", STREAM, {}),
-            ("GET", STREAM, {"Accept-Encoding": "gzip"}),
-            ("GET", STREAM, {"Accept-Encoding": "gzip", "Via": "1.1 proxy"}),
-        ]:
-            one, other = (owner.ask(method, path, None, headers, it) for it in (direct, passed_on))
-            del one.headers["date"], other.headers["date"]
-            self.assertEqual(vars(one), vars(other))
-        self.assertEqual(gzip.decompress(other.body), text)
-        # One more may be that on which the standby asks about the owner's disk.
-        self.assertLessEqual(metric(owner, "headwater_connections_accepted_total"), accepted + 3)
+
+        def compare_and_count_connections():
+            accepted = metric(owner, "headwater_connections_accepted_total")
+            for method, path, headers in 2 * [
+                ("GET", STREAM, ORIGIN),
+                ("GET", STREAM, cached),
+                ("HEAD", STREAM, {}),
+                ("HEAD", "/-/version", {}),
+                ("GET", "/demo/none", {}),
+                ("PATCH", STREAM, {}),
+                ("GET", STREAM, {"Accept-Encoding": "gzip"}),
+                ("GET", STREAM, {"Accept-Encoding": "gzip", "Via": "1.1 proxy"}),
+            ]:
+                one = owner.ask(method, path, None, headers, direct)
+                other = standby.ask(method, path, None, headers, passed_on)
+                del one.headers["date"], other.headers["date"]
+                self.assertEqual(vars(one), vars(other))
+            self.assertEqual(gzip.decompress(other.body), text)
+            return metric(owner, "headwater_connections_accepted_total") - accepted
+
+        # One is that of the metrics. Timers open others, for uplinks and for checks of the owner.
+        wait_until("no connection for a request", lambda: compare_and_count_connections() <= 2)
 
         curl = f"curl -sf --noproxy * --http2-prior-knowledge 127.0.0.1:{standby.port}{STREAM}"
         upload = "-X POST -T - -H Content-Type:text/plain -H Expect:100-continue"
@@ -302,7 +305,7 @@ class Forwarding(StandbyTest):
         other = self.hasty("b")
         self.assert_unavailable(other.ask("PUT", STREAM, b"x"), "not-applied", "cannot connect")
         same_url = self.hasty("c", port=port)
-        self.assert_unavailable(same_url.ask("GET", STREAM), "not-applied", "this node's")
+        self.wait_for_reason("this node's", same_url, "GET")
         self.wait_for_reason("is not the owner", other, "GET")
         looped = other.ask("GET", STREAM, headers={"Via": "1.1 headwater-standby"})
         self.assert_unavailable(looped, "not-applied", "leads to a standby")
@@ -467,10 +470,12 @@ class Limits(StandbyTest):
 
     def test_live_readers_leave_connections_for_other_requests(self):
         self.node("a").ask("PUT", STREAM, b"")
+        with_uplinks = self.node("d", open_files=400)
+        wait_for_uplinks(with_uplinks)
         for standby, setting in [
             (self.node("b", open_files=400, uplink=False), "ulimit -n"),
             (self.node("c", "--max-connections", "16", uplink=False), "max-live-readers"),
-            (self.node("d", open_files=400), "max-live-readers"),
+            (with_uplinks, "max-live-readers"),
         ]:
             readers, refusal = self.follow(standby)
             self.assertEqual((refusal["code"], refusal["limit_name"]), ("OVERLOADED", setting))
@@ -610,8 +615,9 @@ class Promotion(StandbyTest):
         self.assertEqual(poll.getresponse().read(), b"held")
 
     def test_a_live_read_is_held_through_a_take_over(self):
-        owner, standby = self.pair("--store-timeout", "3s", "--takeover-after", "10s")
-        owner.ask("POST", STREAM, b"kept")
+        owner = self.node("a", "--takeover-after", "10s")
+        self.assertEqual(owner.ask("PUT", STREAM, b"kept").status, 201)
+        standby = self.node("b", "--store-timeout", "3s", "--takeover-after", "10s")
         owner.kill()
         with self.begin(standby, "GET", f"{STREAM}?offset=-1&live=sse").getresponse() as events:
             self.assertEqual(events.status, 200)

@@ -75,7 +75,7 @@ class Supervised(ClusterTest):
 
     def test_the_owner_waits_for_the_load_of_a_standby_that_has_just_become_ready(self):
         owner = self.node("owner")
-        self.expect(201, owner, "PUT", "/demo/long", os.urandom(9 * MIB))
+        wait_until("a version to load", lambda: self.status()["manifest_version"] > 0)
         gateway = self.gateway()
         may_load = self.event()
         may_register = self.event()
@@ -97,6 +97,8 @@ class Supervised(ClusterTest):
         self.assertGreater(waited, REGISTRATION_SECONDS, "it has not waited for its uplink")
         may_register.set()
         wait_for_uplinks(standby)
+        # Not earlier: an owner compacts its log after 10 s without writes.
+        self.expect(201, owner, "PUT", "/demo/long", os.urandom(9 * MIB))
         owner.terminate()
         wait_for_log(owner, "serving until a standby has prepared")
 

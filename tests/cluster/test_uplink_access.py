@@ -262,7 +262,7 @@ class Joining(AccessTest):
                 "127.0.0.1", port, timeout=GUARD_SECONDS, context=context
             )
         wait_for_uplinks(standby)
-        self.assertEqual(metric(owner, "headwater_uplinks"), workers(standby))
+        wait_until("the gauge", lambda: metric(owner, "headwater_uplinks") == workers(standby))
         self.expect(201, owner, "PUT", STREAM, b"")
         reader, text = self.follow(standby), "x" * 900_000
         self.expect(204, standby, "POST", STREAM, text, {"Stream-Closed": "true"})

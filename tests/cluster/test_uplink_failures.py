@@ -47,7 +47,9 @@ class Failures(ClusterTest):
         self.assertTrue(before + after == "".join(messages))
 
     def test_a_paused_owner_ends_live_reads_and_a_standby_answers_nothing_from_memory(self):
-        owner, standby = self.cluster("--store-timeout", "3s", standbys=1)
+        (owner,) = self.cluster(standbys=0)
+        standby = self.node("standby", "--store-timeout", "3s")
+        wait_for_uplinks(standby)
         self.expect(201, owner, "PUT", STREAM, b"old")
         reader, poll = data(self.follow(standby, offset="-1")), self.poll(standby)
         self.assertEqual(next(reader), "old")
@@ -62,6 +64,7 @@ class Failures(ClusterTest):
             self.assertEqual((ended.status, ended["stream-next-offset"]), (204, f"{3:020}"))
             self.assertEqual([finish(read).status for read in reads], [503, 503])
             self.assert_problem(refusal := finish(write), 503, code="UNAVAILABLE")
+        wait_until("the lease", lambda: is_ready(owner))
         wait_for_uplinks(standby)
         # A body that arrives after its head is sent only after a lookup.
         allowed = {"not-applied": [200], "unknown": [200, 204]}[json.loads(refusal.body)["effect"]]
@@ -71,7 +74,7 @@ class Failures(ClusterTest):
 
         reader = data(self.follow(standby))
         pause(owner)
-        flags = ("--store-timeout", "3s", "--takeover-after", "1s")
+        flags = ("--takeover-after", "1s")
         successor = self.node("successor", *flags, gateway=self.without_heartbeats())
         wait_until("the take-over", lambda: is_ready(successor))
         self.expect(204, successor, "POST", STREAM, b"!")

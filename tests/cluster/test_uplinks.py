@@ -4,6 +4,7 @@ import base64
 import json
 import random
 import re
+import time
 
 from nodes import metric, read_all, wait_until
 from uplinks import (
@@ -218,6 +219,7 @@ class LiveReads(ClusterTest):
         checks = 'headwater_http_requests_total{route="ready",status="2xx"}'
         before = metric(owner, checks)
         wait_until("their questions", lambda: metric(owner, checks) > before + len(standbys))
+        began = time.monotonic()
         accepted = metric(owner, "headwater_connections_accepted_total")
         readers = [self.follow(node) for node in standbys * 60]
         query = f"{STREAM}?offset={offset(0)}&live=long-poll"
@@ -227,8 +229,11 @@ class LiveReads(ClusterTest):
             self.begin(node, "POST", STREAM, str(no), JSON) for no, node in enumerate(standbys * 50)
         ]
         self.assertEqual({finish(write).status for write in writes}, {204})
-        # The one connection is that of this request.
-        self.assertEqual(metric(owner, "headwater_connections_accepted_total"), accepted + 1)
+        # One connection is that of this request. A standby opens one to check an owner that has
+        # not answered for a second.
+        opened = metric(owner, "headwater_connections_accepted_total") - accepted
+        self.assertLessEqual(opened, 1 + len(standbys) * (1 + time.monotonic() - began))
+        self.assertEqual([proxied(node) for node in standbys], [0, 0])
         self.assertEqual(metric(owner, "headwater_uplinks"), uplinks)
         self.assertIn(watches(owner), range(2, uplinks + 1))
 
