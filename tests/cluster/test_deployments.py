@@ -184,10 +184,12 @@ class Deployments(StoreTest):
 
     def reader_of_one_node(self, **variables):
         """The only running node, its balancer, and an open SSE response through that."""
-        (node, *_), balancer = self.compose(**variables)
+        (node, *absent), balancer = self.compose(**variables)
         # Only the checks may end a connection.
         balancer.text = balancer.text.replace(" 75s", " 1h")
         self.start([node, balancer])
+        # Until its first checks, the balancer can spend all retries on the other two.
+        wait_until("the balancer avoids absent nodes", lambda: not any(map(balancer.uses, absent)))
         for path in ("/demo", STREAM):
             self.assertEqual(ask(balancer.address, "PUT", path, None, JSON).status, 201)
         connection = http.client.HTTPConnection(balancer.address, PORT, GUARD_SECONDS)
