@@ -3,13 +3,21 @@
 //! A probe is a request to the same URL that changes nothing: the server refuses it, and a
 //! catch-all answers as before.
 
-use http::header::{CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG};
-use http::{HeaderMap, Method, StatusCode};
+use std::time::Duration;
 
-use crate::response::{has_type, header};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, TRANSFER_ENCODING};
+use http::{HeaderMap, Method, Response, StatusCode};
+
+use crate::response::{has_type, header, retry_after};
+use crate::retry::MAX_RETRY_AFTER;
 
 /// Web frameworks also call an empty body or `OK` HTML.
 const MIN_PAGE_BYTES: u64 = 3;
+
+/// Without `Retry-After`, they wait 1, 2, 4 and 8 s.
+const MAX_RETRIES: u32 = 4;
+
+const OFFSET: &str = "stream-next-offset";
 
 /// The method of the probe after a request with the method `sent` has got `status`.
 pub(crate) fn method(sent: &Method, status: StatusCode) -> Method {
@@ -20,13 +28,49 @@ pub(crate) fn method(sent: &Method, status: StatusCode) -> Method {
     }
 }
 
-/// Whether the `answer` to a probe shows that `status` is not that of a catch-all.
-pub(crate) fn confirms(status: StatusCode, answer: StatusCode) -> bool {
-    if answer.is_success() {
-        return (status == StatusCode::NO_CONTENT) != (answer == StatusCode::NO_CONTENT);
+/// What follows from one attempt of a probe.
+pub(crate) enum Verdict {
+    Rewritten,
+    Unconfirmed,
+    RetryAfter(Duration),
+}
+
+/// Judges the answers to the probe for one success.
+pub(crate) struct Probe {
+    is_empty: bool,
+    has_offset: bool,
+    retries: u32,
+}
+
+impl Probe {
+    pub(crate) fn new(status: StatusCode, headers: &HeaderMap) -> Self {
+        let is_empty = status == StatusCode::NO_CONTENT;
+        let is_refusal = has_type(headers, "application/problem+json");
+        Self { is_empty, has_offset: headers.contains_key(OFFSET) && !is_refusal, retries: 0 }
     }
-    // A gateway sends these, whatever is behind it.
-    !answer.is_redirection() && !matches!(answer.as_u16(), 408 | 429 | 502..=504)
+
+    /// `answer` is `None` after a failure of the network.
+    pub(crate) fn judge<B>(&mut self, answer: Option<Response<B>>) -> Verdict {
+        let Some(answer) = answer else { return self.retry(None) };
+        let is_empty = answer.status() == StatusCode::NO_CONTENT;
+        let has_lost_offset = self.has_offset && !answer.headers().contains_key(OFFSET);
+        match answer.status().as_u16() {
+            // A busy gateway sends these, whatever is behind it.
+            408 | 429 | 503 | 504 => self.retry(retry_after(answer.headers())),
+            200..300 if is_empty != self.is_empty || has_lost_offset => Verdict::Rewritten,
+            ..400 => Verdict::Unconfirmed,
+            _ => Verdict::Rewritten,
+        }
+    }
+
+    fn retry(&mut self, asked: Option<Duration>) -> Verdict {
+        if self.retries == MAX_RETRIES {
+            return Verdict::Unconfirmed;
+        }
+        let delay = asked.unwrap_or(Duration::from_secs(1 << self.retries));
+        self.retries += 1;
+        Verdict::RetryAfter(delay.min(MAX_RETRY_AFTER))
+    }
 }
 
 /// A web page, or a page of messages in answer to a write.
@@ -37,9 +81,10 @@ pub(crate) fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
 }
 
 /// The application has made the response, and would answer a probe in the same way.
-pub(crate) fn is_from_mock(headers: &HeaderMap) -> bool {
+pub(crate) fn is_from_mock(sent: &Method, headers: &HeaderMap) -> bool {
     let is_served = headers.contains_key(DATE) || headers.contains_key(ETAG);
     // A fixed response of `HAProxy` has only its length.
-    let is_bare = !headers.contains_key(CONTENT_TYPE) && !headers.contains_key(CONTENT_LENGTH);
-    !is_served && (is_bare || headers.contains_key("stream-next-offset"))
+    let is_framed = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
+    let is_content = sent.is_safe() && headers.contains_key(CONTENT_TYPE);
+    !is_served && (headers.contains_key(OFFSET) || (!is_framed && !is_content))
 }

@@ -10,14 +10,14 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH};
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::error::{HeadwaterError, Result};
 use crate::form::ResponseForm;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
-use crate::probe;
+use crate::probe::{self, Probe, Verdict};
 use crate::redirect::{self, Redirect, Trust};
 use crate::response::{self, Body, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
@@ -254,16 +254,27 @@ impl Request {
             let status = response.status();
             let request = self.probe(form, status, response.headers()).filter(|_| is_complete);
             let Some(request) = request else { return Err(error.into()) };
-            if !probe::is_from_mock(response.headers()) {
-                let answer = request.transmit(token).await;
-                if !answer.is_ok_and(|answer| probe::confirms(status, answer.status())) {
-                    return Err(error.into());
-                }
+            let probe = Probe::new(status, response.headers());
+            let is_from_mock = probe::is_from_mock(&self.method, response.headers());
+            if !is_from_mock && !request.confirms(probe, token).await {
+                return Err(error.into());
             }
         }
         self.session.has_answered.store(true, Ordering::Relaxed);
         self.check_pin(&response)?;
         Ok(response)
+    }
+
+    /// Sends this request as a probe.
+    async fn confirms(&self, mut probe: Probe, token: &str) -> bool {
+        loop {
+            let verdict = probe.judge(self.transmit(token).await.ok());
+            match verdict {
+                Verdict::Rewritten => return true,
+                Verdict::Unconfirmed => return false,
+                Verdict::RetryAfter(delay) => sleep(delay).await,
+            }
+        }
     }
 
     /// The probe for a success that lacks its `form`, unless that is certainly foreign.

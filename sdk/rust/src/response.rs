@@ -108,7 +108,7 @@ pub(crate) fn refusal(
     HeadwaterError::Refused { status, code, detail, retry_after }
 }
 
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
     header(headers, "retry-after").map(Duration::from_secs).or_else(|| {
         let date: httpdate::HttpDate = header(headers, "retry-after")?;
         SystemTime::from(date).duration_since(SystemTime::now()).ok()

@@ -9,6 +9,8 @@ import { filledStream, PACKAGES, PROGRAMS, WRITES } from "./writes.mjs"
 
 const { CLIENT } = process.env
 const CORS = { "access-control-allow-origin": "*" }
+/** A browser would apply a permanent redirect to a later proxy with the same port. */
+const UNCACHED = { ...CORS, "cache-control": "no-store" }
 const ANY_WRITE = /^(POST|PUT|PATCH|DELETE) /
 const FOREIGN = "something else has answered"
 
@@ -20,7 +22,7 @@ const respond =
 const redirect =
   (status, locate) =>
   ({ response }) =>
-    response.writeHead(status, { ...CORS, location: locate(response.req.url) }).end()
+    response.writeHead(status, { ...UNCACHED, location: locate(response.req.url) }).end()
 
 const moved = (status) => redirect(status, (url) => `/moved${url}`)
 const signInPage = respond("text/html", "<!doctype html><h1>Sign in</h1>")
@@ -135,6 +137,22 @@ const withOwnJson = rewriting((headers) => ({
   body: '{"ok":true}',
 }))
 
+const busy =
+  (status) =>
+  ({ response }) =>
+    response
+      .writeHead(status, { ...CORS, "access-control-expose-headers": "*", "retry-after": 0 })
+      .end()
+
+/** A route that passes on the server's headers, but turns each refusal into `status`. */
+const refusingWith =
+  (status) =>
+  async ({ response, forward }) => {
+    const upstream = (await forward()).resume()
+    const { "content-length": _, ...headers } = upstream.headers
+    response.writeHead(upstream.statusCode < 300 ? 200 : status, headers).end("{}")
+  }
+
 if (PROGRAMS.includes(CLIENT)) {
   scenarios["a proxy's fixed 200 without a date confirms no write"] = async (context) => {
     const call = await context.client()
@@ -151,9 +169,27 @@ if (PROGRAMS.includes(CLIENT)) {
     for (const status of [429, 503]) {
       const { run } = await WRITES.close.prepare(context)
       const first = [respond("application/json", '{"ok":true}')]
-      const busy = ({ response }) => response.writeHead(status, CORS).end()
-      intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy)(exchange))
+      intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy(status))(exchange))
       await assert.rejects(run(call), new RegExp(FOREIGN))
+    }
+  }
+
+  scenarios["a probe is repeated after a gateway's refusal"] = async (context) => {
+    const call = await context.client()
+    const { run, isStored } = await WRITES.attributes.prepare(context)
+    const faults = [withOwnJson, busy(429), busy(503)]
+    intercept(context.proxy, ANY_WRITE, (exchange) => (faults.shift() ?? withOwnJson)(exchange))
+    await run(call)
+    assert.deepEqual([faults, await isStored()], [[], true])
+  }
+
+  scenarios["an append works if a route changes the status of refusals"] = async (context) => {
+    const call = await context.client()
+    for (const status of [200, 502]) {
+      const { run, isStored } = await WRITES.append.prepare(context)
+      intercept(context.proxy, ANY_WRITE, refusingWith(status))
+      await run(call)
+      assert.ok(await isStored())
     }
   }
 

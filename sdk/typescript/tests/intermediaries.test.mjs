@@ -139,10 +139,11 @@ test("a chat's route may answer a stop in its own way, but a catch-all may not",
   await assert.rejects(stop(page), { code: "FOREIGN_RESPONSE" })
 })
 
-test("a mock may answer writes with a bare status", async () => {
-  for (const status of [200, 201, 204]) {
+test("a mock may answer writes with a bare status, or with its own JSON", async () => {
+  const bare = [200, 201, 204].map((status) => new Response(null, { status }))
+  for (const response of [...bare, Response.json({ ok: true })]) {
     const methods = []
-    const mock = async (_, { method }) => methods.push(method) && new Response(null, { status })
+    const mock = async (_, { method }) => methods.push(method) && response.clone()
     const stream = await new Headwater(server.url, null, { fetch: mock }).stream("/demo/a").create()
     await stream.close()
     await stream.delete()

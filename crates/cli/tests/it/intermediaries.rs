@@ -3,7 +3,6 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 use std::path::Path;
 use std::thread;
 
@@ -14,7 +13,7 @@ use walkdir::WalkDir;
 use crate::append::forward;
 use crate::fake::{answer, listen};
 use crate::import::document;
-use crate::support::{DEMO, Directory, Run, Server, run};
+use crate::support::{DEMO, Directory, Run, Server, mock_listener, run};
 
 const FOREIGN: &str = "something else has answered";
 
@@ -144,7 +143,7 @@ fn each_kind_of_body_is_sent_again_after_a_308() {
 
 /// Answers the head of one chunked upload, and then its body. The client has to close first.
 fn answer_upload(after_head: String, after_body: String) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let listener = mock_listener();
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     thread::spawn(move || {
         let (client, _) = listener.accept().expect("a connection");

@@ -1,6 +1,7 @@
 //! Requests to any route, whose caller handles the response.
 
 use std::io::{self, Read};
+use std::thread;
 
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
@@ -12,7 +13,7 @@ use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 use crate::error::HeadwaterError;
 use crate::form::ResponseForm;
 use crate::pin::IncarnationPin;
-use crate::probe;
+use crate::probe::{Probe, Verdict};
 use crate::redirect::{MAX_BODY_BYTES, Redirect, Trust};
 use crate::request::Request;
 use crate::runtime::block_on;
@@ -65,7 +66,7 @@ impl RawRequest {
     }
 
     /// Whether a success that lacks its `form` is the server's, which a proxy has rewritten. To find
-    /// out, it can send one request that changes nothing.
+    /// out, it can send a request that changes nothing, and repeat it while a gateway is busy.
     pub fn is_rewritten(
         &self,
         form: ResponseForm,
@@ -73,8 +74,15 @@ impl RawRequest {
         headers: &HeaderMap,
     ) -> bool {
         let Some(inner) = self.inner.probe(form, status, headers) else { return false };
-        let answer = Self { inner, agent: self.agent.clone() }.send();
-        answer.is_ok_and(|answer| probe::confirms(status, answer.status()))
+        let request = Self { inner, agent: self.agent.clone() };
+        let mut probe = Probe::new(status, headers);
+        loop {
+            match probe.judge(request.send().ok()) {
+                Verdict::Rewritten => return true,
+                Verdict::Unconfirmed => return false,
+                Verdict::RetryAfter(delay) => thread::sleep(delay),
+            }
+        }
     }
 
     /// Where the request goes, if it comes from [`RawRequest::next_hop`].

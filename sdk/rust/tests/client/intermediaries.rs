@@ -100,3 +100,13 @@ fn a_mock_may_answer_writes_with_a_bare_status() -> Result<()> {
     assert_eq!(log.count("/demo/a"), 3);
     Ok(())
 }
+
+#[test]
+fn a_mock_may_answer_writes_with_its_own_json() -> Result<()> {
+    let json = || Response::builder().header("content-type", "application/json");
+    let mock = Log::default().mock(move |_| json().body(br#"{"ok":true}"#));
+    let stream = Headwater::new(MOCK, None).with_http_client(mock).stream("demo/a")?;
+    stream.create()?;
+    stream.close()?;
+    stream.delete()
+}

@@ -9,6 +9,8 @@ const browser = await launch()
 const context = await browser.newContext({ viewport: { width: 1400, height: 900 } })
 context.setDefaultTimeout(HANG_MS)
 const page = await context.newPage()
+// A proxy can get the port of an earlier one, and so the page its credential.
+await page.addInitScript(() => sessionStorage.clear())
 
 const button = (name, scope = page) => scope.getByRole("button", { name, exact: true })
 const row = (hasText) => page.locator("tr", { hasText })
@@ -30,9 +32,9 @@ async function open({ url, token }, path) {
   }, `/-/console${path}`)
 }
 
-/** Waits until the page shows `success` or an alert. */
-async function outcome(success) {
-  const alert = page.locator("[role=alert]")
+/** Waits until the page shows `success`, or `scope` an alert. */
+async function outcome(success, scope = page) {
+  const alert = scope.locator("[role=alert]")
   await alert.or(success).first().waitFor({ state: "attached" })
   const [text] = await alert.allTextContents()
   if (text) throw new Error(text)
@@ -47,7 +49,8 @@ async function submit(opener, fields, confirm, scope) {
     await (value.buffer ? field.setInputFiles(value) : field.fill(value))
   }
   await press(confirm, dialog)
-  await outcome(page.locator("body:not(:has(dialog))"))
+  // The tail behind the dialog can report a deleted stream before the dialog has its response.
+  await outcome(page.locator("body:not(:has(dialog))"), dialog)
 }
 
 async function listedNames() {

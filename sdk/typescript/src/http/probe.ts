@@ -4,14 +4,17 @@
  */
 
 import { STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "@durable-streams/client"
-import { childController, unlessAborted } from "../signals.js"
+import { childController, sleep, unlessAborted } from "../signals.js"
 import type { Form } from "./forms.js"
 import { type Fetch, type Init, Redirects } from "./redirects.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3
-/** A gateway sends these, whatever is behind it. */
-const INCONCLUSIVE = [408, 429, 502, 503, 504]
+/** A busy gateway sends these, whatever is behind it. */
+const INCONCLUSIVE = [408, 429, 503, 504]
+/** Without `Retry-After`, they wait 1, 2, 4 and 8 s. */
+const MAX_RETRIES = 4
+const MAX_RETRY_AFTER_SECONDS = 60
 const HEADER_OF_WRITE = /^(content|if|stream|producer)-/
 /** The JSON of acknowledgements, subscriptions, buckets and limits, which few callers need. */
 const OPTIONAL_RESULTS = ["next_wake", "lease_ttl_ms", "bucket_id"]
@@ -28,12 +31,16 @@ export interface Sent {
 export async function isRewritten(response: Response, sent: Sent): Promise<boolean> {
   const isRead = /^(GET|HEAD)$/i.test(sent.init.method ?? "GET")
   if (!hasProbe(sent.form, isRead) || isPage(response)) return false
-  if (isFromMock(response)) return true
+  if (isFromMock(response, isRead)) return true
   const isEmpty = response.status === 204
   const methodAfterWrite = isEmpty ? "HEAD" : "POST"
-  const answer = await probe(isRead ? "GET" : methodAfterWrite, sent).catch(() => undefined)
-  if (!answer || INCONCLUSIVE.includes(answer.status)) return false
-  return answer.ok ? isEmpty !== (answer.status === 204) : answer.status >= 400
+  const answer = await probeWithRetries(isRead ? "GET" : methodAfterWrite, sent)
+  if (!answer) return false
+  if (!answer.ok) return answer.status >= 400
+  const isRefusal = response.headers.get("content-type")?.includes("problem+json")
+  const hadOffset = response.headers.has(STREAM_OFFSET_HEADER) && !isRefusal
+  const hasLostOffset = hadOffset && !answer.headers.has(STREAM_OFFSET_HEADER)
+  return hasLostOffset || isEmpty !== (answer.status === 204)
 }
 
 /** Other routes can act on an empty POST. */
@@ -51,10 +58,22 @@ export function isPage({ status, headers }: Pick<Response, "status" | "headers">
 }
 
 /** The application has made it, and would answer a probe in the same way. */
-function isFromMock({ url, headers }: Response): boolean {
+function isFromMock({ url, headers }: Response, isRead: boolean): boolean {
   if (url || headers.has("date") || headers.has("etag")) return false
+  if (!isRead && !headers.has("content-length")) return true
   const type = headers.get("content-type")
   return !type || type.startsWith("text/plain") || headers.has(STREAM_OFFSET_HEADER)
+}
+
+async function probeWithRetries(method: string, sent: Sent): Promise<Response | undefined> {
+  for (let retries = 0; ; retries++) {
+    const answer = await probe(method, sent).catch(() => undefined)
+    if (answer && !INCONCLUSIVE.includes(answer.status)) return answer
+    if (retries === MAX_RETRIES) return undefined
+    const asked = Number.parseInt(answer?.headers.get("retry-after") ?? "", 10)
+    const seconds = asked >= 0 ? Math.min(asked, MAX_RETRY_AFTER_SECONDS) : 2 ** retries
+    await sleep(1000 * seconds, sent.init.signal ?? undefined)
+  }
 }
 
 async function probe(method: string, { fetch, url, init, timeoutMs }: Sent): Promise<Response> {

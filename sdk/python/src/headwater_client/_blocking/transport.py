@@ -13,7 +13,7 @@ import httpx
 
 from .._errors import incomplete
 from .._http import Prepared, Response
-from .._http.with_httpx import build, network_errors
+from .._http.with_httpx import build, complete, network_errors
 from .calls import application_pool
 from .pools import Pool
 from .threads import threads
@@ -46,10 +46,9 @@ class BlockingTransport:
     async def send(self, request: Prepared) -> Response:
         exchange = _Exchange(*self._client(), request)
         try:
-            body = await exchange.step(lambda: exchange.start().read())
+            return await exchange.step(exchange.send)
         finally:
             exchange.close()
-        return Response(exchange.status, exchange.headers, body)
 
     async def open(self, request: Prepared) -> "_Exchange":
         exchange = _Exchange(*self._client(), request)
@@ -95,6 +94,10 @@ class _Exchange:
 
     async def step(self, function: Callable[[], T]) -> T:
         return await self._pool.call(self._run_step, function)
+
+    def send(self) -> Response:
+        response = self.start()
+        return complete(response, response.read())
 
     def start(self) -> httpx.Response:
         request = build(self._http, self._request)

@@ -47,6 +47,10 @@ class Response:
             raise incomplete("the JSON breaks off") from None
 
 
+class MockResponse(Response):
+    """A transport of the application has made it without a connection."""
+
+
 class Prepared(NamedTuple):
     """A request as it is sent. `timeout` is the longest silence in seconds."""
 

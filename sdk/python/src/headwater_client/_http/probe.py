@@ -4,18 +4,24 @@ A probe is a request to the same URL that changes nothing: the server refuses it
 answers as before.
 """
 
+import asyncio
 import re
+from contextlib import suppress
 
 from httpx import URL
 
 from .._errors import HeadwaterError
-from . import Prepared, Response, Transport
+from . import PROBLEM, MockResponse, Prepared, Response, Transport
 from .redirects import Redirects
 
 # Web frameworks also call an empty body or `OK` HTML.
 MIN_PAGE_BYTES = 3
-# A gateway sends these, whatever is behind it.
-INCONCLUSIVE = (408, 429, 502, 503, 504)
+# A busy gateway sends these, whatever is behind it.
+INCONCLUSIVE = (408, 429, 503, 504)
+# Without `Retry-After`, they wait 1, 2, 4 and 8 s.
+MAX_RETRIES = 4
+MAX_RETRY_AFTER_SECONDS = 60
+OFFSET = "Stream-Next-Offset"
 HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
 
 
@@ -23,16 +29,31 @@ async def is_rewritten(transport: Transport, request: Prepared, response: Respon
     """Whether a success that lacks its form still stands for the server's."""
     if _is_page(request, response):
         return False
-    if _is_from_mock(response):
+    if _is_from_mock(request, response):
         return True
     is_empty = response.status == 204
-    try:
-        answer = await Redirects(transport, _probe(request, is_empty)).send()
-    except HeadwaterError:
+    answer = await _send_with_retries(transport, _probe(request, is_empty))
+    if answer is None:
         return False
-    if answer.status < 300:
-        return is_empty != (answer.status == 204)
-    return answer.status >= 400 and answer.status not in INCONCLUSIVE
+    if answer.status >= 300:
+        return answer.status >= 400
+    is_refusal = response.headers.get("Content-Type", "").startswith(PROBLEM)
+    has_lost_offset = not is_refusal and OFFSET in response.headers and OFFSET not in answer.headers
+    return has_lost_offset or is_empty != (answer.status == 204)
+
+
+async def _send_with_retries(transport: Transport, probe: Prepared) -> Response | None:
+    delay = 0
+    for retries in range(MAX_RETRIES + 1):
+        await asyncio.sleep(delay)
+        delay = 2**retries
+        with suppress(HeadwaterError):
+            answer = await Redirects(transport, probe).send()
+            if answer.status not in INCONCLUSIVE:
+                return answer
+            if (asked := answer.headers.get("Retry-After", "")).isdecimal():
+                delay = min(int(asked), MAX_RETRY_AFTER_SECONDS)
+    return None
 
 
 def _is_page(request: Prepared, response: Response) -> bool:
@@ -42,14 +63,16 @@ def _is_page(request: Prepared, response: Response) -> bool:
     return response.status == 200 and (is_web_page or "Stream-Up-To-Date" in response.headers)
 
 
-def _is_from_mock(response: Response) -> bool:
+def _is_from_mock(request: Prepared, response: Response) -> bool:
     """The application has made it, and would answer a probe in the same way."""
     headers = response.headers
     if "Date" in headers or "ETag" in headers:
         return False
+    if isinstance(response, MockResponse) and request.method not in ("GET", "HEAD"):
+        return True
     # A fixed response of HAProxy has only its length.
     is_bare = "Content-Type" not in headers and "Content-Length" not in headers
-    return is_bare or "Stream-Next-Offset" in headers
+    return is_bare or OFFSET in headers
 
 
 def _probe(request: Prepared, is_empty: bool) -> Prepared:

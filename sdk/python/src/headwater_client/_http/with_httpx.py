@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import httpx
 
 from .._errors import incomplete
-from . import Prepared, Response
+from . import MockResponse, Prepared, Response
 
 MAX_CONNECT_SECONDS = 10
 
@@ -21,7 +21,7 @@ class HttpxTransport:
     async def send(self, request: Prepared) -> Response:
         with network_errors():
             response = await self._http.send(build(self._http, request), follow_redirects=False)
-        return Response(response.status_code, response.headers, response.content)
+        return complete(response, response.content)
 
     async def open(self, request: Prepared) -> "_OpenResponse":
         with network_errors():
@@ -50,6 +50,11 @@ class _OpenResponse:
         task = self._loop.create_task(self._response.aclose())
         self._closing.add(task)
         task.add_done_callback(self._closing.discard)
+
+
+def complete(response: httpx.Response, body: bytes) -> Response:
+    kind = Response if "http_version" in response.extensions else MockResponse
+    return kind(response.status_code, response.headers, body)
 
 
 def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:
