@@ -129,8 +129,9 @@ class Systemd(unittest.TestCase):
     def test_it_starts_as_the_child_of_a_wrapper(self):
         self.install()
         serve = "headwater serve --data-dir /var/lib/headwater"
-        self.override(f"ExecStart=\nExecStart=sh -c '{serve}; exit'")
-        self.assertEqual(self.type("systemctl restart headwater; headwater check"), "ready")
+        for wrapper in (f"sh -c '{serve}; exit'", f"env -u NOTIFY_SOCKET {serve}"):
+            self.override(f"ExecStart=\nExecStart={wrapper}")
+            self.assertEqual(self.type("systemctl restart headwater; headwater check"), "ready")
 
     def test_with_the_socket_a_restart_refuses_no_connection(self):
         self.install()

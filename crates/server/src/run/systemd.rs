@@ -1,16 +1,19 @@
 //! Tells systemd how far the server is, for a unit with `Type=notify` (`sd_notify(3)`).
 
+use std::ffi::OsString;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{env, fs, io, thread};
 
 use crate::socket_options;
 
 /// A server that is starting asks for 90 s more at this interval.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(1);
 const EXTEND: &str = "EXTEND_TIMEOUT_USEC=90000000";
+
+const SYSTEM_SOCKET: &str = "/run/systemd/notify";
 
 /// How long a message may wait for room in the queue of systemd.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -22,9 +25,7 @@ static IS_STARTING: AtomicBool = AtomicBool::new(true);
 /// Keeps the start from timing out until [`ready`] or [`stopping`]. A recovery that systemd ends
 /// would only begin again.
 pub(super) fn starting() -> io::Result<()> {
-    let Some(name) = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
-        return Ok(());
-    };
+    let Some(name) = socket_name() else { return Ok(()) };
     let address = socket_options::unix_address(&name)?;
     ADDRESS.get_or_init(|| address);
     send("STATUS=starting")?;
@@ -35,6 +36,15 @@ pub(super) fn starting() -> io::Result<()> {
         }
     };
     thread::Builder::new().name("systemd".to_owned()).spawn(extend).map(drop)
+}
+
+/// A wrapper such as `env -i` drops the variable, and the packaged unit would then wait for ever.
+fn socket_name() -> Option<OsString> {
+    env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()).or_else(|| {
+        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+        let is_in_unit = groups.lines().any(|group| group.ends_with("/headwater.service"));
+        (is_in_unit && fs::exists(SYSTEM_SOCKET).ok()?).then(|| SYSTEM_SOCKET.into())
+    })
 }
 
 pub(super) fn ready() {
