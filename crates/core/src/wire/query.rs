@@ -325,6 +325,8 @@ pub(super) fn repeated<'a>(
         given == name
             || (given.contains('%') && decode(given).is_ok_and(|g| *g == *name.as_bytes()))
     };
+    // A request looks for several parameters, and has few of them.
+    let raw = raw.filter(|raw| raw.contains(name) || raw.contains('%'));
     let named = pairs(raw).filter(move |(given, _)| is_named(given));
     named.map(move |(_, value)| text(name, decode(value)?))
 }
