@@ -86,8 +86,8 @@ groups:
           runbook: docs/runbook.md#memory-is-full
           summary: "The streams of {{ $labels.instance }} take 80 % of their memory"
           description: >-
-            At 100 %, creates get 507 MEMORY_FULL. Delete streams, raise --memory or the limit of the
-            container, or move a bucket to another cluster.
+            At 100 %, creates get 507 MEMORY_FULL, unless --container-quota only warns. Delete streams,
+            raise --memory or the limit of the container, or move a bucket to another cluster.
 
       - alert: HeadwaterStreamsNearLimit
         expr: headwater_streams >= 0.8 * headwater_streams_max

@@ -132,7 +132,7 @@ impl MemoryPlan {
             if !config.is_encoders_max_given {
                 plan.encoders = plan.encoders.min(count(limit, LIMIT_BYTES_AN_ENCODER));
             }
-        } else if !config.no_container_quota {
+        } else {
             plan.stream_quota = Some(container::quota(limit, config.store.url().is_some(), 0));
         }
         let a_waiting = if config.tls.is_some() {
@@ -216,6 +216,7 @@ fn stream_quota(limit: u64, has_store: bool) -> MemoryQuota {
         create_max: 9 * sixteenth,
         enlarge_max: 10 * sixteenth,
         covers_all_state: false,
+        is_enforced: true,
     }
 }
 
@@ -245,6 +246,7 @@ mod tests {
                 create_max: 63 * MIB,
                 enlarge_max: 70 * MIB,
                 covers_all_state: false,
+                is_enforced: true,
             }),
             body_bytes: 16 * MIB,
             response_bytes: 16 * MIB,

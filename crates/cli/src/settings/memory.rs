@@ -21,9 +21,13 @@ pub(super) struct MemoryArgs {
     )]
     pub(super) is_strict: bool,
 
-    /// Without --memory, refuse no streams near the memory limit of the container or systemd unit.
-    #[arg(long, env = "HEADWATER_NO_CONTAINER_QUOTA", help_heading = LIMITS)]
-    pub(super) no_container_quota: bool,
+    /// Without --memory: refuse new streams near the memory limit of the container or systemd unit
+    /// (507), or only warn. `auto` refuses unless a version before 0.6.0 has created the data.
+    #[arg(
+        long, env = "HEADWATER_CONTAINER_QUOTA", value_name = "ACTION", default_value = "auto",
+        help_heading = LIMITS
+    )]
+    pub(super) container_quota: ContainerQuota,
 
     /// Memory for request bodies, except the first 4KiB of each (else 503, or 413 for a single
     /// larger body).
@@ -40,6 +44,23 @@ pub(super) struct MemoryArgs {
         default_value_t = SizeArg(DEFAULTS.answer_bytes_in_flight_max), help_heading = LIMITS
     )]
     pub(super) max_answer_memory: SizeArg,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(super) enum ContainerQuota {
+    Auto,
+    Refuse,
+    Warn,
+}
+
+impl ContainerQuota {
+    pub(super) fn is_enforced(self) -> Option<bool> {
+        match self {
+            Self::Auto => None,
+            Self::Refuse => Some(true),
+            Self::Warn => Some(false),
+        }
+    }
 }
 
 fn memory_limit(text: &str) -> Result<SizeArg, &'static str> {

@@ -58,6 +58,8 @@ pub struct MemoryQuota {
     /// Whether buckets, keys, subscriptions and segments count too. New ones of the first three are
     /// then refused from `enlarge_max` on.
     pub covers_all_state: bool,
+    /// Otherwise nothing is refused, and the quota serves only warnings and metrics.
+    pub is_enforced: bool,
 }
 
 /// What a write needs memory for.
@@ -85,6 +87,7 @@ pub(super) struct CurrentMemoryQuota {
     create_max: AtomicU64,
     enlarge_max: AtomicU64,
     covers_all_state: AtomicBool,
+    is_enforced: AtomicBool,
 }
 
 impl CurrentMemoryQuota {
@@ -94,6 +97,7 @@ impl CurrentMemoryQuota {
             self.create_max.store(quota.create_max, Ordering::Relaxed);
             self.enlarge_max.store(quota.enlarge_max, Ordering::Relaxed);
             self.covers_all_state.store(quota.covers_all_state, Ordering::Relaxed);
+            self.is_enforced.store(quota.is_enforced, Ordering::Relaxed);
         }
         self.is_set.store(quota.is_some(), Ordering::Release);
     }
@@ -105,6 +109,7 @@ impl CurrentMemoryQuota {
             create_max: self.create_max.load(Ordering::Relaxed),
             enlarge_max: self.enlarge_max.load(Ordering::Relaxed),
             covers_all_state: self.covers_all_state.load(Ordering::Relaxed),
+            is_enforced: self.is_enforced.load(Ordering::Relaxed),
         })
     }
 }
@@ -212,12 +217,17 @@ impl Usage {
 
     #[inline]
     pub(crate) fn refuse_memory(&self, wanted: MemoryUse) -> Option<Refusal> {
-        let quota = self.memory_quota.get()?;
+        let quota = self.memory_quota.get().filter(|quota| quota.is_enforced)?;
         let is_full = self.memory_bytes() >= self.left_for_streams(&quota, wanted);
         is_full.then_some(Refusal::MemoryFull { limit: quota.limit })
     }
 
-    /// The [`Self::memory_bytes`] from which creates are refused.
+    /// See [`MemoryQuota::is_enforced`].
+    pub fn is_memory_quota_enforced(&self) -> bool {
+        self.memory_quota.get().is_some_and(|quota| quota.is_enforced)
+    }
+
+    /// The [`Self::memory_bytes`] from which an enforced quota refuses creates.
     pub fn memory_bytes_max(&self) -> Option<u64> {
         Some(self.left_for_streams(&self.memory_quota.get()?, MemoryUse::Create))
     }

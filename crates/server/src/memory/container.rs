@@ -1,11 +1,13 @@
 //! The memory for the state under the limit of a container or unit, without `--memory`.
 //!
 //! The operator has asked for no refusals. So they begin only shortly before the kernel would kill
-//! this process and each successor.
+//! this process and each successor. That moment is an estimate, and versions before 0.6.0 can run
+//! beyond it. Their data therefore gets only a warning, unless `--container-quota` says otherwise.
 
 use std::time::Duration;
 
-use headwater_engine::{MemoryQuota, Usage};
+use headwater_engine::{Engine, MemoryQuota};
+use headwater_format::directory_id;
 use headwater_os::platform;
 
 use super::FIXED_BYTES;
@@ -26,30 +28,34 @@ pub(super) fn quota(limit: u64, has_store: bool, overestimate: u64) -> MemoryQuo
         create_max: 16 * twentieth + overestimate,
         enlarge_max: 17 * twentieth + overestimate,
         covers_all_state: true,
+        is_enforced: true,
     }
 }
 
 /// Fits such a quota to the present limit with its swap, and to the real memory of the process.
-pub(crate) fn update_quota(usage: &Usage, config: &Config) {
+pub(crate) fn update_quota(engine: &Engine, config: &Config) {
     if !has_quota(config) {
         return;
     }
     let platform = platform::current();
-    let estimate = usage.state_memory_bytes();
+    let estimate = engine.usage.state_memory_bytes();
     let real =
         platform.anonymous_bytes().map(|bytes| bytes + platform.swapped_bytes().unwrap_or(0));
     // The state cannot take more than the whole process.
     let overestimate = real.map_or(0, |real| estimate.saturating_sub(real));
     let has_store = config.store.url().is_some();
     let limit = platform.memory_and_swap_limit();
-    usage.set_memory_quota(limit.map(|limit| quota(limit, has_store, overestimate)));
+    let is_new_data = directory_id::is_marked(engine.log.directory_id());
+    let is_enforced = config.enforces_container_quota.unwrap_or(is_new_data);
+    let fitted = |limit| MemoryQuota { is_enforced, ..quota(limit, has_store, overestimate) };
+    engine.usage.set_memory_quota(limit.map(fitted));
 }
 
 /// Repeats [`update_quota`], since an operator can resize a container while it runs.
-pub(crate) async fn follow_limit(usage: &Usage, config: &Config) {
+pub(crate) async fn follow_limit(engine: &Engine, config: &Config) {
     while has_quota(config) {
         tokio::time::sleep(UPDATE_INTERVAL).await;
-        update_quota(usage, config);
+        update_quota(engine, config);
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use headwater_engine::clock::{BootClock, Clock};
 use headwater_engine::{Dependencies, Engine, Prepared, Remote};
+use headwater_format::directory_id;
 use headwater_format::names::STORE_POSITION;
 use headwater_os::random;
 use headwater_replication::{Client, Node, Position, Replicator, Settings};
@@ -83,7 +84,9 @@ impl Starter {
             Some(_) => config.store.cache_bytes.min(disk.capacity().unwrap_or(u64::MAX) / 2),
             None => u64::MAX,
         };
-        let (local, log_id, directory_id) = (Arc::clone(&disk), random::id(), random::id());
+        let local = Arc::clone(&disk);
+        let log_id = random::id();
+        let directory_id = directory_id::new(random::id());
         let dependencies = Dependencies { disk, clock, log_id, directory_id };
         let defaults = Options::default();
         let log_file_bytes = config.log_file_bytes.min(config.store.log_file_bytes_max());
@@ -117,7 +120,7 @@ impl Starter {
             .rules
             .set_snapshot_grace(config.snapshot_grace.as_millis().try_into().unwrap_or(u64::MAX));
         engine.usage.set_quotas(config.limits.quotas);
-        container::update_quota(&engine.usage, &config);
+        container::update_quota(&engine, &config);
         let mut limits = config.limits.subscriptions;
         limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);
         engine.subscriptions.start(limits);

@@ -319,7 +319,7 @@ async fn watch_quotas(service: &Arc<Service>) {
     let of_segments =
         async { quota_warnings::watch_segments(service.engine().await, segments_max).await };
     let of_container =
-        async { container::follow_limit(&service.engine().await.usage, &service.app.config).await };
+        async { container::follow_limit(service.engine().await, &service.app.config).await };
     tokio::join!(of_streams, of_segments, of_process, of_container);
 }
 

@@ -294,6 +294,7 @@ fn draw_quota(rng: &mut Rng) -> MemoryQuota {
         create_max: enlarge_max,
         enlarge_max,
         covers_all_state: false,
+        is_enforced: true,
     }
 }
 

@@ -26,11 +26,16 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
         if let Some(limit) =
             engine.usage.memory_bytes_max().filter(|max| memory.is_due(bytes, *max))
         {
+            let consequence = if engine.usage.is_memory_quota_enforced() {
+                "creates will get MEMORY_FULL at the limit"
+            } else {
+                "without `--container-quota refuse` they can grow until no node can start"
+            };
             tracing::warn!(
                 bytes,
                 limit,
-                "the streams take 80 % of their memory, and creates will get MEMORY_FULL at the \
-                 limit: delete streams, or raise --memory or the limit of the container"
+                "the streams take 80 % of their memory, and {consequence}: delete streams, or \
+                 raise --memory or the limit of the container"
             );
         }
         let count = engine.usage.stream_count();
