@@ -21,6 +21,8 @@ from server import end_process  # noqa: E402
 
 BINARY = pathlib.Path(os.environ.get("HEADWATER_BINARY", ROOT / "target/release/headwater"))
 PATIENCE_SECONDS = 60
+#: Node takes four times as long to start if it parses further certificates.
+NOT_INHERITED = ("HEADWATER_", "STREAM_", "NODE_EXTRA_CA_CERTS")
 
 
 def set_up():
@@ -72,7 +74,7 @@ class Terminal(unittest.TestCase):
         (programs / "headwater").symlink_to(BINARY.resolve())
         self.work = self.home / "work"
         self.work.mkdir()
-        kept = {k: v for k, v in os.environ.items() if not k.startswith(("HEADWATER_", "STREAM_"))}
+        kept = {k: v for k, v in os.environ.items() if not k.startswith(NOT_INHERITED)}
         self.environment = {**kept, "PATH": f"{programs}:{os.environ['PATH']}"}
         self.typed = 0
 

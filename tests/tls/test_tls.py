@@ -61,16 +61,21 @@ class Outside(unittest.TestCase):
     def setUp(self):
         self.folder = temporary_folder(self)
         self.certificate, self.key = self.folder / "cert.pem", self.folder / "key.pem"
-        self.sign()
+        self.install(*self.sign("first"))
 
-    def sign(self):
-        """Puts a new certificate, and its key, where the server looks."""
-        certificate, key = self.folder / "new-cert.pem", self.folder / "new-key.pem"
+    def sign(self, name):
+        """The files of a new certificate and its key."""
+        certificate = self.folder / f"{name}-cert.pem"
+        key = self.folder / f"{name}-key.pem"
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30",
              "-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost",
              "-keyout", key, "-out", certificate],
             check=True, capture_output=True)
+        return certificate, key
+
+    def install(self, certificate, key):
+        """Moves the files to where the server looks."""
         key.replace(self.key)
         certificate.replace(self.certificate)
         return ssl.PEM_cert_to_DER_cert(self.certificate.read_text())
@@ -94,10 +99,13 @@ class Outside(unittest.TestCase):
     @unittest.skipIf(missing("testssl"), "testssl is not installed")
     def test_only_what_is_strong_is_offered(self):
         server, found = self.serve(), self.folder / "found.json"
+        # Each of its many calls of OpenSSL would parse the machine's certificates. Bash cuts long
+        # strings faster without UTF-8.
+        environment = {**os.environ, "SSL_CERT_FILE": str(self.certificate), "LC_ALL": "C"}
         subprocess.run(
             ["testssl", "--quiet", "--warnings", "off", "--color", "0", "--ip", "one",
              "--jsonfile", found, *CHECKS, f"127.0.0.1:{server.port}"],
-            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, timeout=900)
+            stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, env=environment, timeout=900)
         found = {one["id"]: one for one in json.loads(found.read_text())}
         self.assertEqual(server.stop(), 0)
         told = {name: found[name]["finding"] for name in EXPECTED if name in found}
@@ -116,12 +124,14 @@ class Outside(unittest.TestCase):
             except Exception as error:  # noqa: BLE001
                 failed.append(error)
 
+        # The clients would only waste time while OpenSSL searches for primes.
+        pairs = [self.sign(number) for number in range(10)]
         clients = [threading.Thread(target=come_and_go) for _ in range(4)]
         for client in clients:
             client.start()
         try:
-            for _ in range(10):
-                new = self.sign()
+            for certificate, key in pairs:
+                new = self.install(certificate, key)
                 os.kill(server.pid, signal.SIGHUP)
                 eventually("it is shown", 60, lambda: failed or served and served[-1] == new)
         finally:

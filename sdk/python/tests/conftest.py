@@ -3,8 +3,10 @@
 import asyncio
 import inspect
 import socket
+import ssl
 import uuid
 
+import certifi
 import pytest
 from headwater_client import AsyncHeadwater, Headwater
 from server import Server
@@ -33,6 +35,17 @@ def pytest_pyfunc_call(pyfuncitem):
     asyncio.run(run())
     assert unhandled == []
     return True
+
+
+@pytest.fixture(scope="session", autouse=True)
+def one_trusted_certificate(tmp_path_factory):
+    """The tests reach only loopback, and each new client would parse all public authorities."""
+    file = tmp_path_factory.mktemp("trust") / "first.pem"
+    first, footer, _ = certifi.contents().partition(ssl.PEM_FOOTER)
+    file.write_text(first + footer)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("SSL_CERT_FILE", str(file))
+        yield
 
 
 @pytest.fixture(scope="session")

@@ -11,6 +11,8 @@ from server import Server
 
 PACKAGE = Path(__file__).parents[1]
 README = (PACKAGE / "README.md").read_text()
+# A fixture replaces the trusted certificates later, and pip may need them.
+PIP_ENVIRONMENT = {name: text for name, text in os.environ.items() if not name.startswith("GIT_")}
 
 
 def test_the_examples_print_what_their_comments_show(tmp_path, capsys):
@@ -32,7 +34,6 @@ def test_installing_from_a_git_url(tmp_path):
         git init -q && git add . && git -c user.name=a -c user.email=a@b commit -qm package
         '{sys.executable}' -m {install} --no-deps --target installed
     """
-    environment = {name: text for name, text in os.environ.items() if not name.startswith("GIT_")}
-    environment["REPOSITORY"] = tmp_path.as_uri()
+    environment = {**PIP_ENVIRONMENT, "REPOSITORY": tmp_path.as_uri()}
     subprocess.run(["sh", "-ec", script], cwd=tmp_path, env=environment, check=True)
     assert (tmp_path / "installed/headwater_client/py.typed").exists()
