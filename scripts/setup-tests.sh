@@ -27,7 +27,13 @@ from_npm() { npm ci --prefix "${2%/*}" --ignore-scripts --no-audit --no-fund; }
 
 from_pypi() {
   python3 -m venv "$2"
-  "$2/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$1"
+  local pip_install=("$2/bin/pip" install --quiet --disable-pip-version-check --no-compile)
+  # uv takes a fifth of the time, but does not read pip's settings for mirrors and certificates.
+  if [[ $("$2/bin/pip" config list) != *index* ]]; then
+    "${pip_install[@]}" --constraint "$1" uv
+    "$2/bin/uv" pip install --quiet --python "$2" -r "$1" && return
+  fi
+  "${pip_install[@]}" -r "$1"
 }
 
 from_conda() {
