@@ -15,7 +15,14 @@ FAST = {
     "HEADWATER_ROOT_KEY": ROOT_KEY,
     "HEADWATER_STORE_WINDOW": "1ms",
     "HEADWATER_STORE_DELETE_AFTER": "1s",
+    # Clients pause for a whole split, however long that takes.
+    "HEADWATER_BODY_TIMEOUT": "10m",
+    "HEADWATER_IDLE_TIMEOUT": "10m",
+    "HEADWATER_SLOW_READER_TIMEOUT": "10m",
+    "HEADWATER_SSE_MAX_DURATION": "10m",
 }
+#: The purge after a split deletes no object that a command is reading.
+HISTORY = "--store-delete-after=1h"
 #: The exit code of a command that gets 409.
 CONFLICT = 4
 #: The folders of a prefix that have data of streams.
@@ -27,6 +34,10 @@ def ask(node, method, path, body=None, headers=None, key=ROOT_KEY):
     credential = {"Authorization": f"Bearer {key}"} if key else {}
     headers = {"Content-Type": "application/json", **credential, **(headers or {})}
     return node.ask(method, path, None if body is None else json.dumps(body), headers)
+
+
+def headers_with(key):
+    return {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
 
 
 def wait_until_it_serves(node):
@@ -47,7 +58,24 @@ class SplitTest(StoreTest):
     def new_node(self, name, *flags, **options):
         prefixes = ("--durable-in", self.target, "--split-from", self.url)
         node = self.serve(name, *prefixes, *flags, environment=FAST, **options)
-        return wait_until_it_serves(node)
+        wait_until_it_serves(node)
+        self.wait_until_listed(self.target, node)
+        return node
+
+    def wait_until_listed(self, cluster, node):
+        """A node serves before the store lists it, but a split looks for it there."""
+        flags = list(node.flags)
+        is_relayed = "--advertise-url" in flags
+        url = flags[flags.index("--advertise-url") + 1] if is_relayed else f":{node.port}"
+        status = ("cluster", "status", cluster, "--json")
+        wait_until("the node in the store", lambda: f'{url}"' in self.headwater(*status).stdout)
+
+    def remove(self, node):
+        """Stops a new node. It leaves its object behind if the store is slow."""
+        self.assertEqual(node.stop(), 0)
+        for key, member in store().objects(self.target.rpartition("/")[2] + "/member/"):
+            if node.url.encode() in member:
+                store().send("DELETE", f"{store().url.removeprefix('s3:/')}/{key}")
 
     def command(self, node, *arguments, **expected):
         return self.tool(*arguments, f"--url={node.url}", f"--auth=Bearer {ROOT_KEY}", **expected)
@@ -59,6 +87,13 @@ class SplitTest(StoreTest):
         answer = ask(node, *request, **options)
         self.assertEqual(answer.status, status, (request, answer.body))
         return answer
+
+    def begin(self, node, method, path, body=None, headers=None, key=ROOT_KEY):
+        """The connection of a request that is sent."""
+        connection = node.connect()
+        self.addCleanup(connection.close)
+        connection.request(method, path, body, headers_with(key) | (headers or {}))
+        return connection
 
     def get(self, node, path, **options):
         return json.loads(self.expect(200, node, "GET", path, **options).body)

@@ -18,6 +18,8 @@ class HaproxyTest(SplitTest):
         port = free_port()
         config = config.replace("10.0.0.1:4437", f"127.0.0.1:{port}")
         config = re.sub(r"bind 10\.\S+", lambda _: f"bind 127.0.0.1:{free_port()}", config)
+        # A node that is only slow must not lose its connections.
+        config = re.sub(r"timeout (connect|check) \S+", r"timeout \1 1m", config)
         self.assertNotIn("10.0.", config)
         (self.folder / "haproxy.cfg").write_text(config)
         (self.folder / "buckets.map").touch()

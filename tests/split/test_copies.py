@@ -1,19 +1,21 @@
 """Objects that S3 may not copy or has lost, and long bodies that meet the fence."""
 
+import random
+
 from clusters import ROOT_KEY, SplitTest
 from gateway import DENY
 from nodes import read_all, store, wait_for_log, wait_until
 
 SNAPSHOT = f"/acme/orders/snapshot/{0:020}"
-LONG_BODY = b"x" * (6 << 20)
-PATIENT = ("--body-timeout=10m", "--anonymous=acme:read")
+LONG_BODY = random.Random(0).randbytes(3 << 20).hex().encode()
+PUBLIC = "--anonymous=acme:read"
 
 
 class Copies(SplitTest):
     def setUp(self):
         super().setUp()
         self.gateway_of_old = self.gateway()
-        self.old = self.old_node("old", *PATIENT, gateway=self.gateway_of_old)
+        self.old = self.old_node("old", PUBLIC, gateway=self.gateway_of_old)
         self.create(self.old, "/acme", "/acme/orders")
         self.expect(204, self.old, "PUT", SNAPSHOT, "state")
 
@@ -29,13 +31,13 @@ class Copies(SplitTest):
         self.addCleanup(connection.close)
         headers = {"Authorization": f"Bearer {key}", "Content-Type": "text/plain"}
         headers["Content-Length"] = len(LONG_BODY)
-        connection.request(method, path, LONG_BODY[1:], headers)
+        connection.request(method, path, LONG_BODY[:-1], headers)
         return connection
 
     def test_tagged_objects_and_long_bodies_reach_the_new_cluster(self):
         self.gateway_of_old.fault = self.deny_tagged
         self.expect(201, self.old, "PUT", "/acme/text", None, {"Content-Type": "text/plain"})
-        new = self.new_node("new", *PATIENT, "--store-timeout=10m")
+        new = self.new_node("new", PUBLIC)
         moving_key = self.create_key(self.old, "acme:append")["token"]
         uploads = [
             self.begin_upload(new, "POST", "/acme/text", moving_key),
@@ -46,10 +48,10 @@ class Copies(SplitTest):
         wait_for_log(self.old, "s3:GetObjectTagging")
         self.assertEqual(self.get(new, SNAPSHOT), "state")
         for upload in uploads:
-            upload.send(b"x")
+            upload.send(LONG_BODY[-1:])
             response = upload.getresponse()
             self.assertEqual(response.status, 204, response.read())
-        self.assertEqual(len(read_all(new, "/acme/text")), 2 * len(LONG_BODY))
+        self.assertTrue(read_all(new, "/acme/text") == 2 * LONG_BODY)
 
     def split_and_lose(self, folder):
         """Deletes the copies in `folder` before the decision. Returns them."""
@@ -73,6 +75,7 @@ class Copies(SplitTest):
         wait_until("the report", lambda: report in (self.get(self.old, "/-/split")["error"] or ""))
         wait_for_log(new, f"{folder}/")
         new.stop()
+        self.gateway_of_old.fail_with(None)
         for path, body in lost.items():
             store().send("PUT", path, body)
         new.start()

@@ -3,12 +3,13 @@
 import concurrent.futures
 import http.client
 import json
+import random
 import ssl
 import subprocess
 import threading
 import time
 
-from clusters import FAST, ROOT_KEY, SplitTest, ask, wait_until_it_serves
+from clusters import FAST, ROOT_KEY, SplitTest, ask, headers_with, wait_until_it_serves
 from gateway import DENY
 from nodes import GUARD_SECONDS, is_ready, metric, pause, wait_until
 from relay import Relay
@@ -21,14 +22,12 @@ CLIENT_ADDRESS = "127.0.0.9"
 CLIENT_PAUSE_SECONDS = 0.05
 STORE_LATENCY_SECONDS = 0.05
 HOPS_MAX = 8
+#: Twice as long as a copy in memory may become, and a rest.
+LONG_SNAPSHOT_BYTES = (8 << 20) + 100_000
 
 
 def forwarded(node, outcome="answered"):
     return metric(node, f'headwater_forwarded_requests_total{{outcome="{outcome}"}}')
-
-
-def headers_with(key):
-    return {"Authorization": f"Bearer {key}", "Content-Type": "application/json"}
 
 
 class Client:
@@ -57,6 +56,8 @@ class Client:
             self.test.assertEqual(response.status, 200)
             pending = []
             try:
+                # The response can end after its first line, which belongs to no event.
+                response.readline()
                 for event in events(response):
                     if event.get("event") == "data":
                         pending += json.loads(event["data"])
@@ -87,13 +88,6 @@ class Client:
 
 
 class ForwardingTest(SplitTest):
-    def begin(self, node, method, path, body=None, headers=None, key=ROOT_KEY):
-        """The connection of a request that is sent."""
-        connection = node.connect()
-        self.addCleanup(connection.close)
-        connection.request(method, path, body, headers_with(key) | (headers or {}))
-        return connection
-
     def recorded_address(self, entry, owner, path, headers=None):
         """The client's address in the audit log of `owner`, after a deletion at `entry`."""
         self.create(entry, path)
@@ -120,7 +114,7 @@ class ForwardingTest(SplitTest):
 class DuringASplit(ForwardingTest):
     def begin_uploads(self, node, name, key):
         """Sends half of each kind of body. Returns a function that sends the rest, and checks."""
-        short, long = "x" * 10_000, "y" * (2 << 20)
+        short, long = "x" * 10_000, "y" * (1 << 20)
         snapshot = f"/acme/{name}-state/snapshot/{0:020}"
         many = {"appends": [{"stream": f"{name}-many", "messages": [short]}]}
         self.create(node, *(f"/acme/{name}-{kind}" for kind in ("short", "long", "state", "many")))
@@ -147,6 +141,23 @@ class DuringASplit(ForwardingTest):
 
         return complete
 
+    def begin_long_snapshot(self, owner, key):
+        """Sends all but the last byte. Returns a function that sends that, and checks."""
+        body = random.Random(0).randbytes(LONG_SNAPSHOT_BYTES)
+        path = f"/acme/large/snapshot/{0:020}"
+        self.create(owner, "/acme/large")
+        headers = {"Content-Length": len(body), "Content-Type": "application/octet-stream"}
+        connection = self.begin(owner, "PUT", path, body[:-1], headers, key)
+        self.assertLessEqual(metric(owner, "headwater_body_memory_bytes"), 4 << 20)
+
+        def complete():
+            connection.send(body[-1:])
+            answer = finish(connection)
+            self.assertEqual(answer.status, 204, answer.body)
+            self.assertTrue(self.expect(200, owner, "GET", path).body == body)
+
+        return complete
+
     def begin_polls(self, node, key):
         """Long-polls at an offset, at `now`, and of many streams."""
         before = live_readers(node)
@@ -162,15 +173,15 @@ class DuringASplit(ForwardingTest):
 
     def test_clients_that_stay_at_their_node_see_no_error(self):
         store = self.gateway()
-        flags = (*FLAGS, "--body-timeout=5m")
-        old = [self.old_node("a1", *flags, gateway=store), self.old_node("a2", *flags)]
-        new = [self.new_node(name, *flags) for name in ("b1", "b2")]
+        old = [self.old_node("a1", *FLAGS, gateway=store), self.old_node("a2", *FLAGS)]
+        new = [self.new_node(name, *FLAGS) for name in ("b1", "b2")]
         wait_for_uplinks(old[1])
         self.create(old[0], "/acme", "/globex", "/acme/quiet")
         key = self.create_key(old[0], "acme:admin")["token"]
         staying_key = self.create_key(old[0], "globex:read,append")["token"]
         polls = [self.begin_polls(node, key) for node in old]
-        uploads = [self.begin_uploads(node, f"key{no}", key) for no, node in enumerate(old)]
+        uploads = [self.begin_long_snapshot(old[0], key)]
+        uploads += [self.begin_uploads(node, f"key{no}", key) for no, node in enumerate(old)]
         clients = [Client(self, node, f"/acme/{node.port}", key) for node in old]
         clients += [Client(self, node, f"/globex/{node.port}", staying_key) for node in new]
         store.fault = lambda _method, _path: time.sleep(STORE_LATENCY_SECONDS)
@@ -418,6 +429,7 @@ class ClientCertificates(ForwardingTest):
 
         owner, standby = (start(name, "--durable-in", self.url) for name in ("a1", "a2"))
         new = start("b1", "--durable-in", self.target, "--split-from", self.url)
+        self.wait_until_listed(self.target, new)
         self.create(owner, "/acme", "/globex", "/globex/news")
         self.expect(202, owner, "POST", "/-/split", {"target": self.target, "buckets": ["acme"]})
         self.wait_for_the_end(owner)

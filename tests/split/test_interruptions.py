@@ -42,9 +42,13 @@ class Interruptions(SplitTest):
     def test_a_cancelled_split_leaves_no_copy_and_can_be_repeated(self):
         self.assertEqual(self.status()["split_phase"], "copy")
         self.expect(204, self.new, "POST", "/acme/orders", 1)
+        # A slow deletion does not count as a failed one.
+        delays = iter([1])
+        self.status_of_deletion = lambda: time.sleep(next(delays, 0))
         self.cancel()
         self.split(self.old, "--cancel")
         self.wait_for_the_end(self.old)
+        self.assertEqual(list(delays), [])
         self.assertEqual(self.copies(), [])
         self.expect(204, self.old, "POST", "/acme/orders", 2)
         for _ in range(2):
@@ -59,14 +63,6 @@ class Interruptions(SplitTest):
         self.assertEqual(self.copies(), [])
         self.split(self.old, "--bucket=acme", code=CONFLICT, says="another prefix")
 
-    def test_a_prefix_is_used_again_after_a_slow_deletion(self):
-        delays = iter([1])
-        self.status_of_deletion = lambda: time.sleep(next(delays, 0))
-        self.cancel()
-        self.wait_for_the_end(self.old)
-        self.assertEqual(list(delays), [])
-        self.split(self.old, "--bucket=acme")
-
     def test_a_cancellation_that_leaves_copies_fails(self):
         self.status_of_deletion = lambda: DENY
         self.cancel()
@@ -74,7 +70,7 @@ class Interruptions(SplitTest):
         self.assertIsNone(self.get(self.old, "/-/split")["phase"])
 
     def test_the_buckets_stay_until_a_new_node_runs(self):
-        self.assertEqual(self.new.stop(), 0)
+        self.remove(self.new)
         self.wait_for_error("no node")
         self.new.start()
         self.split(self.old, "--bucket=acme")

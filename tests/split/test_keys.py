@@ -28,6 +28,7 @@ class Keys(HaproxyTest):
         moved = self.create_key(self.old, "acme:read")
         self.new = self.new_node("new")
         self.split(self.old, "--bucket=acme", "--duplicate-keys")
+        self.wait_for_the_end(self.new)
 
         self.check_whoami(moved)
         self.check_rotation(backend)

@@ -3,10 +3,8 @@
 import datetime
 import json
 
-from clusters import FAST, SplitTest, wait_until_it_serves
+from clusters import FAST, HISTORY, SplitTest, wait_until_it_serves
 from nodes import USAGE, store, wait_until
-
-HISTORY = "--store-delete-after=1h"
 
 
 class Restores(SplitTest):

@@ -1,6 +1,6 @@
 """An operator's mistake in a split, or after one, is refused before anything changes."""
 
-from clusters import CONFLICT, SplitTest
+from clusters import CONFLICT, HISTORY, SplitTest
 from nodes import USAGE
 
 
@@ -10,7 +10,7 @@ class Refusals(SplitTest):
 
     def test_each_mistake_is_named_and_changes_nothing(self):
         gateway = self.gateway()
-        old = self.old_node("old", gateway=gateway)
+        old = self.old_node("old", HISTORY, gateway=gateway)
         self.create(old, "/acme", "/globex", "/acme/orders")
 
         def refused(target, bucket, says):
@@ -18,7 +18,7 @@ class Refusals(SplitTest):
             self.command(old, *split, code=CONFLICT, says=says)
 
         refused(self.target, "acme", "--split-from")
-        new = self.new_node("new")
+        new = self.new_node("new", HISTORY, "--anonymous=acme:read")
         refused(self.url, "acme", "both clusters have the prefix")
         refused("s3://elsewhere/b", "acme", "only in the prefix")
         refused(f"{self.url}/log", "acme", "among the objects")
@@ -37,15 +37,21 @@ class Refusals(SplitTest):
         self.expect(204, new, "POST", "/acme/orders", 1)
         self.assertEqual(self.get(old, "/acme/orders"), [1])
 
-    def test_neither_cluster_replaces_the_backup_of_the_other_one(self):
-        old = self.old_node("old")
-        self.create(old, "/acme", "/globex", "/acme/orders", "/globex/orders")
         self.assertNotIn("split", self.tool("backup", self.url, "of-old").stderr)
-        new = self.new_node("new")
-        self.split(old, "--bucket=acme", says=f"back up {self.target}")
+        self.check_that_a_public_bucket_is_no_mistake(old, new)
+        self.check_that_neither_cluster_replaces_the_backup_of_the_other_one(old, new)
+
+    def check_that_a_public_bucket_is_no_mistake(self, old, new):
+        done = self.split(old, "--bucket=acme", "--duplicate-keys", says=f"back up {self.target}")
+        self.assertRegex(done.stderr, f"warning: .*--anonymous differs at {new.url}")
+        self.assertEqual(self.get(new, "/acme/orders", key=None), [1])
+        self.expect(401, new, "GET", "/-/audit-log", key=None)
+
+    def check_that_neither_cluster_replaces_the_backup_of_the_other_one(self, old, new):
         self.wait_for_the_end(old, new)
         self.tool("backup", self.target, "of-old", code=USAGE, says="another cluster")
         for _ in range(2):
             self.tool("backup", self.target, "of-new", says=f"cluster of {self.url}, ")
         self.tool("backup", self.url, "of-new", code=USAGE, says="another cluster")
-        self.tool("backup", self.url, "of-old", says=f"{self.target}, which has acme")
+        done = self.tool("backup", self.url, "of-old", says=f"{self.target}, which has acme")
+        self.assertIn("of-old keeps no earlier backup of the moved buckets", done.stderr)

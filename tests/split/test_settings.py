@@ -1,23 +1,13 @@
 """New nodes whose settings differ from those of the old ones."""
 
 from clusters import CONFLICT, FAST, SplitTest, wait_until_it_serves
-from nodes import store, wait_for_log, wait_until
+from nodes import wait_for_log, wait_until
 
 
 class Settings(SplitTest):
-    def member_keys(self, cluster, node):
-        members = store().objects(cluster.rpartition("/")[2] + "/member/")
-        return [key for key, member in members if node.url.encode() in member]
-
-    def remove(self, node):
-        """A node that stops leaves its object behind if the store is slow."""
-        self.assertEqual(node.stop(), 0)
-        for key in self.member_keys(self.target, node):
-            store().send("DELETE", f"{store().url.removeprefix('s3:/')}/{key}")
-
     def node_without_auth(self, name):
         node = self.serve(name, "--durable-in", self.target, "--split-from", self.url)
-        wait_until("the node", lambda: self.member_keys(self.target, node))
+        self.wait_until_listed(self.target, node)
         return node
 
     def hold_copies(self, method, path):
@@ -28,8 +18,7 @@ class Settings(SplitTest):
         old = self.old_node("old", gateway=gateway)
         self.create(old, "/acme", "/acme/orders")
         new = self.new_node("new", "--conceal", "--forward-moved")
-        wait_until("the old node", lambda: self.member_keys(self.url, old))
-        wait_until("the new node", lambda: self.member_keys(self.target, new))
+        self.wait_until_listed(self.url, old)
         notes = self.split(old, "--bucket=acme", "--dry-run").stderr.splitlines()
         self.assertEqual(len(notes), 2, notes)
         self.assertIn(f"--conceal differs from that of this cluster at {new.url}", notes[0])

@@ -3,7 +3,8 @@
 import json
 import shutil
 
-from clusters import SplitTest, ask, wait_until, wait_until_it_serves
+from clusters import HISTORY, SplitTest, ask, wait_until, wait_until_it_serves
+from nodes import wait_for_log
 
 SUBSCRIPTION = "/-/subscriptions/acme/billing"
 READS = [
@@ -52,6 +53,7 @@ class State(SplitTest):
             self.expect(204, node, "DELETE", path)
         self.expect(201, node, "PUT", "/acme/again", ["second life"])
         self.expect(200, node, "PUT", "/-/limits/acme", {"max_streams": 6})
+        wait_until("the wake", lambda: self.get(node, "/acme/wakes"))
 
     def state(self, node):
         def shown(path):
@@ -68,7 +70,7 @@ class State(SplitTest):
         }
 
     def test_a_moved_bucket_keeps_its_state_and_only_one_cluster_serves_it(self):
-        old = self.old_node("old")
+        old = self.old_node("old", HISTORY)
         self.fill(old)
         key, revoked, other = (
             self.create_key(old, f"{bucket}:read,append") for bucket in ("acme", "acme", "globex")
@@ -78,11 +80,11 @@ class State(SplitTest):
         linked = f"/acme/orders?token={json.loads(link.body)['token']}"
         before = self.state(old)
 
-        new = self.new_node("new")
+        new = self.new_node("new", HISTORY)
         wait_until("the preparation", lambda: is_prepared(new))
         self.split(old, "--bucket=acme")
         self.wait_for_the_end(old, new)
-        self.assertIn("continued the prepared state", new.log())
+        wait_for_log(new, "continued the prepared state")
         self.assertEqual(self.state(new), before)
         self.assertEqual(self.get(old, "/globex/borrowed", key=other["token"]), [0])
         for node, path, store in [(old, "/acme/orders", self.target), (new, "/globex", self.url)]:
