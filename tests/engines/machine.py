@@ -84,6 +84,6 @@ class Machine:
         assert process.returncode == 0, script
         report.update(json.loads(printed))
 
-    def load(self, url):
+    def load(self, url, bucket="demo"):
         """Appends and reads meanwhile, and fails unless each append is read exactly once."""
-        return self.clients(f"load {url} {ROOT_KEY}")
+        return self.clients(f"load {url} {ROOT_KEY} {bucket}")

@@ -11,6 +11,7 @@ import terminal  # noqa: E402
 
 INSTALL = "docs/install.md"
 GUIDE = "docs/guides/three-nodes.md"
+SPLIT_GUIDE = "docs/guides/several-clusters.md"
 
 block = terminal.block
 operations = production.operations
@@ -24,3 +25,8 @@ def script(page, first):
 def chart_values():
     (values,) = terminal.code_blocks(GUIDE, "yaml")
     return values
+
+
+def split_values():
+    """What a split adds to the values of both releases, and the values of the new one."""
+    return terminal.code_blocks(SPLIT_GUIDE, "yaml")

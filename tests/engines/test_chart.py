@@ -43,7 +43,7 @@ class Chart(unittest.TestCase):
         logs = "kubectl logs --selector app.kubernetes.io/name=headwater --prefix --tail 15"
         print(self.control.attempt(logs).stdout, flush=True)
         self.control.run("""
-            helm uninstall headwater --ignore-not-found
+            helm uninstall headwater headwater-b --ignore-not-found
             kubectl delete pods --all --now --ignore-not-found
         """)
 
@@ -68,11 +68,11 @@ class Chart(unittest.TestCase):
         for pod in self.cluster.pods():
             self.control.wait_for(f"{CURL} {pod.url}/-/readyz?role=any")
 
-    def load(self, node="node1"):
-        """Clients of the Service on a machine of the cluster."""
-        url = f"http://{self.cluster.get('service headwater')['spec']['clusterIP']}:4437"
-        self.cluster.nodes[node].wait_for(f"{CURL} {url}/demo")
-        return self.cluster.nodes[node].load(url)
+    def load(self, node="node1", service="headwater", bucket="demo"):
+        """Clients of a Service on a machine of the cluster."""
+        url = f"http://{self.cluster.get(f'service {service}')['spec']['clusterIP']}:4437"
+        self.cluster.nodes[node].wait_for(f"{CURL} {url}/{bucket}")
+        return self.cluster.nodes[node].load(url, bucket)
 
     def assert_all_run(self, version):
         found = [(pod.image, pod.restarts) for pod in self.cluster.pods()]
@@ -107,6 +107,35 @@ class Chart(unittest.TestCase):
             self.cluster.kill(self.owner())
             eventually("it restarts", lambda: any(pod.restarts for pod in self.cluster.pods()))
             self.wait_for_pods()
+
+    def test_a_split_fails_no_request_at_either_service(self):
+        # The guide names the stores. Two pods share each machine.
+        del self.values["store"]
+        self.install(resources={"requests": {"cpu": "100m", "memory": "128Mi"}})
+        self.control.run(f"{CURL} -X PUT {self.owner().url}/acme")
+        forwarding, of_new_release = manual.split_values()
+        self.control.run("cat >forwarding.yaml", forwarding)
+        self.control.run("cat >streams-b.yaml", of_new_release)
+        *releases, port_forward, export, dry_run, split = manual.block(manual.SPLIT_GUIDE, "helm")
+        shell = f"PATH+=:$(echo $PWD/dist/image/*/) HEADWATER_ROOT_KEY={ROOT_KEY}; {export}"
+
+        with self.load(bucket="acme") as moving, self.load() as staying:
+            for release in releases:
+                command = f"{release} --values forwarding.yaml --values -"
+                self.control.run(command, json.dumps(self.values))
+            self.control.run(f"daemon {port_forward}")
+            self.control.wait_for(f"{shell}; {CURL} $STREAM_URL/acme")
+            self.assertNotRegex(self.control.run(f"{shell}; {dry_run} 2>&1"), "note|warning")
+            with self.load("node2", "headwater-b", "acme") as routed_early:
+                self.control.run(f"{shell}; {split}")
+            with self.load("node2", "headwater-b") as misrouted:
+                self.control.run("deploy/helm/restart-pods headwater-b")
+        reports = [moving, staying, routed_early, misrouted]
+        self.assertEqual([report["failures"] for report in reports], [{}] * 4)
+        for pod in self.cluster.pods():
+            buckets = self.control.run(f"{CURL} {pod.url}/-/buckets")
+            self.assertEqual("acme" in buckets, pod.name.startswith("headwater-b"))
+            self.assertEqual(pod.restarts, 0)
 
     def test_the_loss_of_a_machine_loses_no_append(self):
         self.install()
