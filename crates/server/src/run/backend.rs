@@ -167,6 +167,7 @@ impl Starter {
         });
         Node {
             id: random::id(),
+            new_store_id: directory_id::new(random::id()),
             url,
             store_url: store.url().map(ToString::to_string).unwrap_or_default(),
             location_id: location_id(&self.config.data_dir, &*self.clock),
