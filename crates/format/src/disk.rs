@@ -15,6 +15,7 @@
 mod mem;
 mod os;
 mod sync_queue;
+mod temporary;
 
 use std::io;
 use std::io::ErrorKind::ReadOnlyFilesystem;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 pub use mem::MemDisk;
 pub use os::{OsDisk, is_portable_forced};
 pub use sync_queue::SyncQueue;
+pub use temporary::TemporaryFile;
 
 /// A directory tree of files. Paths are relative to the root `""`, and separated by `/`.
 /// A read-only disk omits the methods that change it, which then fail.

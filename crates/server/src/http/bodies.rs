@@ -1,5 +1,7 @@
 //! Reads the body of a request within limits of size, time and memory.
 
+pub(super) mod copy;
+
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,8 +12,8 @@ use bytes::{Bytes, BytesMut};
 use http::StatusCode;
 use tokio::time::{Instant, Sleep};
 
+use self::copy::{BodyCopy, CopyFiles};
 use super::request::body::{Received, UNCOUNTED_BYTES};
-use super::request::body_copy::{BodyCopy, CopyFiles};
 use super::{Access, Failure, RequestBody};
 use crate::config::Config;
 use crate::limits::{Budget, Permit, Tenant};
@@ -85,7 +87,7 @@ pub(crate) struct Bodies {
     /// In bytes.
     budget: Arc<Budget>,
     access: Access,
-    pub(super) copy_files: Option<CopyFiles>,
+    copy_files: Option<CopyFiles>,
 }
 
 impl Bodies {
@@ -321,7 +323,7 @@ impl<'a> StreamedBody<'a> {
                 self.copy = Some(copy);
             }
             Err(failure) if !failure.is_of_credential() => {}
-            Ok(None) | Err(_) => body.keep_copy(copy),
+            Ok(None) | Err(_) => copy.keep_in(body),
         }
         next
     }

@@ -1,5 +1,7 @@
 //! The body of a request, as pieces from its connection, and the discarding of unneeded input.
 
+pub(crate) mod put_back;
+
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,16 +17,15 @@ use http_body::Body as _;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
-use super::body_copy::BodyCopy;
+use self::put_back::PutBack;
 use super::body_wake::hold_wake;
 use super::digest::DigestCheck;
-use super::put_back::{Part, PutBack};
 use super::unread::UnreadBody;
 use crate::auth::Principal;
 use crate::forwarded::X_FORWARDED_FOR;
 use crate::http::response::failure::BrokenBody;
 use crate::http::response::respond::Failure;
-use crate::limits::Tenant;
+use crate::limits::{Permit, Tenant};
 
 /// The first bytes of each body are not counted in the memory budget. Most bodies are not longer,
 /// and their number is limited by the number of requests.
@@ -62,7 +63,7 @@ pub(crate) struct RequestBody {
     principal: Option<Arc<Principal>>,
     /// Whom its memory is charged to.
     tenant: Tenant,
-    /// Set by [`Self::begin_attempt`] and [`Self::put_back_part`].
+    /// Set by [`Self::begin_attempt`] and [`Self::put_back_parts`].
     replay: Option<Box<Replay>>,
     /// Set by [`Self::expect_digest`].
     digest: Option<Box<DigestCheck>>,
@@ -74,7 +75,9 @@ struct Replay {
     /// What this attempt has read of the body. `None` if some of that is not at hand.
     read: Option<Bytes>,
     /// In place of `read`, if the handler does not keep the body in memory.
-    copy: Option<Box<BodyCopy>>,
+    copy: Option<PutBack>,
+    /// Counts `copy`.
+    memory: Option<Permit>,
     /// What follows the early piece, before the rest from the connection.
     put_back: PutBack,
     /// The incarnation that an attempt has bound the write to.
@@ -192,9 +195,10 @@ impl RequestBody {
     }
 
     /// Like [`Self::keep`], for a copy with its own memory.
-    pub(crate) fn keep_copy(&mut self, copy: Box<BodyCopy>) {
+    pub(crate) fn keep_copy(&mut self, copy: PutBack, memory: Option<Permit>) {
         if let Some(replay) = &mut self.replay {
             replay.copy = Some(copy);
+            replay.memory = memory;
         }
     }
 
@@ -211,10 +215,10 @@ impl RequestBody {
         self.digest = None;
         self.principal = None;
         let Some(replay) = &mut self.replay else { return Some(Bytes::new()) };
-        match replay.copy.take() {
-            Some(mut copy) => copy.rewind(self).then(Bytes::new),
-            None => replay.read.take(),
-        }
+        replay.memory = None;
+        let Some(copy) = replay.copy.take() else { return replay.read.take() };
+        replay.put_back.prepend(copy);
+        Some(Bytes::new())
     }
 
     /// The incarnation that an earlier attempt has bound the write to.
@@ -259,14 +263,14 @@ impl RequestBody {
 
     /// Returns the bytes that were read last, so that they can be read again.
     pub(crate) fn put_back(&mut self, bytes: Bytes) {
-        if !bytes.is_empty() {
-            self.put_back_part(Part::Memory(bytes));
-        }
+        self.put_back_parts(PutBack::new(None, [bytes]));
     }
 
     /// Like [`Self::put_back`]. No early piece is left once something was read.
-    pub(super) fn put_back_part(&mut self, part: Part) {
-        self.replay.get_or_insert_default().put_back.prepend(part);
+    pub(crate) fn put_back_parts(&mut self, parts: PutBack) {
+        if parts.len() > 0 {
+            self.replay.get_or_insert_default().put_back.prepend(parts);
+        }
     }
 
     /// Whether the whole body was read.

@@ -16,7 +16,7 @@ use super::pool::{Permit, Pool};
 use super::upload::{self, ClientWait};
 use super::{client_address, headers, hold, response};
 use crate::cluster::{self, Claim, Cluster, Role};
-use crate::http::request::body_copy::BodyCopy;
+use crate::http::bodies::copy::BodyCopy;
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::{App, Failure, Reply, RequestBody, respond};

@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::http::bodies::copy::BodyCopy;
 use crate::http::bodies::{BodyChunks, SizeLimit};
-use crate::http::request::body_copy::BodyCopy;
 use crate::http::{Bodies, Failure, RequestBody};
 
 /// The body for the connection to the owner.

@@ -2,40 +2,61 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::os::unix::fs::FileExt as _;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use headwater_format::disk::TemporaryFile;
 use tokio::task::JoinHandle;
 
-use super::body::Received;
-use super::body_copy::CopyFile;
+use super::Received;
 use crate::blocking;
 use crate::http::response::failure::BrokenBody;
+use crate::limits::Permit;
 
 /// The size of the pieces that are read from a file, in bytes.
 const PIECE_BYTES: usize = 256 * 1024;
 
 /// The parts in the order of the body. None is empty.
 #[derive(Default)]
-pub(super) struct PutBack(VecDeque<Part>);
+pub(crate) struct PutBack(VecDeque<Part>);
 
-pub(super) enum Part {
+/// The beginning of a long body.
+pub(crate) struct CopyFile {
+    pub(crate) file: Arc<TemporaryFile>,
+    pub(crate) len: u64,
+    pub(crate) space: Permit,
+    _descriptor: Permit,
+}
+
+enum Part {
     Memory(Bytes),
     File(FileReader),
 }
 
-pub(super) struct FileReader {
+struct FileReader {
     copy: CopyFile,
     position: u64,
     reading: Option<JoinHandle<io::Result<Bytes>>>,
 }
 
+impl CopyFile {
+    pub(crate) fn new(file: TemporaryFile, space: Permit, descriptor: Permit) -> Self {
+        Self { file: Arc::new(file), len: 0, space, _descriptor: descriptor }
+    }
+}
+
 impl PutBack {
-    pub(super) fn prepend(&mut self, part: Part) {
-        self.0.push_front(part);
+    /// The bytes of `file`, and then the `pieces`.
+    pub(crate) fn new(file: Option<CopyFile>, pieces: impl IntoIterator<Item = Bytes>) -> Self {
+        let parts = file.map(Part::of_file).into_iter().chain(pieces.into_iter().map(Part::Memory));
+        Self(parts.filter(|part| part.len() > 0).collect())
+    }
+
+    pub(super) fn prepend(&mut self, mut earlier: Self) {
+        earlier.0.append(&mut self.0);
+        *self = earlier;
     }
 
     /// The number of unread bytes.
@@ -64,7 +85,7 @@ impl PutBack {
 }
 
 impl Part {
-    pub(super) fn of_file(copy: CopyFile) -> Self {
+    fn of_file(copy: CopyFile) -> Self {
         Self::File(FileReader { copy, position: 0, reading: None })
     }
 
@@ -84,7 +105,7 @@ impl FileReader {
             let left = usize::try_from(self.copy.len - position).unwrap_or(usize::MAX);
             blocking::spawn(move || {
                 let mut piece = vec![0; left.min(PIECE_BYTES)];
-                file.read_exact_at(&mut piece, position).map(|()| piece.into())
+                file.read_at(&mut piece, position).map(|()| piece.into())
             })
         });
         let read = ready!(Pin::new(reading).poll(cx));

@@ -3,22 +3,20 @@
 //! A split declines requests of any size. So a node that expects one moves a long copy to a
 //! temporary file. A copy that finds no room is given up, and its request goes on.
 
-use std::fs::{self, File};
 use std::io;
 use std::mem::take;
-use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
-use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use headwater_format::disk::TemporaryFile;
 use headwater_os::random;
 use tokio::time::timeout;
 
-use super::put_back::Part;
+use super::{Bodies, BodyMemory};
 use crate::blocking;
 use crate::config::Config;
-use crate::http::bodies::BodyMemory;
-use crate::http::{Bodies, Failure, RequestBody};
+use crate::http::request::body::put_back::{CopyFile, PutBack};
+use crate::http::{Failure, RequestBody};
 use crate::limits::{Budget, Permit, Tenant};
 
 /// The most bytes of one copy that stay in memory.
@@ -42,14 +40,6 @@ pub(crate) struct BodyCopy {
     rest: BytesMut,
     memory: BodyMemory,
     is_lost: bool,
-}
-
-/// A file without a name, so that no crash leaves its data behind.
-pub(super) struct CopyFile {
-    pub(super) file: Arc<File>,
-    pub(super) len: u64,
-    space: Permit,
-    _descriptor: Permit,
 }
 
 /// The limits on the files of a node.
@@ -108,7 +98,7 @@ impl BodyCopy {
         let append = blocking::spawn(move || {
             check_free_space(&file, &config)?;
             pieces.iter().try_fold(start, |at, piece| {
-                file.write_all_at(piece, at).map(|()| at + piece.len() as u64)
+                file.write_at(piece, at).map(|()| at + piece.len() as u64)
             })
         });
         copy.len = append.await??;
@@ -118,14 +108,20 @@ impl BodyCopy {
 
     /// Makes `body` unread again. Returns false if that is not possible.
     pub(crate) fn rewind(&mut self, body: &mut RequestBody) -> bool {
-        body.put_back(take(&mut self.rest).freeze());
-        for piece in take(&mut self.unwritten).into_iter().rev() {
-            body.put_back(piece);
-        }
-        if let Some(copy) = self.file.take().filter(|copy| copy.len > 0) {
-            body.put_back_part(Part::of_file(copy));
-        }
+        body.put_back_parts(self.take_parts());
         !self.is_lost
+    }
+
+    /// Leaves the copy with `body`, until the attempt ends.
+    pub(super) fn keep_in(&mut self, body: &mut RequestBody) {
+        if !self.is_lost {
+            body.keep_copy(self.take_parts(), self.memory.take());
+        }
+    }
+
+    fn take_parts(&mut self) -> PutBack {
+        let pieces = take(&mut self.unwritten).into_iter().chain([take(&mut self.rest).freeze()]);
+        PutBack::new(self.file.take(), pieces)
     }
 }
 
@@ -142,23 +138,15 @@ impl CopyFiles {
     async fn create(&self, tenant: Tenant) -> io::Result<CopyFile> {
         let descriptor = self.descriptors.take(tenant, 1).ok_or(io::ErrorKind::QuotaExceeded)?;
         let path = self.config.data_dir.join(format!(".body-{:x}", random::id()));
-        let file = Arc::new(blocking::spawn(move || create_unlinked(&path)).await??);
-        let space = Permit::empty(Arc::clone(&self.space));
-        Ok(CopyFile { file, len: 0, space, _descriptor: descriptor })
+        let file = blocking::spawn(move || TemporaryFile::create(&path)).await??;
+        Ok(CopyFile::new(file, Permit::empty(Arc::clone(&self.space)), descriptor))
     }
 }
 
-fn create_unlinked(path: &Path) -> io::Result<File> {
-    let file = File::options().read(true).write(true).create_new(true).mode(0o600).open(path)?;
-    fs::remove_file(path)?;
-    Ok(file)
-}
-
 /// Copies leave the reserve of the disk free, and the room to store one more body.
-fn check_free_space(file: &File, config: &Config) -> io::Result<()> {
-    let disk = rustix::fs::fstatvfs(file)?;
+fn check_free_space(file: &TemporaryFile, config: &Config) -> io::Result<()> {
     let reserve = config.disk_reserve.unwrap_or(DISK_RESERVE_BYTES);
-    if disk.f_bavail.saturating_mul(disk.f_frsize) < reserve.saturating_add(config.longest_body()) {
+    if file.free_space()? < reserve.saturating_add(config.longest_body()) {
         return Err(io::ErrorKind::StorageFull.into());
     }
     Ok(())
