@@ -17,7 +17,8 @@ const MIN_PAGE_BYTES: u64 = 3;
 /// Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 const MAX_RETRIES: u32 = 4;
 
-const OFFSET: &str = "stream-next-offset";
+/// A route can hide the status of a refusal, and still pass on its content type.
+const PROBLEM: &str = "application/problem+json";
 
 /// The method of the probe after a request with the method `sent` has got `status`.
 pub(crate) fn method(sent: &Method, status: StatusCode) -> Method {
@@ -38,26 +39,25 @@ pub(crate) enum Verdict {
 /// Judges the answers to the probe for one success.
 pub(crate) struct Probe {
     is_empty: bool,
-    has_offset: bool,
+    is_refusal: bool,
     retries: u32,
 }
 
 impl Probe {
     pub(crate) fn new(status: StatusCode, headers: &HeaderMap) -> Self {
         let is_empty = status == StatusCode::NO_CONTENT;
-        let is_refusal = has_type(headers, "application/problem+json");
-        Self { is_empty, has_offset: headers.contains_key(OFFSET) && !is_refusal, retries: 0 }
+        Self { is_empty, is_refusal: has_type(headers, PROBLEM), retries: 0 }
     }
 
     /// `answer` is `None` after a failure of the network.
     pub(crate) fn judge<B>(&mut self, answer: Option<Response<B>>) -> Verdict {
         let Some(answer) = answer else { return self.retry(None) };
         let is_empty = answer.status() == StatusCode::NO_CONTENT;
-        let has_lost_offset = self.has_offset && !answer.headers().contains_key(OFFSET);
+        let is_only_refusal = has_type(answer.headers(), PROBLEM) && !self.is_refusal;
         match answer.status().as_u16() {
             // A busy gateway sends these, whatever is behind it.
             408 | 429 | 503 | 504 => self.retry(retry_after(answer.headers())),
-            200..300 if is_empty != self.is_empty || has_lost_offset => Verdict::Rewritten,
+            200..300 if is_empty != self.is_empty || is_only_refusal => Verdict::Rewritten,
             ..400 => Verdict::Unconfirmed,
             _ => Verdict::Rewritten,
         }
@@ -86,5 +86,5 @@ pub(crate) fn is_from_mock(sent: &Method, headers: &HeaderMap) -> bool {
     // A fixed response of `HAProxy` has only its length.
     let is_framed = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
     let is_content = sent.is_safe() && headers.contains_key(CONTENT_TYPE);
-    !is_served && (headers.contains_key(OFFSET) || (!is_framed && !is_content))
+    !is_served && (headers.contains_key("stream-next-offset") || (!is_framed && !is_content))
 }

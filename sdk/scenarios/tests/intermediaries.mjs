@@ -193,6 +193,14 @@ if (PROGRAMS.includes(CLIENT)) {
     }
   }
 
+  scenarios["a refused append fails if a route turns refusals into 200"] = async (context) => {
+    const call = await context.client()
+    const { path } = await filledStream(context)
+    await call("close", { path })
+    intercept(context.proxy, ANY_WRITE, refusingWith(200))
+    await assert.rejects(call("append", { path, messages: [1] }))
+  }
+
   scenarios["each write works if a proxy rewrites its status and body"] = async (context) => {
     await tryEachWrite(context, await context.client(), { fault: withOwnJson })
   }

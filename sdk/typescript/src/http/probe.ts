@@ -37,10 +37,12 @@ export async function isRewritten(response: Response, sent: Sent): Promise<boole
   const answer = await probeWithRetries(isRead ? "GET" : methodAfterWrite, sent)
   if (!answer) return false
   if (!answer.ok) return answer.status >= 400
-  const isRefusal = response.headers.get("content-type")?.includes("problem+json")
-  const hadOffset = response.headers.has(STREAM_OFFSET_HEADER) && !isRefusal
-  const hasLostOffset = hadOffset && !answer.headers.has(STREAM_OFFSET_HEADER)
-  return hasLostOffset || isEmpty !== (answer.status === 204)
+  return (isRefusal(answer) && !isRefusal(response)) || isEmpty !== (answer.status === 204)
+}
+
+/** A route can hide the status of a refusal, and still pass on its content type. */
+function isRefusal({ headers }: Response): boolean {
+  return headers.get("content-type")?.includes("problem+json") ?? false
 }
 
 /** Other routes can act on an empty POST. */

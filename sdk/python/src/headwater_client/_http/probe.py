@@ -21,7 +21,6 @@ INCONCLUSIVE = (408, 429, 503, 504)
 # Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 MAX_RETRIES = 4
 MAX_RETRY_AFTER_SECONDS = 60
-OFFSET = "Stream-Next-Offset"
 HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
 
 
@@ -37,9 +36,12 @@ async def is_rewritten(transport: Transport, request: Prepared, response: Respon
         return False
     if answer.status >= 300:
         return answer.status >= 400
-    is_refusal = response.headers.get("Content-Type", "").startswith(PROBLEM)
-    has_lost_offset = not is_refusal and OFFSET in response.headers and OFFSET not in answer.headers
-    return has_lost_offset or is_empty != (answer.status == 204)
+    return (_is_refusal(answer) and not _is_refusal(response)) or is_empty != (answer.status == 204)
+
+
+def _is_refusal(response: Response) -> bool:
+    """A route can hide the status of a refusal, and still pass on its content type."""
+    return response.headers.get("Content-Type", "").startswith(PROBLEM)
 
 
 async def _send_with_retries(transport: Transport, probe: Prepared) -> Response | None:
@@ -72,7 +74,7 @@ def _is_from_mock(request: Prepared, response: Response) -> bool:
         return True
     # A fixed response of HAProxy has only its length.
     is_bare = "Content-Type" not in headers and "Content-Length" not in headers
-    return is_bare or OFFSET in headers
+    return is_bare or "Stream-Next-Offset" in headers
 
 
 def _probe(request: Prepared, is_empty: bool) -> Prepared:
