@@ -111,6 +111,10 @@ def serving(directory: Path, period: int | None = None) -> Iterator[Client]:
 
 def purge(client: Client) -> None:
     client.call("POST", "/-/purge")
+    wait_for_purge(client)
+
+
+def wait_for_purge(client: Client) -> None:
     wait_until("the purge", lambda: client.get_json("/-/purge")["oldest_deletion_age_ms"] is None)
 
 

@@ -4,7 +4,7 @@ from bisect import bisect_left
 from pathlib import Path
 
 from .client import Client, expect, wait_until
-from .history import BUCKET, History, purge
+from .history import BUCKET, History, wait_for_purge
 from .meter import CountingStore
 from .runner import Report
 from .waits import BULK, WaitRunner
@@ -33,6 +33,8 @@ class Maintenance(WaitRunner):
         directory = self.folder / "data"
         self._read_and_restart(directory)
         self._write_steadily(self._compacted_bytes)
+        self._stop(None)
+        self._start(None, directory, waits_until_quiet=False)
         self._erase()
         self._stop(None)
 
@@ -65,13 +67,22 @@ class Maintenance(WaitRunner):
             wait_until("the expiry", lambda: client.get_json("/-/stats")["streams"] <= streams)
 
     def _erase(self) -> None:
-        with self._beside_appends("retention rule") as client:
-            first = self._discard_oldest(client, "purged")
-        with self._beside_appends("purge") as client:
-            client.call("DELETE", BULK)
-            purge(client)
+        """Follows a start or a take-over."""
+        first = self._begin_purge()
+        with self._beside_appends("rest of the purge") as client:
+            wait_for_purge(client)
         self._check_page("kept", 0)
         self._check_page("purged", first)
+
+    def _begin_purge(self) -> int:
+        """Returns the first message of `purged` that stays."""
+        with self._beside_appends("retention rule") as client:
+            first = self._discard_oldest(client, "purged")
+        with self._beside_appends("first purge, until its rewrite") as client:
+            client.call("DELETE", BULK)
+            client.call("POST", "/-/purge")
+            wait_until("the rewrite", lambda: _has_reached_rewrite(client))
+        return first
 
     def _discard_oldest(self, client: Client, name: str) -> int:
         """Lets a rule discard further messages, and returns the first one that stays."""
@@ -93,3 +104,8 @@ class Maintenance(WaitRunner):
         records = range(first, self._history.segments)[:PAGE_MESSAGES]
         with self._client() as client:
             expect(path, client.get_json(path), [self._history.message(name, at) for at in records])
+
+
+def _has_reached_rewrite(client: Client) -> bool:
+    status = client.get_json("/-/purge")
+    return not status["requested"] and status["phase"] not in ("log", "checkpoint")

@@ -22,7 +22,7 @@ TICKS = "/v1/stream/ticks"
 BULK = "/v1/stream/bulk"
 BULK_MESSAGE = json.dumps("x" * (256 << 10)).encode()
 #: A look at the metrics costs as much as several appends.
-APPENDS_A_LOOK = 4
+LOOK_SECONDS = 0.1
 
 
 class WaitRunner(Runner):
@@ -114,13 +114,24 @@ def _succeeds(client: Client, method: str, path: str, body: bytes) -> bool:
 
 
 def _write_until_compacted(client: Client, compacted_bytes: int) -> None:
-    def write() -> bool:
-        for _ in range(APPENDS_A_LOOK):
-            client.call("POST", BULK, BULK_MESSAGE)
-            time.sleep(TICK_SECONDS)
-        return metric(client, 'disk_written_bytes_total{file="segment"}') >= compacted_bytes
+    """The writes do not wait for the metrics, which are slow while many files are counted."""
+    is_done = threading.Event()
 
-    wait_until("the compactions", write, 0)
+    def write() -> None:
+        while not is_done.wait(TICK_SECONDS):
+            client.call("POST", BULK, BULK_MESSAGE)
+
+    def has_ended() -> bool:
+        written = metric(client, 'disk_written_bytes_total{file="segment"}')
+        return written >= compacted_bytes or writes.done()
+
+    with ThreadPoolExecutor(1) as pool:
+        writes = pool.submit(write)
+        try:
+            wait_until("the compactions", has_ended, LOOK_SECONDS)
+        finally:
+            is_done.set()
+        writes.result()
 
 
 def _is_splitting(client: Client) -> bool:
