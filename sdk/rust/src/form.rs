@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::error::{HeadwaterError, Result};
 use crate::message::{FRAMES, JSON};
+use crate::probe::PROBLEM;
 use crate::response::{broken_off, has_type, header};
 
 /// What each successful response to a request has. It serves the callers of
@@ -146,7 +147,7 @@ fn is_content(headers: &HeaderMap) -> bool {
 fn is_receipt(status: StatusCode, headers: &HeaderMap) -> bool {
     match status {
         StatusCode::OK if is_page(headers) => false,
-        _ => has_protocol_header(headers),
+        _ => has_protocol_header(headers) && !has_type(headers, PROBLEM),
     }
 }
 

@@ -18,7 +18,7 @@ const MIN_PAGE_BYTES: u64 = 3;
 const MAX_RETRIES: u32 = 4;
 
 /// A route can hide the status of a refusal, and still pass on its content type.
-const PROBLEM: &str = "application/problem+json";
+pub(crate) const PROBLEM: &str = "application/problem+json";
 
 /// The method of the probe after a request with the method `sent` has got `status`.
 pub(crate) fn method(sent: &Method, status: StatusCode) -> Method {

@@ -150,7 +150,9 @@ const refusingWith =
   async ({ response, forward }) => {
     const upstream = (await forward()).resume()
     const { "content-length": _, ...headers } = upstream.headers
-    response.writeHead(upstream.statusCode < 300 ? 200 : status, headers).end("{}")
+    if (upstream.statusCode < 300) response.writeHead(200, { ...headers, "content-length": 2 })
+    else response.writeHead(status, headers)
+    response.end("{}")
   }
 
 if (PROGRAMS.includes(CLIENT)) {

@@ -95,7 +95,7 @@ export function headFits(
     case "new bucket":
       return (status === 201 && !type) || headFits("receipt", { status, headers })
     case "receipt":
-      if (status === 200 && isUpToDate) return false
+      if ((status === 200 && isUpToDate) || type.includes("problem+json")) return false
       // The official server's answer to a duplicate has no offset.
       return hasOffset || headers.has("producer-seq")
     case "content":

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 from .._errors import HeadwaterError, foreign
 from .._messages import JSON, media_type
-from . import Request, Response
+from . import PROBLEM, Request, Response
 
 Form = Callable[[Response], bool]
 
@@ -67,7 +67,9 @@ def _is_receipt(response: Response) -> bool:
     """An offset without messages. The official server's answer to a duplicate has no offset."""
     headers = response.headers
     is_read = response.status == 200 and (bool(response.body) or "Stream-Up-To-Date" in headers)
-    return not is_read and ("Stream-Next-Offset" in headers or "Producer-Seq" in headers)
+    if is_read or _type_of(response) == PROBLEM:
+        return False
+    return "Stream-Next-Offset" in headers or "Producer-Seq" in headers
 
 
 def _is_content(response: Response) -> bool:
