@@ -10,8 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::error::{HeadwaterError, Result};
 use crate::message::{FRAMES, JSON};
-use crate::probe::PROBLEM;
-use crate::response::{broken_off, has_type, header};
+use crate::response::{PROBLEM, broken_off, has_type, header};
 
 /// What each successful response to a request has. It serves the callers of
 /// [`Headwater::raw`](crate::Headwater::raw); all other methods check their responses.

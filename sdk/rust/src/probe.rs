@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, TRANSFER_ENCODING};
 use http::{HeaderMap, Method, Response, StatusCode};
 
-use crate::response::{has_type, header, retry_after};
+use crate::response::{PROBLEM, has_type, header, retry_after};
 use crate::retry::MAX_RETRY_AFTER;
 
 /// Web frameworks also call an empty body or `OK` HTML.
@@ -16,9 +16,6 @@ const MIN_PAGE_BYTES: u64 = 3;
 
 /// Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 const MAX_RETRIES: u32 = 4;
-
-/// A route can hide the status of a refusal, and still pass on its content type.
-pub(crate) const PROBLEM: &str = "application/problem+json";
 
 /// The method of the probe after a request with the method `sent` has got `status`.
 pub(crate) fn method(sent: &Method, status: StatusCode) -> Method {
@@ -53,6 +50,7 @@ impl Probe {
     pub(crate) fn judge<B>(&mut self, answer: Option<Response<B>>) -> Verdict {
         let Some(answer) = answer else { return self.retry(None) };
         let is_empty = answer.status() == StatusCode::NO_CONTENT;
+        // A route can hide the status of a refusal, and still pass on its content type.
         let is_only_refusal = has_type(answer.headers(), PROBLEM) && !self.is_refusal;
         match answer.status().as_u16() {
             // A busy gateway sends these, whatever is behind it.

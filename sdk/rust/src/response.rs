@@ -13,7 +13,7 @@ use crate::error::{CONFLICT_CODE, HeadwaterError, Result};
 use crate::message::is_type;
 use crate::transport::ResponseBody;
 
-const PROBLEM: &str = "application/problem+json";
+pub(crate) const PROBLEM: &str = "application/problem+json";
 const MAX_ERROR_BYTES: usize = 1 << 20;
 
 /// A body that fails after a time of silence.

@@ -7,6 +7,7 @@ import { STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "@durable-streams
 import { childController, sleep, unlessAborted } from "../signals.js"
 import type { Form } from "./forms.js"
 import { type Fetch, type Init, Redirects } from "./redirects.js"
+import { MAX_RETRY_AFTER_MS } from "./retry.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3
@@ -14,7 +15,6 @@ const MIN_PAGE_BYTES = 3
 const INCONCLUSIVE = [408, 429, 503, 504]
 /** Without `Retry-After`, they wait 1, 2, 4 and 8 s. */
 const MAX_RETRIES = 4
-const MAX_RETRY_AFTER_SECONDS = 60
 const HEADER_OF_WRITE = /^(content|if|stream|producer)-/
 /** The JSON of acknowledgements, subscriptions, buckets and limits, which few callers need. */
 const OPTIONAL_RESULTS = ["next_wake", "lease_ttl_ms", "bucket_id"]
@@ -73,8 +73,8 @@ async function probeWithRetries(method: string, sent: Sent): Promise<Response | 
     if (answer && !INCONCLUSIVE.includes(answer.status)) return answer
     if (retries === MAX_RETRIES) return undefined
     const asked = Number.parseInt(answer?.headers.get("retry-after") ?? "", 10)
-    const seconds = asked >= 0 ? Math.min(asked, MAX_RETRY_AFTER_SECONDS) : 2 ** retries
-    await sleep(1000 * seconds, sent.init.signal ?? undefined)
+    const seconds = asked >= 0 ? asked : 2 ** retries
+    await sleep(Math.min(1000 * seconds, MAX_RETRY_AFTER_MS), sent.init.signal ?? undefined)
   }
 }
 

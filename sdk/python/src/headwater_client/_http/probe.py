@@ -11,6 +11,7 @@ from contextlib import suppress
 from httpx import URL
 
 from .._errors import HeadwaterError
+from .._retries import MAX_RETRY_AFTER_SECONDS
 from . import PROBLEM, MockResponse, Prepared, Response, Transport
 from .redirects import Redirects
 
@@ -20,7 +21,6 @@ MIN_PAGE_BYTES = 3
 INCONCLUSIVE = (408, 429, 503, 504)
 # Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 MAX_RETRIES = 4
-MAX_RETRY_AFTER_SECONDS = 60
 HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
 
 
