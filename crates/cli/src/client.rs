@@ -59,7 +59,9 @@ impl Client {
     pub(crate) fn new(args: &ServerArgs) -> Result<Self, Failure> {
         let connections = Connections::default();
         let agent = connections.agent(args.config()?);
-        let mut server = Headwater::new(&args.url.to_string(), None).with_agent(agent);
+        let mut server = Headwater::new(&args.url.to_string(), None)
+            .with_agent(agent)
+            .strict_writes(args.strict_writes);
         if let Some(value) = &args.auth {
             server = server.with_header("authorization", value);
         }

@@ -40,6 +40,13 @@ impl AsyncHeadwater {
         self.with(|it| it.credentials = Credentials::renewed(move || Box::pin(function())))
     }
 
+    /// Whether a write fails behind a route that also answers invalid writes with a success.
+    /// Default: `false`, which warns once on stderr.
+    #[must_use]
+    pub fn strict_writes(self, is_strict: bool) -> Self {
+        self.with(|settings| settings.strict_writes = is_strict)
+    }
+
     /// How long a single request is repeated while the server is unavailable. Default: 60 seconds.
     #[must_use]
     pub fn retry_for(self, duration: Duration) -> Self {

@@ -3,11 +3,15 @@
 //! A probe is a request to the same URL that changes nothing: the server refuses it, and a
 //! catch-all answers as before.
 
+use std::io::{self, Write as _};
+use std::sync::Once;
 use std::time::Duration;
 
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, TRANSFER_ENCODING};
 use http::{HeaderMap, Method, Response, StatusCode};
 
+use crate::form::ResponseForm;
+use crate::request::Request;
 use crate::response::{PROBLEM, has_type, header, retry_after};
 use crate::retry::MAX_RETRY_AFTER;
 
@@ -17,33 +21,48 @@ const MIN_PAGE_BYTES: u64 = 3;
 /// Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 const MAX_RETRIES: u32 = 4;
 
-/// The method of the probe after a request with the method `sent` has got `status`.
-pub(crate) fn method(sent: &Method, status: StatusCode) -> Method {
-    match status {
-        _ if sent.is_safe() => Method::GET,
-        StatusCode::NO_CONTENT => Method::HEAD,
-        _ => Method::POST,
-    }
-}
+const WARNING: &str = "headwater: writes may be lost, because something in front of the server \
+                       also answers invalid writes with a success";
 
 /// What follows from one attempt of a probe.
 pub(crate) enum Verdict {
-    Rewritten,
-    Unconfirmed,
-    RetryAfter(Duration),
+    Success,
+    Foreign,
+    /// Send [`Probe::request`] after this time.
+    SendAfter(Duration),
 }
 
-/// Judges the answers to the probe for one success.
+/// The probes for one success.
 pub(crate) struct Probe {
+    pub(crate) request: Request,
+    /// Follows a probe that has succeeded. A route that hides the refusals of writes can still
+    /// store them. Unlike a catch-all, it refuses this read.
+    read: Option<Request>,
+    hides_refusals: bool,
     is_empty: bool,
     is_refusal: bool,
     retries: u32,
 }
 
 impl Probe {
-    pub(crate) fn new(status: StatusCode, headers: &HeaderMap) -> Self {
+    /// `None` if a success that lacks its `form` is certainly foreign.
+    pub(crate) fn new(
+        sent: &Request,
+        form: ResponseForm,
+        status: StatusCode,
+        headers: &HeaderMap,
+    ) -> Option<Self> {
+        if !form.has_probe(&sent.method) || is_page(status, headers) {
+            return None;
+        }
+        let is_read = sent.method.is_safe();
         let is_empty = status == StatusCode::NO_CONTENT;
-        Self { is_empty, is_refusal: has_type(headers, PROBLEM), retries: 0 }
+        let is_refusal = has_type(headers, PROBLEM);
+        let method_after_write = if is_empty { Method::HEAD } else { Method::POST };
+        let request = if is_read { sent.invalid_read() } else { sent.emptied(method_after_write) };
+        let is_only_probe = is_read || is_refusal || sent.session.settings.strict_writes;
+        let read = (!is_only_probe).then(|| sent.invalid_read());
+        Some(Self { request, read, hides_refusals: false, is_empty, is_refusal, retries: 0 })
     }
 
     /// `answer` is `None` after a failure of the network.
@@ -52,27 +71,46 @@ impl Probe {
         let is_empty = answer.status() == StatusCode::NO_CONTENT;
         // A route can hide the status of a refusal, and still pass on its content type.
         let is_only_refusal = has_type(answer.headers(), PROBLEM) && !self.is_refusal;
+        // A catch-all can answer writes with 204, and the read with 200.
+        let has_other_status = is_empty != self.is_empty && !self.hides_refusals;
         match answer.status().as_u16() {
             // A busy gateway sends these, whatever is behind it.
             408 | 429 | 503 | 504 => self.retry(retry_after(answer.headers())),
-            200..300 if is_empty != self.is_empty || is_only_refusal => Verdict::Rewritten,
-            ..400 => Verdict::Unconfirmed,
-            _ => Verdict::Rewritten,
+            200..300 if has_other_status || is_only_refusal => self.accept(),
+            200..300 => self.try_read(),
+            ..400 => Verdict::Foreign,
+            _ => self.accept(),
         }
+    }
+
+    fn accept(&self) -> Verdict {
+        static WARNED: Once = Once::new();
+        if self.hides_refusals {
+            WARNED.call_once(|| drop(writeln!(io::stderr(), "{WARNING}")));
+        }
+        Verdict::Success
+    }
+
+    fn try_read(&mut self) -> Verdict {
+        let Some(read) = self.read.take() else { return Verdict::Foreign };
+        self.request = read;
+        self.hides_refusals = true;
+        self.retries = 0;
+        Verdict::SendAfter(Duration::ZERO)
     }
 
     fn retry(&mut self, asked: Option<Duration>) -> Verdict {
         if self.retries == MAX_RETRIES {
-            return Verdict::Unconfirmed;
+            return Verdict::Foreign;
         }
         let delay = asked.unwrap_or(Duration::from_secs(1 << self.retries));
         self.retries += 1;
-        Verdict::RetryAfter(delay.min(MAX_RETRY_AFTER))
+        Verdict::SendAfter(delay.min(MAX_RETRY_AFTER))
     }
 }
 
 /// A web page, or a page of messages in answer to a write.
-pub(crate) fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
+fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
     let length = header(headers, CONTENT_LENGTH.as_str()).unwrap_or(u64::MAX);
     let is_web_page = has_type(headers, "text/html") && length >= MIN_PAGE_BYTES;
     status == StatusCode::OK && (is_web_page || headers.contains_key("stream-up-to-date"))

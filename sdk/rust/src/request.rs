@@ -33,7 +33,7 @@ const UPLOAD_BYTES_PER_SECOND: usize = 32 << 10;
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) session: Session,
-    method: Method,
+    pub(crate) method: Method,
     /// With the query.
     path: String,
     /// The cursor of a listing.
@@ -251,12 +251,10 @@ impl Request {
         };
         if let Err(error) = form.check(&response, &body) {
             let is_complete = matches!(error, HeadwaterError::Invalid(_));
-            let status = response.status();
-            let request = self.probe(form, status, response.headers()).filter(|_| is_complete);
-            let Some(request) = request else { return Err(error.into()) };
-            let probe = Probe::new(status, response.headers());
+            let probe = Probe::new(self, form, response.status(), response.headers());
+            let Some(probe) = probe.filter(|_| is_complete) else { return Err(error.into()) };
             let is_from_mock = probe::is_from_mock(&self.method, response.headers());
-            if !is_from_mock && !request.confirms(probe, token).await {
+            if !is_from_mock && !Self::confirms(probe, token).await {
                 return Err(error.into());
             }
         }
@@ -265,36 +263,30 @@ impl Request {
         Ok(response)
     }
 
-    /// Sends this request as a probe.
-    async fn confirms(&self, mut probe: Probe, token: &str) -> bool {
+    async fn confirms(mut probe: Probe, token: &str) -> bool {
         loop {
-            let verdict = probe.judge(self.transmit(token).await.ok());
-            match verdict {
-                Verdict::Rewritten => return true,
-                Verdict::Unconfirmed => return false,
-                Verdict::RetryAfter(delay) => sleep(delay).await,
+            let answer = probe.request.transmit(token).await.ok();
+            match probe.judge(answer) {
+                Verdict::Success => return true,
+                Verdict::Foreign => return false,
+                Verdict::SendAfter(delay) => sleep(delay).await,
             }
         }
     }
 
-    /// The probe for a success that lacks its `form`, unless that is certainly foreign.
-    pub(crate) fn probe(
-        &self,
-        form: ResponseForm,
-        status: StatusCode,
-        headers: &http::HeaderMap,
-    ) -> Option<Self> {
-        if !form.has_probe(&self.method) || probe::is_page(status, headers) {
-            return None;
-        }
-        let method = probe::method(&self.method, status);
+    /// A request to the same URL that has only the credential.
+    pub(crate) fn emptied(&self, method: Method) -> Self {
         let mut request = Self { method, body: Bytes::new(), pin: None, ..self.clone() };
         request.headers.retain(|(name, _)| name.eq_ignore_ascii_case("authorization"));
-        if self.method.is_safe() {
-            request.path = format!("{}?offset=,&incarnation=,", self.path());
-            request.redirect = None;
-        }
-        Some(request)
+        request
+    }
+
+    /// A read of the same resource that the server refuses.
+    pub(crate) fn invalid_read(&self) -> Self {
+        let ignores_query = ["/-/", "/v1/stream/__ds/"].iter().any(|it| self.path.starts_with(it));
+        let suffix = if ignores_query { "/hw-probe" } else { "" };
+        let path = format!("{}{suffix}?offset=,&incarnation=,&bytes=,", self.path());
+        Self { path, redirect: None, ..self.emptied(Method::GET) }
     }
 
     /// The same request to the target of `response`, if that is a redirect.

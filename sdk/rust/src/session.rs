@@ -42,6 +42,7 @@ pub(crate) struct Settings {
     /// That of `follow` and `changes`.
     pub(crate) live_patience: Patience,
     pub(crate) multiplex: bool,
+    pub(crate) strict_writes: bool,
     pub(crate) producers: Arc<ProducerPool>,
 }
 
@@ -86,6 +87,7 @@ impl Session {
             retry_for: DEFAULT_RETRY_FOR,
             live_patience: Patience::Unlimited,
             multiplex: true,
+            strict_writes: false,
             producers: Arc::default(),
         })
     }

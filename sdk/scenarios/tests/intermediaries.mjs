@@ -12,6 +12,7 @@ const CORS = { "access-control-allow-origin": "*" }
 /** A browser would apply a permanent redirect to a later proxy with the same port. */
 const UNCACHED = { ...CORS, "cache-control": "no-store" }
 const ANY_WRITE = /^(POST|PUT|PATCH|DELETE) /
+const INVALID_READ = /^GET .*offset=(,|%2C)/
 const FOREIGN = "something else has answered"
 
 const respond =
@@ -35,8 +36,8 @@ const IMPOSTORS = {
   "an empty 200": [respond("text/plain", ""), FOREIGN],
 }
 
-/** Applies `fault` to the requests that match. The server is also below `/moved`. */
-function intercept(proxy, requests, fault) {
+/** Applies `fault` to the requests that match, and to probes. The server is also below `/moved`. */
+function intercept(proxy, requests, fault, ofInvalidRead = fault) {
   proxy.rule = ({ line }) => {
     const [method, url] = line.split(" ")
     if (url.startsWith("/moved/")) {
@@ -45,18 +46,19 @@ function intercept(proxy, requests, fault) {
     }
     if (method === "OPTIONS") return pass
     if (url === "/sign-in") return signInPage
+    if (INVALID_READ.test(line)) return ofInvalidRead
     return requests.test(line) ? fault : pass
   }
 }
 
 /** Each write is stored and succeeds, or is not and names `cause`. Without one, none may fail. */
-async function tryEachWrite(context, call, { fault, cause, except = [] }) {
+async function tryEachWrite(context, call, { fault, ofInvalidRead, cause, except = [] }) {
   const wrong = []
   for (const [name, write] of Object.entries(WRITES)) {
     if (write.clients && !write.clients.includes(CLIENT)) continue
     if (except.includes(name)) continue
     const { run, isStored } = await write.prepare(context)
-    if (fault) intercept(context.proxy, write.requests ?? ANY_WRITE, fault)
+    if (fault) intercept(context.proxy, write.requests ?? ANY_WRITE, fault, ofInvalidRead)
     const failure = await run(call).then(
       () => undefined,
       ({ message }) => message,
@@ -155,7 +157,30 @@ const refusingWith =
     response.end("{}")
   }
 
+/** A route that passes on each write, and always answers with the same JSON. */
+async function hidingRefusals({ response, forward }) {
+  const { "content-length": _, ...headers } = (await forward()).resume().headers
+  response.writeHead(200, { ...headers, "content-type": "application/json" }).end('{"ok":true}')
+}
+
 if (PROGRAMS.includes(CLIENT)) {
+  scenarios["writes work behind a route that hides their refusals"] = async (context) => {
+    const call = await context.client()
+    const names = ["append", "close", "snapshot", "new bucket", "deletion of a subscription"]
+    for (const name of names) {
+      const { run, isStored } = await WRITES[name].prepare(context)
+      intercept(context.proxy, ANY_WRITE, hidingRefusals, pass)
+      await run(call)
+      assert.ok(await isStored(), name)
+    }
+  }
+
+  scenarios["strict writes fail behind a catch-all that passes on reads"] = async (context) => {
+    const [fault, cause] = IMPOSTORS["a catch-all application"]
+    const call = await context.client({ strict_writes: true })
+    await tryEachWrite(context, call, { fault, cause, ofInvalidRead: pass })
+  }
+
   scenarios["a proxy's fixed 200 without a date confirms no write"] = async (context) => {
     const call = await context.client()
     const { run } = await WRITES.close.prepare(context)
@@ -163,6 +188,14 @@ if (PROGRAMS.includes(CLIENT)) {
       response.sendDate = false
       response.writeHead(200, { ...CORS, "content-length": 0 }).end()
     })
+    await assert.rejects(run(call), new RegExp(FOREIGN))
+  }
+
+  scenarios["a catch-all with 204 for all but GET confirms no write"] = async (context) => {
+    const call = await context.client()
+    const { run } = await WRITES.close.prepare(context)
+    const empty = ({ response }) => response.writeHead(204, CORS).end()
+    intercept(context.proxy, /./, empty, respond("application/json", "{}"))
     await assert.rejects(run(call), new RegExp(FOREIGN))
   }
 

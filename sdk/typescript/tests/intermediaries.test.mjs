@@ -150,3 +150,19 @@ test("a mock may answer writes with a bare status, or with its own JSON", async 
     assert.deepEqual(methods, ["PUT", "POST", "DELETE"])
   }
 })
+
+test("a route that hides the refusals of writes causes one warning", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {})
+  const path = newPath()
+  const direct = await client.stream(path).create()
+  const proxy = await openProxy(t, server.url)
+  proxy.always(/^(POST|PUT) /, async ({ response, forward }) => {
+    await forward().then((upstream) => upstream.resume())
+    response.writeHead(200, { "content-type": "application/json" }).end("{}")
+  })
+  const stream = new Headwater(proxy.url).stream(path)
+  await stream.setAttrs({ a: 1 })
+  await stream.setAttrs({ a: 2 })
+  assert.deepEqual([await direct.attrs(), warn.mock.callCount()], [{ a: 2 }, 1])
+  assert.match(warn.mock.calls[0].arguments[0], /writes may be lost/)
+})

@@ -24,13 +24,14 @@ function sleep(ms, signal) {
   })
 }
 
-function connect({ client, url, token, token_url, retry_for_ms, timeout_ms, headers, multiplex }) {
+function connect({ client, url, token, token_url, headers, multiplex, ...rest }) {
   async function renew() {
     const response = await fetch(token_url)
     if (response.status === 500) throw new Error("the token endpoint failed")
     return response.text()
   }
-  const options = { retryForMs: retry_for_ms, timeoutMs: timeout_ms, headers, multiplex }
+  const { retry_for_ms: retryForMs, timeout_ms: timeoutMs, strict_writes: strictWrites } = rest
+  const options = { retryForMs, timeoutMs, headers, multiplex, strictWrites }
   clients.set(client, new Headwater(url, token_url ? renew : token, options))
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
+use clap::builder::FalseyValueParser;
 use headwater_server::text_file;
 use ureq::Agent;
 use ureq::config::{Config, RedirectAuthHeaders};
@@ -45,6 +46,10 @@ pub(crate) struct ServerArgs {
     /// Fail after this time without progress.
     #[arg(long, value_name = "DURATION", default_value_t = DurationArg(Duration::from_mins(1)))]
     pub(crate) timeout: DurationArg,
+
+    /// Fail instead of warning if a proxy also answers invalid writes with a success.
+    #[arg(long, env = "STREAM_STRICT_WRITES", value_parser = FalseyValueParser::new())]
+    pub(super) strict_writes: bool,
 }
 
 /// The last arguments of a client command that prints one result.
@@ -75,7 +80,7 @@ impl ServerArgs {
         auth: Option<String>,
         ca: Option<Authorities>,
     ) -> Self {
-        Self { url, auth, ca, cert: None, cert_key: None, timeout: self.timeout }
+        Self { url, auth, ca, cert: None, cert_key: None, ..*self }
     }
 
     /// The settings of connections, with these timeouts and certificates.

@@ -235,6 +235,18 @@ fn the_404_of_a_proxy_deletes_no_stream() {
 }
 
 #[test]
+fn a_route_that_hides_refusals_causes_a_warning_and_fails_strict_writes() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/a", "[1]");
+    let success = answer("200 OK", "Content-Type: application/json\r\n", "{}");
+    let url = partial_proxy(&server, |line| !line.starts_with("POST"), success);
+    let ran = run_at(&url, "close demo/a");
+    assert!(ran.code == Some(0) && ran.stderr.contains("writes may be lost"), "{ran:?}");
+    assert!(run_at(&url, "--strict-writes close demo/a").fails_with(1).contains(FOREIGN));
+}
+
+#[test]
 fn a_bare_201_confirms_no_write_to_a_stream() {
     let url = listen(|_| answer("201 Created", "", "").into());
     for command in [WRITES[0], "close demo/a", "create demo/a", "fork demo/a demo/b"] {

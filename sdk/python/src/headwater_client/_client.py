@@ -40,6 +40,7 @@ class AsyncHeadwater:
     A single request is repeated for `retry_for` seconds while the server is unavailable.
     An attempt fails after `timeout` seconds of silence. `headers` are added to each request.
     Without `multiplex`, each reader and each append has its own request.
+    With `strict_writes`, writes fail behind a route that also answers invalid ones with a success.
     `http` is the application's HTTP client, which `close` leaves open.
     """
 
@@ -53,6 +54,7 @@ class AsyncHeadwater:
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
         multiplex: bool = True,
+        strict_writes: bool = False,
         cache_token: bool = True,
         http: "aiohttp.ClientSession | httpx.AsyncClient | None" = None,
     ) -> None:
@@ -82,6 +84,7 @@ class AsyncHeadwater:
             timeout=timeout,
             headers=headers,
             multiplex=multiplex,
+            strict_writes=strict_writes,
         )
 
     @classmethod

@@ -61,6 +61,7 @@ class Session:
         timeout: float,
         headers: Mapping[str, str] | None,
         multiplex: bool,
+        strict_writes: bool = False,
     ) -> None:
         if not url.startswith(("http://", "https://")):
             raise ValueError("the URL must begin with http:// or https://")
@@ -81,6 +82,7 @@ class Session:
         self._url = url.rstrip("/")
         self._headers = {name.title(): value for name, value in (headers or {}).items()}
         self._follow_for = follow_for
+        self._strict_writes = strict_writes
         self._new_transport = new_transport
         self._has_answered = False
         self._states: dict[asyncio.AbstractEventLoop, LoopState] = {}
@@ -281,7 +283,10 @@ class Session:
     async def _require_rewritten(self, request: Request, sent: Prepared, answer: Response) -> None:
         if not has_probe(request):
             raise foreign_error(answer)
-        if not await self.scheduler.run(is_rewritten(self.state.transport, sent, answer)):
+        probing = is_rewritten(
+            self.state.transport, sent, answer, path=request.path, is_strict=self._strict_writes
+        )
+        if not await self.scheduler.run(probing):
             raise foreign_error(answer)
 
     def _require_success(self, request: Request, response: Response, token_number: int) -> None:

@@ -60,6 +60,13 @@ impl Headwater {
         self.map(|inner| inner.with(|settings| settings.credentials = credentials))
     }
 
+    /// Whether a write fails behind a route that also answers invalid writes with a success.
+    /// Default: `false`, which warns once on stderr.
+    #[must_use]
+    pub fn strict_writes(self, is_strict: bool) -> Self {
+        self.map(|inner| inner.strict_writes(is_strict))
+    }
+
     /// How long a request is repeated while the server is unavailable. Default: 60 seconds.
     ///
     /// It also limits `follow` and `changes`, unless [`Headwater::retry_live_for`] is called.

@@ -65,22 +65,21 @@ impl RawRequest {
         Ok(Some(Self { inner, agent: self.agent.clone() }))
     }
 
-    /// Whether a success that lacks its `form` is the server's, which a proxy has rewritten. To find
-    /// out, it can send a request that changes nothing, and repeat it while a gateway is busy.
+    /// Whether a success that lacks its `form` is the server's, which a proxy has rewritten. To
+    /// find out, it can send requests that change nothing, and repeat them while a gateway is busy.
     pub fn is_rewritten(
         &self,
         form: ResponseForm,
         status: StatusCode,
         headers: &HeaderMap,
     ) -> bool {
-        let Some(inner) = self.inner.probe(form, status, headers) else { return false };
-        let request = Self { inner, agent: self.agent.clone() };
-        let mut probe = Probe::new(status, headers);
+        let Some(mut probe) = Probe::new(&self.inner, form, status, headers) else { return false };
         loop {
+            let request = Self { inner: probe.request.clone(), agent: self.agent.clone() };
             match probe.judge(request.send().ok()) {
-                Verdict::Rewritten => return true,
-                Verdict::Unconfirmed => return false,
-                Verdict::RetryAfter(delay) => thread::sleep(delay),
+                Verdict::Success => return true,
+                Verdict::Foreign => return false,
+                Verdict::SendAfter(delay) => thread::sleep(delay),
             }
         }
     }

@@ -29,6 +29,8 @@ export interface ClientOptions {
   headers?: Fields
   /** With false, streams share no requests, and only their own URLs are used. */
   multiplex?: boolean
+  /** Fails writes, instead of warning, behind a route that answers invalid ones with a success. */
+  strictWrites?: boolean
   /** Called with each failure that is retried. */
   onRetry?: (error: unknown) => void
 }
@@ -158,7 +160,7 @@ export class Connection {
     if (token?.startsWith(LINK_PREFIX)) query.token = token
     else if (token) headers.set("authorization", `Bearer ${token}`)
     const url = new URL(`${this.url}${path}?${new URLSearchParams(query)}`)
-    const { fetch = globalThis.fetch } = this.#options
+    const { fetch = globalThis.fetch, strictWrites } = this.#options
     const onBody = (isStreamed: boolean) => {
       this.hasStreamingFetch = isStreamed
     }
@@ -166,7 +168,8 @@ export class Connection {
     const route = routeOf(method ?? "GET", path)
     const { form = formOf(route) } = request
     const { timeoutMs } = this
-    const options = { fetch, route, form, timeoutMs, firstChunkMs, pin, onBody, openRequests }
+    const checks = { route, form, pin, strictWrites }
+    const options = { ...checks, fetch, timeoutMs, firstChunkMs, onBody, openRequests }
     return {
       ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),
       token,

@@ -35,6 +35,7 @@ interface ExchangeOptions {
   form: Form
   timeoutMs: number
   firstChunkMs?: number
+  strictWrites?: boolean
   pin?: Pin
   /** Called if the response shows whether `fetch` streams bodies. */
   onBody: (isStreamed: boolean) => void
@@ -113,10 +114,9 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
       body && isStreamed
         ? { ...common, chunks: chunks(body.getReader()) }
         : { ...common, chunks: wholeBody(response), buffered: response }
-    const { form } = options
     // The end of the body aborts `controller`.
-    const sent = { fetch, url, form, timeoutMs, init: { ...uncached, signal: init.signal } }
-    return await requireForm(form, incoming, () => isRewritten(response, sent))
+    const sent = { ...options, url, init: { ...uncached, signal: init.signal } }
+    return await requireForm(options.form, incoming, () => isRewritten(response, sent))
   } catch (error) {
     controller.abort()
     throw redirects.explain(error)

@@ -18,13 +18,20 @@ const MAX_RETRIES = 4
 const HEADER_OF_WRITE = /^(content|if|stream|producer)-/
 /** The JSON of acknowledgements, subscriptions, buckets and limits, which few callers need. */
 const OPTIONAL_RESULTS = ["next_wake", "lease_ttl_ms", "bucket_id"]
+const WARNING =
+  "headwater: writes may be lost, because something in front of the server also answers invalid " +
+  "writes with a success"
+
+let hasWarned = false
 
 export interface Sent {
   fetch: Fetch
   url: URL
+  route: string
   init: Init
   form: Form
   timeoutMs: number
+  strictWrites?: boolean
 }
 
 /** Whether a success that lacks its form still stands for the server's. */
@@ -35,13 +42,25 @@ export async function isRewritten(response: Response, sent: Sent): Promise<boole
   const isEmpty = response.status === 204
   const methodAfterWrite = isEmpty ? "HEAD" : "POST"
   const answer = await probeWithRetries(isRead ? "GET" : methodAfterWrite, sent)
-  if (!answer) return false
-  if (!answer.ok) return answer.status >= 400
-  return (isRefusal(answer) && !isRefusal(response)) || isEmpty !== (answer.status === 204)
+  if (isRefused(answer, response)) return true
+  if (!answer?.ok) return false
+  if (isEmpty !== (answer.status === 204)) return true
+  if (isRead || isProblem(response) || sent.strictWrites) return false
+  // A route that hides the refusals of writes can still store them. Unlike a catch-all, it refuses
+  // this read.
+  if (!isRefused(await probeWithRetries("GET", sent), response)) return false
+  if (!hasWarned) console.warn(WARNING)
+  hasWarned = true
+  return true
 }
 
 /** A route can hide the status of a refusal, and still pass on its content type. */
-function isRefusal({ headers }: Response): boolean {
+function isRefused(answer: Response | undefined, success: Response): boolean {
+  if (!answer) return false
+  return answer.ok ? isProblem(answer) && !isProblem(success) : answer.status >= 400
+}
+
+function isProblem({ headers }: Response): boolean {
   return headers.get("content-type")?.includes("problem+json") ?? false
 }
 
@@ -78,10 +97,13 @@ async function probeWithRetries(method: string, sent: Sent): Promise<Response | 
   }
 }
 
-async function probe(method: string, { fetch, url, init, timeoutMs }: Sent): Promise<Response> {
+async function probe(method: string, sent: Sent): Promise<Response> {
+  const { fetch, url, route, init, timeoutMs } = sent
   const target = new URL(url.href)
   if (method === "GET") {
-    for (const name of ["offset", "incarnation"]) target.searchParams.set(name, ",")
+    // These routes ignore the query.
+    if (/ (\/-\/|subscription)/.test(route)) target.pathname += "/hw-probe"
+    for (const name of ["offset", "incarnation", "bytes"]) target.searchParams.set(name, ",")
   }
   const headers = new Headers()
   new Headers(init.headers).forEach((value, name) => {

@@ -50,6 +50,7 @@ class Headwater:
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
         multiplex: bool = True,
+        strict_writes: bool = False,
         cache_token: bool = False,
         http: httpx.Client | None = None,
     ) -> None:
@@ -70,6 +71,7 @@ class Headwater:
             timeout=timeout,
             headers=headers,
             multiplex=multiplex,
+            strict_writes=strict_writes,
         )
         self._client = AsyncHeadwater._of(session)
         # The first request can come while the program exits, when no thread can start.

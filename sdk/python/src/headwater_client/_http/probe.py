@@ -7,10 +7,11 @@ answers as before.
 import asyncio
 import re
 from contextlib import suppress
+from functools import cache
 
 from httpx import URL
 
-from .._errors import HeadwaterError
+from .._errors import HeadwaterError, log
 from .._retries import MAX_RETRY_AFTER_SECONDS
 from . import PROBLEM, MockResponse, Prepared, Response, Transport
 from .redirects import Redirects
@@ -22,25 +23,57 @@ INCONCLUSIVE = (408, 429, 503, 504)
 # Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 MAX_RETRIES = 4
 HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
+INVALID_QUERY = {"offset": ",", "incarnation": ",", "bytes": ","}
+ROUTES_WITHOUT_QUERY = ("/-/", "/v1/stream/__ds/")
 
 
-async def is_rewritten(transport: Transport, request: Prepared, response: Response) -> bool:
+async def is_rewritten(
+    transport: Transport, request: Prepared, response: Response, *, path: str, is_strict: bool
+) -> bool:
     """Whether a success that lacks its form still stands for the server's."""
     if _is_page(request, response):
         return False
     if _is_from_mock(request, response):
         return True
+    is_read = request.method in ("GET", "HEAD")
     is_empty = response.status == 204
-    answer = await _send_with_retries(transport, _probe(request, is_empty))
+    read = _invalid_read(request, path)
+    probe = read if is_read else _emptied(request, "HEAD" if is_empty else "POST")
+    answer = await _send_with_retries(transport, probe)
+    if _is_refused(answer, response):
+        return True
+    if answer is None or answer.status >= 300:
+        return False
+    if is_empty != (answer.status == 204):
+        return True
+    if is_read or _is_problem(response) or is_strict:
+        return False
+    # A route that hides the refusals of writes can still store them. Unlike a catch-all, it refuses
+    # this read.
+    if not _is_refused(await _send_with_retries(transport, read), response):
+        return False
+    _warn_once()
+    return True
+
+
+@cache
+def _warn_once() -> None:
+    log.warning(
+        "headwater: writes may be lost, because something in front of the server also answers "
+        "invalid writes with a success"
+    )
+
+
+def _is_refused(answer: Response | None, success: Response) -> bool:
+    """A route can hide the status of a refusal, and still pass on its content type."""
     if answer is None:
         return False
     if answer.status >= 300:
         return answer.status >= 400
-    return (_is_refusal(answer) and not _is_refusal(response)) or is_empty != (answer.status == 204)
+    return _is_problem(answer) and not _is_problem(success)
 
 
-def _is_refusal(response: Response) -> bool:
-    """A route can hide the status of a refusal, and still pass on its content type."""
+def _is_problem(response: Response) -> bool:
     return response.headers.get("Content-Type", "").startswith(PROBLEM)
 
 
@@ -77,9 +110,13 @@ def _is_from_mock(request: Prepared, response: Response) -> bool:
     return is_bare or "Stream-Next-Offset" in headers
 
 
-def _probe(request: Prepared, is_empty: bool) -> Prepared:
-    if request.method in ("GET", "HEAD"):
-        url = URL(request.url).copy_merge_params({"offset": ",", "incarnation": ","})
-        return request._replace(method="GET", url=str(url))
+def _emptied(request: Prepared, method: str) -> Prepared:
     kept = {name: text for name, text in request.headers.items() if not HEADER_OF_WRITE.match(name)}
-    return request._replace(method="HEAD" if is_empty else "POST", headers=kept, body=None)
+    return request._replace(method=method, headers=kept, body=None)
+
+
+def _invalid_read(request: Prepared, path: str) -> Prepared:
+    resource, _, query = request.url.partition("?")
+    suffix = "/hw-probe" if path.startswith(ROUTES_WITHOUT_QUERY) else ""
+    url = URL(f"{resource}{suffix}?{query}").copy_merge_params(INVALID_QUERY)
+    return _emptied(request, "GET")._replace(url=str(url))
