@@ -51,6 +51,15 @@ class Settings(SplitTest):
         self.expect(200, new, "GET", "/acme/orders")
         self.assertNotIn("is ignored", new.log())
 
+    def test_without_forwarding_a_node_without_auth_causes_a_warning(self):
+        old = self.old_node("old")
+        self.create(old, "/acme", "/acme/orders")
+        new = self.node_without_auth("new")
+        weakness = f"--auth differs at {new.url}"
+        self.split(old, "--bucket=acme", "--dry-run", says=weakness)
+        self.split(old, "--bucket=acme", says=weakness)
+        self.expect(200, new, "GET", "/acme/orders", key=None)
+
     def test_a_node_warns_if_it_has_begun_a_cluster_without_split_from(self):
         old = self.old_node("old")
         first = self.serve("new", "--durable-in", self.target, environment=FAST)

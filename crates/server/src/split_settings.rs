@@ -26,7 +26,6 @@ pub(crate) struct Comparison<'a> {
     /// The same for all other differences.
     different: BTreeMap<String, BTreeSet<&'a str>>,
     unknown: BTreeSet<&'a str>,
-    opens_audit_log: bool,
     /// Whether one of the nodes has `--forward-moved`, which asks for the strict check.
     is_strict: bool,
 }
@@ -45,8 +44,6 @@ impl<'a> Comparison<'a> {
                 continue;
             };
             comparison.is_strict |= Settings(settings).is_set(FORWARD_MOVED);
-            comparison.opens_audit_log |=
-                weaker::opens_audit_log(Settings(&own), Settings(settings));
             let weaker = weaker::settings(Settings(&own), Settings(settings), buckets);
             for name in Settings(&own).differences(Settings(settings)) {
                 if name != FORWARD_MOVED && !weaker.contains(&name) {
@@ -62,7 +59,7 @@ impl<'a> Comparison<'a> {
 
     /// Why the split needs the consent of the operator, as a clause.
     pub(crate) fn objection(&self) -> Option<String> {
-        let weaknesses = self.weaknesses().filter(|_| self.is_strict || self.opens_audit_log)?;
+        let weaknesses = self.weaknesses().filter(|_| self.is_strict)?;
         Some(format!(
             "{weaknesses}; restart them with the settings of this cluster, or split with \
              --allow-weaker-access"

@@ -91,21 +91,22 @@ fn a_target_that_admits_more_is_reported_and_one_that_admits_less_is_noted() {
 }
 
 #[test]
-fn without_forwarding_only_a_target_that_opens_the_audit_log_is_refused() {
+fn a_weaker_target_is_refused_with_forwarding_and_gets_a_warning_without() {
     let is_refused =
         |source: &str, target: &str| compare(source, &[node(target)]).objection().is_some();
-    for (source, target, opens_audit_log) in [
-        ("auth", "", true),
-        ("auth", "anonymous=*:admin", true),
-        ("claim=none", "keys=k", true),
-        ("claim=none", "claim=scope", false),
-        ("auth", "anonymous=*:read", false),
-        ("auth", "anonymous=acme:admin", false),
-        ("auth", "keys=k", false),
-        ("aud=a iss=a require=a=1", "aud=b iss=b", false),
-        ("host=a.example cors=*=https://a.example", "", false),
+    for (source, target) in [
+        ("auth", ""),
+        ("auth", "anonymous=*:admin"),
+        ("claim=none", "keys=k"),
+        ("claim=none", "claim=scope"),
+        ("auth", "anonymous=*:read"),
+        ("auth", "anonymous=acme:admin"),
+        ("auth", "keys=k"),
+        ("aud=a iss=a require=a=1", "aud=b iss=b"),
+        ("host=a.example cors=*=https://a.example", ""),
     ] {
-        assert_eq!(is_refused(source, target), opens_audit_log, "{source} to {target}");
+        assert!(compare(source, &[node(target)]).weaknesses().is_some(), "{source} to {target}");
+        assert!(!is_refused(source, target), "{source} to {target}");
         assert!(is_refused(&format!("{source} forward"), target), "{source} to {target}");
         assert!(is_refused(source, &format!("{target} forward")), "{source} to {target}");
     }

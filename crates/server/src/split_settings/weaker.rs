@@ -22,16 +22,6 @@ pub(super) fn settings(
     checks.filter_map(|(name, is_weaker)| is_weaker.then_some(name)).collect()
 }
 
-/// Whether the target lets strangers or users be its operator, and the source does not. They could
-/// read the audit log of the buckets that stay.
-pub(super) fn opens_audit_log(source: Settings<'_>, target: Settings<'_>) -> bool {
-    let is_open = |side| anonymous(side).allow(Action::Admin, Subject::Node);
-    let distrusts_scopes = source.is_set(JWT_KEYS) && !source.is_set(JWT_SCOPE_CLAIM);
-    // Only a node without the flag reads several claims.
-    let trusts_by_default = target.get(JWT_SCOPE_CLAIM).len() > 1;
-    !is_open(source) && (is_open(target) || distrusts_scopes && trusts_by_default)
-}
-
 /// A setting, and whether the target protects less with it.
 type Check = (&'static str, bool);
 
