@@ -49,6 +49,7 @@ const CARGO = ["target", "sdk/rust"]
 const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc'
 const IGNORED_TESTS = "cargo test --quiet $WORKSPACE --test it -- --ignored"
 const CONFORMANCE = 'node conformance/run.mjs --binary "$HEADWATER_BINARY"'
+const TLS_SCAN = "test_only_what_is_strong"
 const TORTURE = '"$HEADWATER_BINARY" torture --seed "$RANDOM"'
 
 /** @type {Record<string, Record<string, Row>>} */
@@ -479,7 +480,7 @@ const GROUPS = {
 
   rust: {
     unit: {
-      purpose: "the Rust tests; QUICK=1 shortens long seeded runs and omits doc tests",
+      purpose: "the Rust tests; QUICK=1 shortens long seeded runs",
       seconds: 590,
       run: 'HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE -- "$@"',
       needs: ["compile"],
@@ -659,9 +660,9 @@ const GROUPS = {
       except: [NOT_SERVER],
     },
     tls: {
-      purpose: "testssl.sh finds no weakness",
-      seconds: 47,
-      run: "unittest tests/tls",
+      purpose: "new certificates and stalled handshakes keep no client out",
+      seconds: 5,
+      run: `tests/support/run --skip ${TLS_SCAN} tests/tls`,
       needs: ["debug"],
       paths: ["tests/tls/", `${SERVER}/certificates`, `${SERVER}/net`],
       except: [PROGRAM],
@@ -786,6 +787,13 @@ const GROUPS = {
       ],
       load: "quiet",
     },
+    tls_scan: {
+      purpose: "testssl.sh finds no weakness",
+      seconds: 45,
+      run: `tests/support/run tests/tls ${TLS_SCAN}`,
+      needs: ["debug"],
+      paths: ["tests/tls/", `${SERVER}/certificates`, `${SERVER}/net`],
+    },
     alerts: {
       purpose: "each alert rule fires when it should",
       seconds: 62,
@@ -808,6 +816,14 @@ const GROUPS = {
         "tests/docs/test_contributing.py",
         /^bench\/(?!README|tests)/,
       ],
+      reads: CARGO,
+    },
+    doc_tests: {
+      purpose: "the Rust code in doc comments works",
+      seconds: 35,
+      run: [UNOPTIMISED_TESTS, "cargo test --quiet $WORKSPACE --doc"],
+      needs: ["compile"],
+      paths: ["tests/unit/rustc"],
       reads: CARGO,
     },
     rolling_upgrade: {

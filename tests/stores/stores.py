@@ -263,7 +263,7 @@ def _memory_folder() -> str | None:
 
 def _environ_without_clouds() -> dict[str, str]:
     clouds = ("AWS_", "AZURE_", "AZURITE_", "CEPH_", "IDENTITY_", "MINIO_", "MOTO_", "WEED_")
-    names = (*clouds, "GOOGLE_", "STORAGE_EMULATOR_", "SSL_CERT_DIR")
+    names = (*clouds, "GOOGLE_", "STORAGE_EMULATOR_", "SSL_CERT_")
     kept = {name: value for name, value in os.environ.items() if not name.startswith(names)}
     files = {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
     return {**kept, **files, "AWS_EC2_METADATA_DISABLED": "true", "no_proxy": "*"}

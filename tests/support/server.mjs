@@ -63,6 +63,8 @@ export async function start(binary, args, home, address = "127.0.0.1:0") {
   const logFd = openSync(log, "a")
   const child = spawn(binary, [...args, "--listen", address, "--data-dir", join(home, "data")], {
     stdio: ["ignore", "pipe", logFd],
+    // A server reaches only loopback, and would parse the machine's certificates at each start.
+    env: { ...process.env, SSL_CERT_DIR: undefined, SSL_CERT_FILE: undefined },
   })
   closeSync(logFd)
   const exited = new Promise((resolve) => {

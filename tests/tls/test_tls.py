@@ -53,9 +53,6 @@ FINE = {"OK", "INFO", "DEBUG", "WARN"}
 
 STALLED = 2000
 
-if missing("testssl"):
-    print("\n*** SKIPPED: testssl is not installed, TLS was not looked at ***\n", flush=True)
-
 
 class Outside(unittest.TestCase):
     def setUp(self):

@@ -1,6 +1,6 @@
 // usage: node tests/unit/run.mjs [FLAGS OF CARGO TEST] [-- CHANGE...]
 //
-// Runs what `cargo test` runs, but several test binaries at a time. Many tests wait, so that one
+// Runs the test binaries of `cargo test`, but several at a time. Many tests wait, so that one
 // binary alone leaves the cores idle for half of its time. With changes, it runs only the tests
 // that these affect.
 
@@ -71,10 +71,6 @@ async function passes({ name, program, args, cwd }) {
 
 const jobs = changes.length > 0 ? affected(build()) : build()
 if (jobs.length === 0) throw new Error("cargo has built no test binary")
-// They parse each crate again.
-if (!process.env.QUICK) {
-  jobs.push({ name: "doc tests", program: "cargo", args: ["test", ...flags, "--doc"] })
-}
 const failed = []
 const queue = jobs.values()
 await Promise.all(
