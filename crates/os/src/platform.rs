@@ -132,6 +132,11 @@ pub trait Platform: Sync {
         None
     }
 
+    /// The path at which systemd takes notifications, if this process runs in the given unit.
+    fn notify_socket(&self, _unit: &str) -> Option<&'static str> {
+        None
+    }
+
     /// The number of bytes that a pipe accepts without blocking after `poll` has reported it ready.
     fn pipe_buf(&self) -> usize {
         PIPE_BUF_MIN

@@ -47,7 +47,7 @@ pub use mirror::{Downloads, Mirror};
 pub use open_blobs::BlobCopy;
 pub use read::{Chunk, Ends, Extent, FileRange, Reader};
 pub use recovery::{InvalidItem, PreparedLog, RecoveredItem, Recovery, Visitor};
-pub use space::{Space, Use};
+pub use space::{RESERVE_BYTES_MAX, Space, Use};
 pub use store::{
     Committed, Failure, LogFileEnd, LogSelection, Options, RewriteProgress, Start, Store, Task,
 };

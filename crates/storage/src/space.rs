@@ -18,7 +18,7 @@ pub enum Use {
 }
 
 /// The maximum default reserve. The default is the smaller of this and a fraction of the disk.
-const RESERVE_BYTES_MAX: u64 = 256 << 20;
+pub const RESERVE_BYTES_MAX: u64 = 256 << 20;
 /// The fraction of the disk: one part in this many.
 const RESERVE_DIVISOR: u64 = 20;
 

@@ -32,11 +32,7 @@ const HANDED_OVER: [&str; 7] = [
 ];
 const CLOCK: &str = "crates/engine/src/clock.rs";
 /// What the operating system tells of the process is nobody's data, and has no seam.
-const SYSTEM: [&str; 3] = [
-    "crates/server/src/metrics/system.rs",
-    "crates/server/src/run/systemd.rs",
-    "crates/os/src/platform",
-];
+const SYSTEM: [&str; 2] = ["crates/server/src/metrics/system.rs", "crates/os/src/platform"];
 
 struct Source {
     path: String,

@@ -23,6 +23,8 @@ const PIPE_BUF: usize = 4096;
 /// The mount point of the control groups.
 const GROUPS: &str = "/sys/fs/cgroup";
 
+const NOTIFY_SOCKET: &str = "/run/systemd/notify";
+
 /// Without a limit, cgroups v1 report a very large number.
 const UNLIMITED: u64 = 1 << 62;
 
@@ -115,6 +117,12 @@ impl Platform for Linux {
 
     fn swapped_bytes(&self) -> Option<u64> {
         parse_kib(&fs::read_to_string("/proc/self/status").ok()?, "VmSwap:")
+    }
+
+    fn notify_socket(&self, unit: &str) -> Option<&'static str> {
+        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
+        let is_in_unit = groups.lines().any(|group| group.rsplit('/').next() == Some(unit));
+        (is_in_unit && fs::exists(NOTIFY_SOCKET).ok()?).then_some(NOTIFY_SOCKET)
     }
 
     fn pipe_buf(&self) -> usize {

@@ -5,15 +5,15 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{env, fs, io, thread};
+use std::{env, io, thread};
+
+use headwater_os::platform;
 
 use crate::socket_options;
 
 /// A server that is starting asks for 90 s more at this interval.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(1);
 const EXTEND: &str = "EXTEND_TIMEOUT_USEC=90000000";
-
-const SYSTEM_SOCKET: &str = "/run/systemd/notify";
 
 /// How long a message may wait for room in the queue of systemd.
 const SEND_TIMEOUT: Duration = Duration::from_secs(1);
@@ -40,11 +40,8 @@ pub(super) fn starting() -> io::Result<()> {
 
 /// A wrapper such as `env -i` drops the variable, and the packaged unit would then wait for ever.
 fn socket_name() -> Option<OsString> {
-    env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()).or_else(|| {
-        let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
-        let is_in_unit = groups.lines().any(|group| group.ends_with("/headwater.service"));
-        (is_in_unit && fs::exists(SYSTEM_SOCKET).ok()?).then(|| SYSTEM_SOCKET.into())
-    })
+    let named = env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty());
+    named.or_else(|| platform::current().notify_socket("headwater.service").map(OsString::from))
 }
 
 pub(super) fn ready() {

@@ -28,9 +28,6 @@ const FILES_MAX: u64 = 64;
 /// All files together take at most this many times the longest body.
 const LONGEST_BODIES_MAX: u64 = 16;
 
-/// The largest default of `--disk-reserve`, in bytes.
-const DISK_RESERVE_BYTES: u64 = 256 << 20;
-
 /// The part of a body that an attempt has read: `file`, then `unwritten`, then `rest`.
 #[derive(Default)]
 pub(crate) struct BodyCopy {
@@ -145,7 +142,7 @@ impl CopyFiles {
 
 /// Copies leave the reserve of the disk free, and the room to store one more body.
 fn check_free_space(file: &TemporaryFile, config: &Config) -> io::Result<()> {
-    let reserve = config.disk_reserve.unwrap_or(DISK_RESERVE_BYTES);
+    let reserve = config.disk_reserve.unwrap_or(headwater_storage::RESERVE_BYTES_MAX);
     if file.free_space()? < reserve.saturating_add(config.longest_body()) {
         return Err(io::ErrorKind::StorageFull.into());
     }
