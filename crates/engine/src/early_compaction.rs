@@ -3,7 +3,8 @@
 //!
 //! - An idle server compacts what the tail cache lacks, releases a large cache, and looks for
 //!   deleted data. A batch could take months there.
-//! - A busy server compacts short appends as they leave the cache.
+//! - A busy server compacts short appends before they leave the cache, or as soon afterwards as
+//!   [`CHECKPOINT_FACTOR_MAX`] allows.
 //!
 //! Both cost a checkpoint, so both need enough new writes.
 
