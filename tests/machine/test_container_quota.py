@@ -2,19 +2,17 @@
 
 import json
 import pathlib
-import subprocess
 import sys
-import tarfile
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
 
-from server import BINARY, MemoryGroup, Server, eventually, temporary_folder
+from server import MemoryGroup, Server, eventually
 
 MIB = 1 << 20
 GUARD_SECONDS = 120
 LARGE = {"create": {"attrs": {"a": "x" * 8000}}}
-RELEASED_DATA = pathlib.Path(__file__).parents[1] / "released/records/0.5.0/upgrade.tar.gz"
+REFUSE = ("--container-quota", "refuse")
 
 
 def create(server, batch, members, count=50):
@@ -40,43 +38,29 @@ class ContainerQuota(unittest.TestCase):
         self.addCleanup(self.group.remove)
         self.server = self.enterContext(Server.temporary(group=self.group))
 
-    def start_from_backup(self):
+    def test_a_server_above_its_share_only_warns_unless_the_operator_asks(self):
         server = self.server
-        folder = temporary_folder(self)
-        server.kill()
-        for words in (
-            ["backup", server.data, folder / "backup"],
-            ["restore", folder / "backup", folder / "data"],
-        ):
-            subprocess.run([BINARY, *words], check=True, stdout=subprocess.DEVNULL)
-        server.data = folder / "data"
-        server.start()
-
-    def test_data_of_an_older_version_gets_only_a_warning_unless_the_operator_asks(self):
-        server = self.server
-        folder = temporary_folder(self)
-        with tarfile.open(RELEASED_DATA) as archive:
-            archive.extractall(folder)
-        server.data = folder / "data"
         server.environment["HEADWATER_LOG"] = "warn"
-        self.start_from_backup()
+        server.restart()
         for batch in range(200):
             self.assertEqual(create(server, batch, LARGE), 200)
             if metric(server, "stream_memory_bytes") > share(server) + MIB:
                 break
         eventually("a warning", GUARD_SECONDS, lambda: "--container-quota refuse" in server.log())
-        server.flags = ("--container-quota", "refuse")
+        server.flags = REFUSE
         server.restart()
         self.assertEqual(server.ask("PUT", "/demo/next").status, 507)
 
     def test_the_operator_turns_the_refusal_off_or_raises_the_limit(self):
         server = self.server
+        server.flags = REFUSE
+        server.restart()
         self.assertIn(507, (create(server, batch, LARGE) for batch in range(200)))
         server.flags = ("--container-quota", "warn")
         server.restart()
         self.assertEqual(server.ask("PUT", "/demo/first").status, 201)
-        server.flags = ()
-        self.start_from_backup()
+        server.flags = REFUSE
+        server.restart()
         self.assertEqual(server.ask("PUT", "/demo/next").status, 507)
         self.group.set_limit(128 * MIB)
         eventually("a create", GUARD_SECONDS, lambda: server.ask("PUT", "/demo/next").status == 201)

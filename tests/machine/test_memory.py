@@ -49,7 +49,7 @@ class Memory(unittest.TestCase):
         if group is None:
             self.skipTest("needs root to create a control group")
         self.addCleanup(group.remove)
-        server = self.enterContext(Server.temporary(group=group))
+        server = self.enterContext(Server.temporary("--container-quota", "refuse", group=group))
 
         def status(method, path, body):
             headers = {"Content-Type": "application/json"}

@@ -22,7 +22,7 @@ use self::audit_log::AuditLogArgs;
 use self::browsers::{CorsArgs, HostArgs};
 use self::limits::{LIMITS, LimitArgs};
 use self::logging::LogArgs;
-use self::memory::MemoryArgs;
+use self::memory::{ContainerQuota, MemoryArgs};
 use self::object_store::ObjectStoreArgs;
 use self::tls::TlsArgs;
 use self::webhooks::WebhookArgs;
@@ -385,7 +385,7 @@ impl ServeArgs {
             memory_limit: self.memory.limit.map(|size| size.0),
             buffers: DEFAULTS.buffers,
             strict_memory: self.memory.is_strict,
-            enforces_container_quota: self.memory.container_quota.is_enforced(),
+            enforces_container_quota: self.memory.container_quota == ContainerQuota::Refuse,
             connections_max: self.max_connections,
             http2_connection_streams_max: self.http2_max_connection_streams,
             http2_streams_max: self.http2_max_streams,
@@ -522,7 +522,7 @@ mod tests {
             memory_limit: Some(99 << 20),
             buffers: DEFAULTS.buffers,
             strict_memory: true,
-            enforces_container_quota: Some(false),
+            enforces_container_quota: true,
             connections_max: 14,
             http2_connection_streams_max: 18,
             http2_streams_max: 19,
@@ -585,7 +585,7 @@ mod tests {
             --audit-log l --audit-log-retention 71s --max-audit-log-size 72 \
             --max-encoders 23 --compress-nearby --max-requests 24 --metrics-buckets 25 \
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
-            --max-answer-memory 26 --memory 99MiB --strict-memory --container-quota warn \
+            --max-answer-memory 26 --memory 99MiB --strict-memory --container-quota refuse \
             --webhook-loopback --webhook-timeout 29s --webhook-ca w --webhook-proxy http://p:36 \
             --split-from s3://bucket/q \
             --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \

@@ -77,11 +77,6 @@ impl Log {
         self.when_durable(value, self.store.enqueued())
     }
 
-    /// See [`headwater_format::directory_id`].
-    pub fn directory_id(&self) -> u128 {
-        self.store.directory_id()
-    }
-
     /// A number that is unique to this data directory, for entity tags.
     pub(super) fn salt(&self) -> u64 {
         salt_of(self.store.directory_id())

@@ -7,7 +7,6 @@
 pub mod blob;
 pub mod checkpoint;
 pub mod codec;
-pub mod directory_id;
 pub mod disk;
 pub mod entry;
 pub mod error;

@@ -11,7 +11,6 @@ use headwater_core::command::Command;
 use headwater_engine::clock::SystemClock;
 use headwater_engine::token::Token;
 use headwater_engine::{Dependencies, Engine, EngineError, Outcome, Recording, SubmitOptions};
-use headwater_format::directory_id;
 use headwater_os::random;
 use headwater_replication::Position;
 use headwater_storage::{Disk, Error, OsDisk};
@@ -86,8 +85,7 @@ pub(super) fn revoke_all(engine: &Arc<Engine>, dir: &Path) -> Result<Vec<Key>, E
 pub(super) fn open(dir: &Path) -> Result<Arc<Engine>, Error> {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(dir)?);
     let clock = Box::new(SystemClock::new());
-    let log_id = random::id();
-    let directory_id = directory_id::new(random::id());
+    let (log_id, directory_id) = (random::id(), random::id());
     let dependencies = Dependencies { disk: Arc::clone(&disk), clock, log_id, directory_id };
     let engine = Engine::open(dependencies, super::engine_options()).map_err(|error| error.0)?;
     Position::end_run(&*disk, engine.durable_lsn())?;

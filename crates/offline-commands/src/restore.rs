@@ -4,8 +4,6 @@ use std::path::Path;
 
 use headwater_core::access::Key;
 use headwater_datadir::{Backup, Copied, Finding, Restore, Verdict};
-use headwater_format::directory_id;
-use headwater_format::manifest::Manifest;
 use headwater_os::random;
 use headwater_storage::{Disk, Error, OsDisk};
 
@@ -57,18 +55,17 @@ pub fn restore(from: impl Into<Source>, to: &Path, with_keys: bool) -> Result<Re
 
 fn from_backup(from: &Path, to: &Path) -> Result<Copied, Error> {
     let source = OsDisk::open_to_read(from)?;
-    let backup = Backup::load(&source)?.ok_or_else(|| refused(from, "this is not a backup"))?;
-    let id = directory_id::restored(backup.directory_id, random::id());
-    headwater_datadir::restore(&source, &OsDisk::open(to)?, id)
+    if Backup::load(&source)?.is_none() {
+        return Err(refused(from, "this is not a backup"));
+    }
+    headwater_datadir::restore(&source, &OsDisk::open(to)?, random::id())
 }
 
 fn from_store(store: &OpenStore, to: &Path) -> Result<Copied, Error> {
     split::refuse_unfinished_target(store)?;
     let paths = store.intact(store.paths())?;
     let (source, target) = (store.view.disk(), OsDisk::open(to)?);
-    let manifest = store.intact(Manifest::load(&*source))?;
-    let source_id = manifest.map_or(0, |manifest| manifest.directory_id);
-    let mut restore = Restore::begin(&target, directory_id::restored(source_id, random::id()))?;
+    let mut restore = Restore::begin(&target, random::id())?;
     for path in paths {
         store.intact(restore.copy(&*source, &path))?;
     }

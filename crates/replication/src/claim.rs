@@ -65,7 +65,7 @@ pub(crate) fn after(
     }
     Version {
         number: newest.map_or(0, |newest| newest.number + 1),
-        store_id: newest.map_or(node.new_store_id, |newest| newest.store_id),
+        store_id: newest.map_or(node.id, |newest| newest.store_id),
         mode,
         epoch: newest.map_or(1, |newest| newest.epoch + 1),
         owner: node.id,

@@ -13,8 +13,6 @@ const KEY_WRITE_INTERVAL: Duration = Duration::from_millis(1_200);
 pub struct Node {
     /// A random number, new at each start.
     pub id: u128,
-    /// The id of a store that this node creates. Without local data, it is the directory id too.
-    pub new_store_id: u128,
     /// The URL at which other nodes reach it.
     pub url: String,
     /// The URL of the store, which the local directory remembers.

@@ -103,8 +103,8 @@ pub struct Config {
     pub buffers: BufferSizes,
     /// Whether live readers are refused at `memory_limit`: 503. Otherwise they may exceed it.
     pub strict_memory: bool,
-    /// Whether creates are refused near the limit of a container. By default, only in new data.
-    pub enforces_container_quota: Option<bool>,
+    /// Whether creates are refused near the limit of a container. Otherwise the log warns.
+    pub enforces_container_quota: bool,
     /// The most connections at a time. Further ones wait. The limit is lower
     /// if the process may not open that many files.
     pub connections_max: usize,
@@ -425,7 +425,7 @@ impl Default for Config {
             memory_limit: None,
             buffers: BufferSizes::default(),
             strict_memory: false,
-            enforces_container_quota: None,
+            enforces_container_quota: false,
             connections_max: 16_384,
             http2_connection_streams_max: 1024,
             http2_streams_max: 16_384,

@@ -22,9 +22,9 @@ pub(super) struct MemoryArgs {
     pub(super) is_strict: bool,
 
     /// Without --memory: refuse new streams near the memory limit of the container or systemd unit
-    /// (507), or only warn. `auto` refuses unless a version before 0.6.0 has created the data.
+    /// (507), or only warn. At that limit, the kernel kills the server.
     #[arg(
-        long, env = "HEADWATER_CONTAINER_QUOTA", value_name = "ACTION", default_value = "auto",
+        long, env = "HEADWATER_CONTAINER_QUOTA", value_name = "ACTION", default_value = "warn",
         help_heading = LIMITS
     )]
     pub(super) container_quota: ContainerQuota,
@@ -46,21 +46,10 @@ pub(super) struct MemoryArgs {
     pub(super) max_answer_memory: SizeArg,
 }
 
-#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum ContainerQuota {
-    Auto,
     Refuse,
     Warn,
-}
-
-impl ContainerQuota {
-    pub(super) fn is_enforced(self) -> Option<bool> {
-        match self {
-            Self::Auto => None,
-            Self::Refuse => Some(true),
-            Self::Warn => Some(false),
-        }
-    }
 }
 
 fn memory_limit(text: &str) -> Result<SizeArg, &'static str> {

@@ -186,8 +186,7 @@ impl World {
 
     pub(crate) fn node(&self, location_id: u128) -> Node {
         let [url, store_url] = ["http://127.0.0.1:4437", "s3://bucket"].map(str::to_owned);
-        let id = self.id();
-        Node { id, new_store_id: id, url, store_url, location_id: Some(location_id) }
+        Node { id: self.id(), url, store_url, location_id: Some(location_id) }
     }
 
     fn fault(&self, method: &str, key: &str) -> Option<Fault> {

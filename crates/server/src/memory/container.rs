@@ -1,13 +1,11 @@
 //! The memory for the state under the limit of a container or unit, without `--memory`.
 //!
-//! The operator has asked for no refusals. So they begin only shortly before the kernel would kill
-//! this process and each successor. That moment is an estimate, and versions before 0.6.0 can run
-//! beyond it. Their data therefore gets only a warning, unless `--container-quota` says otherwise.
+//! The quota ends shortly before the kernel would kill this process and each successor. That moment
+//! is an estimate, and a server can run beyond it. So refusals need `--container-quota refuse`.
 
 use std::time::Duration;
 
 use headwater_engine::{Engine, MemoryQuota};
-use headwater_format::directory_id;
 use headwater_os::platform;
 
 use super::FIXED_BYTES;
@@ -45,8 +43,7 @@ pub(crate) fn update_quota(engine: &Engine, config: &Config) {
     let overestimate = real.map_or(0, |real| estimate.saturating_sub(real));
     let has_store = config.store.url().is_some();
     let limit = platform.memory_and_swap_limit();
-    let is_new_data = directory_id::is_marked(engine.log.directory_id());
-    let is_enforced = config.enforces_container_quota.unwrap_or(is_new_data);
+    let is_enforced = config.enforces_container_quota;
     let fitted = |limit| MemoryQuota { is_enforced, ..quota(limit, has_store, overestimate) };
     engine.usage.set_memory_quota(limit.map(fitted));
 }

@@ -6,7 +6,6 @@ use std::time::{Duration, Instant};
 
 use headwater_engine::clock::{BootClock, Clock};
 use headwater_engine::{Dependencies, Engine, Prepared, Remote};
-use headwater_format::directory_id;
 use headwater_format::names::STORE_POSITION;
 use headwater_os::random;
 use headwater_replication::{Client, Node, Position, Replicator, Settings};
@@ -86,7 +85,7 @@ impl Starter {
         };
         let local = Arc::clone(&disk);
         let log_id = random::id();
-        let directory_id = directory_id::new(random::id());
+        let directory_id = random::id();
         let dependencies = Dependencies { disk, clock, log_id, directory_id };
         let defaults = Options::default();
         let log_file_bytes = config.log_file_bytes.min(config.store.log_file_bytes_max());
@@ -167,7 +166,6 @@ impl Starter {
         });
         Node {
             id: random::id(),
-            new_store_id: directory_id::new(random::id()),
             url,
             store_url: store.url().map(ToString::to_string).unwrap_or_default(),
             location_id: location_id(&self.config.data_dir, &*self.clock),

@@ -156,13 +156,7 @@ impl Process {
         let client =
             Client::new(Arc::clone(&self.store) as _, Arc::new(self.host.clone()), settings);
         let (id, store_url) = (self.host.id, "s3://simulated".to_owned());
-        let node = Node {
-            id,
-            new_store_id: id,
-            url: format!("http://node-{id}"),
-            store_url,
-            location_id: None,
-        };
+        let node = Node { id, url: format!("http://node-{id}"), store_url, location_id: None };
         let read = || Standby::new(Arc::clone(&client), Arc::new(self.disk.clone()), node.clone());
         let is_known = !Position::load(&self.disk)?.is_empty();
         let (store_threads, engine_threads, claim_began) = Default::default();

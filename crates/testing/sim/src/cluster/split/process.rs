@@ -135,7 +135,7 @@ impl Process {
             }
         }
         let (url, store_url) = (format!("http://node-{id}"), URLS[self.cluster].to_owned());
-        let node = Node { id, new_store_id: id, url, store_url, location_id: None };
+        let node = Node { id, url, store_url, location_id: None };
         let read = || Standby::new(Arc::clone(&client), Arc::new(MemDisk::new()), node.clone());
         let standby = takeover::join(&mut start, &client, self.cluster > 0, read)?;
         takeover::take_over(&mut start, standby.expect("no process stops"))?;
