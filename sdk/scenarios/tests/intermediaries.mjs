@@ -199,6 +199,19 @@ if (PROGRAMS.includes(CLIENT)) {
     await assert.rejects(run(call), new RegExp(FOREIGN))
   }
 
+  scenarios["a route that turns a write into a read confirms no write"] = async (context) => {
+    const call = await context.client()
+    const { path } = await filledStream(context)
+    const page = await context.direct("GET", path)
+    // As for a first page that is not the last one.
+    const names = ["content-type", "content-security-policy", "stream-next-offset"]
+    const headers = Object.fromEntries(names.map((name) => [name, page.headers.get(name)]))
+    const exposed = { ...CORS, ...headers, "access-control-expose-headers": "*" }
+    const asRead = ({ response }) => response.writeHead(200, exposed).end("[0]")
+    intercept(context.proxy, ANY_WRITE, asRead, pass)
+    await assert.rejects(call("close", { path }), new RegExp(FOREIGN))
+  }
+
   scenarios["a gateway's refusal of a probe confirms no write"] = async (context) => {
     const call = await context.client()
     for (const status of [429, 503]) {

@@ -46,6 +46,8 @@ export async function isRewritten(response: Response, sent: Sent): Promise<boole
   if (!answer?.ok) return false
   if (isEmpty !== (answer.status === 204)) return true
   if (isRead || isProblem(response) || sent.strictWrites) return false
+  // A browser can have turned the write into a read.
+  if (response.redirected) return false
   // A route that hides the refusals of writes can still store them. Unlike a catch-all, it refuses
   // this read.
   if (!isRefused(await probeWithRetries("GET", sent), response)) return false
@@ -74,6 +76,9 @@ function hasProbe(form: Form, isRead: boolean): boolean {
 export function isPage({ status, headers }: Pick<Response, "status" | "headers">): boolean {
   if (status !== 200) return false
   if (headers.has(STREAM_UP_TO_DATE_HEADER)) return true
+  // The server sends this policy only with stored content.
+  const isContent = headers.get("content-security-policy") === "sandbox"
+  if (isContent && headers.has(STREAM_OFFSET_HEADER)) return true
   const isHtml = /^text\/html/.test(headers.get("content-type") ?? "")
   return isHtml && Number(headers.get("content-length") ?? Infinity) >= MIN_PAGE_BYTES
 }
