@@ -10,8 +10,6 @@ use std::time::Duration;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, TRANSFER_ENCODING};
 use http::{HeaderMap, Method, Response, StatusCode};
 
-use crate::form::ResponseForm;
-use crate::request::Request;
 use crate::response::{PROBLEM, has_type, header, retry_after};
 use crate::retry::MAX_RETRY_AFTER;
 
@@ -32,37 +30,29 @@ pub(crate) enum Verdict {
     SendAfter(Duration),
 }
 
-/// The probes for one success.
-pub(crate) struct Probe {
-    pub(crate) request: Request,
+/// The probes for one success. `R` is a request.
+pub(crate) struct Probe<R> {
+    pub(crate) request: R,
     /// Follows a probe that has succeeded. A route that hides the refusals of writes can still
     /// store them. Unlike a catch-all, it refuses this read.
-    read: Option<Request>,
+    read: Option<R>,
     hides_refusals: bool,
     is_empty: bool,
     is_refusal: bool,
     retries: u32,
 }
 
-impl Probe {
-    /// `None` if a success that lacks its `form` is certainly foreign.
+impl<R> Probe<R> {
     pub(crate) fn new(
-        sent: &Request,
-        form: ResponseForm,
+        request: R,
+        read: Option<R>,
         status: StatusCode,
         headers: &HeaderMap,
-    ) -> Option<Self> {
-        if !form.has_probe(&sent.method) || is_page(status, headers) {
-            return None;
-        }
-        let is_read = sent.method.is_safe();
+    ) -> Self {
         let is_empty = status == StatusCode::NO_CONTENT;
         let is_refusal = has_type(headers, PROBLEM);
-        let method_after_write = if is_empty { Method::HEAD } else { Method::POST };
-        let request = if is_read { sent.invalid_read() } else { sent.emptied(method_after_write) };
-        let is_only_probe = is_read || is_refusal || sent.session.settings.strict_writes;
-        let read = (!is_only_probe).then(|| sent.invalid_read());
-        Some(Self { request, read, hides_refusals: false, is_empty, is_refusal, retries: 0 })
+        let read = read.filter(|_| !is_refusal);
+        Self { request, read, hides_refusals: false, is_empty, is_refusal, retries: 0 }
     }
 
     /// `answer` is `None` after a failure of the network.
@@ -110,7 +100,7 @@ impl Probe {
 }
 
 /// A web page, or a page of messages in answer to a write.
-fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
+pub(crate) fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
     let length = header(headers, CONTENT_LENGTH.as_str()).unwrap_or(u64::MAX);
     let is_web_page = has_type(headers, "text/html") && length >= MIN_PAGE_BYTES;
     // The server sends this policy only with stored content.

@@ -33,7 +33,7 @@ const UPLOAD_BYTES_PER_SECOND: usize = 32 << 10;
 #[derive(Clone)]
 pub(crate) struct Request {
     pub(crate) session: Session,
-    pub(crate) method: Method,
+    method: Method,
     /// With the query.
     path: String,
     /// The cursor of a listing.
@@ -251,7 +251,7 @@ impl Request {
         };
         if let Err(error) = form.check(&response, &body) {
             let is_complete = matches!(error, HeadwaterError::Invalid(_));
-            let probe = Probe::new(self, form, response.status(), response.headers());
+            let probe = self.probe(form, response.status(), response.headers());
             let Some(probe) = probe.filter(|_| is_complete) else { return Err(error.into()) };
             let is_from_mock = probe::is_from_mock(&self.method, response.headers());
             if !is_from_mock && !Self::confirms(probe, token).await {
@@ -263,7 +263,7 @@ impl Request {
         Ok(response)
     }
 
-    async fn confirms(mut probe: Probe, token: &str) -> bool {
+    async fn confirms(mut probe: Probe<Self>, token: &str) -> bool {
         loop {
             let answer = probe.request.transmit(token).await.ok();
             match probe.judge(answer) {
@@ -274,15 +274,33 @@ impl Request {
         }
     }
 
+    /// The probes for a success that lacks its `form`, unless that is certainly foreign.
+    pub(crate) fn probe(
+        &self,
+        form: ResponseForm,
+        status: StatusCode,
+        headers: &http::HeaderMap,
+    ) -> Option<Probe<Self>> {
+        if !form.has_probe(&self.method) || probe::is_page(status, headers) {
+            return None;
+        }
+        if self.method.is_safe() {
+            return Some(Probe::new(self.invalid_read(), None, status, headers));
+        }
+        let method = if status == StatusCode::NO_CONTENT { Method::HEAD } else { Method::POST };
+        let read = (!self.session.settings.strict_writes).then(|| self.invalid_read());
+        Some(Probe::new(self.emptied(method), read, status, headers))
+    }
+
     /// A request to the same URL that has only the credential.
-    pub(crate) fn emptied(&self, method: Method) -> Self {
+    fn emptied(&self, method: Method) -> Self {
         let mut request = Self { method, body: Bytes::new(), pin: None, ..self.clone() };
         request.headers.retain(|(name, _)| name.eq_ignore_ascii_case("authorization"));
         request
     }
 
     /// A read of the same resource that the server refuses.
-    pub(crate) fn invalid_read(&self) -> Self {
+    fn invalid_read(&self) -> Self {
         let ignores_query = ["/-/", "/v1/stream/__ds/"].iter().any(|it| self.path.starts_with(it));
         let suffix = if ignores_query { "/hw-probe" } else { "" };
         let path = format!("{}{suffix}?offset=,&incarnation=,&bytes=,", self.path());

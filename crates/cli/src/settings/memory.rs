@@ -48,8 +48,8 @@ pub(super) struct MemoryArgs {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum ContainerQuota {
-    Refuse,
     Warn,
+    Refuse,
 }
 
 fn memory_limit(text: &str) -> Result<SizeArg, &'static str> {

@@ -13,7 +13,7 @@ use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 use crate::error::HeadwaterError;
 use crate::form::ResponseForm;
 use crate::pin::IncarnationPin;
-use crate::probe::{Probe, Verdict};
+use crate::probe::Verdict;
 use crate::redirect::{MAX_BODY_BYTES, Redirect, Trust};
 use crate::request::Request;
 use crate::runtime::block_on;
@@ -73,7 +73,7 @@ impl RawRequest {
         status: StatusCode,
         headers: &HeaderMap,
     ) -> bool {
-        let Some(mut probe) = Probe::new(&self.inner, form, status, headers) else { return false };
+        let Some(mut probe) = self.inner.probe(form, status, headers) else { return false };
         loop {
             let request = Self { inner: probe.request.clone(), agent: self.agent.clone() };
             match probe.judge(request.send().ok()) {
