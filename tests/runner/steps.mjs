@@ -72,7 +72,7 @@ const GROUPS = {
     },
     compile: {
       purpose: "builds the Rust tests",
-      seconds: 560,
+      seconds: 610,
       run: [UNOPTIMISED_TESTS, "cargo test $WORKSPACE --no-run"],
       needs: ["debug"],
       load: "background",
@@ -87,7 +87,7 @@ const GROUPS = {
     },
     python_libraries: {
       purpose: "installs the Python libraries of the tests",
-      seconds: 61,
+      seconds: 17,
       run: "scripts/setup-tests.sh python",
       paths: ["tests/python/requirements.txt"],
     },
@@ -144,7 +144,7 @@ const GROUPS = {
     },
     python_package: {
       purpose: "installs the Python package",
-      seconds: 32,
+      seconds: 20,
       run: "sdk/python/install",
       paths: [/^sdk\/python\/(src\/|install|pyproject)/, "tests/python/requirements.txt"],
       writes: ["sdk/python"],
@@ -299,7 +299,7 @@ const GROUPS = {
   sdk: {
     sdk_typescript: {
       purpose: "the tests of the TypeScript package",
-      seconds: 240,
+      seconds: 190,
       run: "sdk/typescript/test",
       needs: ["debug", "typescript_package", "python_package"],
       paths: [
@@ -401,7 +401,7 @@ const GROUPS = {
     },
     scenarios: {
       purpose: "all clients pass one table of failures",
-      seconds: 220,
+      seconds: 180,
       run: 'sdk/scenarios/test "$@"',
       needs: ["debug", "compile", "typescript_package", "console_libraries", "python_package"],
       paths: ["sdk/scenarios/", DRIVERS, "sdk/rust/src/", "crates/server/console/"],
@@ -481,7 +481,7 @@ const GROUPS = {
   rust: {
     unit: {
       purpose: "the Rust tests; QUICK=1 shortens long seeded runs",
-      seconds: 590,
+      seconds: 670,
       run: 'HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE -- "$@"',
       needs: ["compile"],
       paths: [
@@ -668,9 +668,9 @@ const GROUPS = {
       except: [PROGRAM],
     },
     openapi: {
-      purpose: "requests, responses and a generated client match the OpenAPI document",
-      seconds: 120,
-      run: "tests/openapi/run && .venv/bin/python -m unittest discover -v -s tests/openapi",
+      purpose: "request bodies and a generated client match the OpenAPI document",
+      seconds: 16,
+      run: ".venv/bin/python -m unittest discover -v -s tests/openapi",
       needs: ["debug", "python_libraries"],
       paths: ["tests/openapi/"],
       except: [NOT_SERVER],
@@ -786,6 +786,21 @@ const GROUPS = {
         `${SERVER}/net`,
       ],
       load: "quiet",
+    },
+    npm_install: {
+      purpose: "npm installs the TypeScript package from a path and from git, as its README says",
+      seconds: 70,
+      run: "node --test --test-force-exit --test-reporter=spec sdk/typescript/tests/readme.mjs",
+      needs: ["debug", "typescript_package"],
+      paths: [/^sdk\/typescript\/(README|build|package|tsconfig|tests\/readme)/, "package.json"],
+      reads: ["sdk/typescript"],
+    },
+    schemathesis: {
+      purpose: "the requests that Schemathesis derives from the OpenAPI document get its responses",
+      seconds: 140,
+      run: "tests/openapi/run",
+      needs: ["debug", "python_libraries"],
+      paths: ["tests/openapi/run", /^crates\/server\/.*openapi/],
     },
     tls_scan: {
       purpose: "testssl.sh finds no weakness",

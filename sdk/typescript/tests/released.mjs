@@ -238,7 +238,7 @@ function removeUnchanged(folder, file) {
   return changed.search(TEST) >= 0
 }
 
-/** `readme.test.mjs` installs the package, which today's version of it does too. */
+/** `readme.test.mjs` installs the package, which today's `readme.mjs` does too. */
 function changedTests(folder) {
   return readdirSync(join(folder, TESTS))
     .filter((file) => file.endsWith(".test.mjs") && file !== "readme.test.mjs")
