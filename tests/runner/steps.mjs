@@ -800,7 +800,7 @@ const GROUPS = {
       seconds: 140,
       run: "tests/openapi/run",
       needs: ["debug", "python_libraries"],
-      paths: ["tests/openapi/run", /^crates\/server\/.*openapi/],
+      paths: ["tests/openapi/run", `${SERVER}/http/handlers/openapi`, `${SERVER}/http/route`],
     },
     tls_scan: {
       purpose: "testssl.sh finds no weakness",
