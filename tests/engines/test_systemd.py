@@ -161,7 +161,7 @@ class Systemd(unittest.TestCase):
 
     def test_at_its_memory_limit_it_refuses_streams_and_starts_again(self):
         self.install()
-        self.override("MemoryMax=64M")
+        self.override("MemoryMax=64M\nEnvironment=HEADWATER_CONTAINER_QUOTA=refuse")
         self.type("systemctl restart headwater; headwater bucket create demo")
         self.type(f"fill {URL} {ROOT_KEY}")
         self.type("systemctl restart headwater")
