@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use crate::error::{HeadwaterError, Result};
 use crate::message::{FRAMES, JSON};
+use crate::probe::has_messages;
 use crate::response::{PROBLEM, broken_off, has_type, header};
 
 /// What each successful response to a request has. It serves the callers of
@@ -152,8 +153,7 @@ fn is_receipt(status: StatusCode, headers: &HeaderMap) -> bool {
 
 /// An HTTP client or a proxy that follows redirects itself can turn a write into a read.
 fn is_page(headers: &HeaderMap) -> bool {
-    headers.contains_key("stream-up-to-date")
-        || header(headers, CONTENT_LENGTH.as_str()) > Some(0_u64)
+    has_messages(headers) || header(headers, CONTENT_LENGTH.as_str()) > Some(0_u64)
 }
 
 fn of_route(method: &str, segments: &[&str]) -> Form {

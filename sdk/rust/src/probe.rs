@@ -103,11 +103,15 @@ impl<R> Probe<R> {
 pub(crate) fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
     let length = header(headers, CONTENT_LENGTH.as_str()).unwrap_or(u64::MAX);
     let is_web_page = has_type(headers, "text/html") && length >= MIN_PAGE_BYTES;
+    status == StatusCode::OK && (is_web_page || has_messages(headers))
+}
+
+/// Whether these are the headers of a read of a stream.
+pub(crate) fn has_messages(headers: &HeaderMap) -> bool {
     // The server sends this policy only with stored content.
     let is_content = headers.contains_key("stream-next-offset")
         && headers.get("content-security-policy").is_some_and(|policy| policy == "sandbox");
-    let has_messages = is_content || headers.contains_key("stream-up-to-date");
-    status == StatusCode::OK && (is_web_page || has_messages)
+    is_content || headers.contains_key("stream-up-to-date")
 }
 
 /// The application has made the response, and would answer a probe in the same way.
