@@ -95,13 +95,14 @@ def _is_page(request: Prepared, response: Response) -> bool:
     """A web page, or a page of messages in answer to a write."""
     is_html = response.headers.get("Content-Type", "").startswith("text/html")
     is_web_page = is_html and (request.method == "HEAD" or len(response.body) >= MIN_PAGE_BYTES)
+    return response.status == 200 and (is_web_page or _has_messages(response))
+
+
+def _has_messages(response: Response) -> bool:
     headers = response.headers
     # The server sends this policy only with stored content.
     is_content = headers.get("Content-Security-Policy") == "sandbox"
-    has_messages = (
-        is_content and "Stream-Next-Offset" in headers
-    ) or "Stream-Up-To-Date" in headers
-    return response.status == 200 and (is_web_page or has_messages)
+    return (is_content and "Stream-Next-Offset" in headers) or "Stream-Up-To-Date" in headers
 
 
 def _is_from_mock(request: Prepared, response: Response) -> bool:
