@@ -31,11 +31,11 @@ needs them.
 REMARKS = """![The results as bars]({image})
 
 Memory is anonymous memory, so without the program's file and the kernel's page cache. Headwater
-keeps the newest messages in a cache of its own, which grows to 67 MB unless
-[`--memory`](operations.md#memory) reduces it.
+keeps the newest messages in a [cache of its own](reference/memory.md#caches-and-buffers), which
+`--memory` reduces.
 
-The first replay of a recent chat is a mean over all ages up to four minutes. Most take less, and
-those that [wait for a compaction](reference/compaction.md#replays-of-chats) take far more.
+The first replay of a recent chat is a mean over all ages up to four minutes. It comes from
+[the cache or a segment](reference/compaction.md#replays-of-chats).
 
 The lead in appends depends on the machine, and that over `ds-rust` can vanish, so measure it on
 yours.

@@ -138,7 +138,6 @@ WORKS = {
         ),
         _leading(_busy_chat("busy-chat", "", "")),
         _leading(_busy_chat("busy-chat-store", ", with --durable-in", DURABLE_IN)),
-        _busy_chat("busy-chat-early", ", with --replay-max 96MiB", "--replay-max 96MiB"),
         _append("append-1", "To one stream", "--connections 64 --streams 1 --size 256"),
         _append("append-1000", "To 1,000 streams", "--connections 64 --streams 1000 --size 256"),
         _append("append-16k", "Append 16 KiB", "--connections 64 --streams 64 --size 16KiB"),

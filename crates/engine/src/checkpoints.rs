@@ -119,12 +119,20 @@ impl Checkpoints {
     /// so that checkpoints write no more than the log does.
     fn is_long_replay(&self, backlog: u64) -> bool {
         let Options { replay_bytes_max, is_replay_adaptive, .. } = *self.log.store.options();
-        if backlog < replay_bytes_max && !self.log.store.has_many_log_files(0) {
+        if backlog < replay_bytes_max && !self.log.store.has_many_log_files(0, 0) {
             return false;
         }
         // Not earlier, since this takes the locks of all shards.
         let bytes = if is_replay_adaptive { self.estimated_bytes() } else { 0 };
-        backlog >= bytes.max(replay_bytes_max) || self.log.store.has_many_log_files(bytes)
+        backlog >= bytes.max(replay_bytes_max) || self.log.store.has_many_log_files(0, bytes)
+    }
+
+    /// Whether the number of log files makes a checkpoint due if `more` are added.
+    pub(super) fn is_due_after_files(&self, more: FileNo) -> bool {
+        let store = &self.log.store;
+        store.has_many_log_files(more, 0)
+            && (!store.options().is_replay_adaptive
+                || store.has_many_log_files(more, self.estimated_bytes()))
     }
 
     /// Whether checkpoints still write less than the log, with one after `log_bytes`. If their size

@@ -3,8 +3,8 @@
 //!
 //! - An idle server compacts what the tail cache lacks, releases a large cache, and looks for
 //!   deleted data. A batch could take months there.
-//! - A busy server compacts short appends before they leave the cache, or as soon afterwards as
-//!   [`CHECKPOINT_FACTOR_MAX`] allows.
+//! - A busy server holds short appends in the cache, and compacts them as often as
+//!   [`CHECKPOINT_FACTOR_MAX`] allows. The cache lacks those from before the start, so they go first.
 //!
 //! Both cost a checkpoint, so both need enough new writes.
 
@@ -33,15 +33,21 @@ const SHORT_APPEND_BYTES: u64 = 1024;
 const CHECKPOINT_FACTOR_MAX: u64 = 2;
 
 /// They fill at least this many quarters of the tail cache. The rest is for the writes during their
-/// compaction.
+/// compaction, if the cache cannot grow.
 const CACHE_QUARTERS: u64 = 3;
+
+/// With an object store, the number of log files can cause a checkpoint. Short appends are then
+/// compacted this many files earlier, so that one checkpoint serves both.
+const FILES_AHEAD: FileNo = 4;
+
+/// After a start, their interval divided by this number shows whether the appends are short.
+const SAMPLE_DIVISOR: u64 = 128;
 
 /// The open log file is left for their next compaction if it has less than their interval divided
 /// by this number. Ending it would waste the space that was prepared for it.
 const OPEN_LOG_DIVISOR: u64 = 8;
 
 /// Decides which log files do not wait for a batch.
-#[derive(Default)]
 pub(super) struct EarlyCompaction(Mutex<Inner>);
 
 #[derive(Default)]
@@ -50,15 +56,32 @@ struct Inner {
     next_step: NodeTime,
     /// The last of the log files that are being selected. Later writes do not move it.
     selecting: Option<FileNo>,
-    /// When the cached log files were last chosen.
+    /// When the server has started, or the cached log files were last chosen.
     released_at: Written,
+    /// Whether the log from before the start was considered.
+    has_seen_old_log: bool,
 }
 
-/// How much the log has got so far. The bytes include those that the start has replayed.
+/// How much the log has got.
 #[derive(Clone, Copy, Default)]
 struct Written {
     bytes: u64,
     appends: u64,
+}
+
+impl Written {
+    fn so_far(log: &Log) -> Self {
+        Self { bytes: log.store.log_bytes_written(), appends: log.store.appends_written() }
+    }
+
+    fn since(self, earlier: Self) -> Self {
+        Self { bytes: self.bytes - earlier.bytes, appends: self.appends - earlier.appends }
+    }
+
+    /// Bytes beyond `interval` do not count, so that long appends only delay the short ones.
+    fn has_short_appends(self, interval: u64) -> bool {
+        self.appends >= self.bytes.min(interval) / SHORT_APPEND_BYTES
+    }
 }
 
 /// Measures how much the server writes.
@@ -72,6 +95,10 @@ struct Period {
 }
 
 impl EarlyCompaction {
+    pub(super) fn new(log: &Log) -> Self {
+        Self(Mutex::new(Inner { released_at: Written::so_far(log), ..Inner::default() }))
+    }
+
     /// Does one step. Returns false if none is due.
     pub(super) fn step(
         &self,
@@ -80,8 +107,7 @@ impl EarlyCompaction {
         checkpoints: &Checkpoints,
     ) -> Result<bool, Error> {
         let mut inner = self.0.lock();
-        let written =
-            Written { bytes: log.store.log_bytes_written(), appends: log.store.appends_written() };
+        let written = Written::so_far(log);
         let is_idle = inner.is_idle(now, written.bytes);
         if now < inner.next_step {
             return Ok(false);
@@ -90,18 +116,23 @@ impl EarlyCompaction {
         if is_idle {
             log.store.request_survey_if_worthwhile();
         }
-        if inner.selecting.is_none() {
+        let waiting = written.since(inner.released_at);
+        let interval = interval_bytes(log.store.options());
+        let has_short_appends = !is_idle && waiting.has_short_appends(interval);
+        if inner.selecting.is_none() && (is_idle || has_short_appends) {
             inner.selecting = if is_idle {
                 large_cache(log, checkpoints)
             } else {
-                inner.short_appends(written, log, checkpoints)
+                short_appends(waiting, log, checkpoints)
             };
             if inner.selecting.is_some() {
                 inner.released_at = written;
-            } else if is_idle {
+            } else if is_idle || inner.takes_old_log(waiting, interval, checkpoints) {
                 inner.selecting = log.store.last_uncached_log();
             }
         }
+        let is_compacting = inner.selecting.is_some() || log.store.caches_selected_logs();
+        log.store.hold_frames(has_short_appends || is_compacting);
         let Some(last) = inner.selecting else { return Ok(false) };
         if checkpoints.select_logs(last, Use::Normal)? == LogSelection::Selected {
             inner.selecting = None;
@@ -122,21 +153,25 @@ impl Inner {
         period.is_idle
     }
 
-    /// The last log file to compact, if enough short appends are waiting.
-    fn short_appends(
-        &self,
-        written: Written,
-        log: &Log,
+    /// Whether a busy server compacts the log from before its start now. It does so at most once.
+    fn takes_old_log(
+        &mut self,
+        waiting: Written,
+        interval: u64,
         checkpoints: &Checkpoints,
-    ) -> Option<FileNo> {
-        let interval = interval_bytes(log.store.options());
-        let bytes = written.bytes - self.released_at.bytes;
-        let appends = written.appends - self.released_at.appends;
-        let is_due = bytes >= interval
-            && appends >= interval / SHORT_APPEND_BYTES
-            && checkpoints.allows_another_after(bytes);
-        if is_due { log.store.newest_log(interval / OPEN_LOG_DIVISOR) } else { None }
+    ) -> bool {
+        waiting.bytes >= interval / SAMPLE_DIVISOR
+            && !std::mem::replace(&mut self.has_seen_old_log, true)
+            && checkpoints.allows_another_after(interval)
     }
+}
+
+/// The last log file to compact, if enough short appends are `waiting`.
+fn short_appends(waiting: Written, log: &Log, checkpoints: &Checkpoints) -> Option<FileNo> {
+    let interval = interval_bytes(log.store.options());
+    let is_due = (waiting.bytes >= interval && checkpoints.allows_another_after(waiting.bytes))
+        || checkpoints.is_due_after_files(FILES_AHEAD);
+    if is_due { log.store.newest_log(interval / OPEN_LOG_DIVISOR) } else { None }
 }
 
 /// The least growth of the log between two compactions of short appends.

@@ -158,7 +158,7 @@ pub(super) fn open(
         log: log(),
         orders: Mutex::default(),
         splitting: Splitting::default(),
-        early_compaction: EarlyCompaction::default(),
+        early_compaction: EarlyCompaction::new(&the_log),
         disk_space: DiskSpace::new(node_clock.now().node, &the_log, oldest_deletion.is_some()),
         was_prepared: matches!(derivation, Derivation::Prepared(_)),
         remote,

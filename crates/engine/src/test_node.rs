@@ -2,17 +2,20 @@
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
 use headwater_core::command::{Body, Command};
 use headwater_core::content::ContentType;
-use headwater_core::ids::{BucketId, Offset, StreamName};
+use headwater_core::ids::{BucketId, Offset, StreamName, WallTime};
 use headwater_core::multi_append::{MultiAppend, NewStream, StreamAppend};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
+use headwater_replication::{Client, Settings, Standby};
 use headwater_storage::{Disk as _, MemDisk, Options};
+use headwater_store_client::MemoryStore;
 
 use crate::clock::ManualClock;
-use crate::{Dependencies, Engine, EngineError};
+use crate::{Dependencies, Engine, EngineError, Remote};
 
 pub(crate) struct Node {
     pub(crate) engine: Arc<Engine>,
@@ -28,13 +31,55 @@ pub(crate) struct Replay {
     pub(crate) chunks: usize,
 }
 
+const START_MS: u64 = 1_700_000_000_000;
+
+/// No lease ends, and no request times out.
+struct StoppedClock;
+
+impl headwater_replication::Clock for StoppedClock {
+    fn now(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn wall_time(&self) -> WallTime {
+        WallTime(START_MS)
+    }
+
+    fn sleep(&self, _: Duration) {}
+}
+
 fn name(no: usize) -> StreamName {
     StreamName::on_base(&format!("/{no}")).unwrap()
 }
 
 impl Node {
     pub(crate) fn open(disk: MemDisk, options: Options) -> Self {
-        Self::start(disk, options, ManualClock::at(1_700_000_000_000), 1)
+        Self::start(disk, options, ManualClock::at(START_MS), 1)
+    }
+
+    /// The owner of an object store in memory, which ends a log file after `commits`.
+    pub(crate) fn in_store(commits: u64, options: Options) -> Self {
+        let settings = Settings { file_slots_max: commits, concurrency: 1, ..Settings::default() };
+        let client =
+            Client::new(Arc::new(MemoryStore::default()), Arc::new(StoppedClock), settings);
+        let identity = headwater_replication::Node {
+            id: 3,
+            url: "http://127.0.0.1:4437".to_owned(),
+            store_url: "s3://bucket".to_owned(),
+            location_id: None,
+        };
+        let disk = MemDisk::new();
+        let mut standby = Standby::new(client, Arc::new(disk.clone()), identity).unwrap();
+        let owner = standby.take_over().unwrap().unwrap();
+        let clock = ManualClock::at(START_MS);
+        let dependencies = Dependencies {
+            disk: owner.restore().unwrap(),
+            clock: Box::new(clock.clone()),
+            log_id: 1,
+            directory_id: 2,
+        };
+        let engine = Engine::open_remote(dependencies, Remote::Owner(owner), options).unwrap();
+        Self { engine, disk, clock, log_id: 1 }
     }
 
     /// Starts again without a clean stop.
@@ -91,9 +136,13 @@ impl Node {
     /// Lets `seconds` of background work pass.
     pub(crate) fn run(&self, seconds: usize) {
         for _ in 0..2 * seconds {
-            while self.engine.maintain().unwrap() | self.engine.commit().unwrap() {}
+            while self.engine.maintain().unwrap() | self.engine.commit().unwrap() | self.upload() {}
             self.clock.pass(500);
         }
+    }
+
+    fn upload(&self) -> bool {
+        self.engine.remote.as_ref().is_some_and(|remote| remote.upload(self.engine.now()).unwrap())
     }
 
     /// Does one step of background work, which takes half a second.

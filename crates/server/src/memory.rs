@@ -175,9 +175,11 @@ impl MemoryPlan {
 impl BufferSizes {
     fn within(self, limit: u64) -> Self {
         let cache_bytes_max = limit / CACHE_DIVISOR;
+        let tail_caches = limit / TAIL_CACHE_DIVISOR / self.tail_cache_bytes.max(1);
         Self {
             compaction_bytes: self.compaction_bytes.min(limit / BUDGET_DIVISOR),
             tail_cache_bytes: self.tail_cache_bytes.min(limit / TAIL_CACHE_DIVISOR),
+            tail_cache_factor: self.tail_cache_factor.min(tail_caches.max(1)),
             footer_cache_bytes: self.footer_cache_bytes.min(cache_bytes_max),
             download_cache_bytes: self.download_cache_bytes.min(cache_bytes_max),
             snapshot_cache_bytes: self.snapshot_cache_bytes.min(cache_bytes_max),
@@ -259,6 +261,7 @@ mod tests {
             buffers: BufferSizes {
                 compaction_bytes: 16 * MIB,
                 tail_cache_bytes: 8 * MIB,
+                tail_cache_factor: 1,
                 footer_cache_bytes: 4 * MIB,
                 download_cache_bytes: 4 * MIB,
                 snapshot_cache_bytes: 4 * MIB,
@@ -268,6 +271,12 @@ mod tests {
         };
         assert_eq!(MemoryPlan::new(&with_memory(128), None), expected);
         assert_eq!(MemoryPlan::new(&with_memory(4096), Some(limit)), expected);
+    }
+
+    #[test]
+    fn the_tail_cache_grows_only_within_its_part_of_the_limit() {
+        let factor = |mib| MemoryPlan::new(&with_memory(mib), None).buffers.tail_cache_factor;
+        assert_eq!([1024, 2047, 2048, 3072, 65_536].map(factor), [1, 1, 2, 3, 3]);
     }
 
     #[test]

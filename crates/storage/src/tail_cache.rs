@@ -31,7 +31,7 @@ pub struct CachedLogs {
     pub bytes: u64,
 }
 
-/// Frames in log order. The oldest are removed when the total exceeds `bytes_max`.
+/// Frames in log order. The oldest are removed when the total exceeds `bytes_max` and the growth.
 pub(crate) struct TailCache {
     bytes_max: u64,
     frames: RwLock<Frames>,
@@ -41,6 +41,8 @@ pub(crate) struct TailCache {
 struct Frames {
     queue: VecDeque<CachedFrame>,
     bytes: u64,
+    /// By how many bytes the cache may exceed its usual size.
+    growth: u64,
     /// Frames that have left the cache while readers were using parts of them.
     shared: Vec<Bytes>,
     shared_bytes: u64,
@@ -73,7 +75,7 @@ impl TailCache {
         frames.bytes += bytes.len() as u64;
         frames.queue.push_back(CachedFrame { file_no, position, bytes });
         let mut gone = None;
-        while frames.bytes > self.bytes_max {
+        while frames.bytes.saturating_sub(frames.growth) > self.bytes_max {
             gone = frames.remove_oldest().or(gone);
         }
         if frames.shared_bytes > self.bytes_max {
@@ -82,11 +84,24 @@ impl TailCache {
         gone
     }
 
+    /// Lets the cache exceed its usual size by `bytes`, and removes the oldest frames above that.
+    pub(crate) fn set_growth(&self, bytes: u64) {
+        self.remove_while(|frames| {
+            // It falls with each removed frame, so that no commit has to remove the rest.
+            frames.growth = bytes.max(frames.bytes.saturating_sub(self.bytes_max));
+            frames.growth > bytes
+        });
+    }
+
     /// Removes the frames of the files before `file_no`.
     pub(crate) fn remove_before(&self, file_no: FileNo) {
+        self.remove_while(|frames| frames.queue.front().is_some_and(|old| old.file_no < file_no));
+    }
+
+    fn remove_while(&self, has_surplus: impl Fn(&mut Frames) -> bool) {
         let mut frames = self.frames.write();
         let mut removed = Vec::new();
-        while frames.queue.front().is_some_and(|oldest| oldest.file_no < file_no) {
+        while has_surplus(&mut frames) {
             removed.push(frames.remove_oldest());
             if removed.len() == REMOVED_FRAMES_MAX {
                 RwLockWriteGuard::unlocked_fair(&mut frames, || removed.clear());
@@ -108,7 +123,8 @@ impl TailCache {
 
     /// Removes all frames. Later frames are cached again.
     pub(crate) fn clear(&self) {
-        *self.frames.write() = Frames::default();
+        let mut frames = self.frames.write();
+        *frames = Frames { growth: frames.growth, ..Frames::default() };
     }
 
     /// The `len` bytes at `position` of a file, if one cached frame has all of them.
@@ -286,6 +302,21 @@ mod tests {
         tail_cache.push(2, 50, Bytes::from_static(b"bc"));
         tail_cache.remove_before(2);
         assert_eq!(tail_cache.content(), Some(CachedLogs { last: 2, bytes: 2 }));
+    }
+
+    #[test]
+    fn a_grown_cache_keeps_more_frames_until_its_growth_ends() {
+        let tail_cache = TailCache::new(10);
+        let growth = 2 * REMOVED_FRAMES_MAX as u64;
+        tail_cache.set_growth(growth);
+        for position in 0..1000 {
+            tail_cache.push(1, position, Bytes::from_static(b"a"));
+        }
+        assert_eq!(tail_cache.oldest_frame(), Some((1, 990 - growth)));
+        tail_cache.set_growth(0);
+        assert_eq!(tail_cache.oldest_frame(), Some((1, 990)));
+        tail_cache.push(1, 1000, Bytes::from_static(b"a"));
+        assert_eq!(tail_cache.oldest_frame(), Some((1, 991)));
     }
 
     #[test]

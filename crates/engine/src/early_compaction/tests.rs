@@ -134,28 +134,68 @@ fn a_busy_server_compacts_short_appends_with_at_most_twice_the_checkpoints() {
 }
 
 #[test]
-fn with_a_lower_replay_limit_no_chat_is_ever_read_from_a_log_file() {
-    let node = Node::open(MemDisk::new(), Options { tail_cache_bytes: 4 * MIB, ..small(6 * MIB) });
-    for second in 0..40 {
-        chat(&node, second);
-        assert!((0..=second).all(|earlier| !is_scattered(&node, earlier)), "at {second} s");
+fn a_busy_server_reads_no_chat_from_a_log_file() {
+    let fixed_cache = Options { tail_cache_bytes: 4 * MIB, tail_cache_factor: 1, ..small(6 * MIB) };
+    for options in [small(8 * MIB), fixed_cache] {
+        let node = Node::open(MemDisk::new(), options);
+        for second in 0..40 {
+            chat(&node, second);
+            assert!((0..=second).all(|earlier| !is_scattered(&node, earlier)), "at {second} s");
+        }
     }
 }
 
 #[test]
-fn the_log_from_before_a_restart_counts_for_the_next_compaction() {
+fn the_small_log_files_of_a_store_stay_cached_until_the_checkpoint_for_their_number() {
+    let options = Options { disk_reserve: Some(0), log_file_bytes: MIB, ..Options::default() };
+    let node = Node::in_store(DELTAS as u64 / 2, options);
+    let is_released = |second| {
+        let cached = node.engine.store().cached_logs().unwrap();
+        cached.bytes < (second as u64 + 1) * (CHATS * DELTAS * DELTA_BYTES) as u64
+    };
+    for second in 0..70 {
+        chat(&node, second);
+        assert!(!is_scattered(&node, second / 3), "at {second} s");
+        assert!(second > 55 || !is_released(second), "at {second} s");
+    }
+    assert!(is_released(69));
+    assert_eq!((segments(&node), checkpoints(&node)), (1, 1));
+}
+
+#[test]
+fn the_cache_grows_only_by_its_factor_and_only_for_short_appends() {
+    let node = Node::open(MemDisk::new(), small(1000 * MIB));
+    let cached = || node.engine.store().cached_logs().unwrap().bytes;
+    (0..30).for_each(|_| chat(&node, 0));
+    assert!((5 * MIB..=6 * MIB).contains(&cached()), "{}", cached());
+    while written(&node) < 20 * MIB {
+        node.append(0..=0, 500_000).unwrap();
+        node.run(1);
+    }
+    assert!(cached() <= 2 * MIB, "{}", cached());
+}
+
+#[test]
+fn a_busy_server_compacts_the_short_appends_from_before_its_start_at_once() {
     let first = Node::open(MemDisk::new(), small(8 * MIB));
     (0..12).for_each(|second| chat(&first, second));
     let node = first.restart();
     assert!(is_scattered(&node, 0));
-    (12..23).for_each(|second| chat(&node, second));
-    assert!((0..23).all(|second| !is_scattered(&node, second)));
+    (12..14).for_each(|second| chat(&node, second));
+    assert!((0..14).all(|second| !is_scattered(&node, second)));
+    (14..24).for_each(|second| chat(&node, second));
+    assert_eq!((segments(&node), checkpoints(&node)), (1, 1));
 }
 
 #[test]
 fn long_appends_wait_for_a_batch() {
     let node = Node::open(MemDisk::new(), small(8 * MIB));
     while written(&node) < 7 * MIB {
+        node.append(0..=24, 10_000).unwrap();
+        node.run(1);
+    }
+    let node = node.restart();
+    for _ in 0..3 {
         node.append(0..=24, 10_000).unwrap();
         node.run(1);
     }

@@ -3,6 +3,8 @@
 //! A mirror ends log files early, so they may be many and small. Each costs a request when it is
 //! read from an object store. So their number also triggers checkpoints and compaction.
 
+use std::sync::atomic::Ordering;
+
 use headwater_format::error::Result;
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{Manifest, VERSION_WITH_SPLITS};
@@ -20,20 +22,23 @@ const FULL_FILE_BYTES_MIN: u64 = 16 << 20;
 /// The most log files with frames in the tail cache. These files are not compacted.
 const CACHED_FILES_MAX: FileNo = 16;
 
+/// The same while the cache holds frames for a compaction, which comes with a checkpoint.
+const HELD_FILES_MAX: FileNo = REPLAY_FILES_MAX + CACHED_FILES_MAX;
+
 impl<T: Send> Store<T> {
     /// Whether commits and reads of files may wait for the network.
     pub fn is_remote(&self) -> bool {
         self.mirror.as_ref().is_some_and(|mirror| mirror.is_primary())
     }
 
-    /// Whether a checkpoint is due because of the number of log files after the last one. The limit
-    /// is at least twice the number of full files that `log_bytes` take.
-    pub fn has_many_log_files(&self, log_bytes: u64) -> bool {
+    /// Whether a checkpoint is due because of the number of log files after the last one, if `more`
+    /// are added. The limit is at least twice the number of full files that `log_bytes` take.
+    pub fn has_many_log_files(&self, more: FileNo, log_bytes: u64) -> bool {
         let needed = log_bytes / self.options.log_file_bytes.max(FULL_FILE_BYTES_MIN);
         let files_max = FileNo::try_from(2 * needed).unwrap_or(FileNo::MAX).max(REPLAY_FILES_MAX);
         let front = self.mirror.as_ref().and_then(|_| self.allocator.front());
         front.is_some_and(|(file, _)| {
-            file.no.saturating_sub(self.upkeep.lock().manifest.floor) >= files_max
+            file.no.saturating_sub(self.upkeep.lock().manifest.floor) + more >= files_max
         })
     }
 
@@ -61,7 +66,9 @@ impl<T: Send> Store<T> {
     pub(super) fn end_file_for_mirror(&self) {
         if let Some(no) = self.mirror.as_ref().and_then(|mirror| mirror.file_to_end()) {
             self.allocator.capacity().lock().end_early(no, Use::Normal);
-            self.tail_cache.remove_before(no.saturating_sub(CACHED_FILES_MAX));
+            let holds = self.holds_frames.load(Ordering::Relaxed);
+            let files_max = if holds { HELD_FILES_MAX } else { CACHED_FILES_MAX };
+            self.tail_cache.remove_before(no.saturating_sub(files_max));
         }
     }
 }

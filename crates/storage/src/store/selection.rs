@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use headwater_core::ids::Lsn;
 use headwater_format::log_file::FileNo;
 
-use super::Store;
 use super::state::ManifestState;
+use super::{Options, Store};
 use crate::location::FileRef;
 use crate::tail_cache::CachedLogs;
 
@@ -49,6 +49,17 @@ impl<T: Send> Store<T> {
     /// What the tail cache has. `None` if it is empty.
     pub fn cached_logs(&self) -> Option<CachedLogs> {
         self.tail_cache.content()
+    }
+
+    /// Lets the tail cache grow, for frames that wait for their compaction, or returns it to its
+    /// usual size.
+    pub fn hold_frames(&self, holds: bool) {
+        if self.holds_frames.swap(holds, Ordering::Relaxed) == holds {
+            return;
+        }
+        let Options { tail_cache_bytes, tail_cache_factor, .. } = self.options;
+        let growth = tail_cache_bytes.saturating_mul(tail_cache_factor.saturating_sub(1));
+        self.tail_cache.set_growth(if holds { growth } else { 0 });
     }
 
     /// Whether the tail cache has frames that a compaction is about to release.
