@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use crate::error::{HeadwaterError, Result};
 use crate::message::{FRAMES, JSON};
 use crate::probe::has_messages;
-use crate::response::{PROBLEM, broken_off, has_type, header};
+use crate::response::{PROBLEM, broken_off, has_protocol_header, has_type, header};
 
 /// What each successful response to a request has. It serves the callers of
 /// [`Headwater::raw`](crate::Headwater::raw); all other methods check their responses.
@@ -58,9 +58,11 @@ impl ResponseForm {
         }
     }
 
-    /// Whether [`ResponseForm::check`] needs the body of this response.
+    /// Whether [`ResponseForm::check`] or a probe needs the body of this response.
     pub fn needs_body<B>(self, response: &Response<B>) -> bool {
-        self.fits_head(response.status(), response.headers()).is_none()
+        let is_of_write = matches!(self.0, Form::Receipt | Form::Bucket | Form::NoContent);
+        self.fits_head(response.status(), response.headers())
+            .is_none_or(|fits| !fits && is_of_write)
     }
 
     /// Fails with [`HeadwaterError::Invalid`] unless a success has this form, and with
@@ -103,6 +105,7 @@ impl ResponseForm {
             {
                 Some(true)
             }
+            Form::Attributes if has_type(headers, PROBLEM) => Some(false),
             Form::Batch if status == StatusCode::NO_CONTENT => Some(true),
             Form::Batch | Form::Attributes | Form::Object(_) if is_content(headers) => Some(true),
             _ if is_html() => Some(false),
@@ -132,11 +135,6 @@ fn foreign(status: StatusCode, headers: &HeaderMap) -> HeadwaterError {
     HeadwaterError::Invalid(format!(
         "something else has answered in place of the server: {status}, {content_type}"
     ))
-}
-
-fn has_protocol_header(headers: &HeaderMap) -> bool {
-    let mut names = headers.keys().map(http::HeaderName::as_str);
-    names.any(|name| name.starts_with("stream-") || name.starts_with("producer-"))
 }
 
 fn is_content(headers: &HeaderMap) -> bool {
@@ -220,7 +218,8 @@ fn of_server(method: &str, route: &[&str]) -> Form {
         ("POST", ["keys"]) => "key_id",
         ("POST", ["links"]) => "expires_at_ms",
         ("GET" | "PUT" | "PATCH", ["limits" | "usage", _]) => "bucket_id",
-        ("GET" | "POST", ["purge"]) => "requested",
+        ("GET", ["purge"]) => "requested",
+        ("POST", ["purge"]) => "requested_at_ms",
         ("GET" | "POST" | "DELETE", ["split"]) => "phase",
         ("POST", ["split", "plan"]) => "objects",
         ("GET", ["audit-log"]) => "records",

@@ -17,7 +17,7 @@ use crate::form::ResponseForm;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
-use crate::probe::{self, Probe, Verdict};
+use crate::probe::{self, Probe, Question, Strictness, Verdict};
 use crate::redirect::{self, Redirect, Trust};
 use crate::response::{self, Body, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
@@ -25,6 +25,7 @@ use crate::session::Session;
 use crate::transport::Timeout;
 
 const LINK_PREFIX: &str = "hwl_";
+const INVALID_QUERY: &str = "offset=,&incarnation=,&bytes=,";
 const MAX_LONG_POLL_SECONDS: u64 = 30;
 /// The progress of an upload is not visible, so each such part of it adds a second to the timeout.
 const UPLOAD_BYTES_PER_SECOND: usize = 32 << 10;
@@ -251,10 +252,10 @@ impl Request {
         };
         if let Err(error) = form.check(&response, &body) {
             let is_complete = matches!(error, HeadwaterError::Invalid(_));
-            let probe = self.probe(form, response.status(), response.headers());
+            let probe = self.probe(form, &response, &body);
             let Some(probe) = probe.filter(|_| is_complete) else { return Err(error.into()) };
             let is_from_mock = probe::is_from_mock(&self.method, response.headers());
-            if !is_from_mock && !Self::confirms(probe, token).await {
+            if !is_from_mock && !self.confirms(probe, token).await {
                 return Err(error.into());
             }
         }
@@ -263,9 +264,9 @@ impl Request {
         Ok(response)
     }
 
-    async fn confirms(mut probe: Probe<Self>, token: &str) -> bool {
+    async fn confirms(&self, mut probe: Probe, token: &str) -> bool {
         loop {
-            let answer = probe.request.transmit(token).await.ok();
+            let answer = self.probe_request(&probe).transmit_probe(token).await.ok();
             match probe.judge(answer) {
                 Verdict::Success => return true,
                 Verdict::Foreign => return false,
@@ -274,22 +275,46 @@ impl Request {
         }
     }
 
+    async fn transmit_probe(&self, token: &str) -> Result<Response<Vec<u8>>> {
+        let (head, mut body) = self.transmit(token).await?.into_parts();
+        Ok(Response::from_parts(head, body.collect_up_to(probe::BODY_BYTES).await?))
+    }
+
     /// The probes for a success that lacks its `form`, unless that is certainly foreign.
-    pub(crate) fn probe(
+    pub(crate) fn probe<B>(
         &self,
         form: ResponseForm,
-        status: StatusCode,
-        headers: &http::HeaderMap,
-    ) -> Option<Probe<Self>> {
-        if !form.has_probe(&self.method) || probe::is_page(status, headers) {
+        success: &Response<B>,
+        body: &[u8],
+    ) -> Option<Probe> {
+        let is_refusal =
+            !self.method.is_safe() && probe::is_hidden_refusal(success.headers(), body);
+        let is_page = probe::is_page(success.status(), success.headers());
+        if !form.has_probe(&self.method) || is_page || is_refusal {
             return None;
         }
-        if self.method.is_safe() {
-            return Some(Probe::new(self.invalid_read(), None, status, headers));
+        let settings = &self.session.settings;
+        let strictness = if settings.strict_writes {
+            Strictness::Strict
+        } else if settings.lenient_writes {
+            Strictness::Lenient
+        } else {
+            Strictness::Usual
+        };
+        Some(Probe::new(&self.method, success, strictness))
+    }
+
+    /// The request that answers the question of `probe`.
+    pub(crate) fn probe_request(&self, probe: &Probe) -> Self {
+        match probe.question {
+            Question::PassesRefusals if self.method.is_safe() => self.invalid(Method::GET),
+            Question::PassesRefusals if probe.status == StatusCode::NO_CONTENT => {
+                self.emptied(Method::HEAD)
+            }
+            Question::PassesRefusals => self.emptied(Method::POST),
+            Question::ChangesMethod => self.invalid(Method::POST),
+            Question::PassesReads => self.invalid(Method::GET),
         }
-        let method = if status == StatusCode::NO_CONTENT { Method::HEAD } else { Method::POST };
-        let read = (!self.session.settings.strict_writes).then(|| self.invalid_read());
-        Some(Probe::new(self.emptied(method), read, status, headers))
     }
 
     /// A request to the same URL that has only the credential.
@@ -299,12 +324,13 @@ impl Request {
         request
     }
 
-    /// A read of the same resource that the server refuses.
-    fn invalid_read(&self) -> Self {
+    /// A request for the same resource that the server refuses, also as a read.
+    fn invalid(&self, method: Method) -> Self {
         let ignores_query = ["/-/", "/v1/stream/__ds/"].iter().any(|it| self.path.starts_with(it));
         let suffix = if ignores_query { "/hw-probe" } else { "" };
-        let path = format!("{}{suffix}?offset=,&incarnation=,&bytes=,", self.path());
-        Self { path, redirect: None, ..self.emptied(Method::GET) }
+        let path = format!("{}{suffix}?{INVALID_QUERY}", self.path());
+        let redirect = self.redirect().map(|target| target.with_ending(suffix, INVALID_QUERY));
+        Self { path, redirect: redirect.map(Box::new), ..self.emptied(method) }
     }
 
     /// The same request to the target of `response`, if that is a redirect.

@@ -53,6 +53,11 @@ impl Body {
     }
 }
 
+pub(crate) fn has_protocol_header(headers: &HeaderMap) -> bool {
+    let mut names = headers.keys().map(http::HeaderName::as_str);
+    names.any(|name| name.starts_with("stream-") || name.starts_with("producer-"))
+}
+
 pub(crate) fn silence() -> HeadwaterError {
     HeadwaterError::network("timeout")
 }

@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { buffer } from "node:stream/consumers"
 import { ROOT_KEY, receives } from "./context.mjs"
 import { NGINX, startNginx } from "./nginx.mjs"
-import { openProxy, pass } from "./proxy.mjs"
+import { afterServer, openProxy, pass } from "./proxy.mjs"
 import { filledStream, PACKAGES, PROGRAMS, WRITES } from "./writes.mjs"
 
 const { CLIENT } = process.env
@@ -14,6 +14,7 @@ const UNCACHED = { ...CORS, "cache-control": "no-store" }
 const ANY_WRITE = /^(POST|PUT|PATCH|DELETE) /
 const INVALID_READ = /^GET .*offset=(,|%2C)/
 const FOREIGN = "something else has answered"
+const ANY_CAUSE = ""
 
 const respond =
   (type, body) =>
@@ -63,7 +64,7 @@ async function tryEachWrite(context, call, { fault, ofInvalidRead, cause, except
       () => undefined,
       ({ message }) => message,
     )
-    const mayFail = write.isRefused || (cause && failure?.includes(cause))
+    const mayFail = write.isRefused || (cause !== undefined && failure?.includes(cause))
     const wasStored = await isStored()
     if (failure ? wasStored || !mayFail : !wasStored) wrong.push({ name, wasStored, failure })
   }
@@ -163,16 +164,95 @@ async function hidingRefusals({ response, forward }) {
   response.writeHead(200, { ...headers, "content-type": "application/json" }).end('{"ok":true}')
 }
 
+/** A gateway that passes on only the body, with the status 200. */
+async function passingBodies({ response, forward }) {
+  respond("application/json", await buffer(await forward()))({ response })
+}
+
+/** A route that passes on each request, and answers as a catch-all does. */
+const hidingAll = afterServer(respond("application/json", '{"ok":true}'))
+
+/** A route whose HTTP client follows a redirect of the server with a GET, as that of Go does. */
+async function asRead({ response, forward }) {
+  const upstream = await forward(undefined, "GET")
+  const headers = { ...upstream.headers, "access-control-expose-headers": "*" }
+  delete headers["content-security-policy"]
+  delete headers["stream-up-to-date"]
+  response.writeHead(upstream.statusCode, headers).end(await buffer(upstream))
+}
+
+/** Each of these writes succeeds after `setUp`, and is stored. */
+async function storesEach(context, call, names, setUp) {
+  for (const name of names) {
+    const { run, isStored } = await WRITES[name].prepare(context)
+    setUp()
+    await run(call)
+    assert.ok(await isStored(), name)
+  }
+}
+
 if (PROGRAMS.includes(CLIENT)) {
+  const withoutResult = ["close", "snapshot", "new bucket", "deletion of a subscription"]
+
   scenarios["writes work behind a route that hides their refusals"] = async (context) => {
-    const call = await context.client()
-    const names = ["append", "close", "snapshot", "new bucket", "deletion of a subscription"]
-    for (const name of names) {
-      const { run, isStored } = await WRITES[name].prepare(context)
-      intercept(context.proxy, ANY_WRITE, hidingRefusals, pass)
-      await run(call)
-      assert.ok(await isStored(), name)
+    const setUp = () => intercept(context.proxy, ANY_WRITE, hidingRefusals, pass)
+    await storesEach(context, await context.client(), ["append", ...withoutResult], setUp)
+  }
+
+  scenarios["writes work if that route is behind a 307"] = async (context) => {
+    const setUp = () => {
+      intercept(context.proxy, ANY_WRITE, moved(307))
+      context.proxy.always(/^(POST|PUT|DELETE) \/moved\//, ({ response, forward }) =>
+        hidingRefusals({
+          response,
+          forward: () => forward(response.req.url.slice("/moved".length)),
+        }),
+      )
     }
+    await storesEach(context, await context.client(), ["append", ...withoutResult], setUp)
+  }
+
+  scenarios["appends work if that route also hides the refusals of reads"] = async (context) => {
+    const setUp = () => intercept(context.proxy, ANY_WRITE, hidingRefusals)
+    await storesEach(
+      context,
+      await context.client(),
+      ["append", "close", "attributes", "deletion of a stream"],
+      setUp,
+    )
+  }
+
+  scenarios["behind a gateway that passes on only bodies, a refusal fails"] = async (context) => {
+    const call = await context.client({ strict_writes: true })
+    const setUp = () => intercept(context.proxy, ANY_WRITE, passingBodies)
+    await storesEach(context, call, withoutResult, setUp)
+    await assert.rejects(call("close", { path: `/${context.bucket}/missing` }))
+    intercept(context.proxy, /./, passingBodies)
+    const withWrongKey = await context.client({ token: "wrong" })
+    await assert.rejects(withWrongKey("create_bucket", { bucket: `${context.bucket}-other` }))
+  }
+
+  scenarios["a hidden refusal fails, also if the route rejects the probe"] = async (context) => {
+    const call = await context.client()
+    const first = [passingBodies]
+    intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy(500))(exchange))
+    const refused = call("set_attrs", { path: `/${context.bucket}/missing`, attrs: {} })
+    await assert.rejects(refused, new RegExp(FOREIGN))
+  }
+
+  scenarios["a stream can have the content type of refusals"] = async ({ client, bucket }) => {
+    const stream = { path: `/${bucket}/problems`, content_type: "application/problem+json" }
+    await (await client())("create", stream)
+  }
+
+  scenarios["lenient writes work behind a route that looks like a catch-all"] = async (context) => {
+    const call = await context.client({ lenient_writes: true })
+    await storesEach(context, call, withoutResult, () =>
+      intercept(context.proxy, ANY_WRITE, hidingAll),
+    )
+    const { run } = await WRITES.close.prepare(context)
+    intercept(context.proxy, ANY_WRITE, signInPage)
+    await assert.rejects(run(call), new RegExp(FOREIGN))
   }
 
   scenarios["strict writes fail behind a catch-all that passes on reads"] = async (context) => {
@@ -200,16 +280,10 @@ if (PROGRAMS.includes(CLIENT)) {
   }
 
   scenarios["a route that turns a write into a read confirms no write"] = async (context) => {
-    const call = await context.client()
-    const { path } = await filledStream(context)
-    const page = await context.direct("GET", path)
-    // As for a first page that is not the last one.
-    const names = ["content-type", "content-security-policy", "stream-next-offset"]
-    const headers = Object.fromEntries(names.map((name) => [name, page.headers.get(name)]))
-    const exposed = { ...CORS, ...headers, "access-control-expose-headers": "*" }
-    const asRead = ({ response }) => response.writeHead(200, exposed).end("[0]")
-    intercept(context.proxy, ANY_WRITE, asRead, pass)
-    await assert.rejects(call("close", { path }), new RegExp(FOREIGN))
+    // A read of a subscription or of limits looks like their change.
+    const except = ["pause", "conflicting subscription", "limits"]
+    const call = await context.client({ lenient_writes: true })
+    await tryEachWrite(context, call, { fault: asRead, cause: ANY_CAUSE, except })
   }
 
   scenarios["a gateway's refusal of a probe confirms no write"] = async (context) => {

@@ -102,10 +102,10 @@ export async function openProxy(t, target) {
     seen.body.catch(() => {})
     proxy.requests.push(seen)
     response.on("close", () => Object.assign(seen, { isOpen: false }))
-    async function forward(path = url) {
+    async function forward(path = url, as = method) {
       const plain = { ...headers, "accept-encoding": "identity" }
       const body = await seen.body
-      const outgoing = request(target + path, { method, headers: plain })
+      const outgoing = request(target + path, { method: as, headers: plain })
       outgoing.on("error", () => {})
       response.on("close", () => outgoing.destroy())
       return (await once(outgoing.end(body), "response"))[0]

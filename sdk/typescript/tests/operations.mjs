@@ -31,7 +31,8 @@ function connect({ client, url, token, token_url, headers, multiplex, ...rest })
     return response.text()
   }
   const { retry_for_ms: retryForMs, timeout_ms: timeoutMs, strict_writes: strictWrites } = rest
-  const options = { retryForMs, timeoutMs, headers, multiplex, strictWrites }
+  const lenientWrites = rest.lenient_writes
+  const options = { retryForMs, timeoutMs, headers, multiplex, strictWrites, lenientWrites }
   clients.set(client, new Headwater(url, token_url ? renew : token, options))
 }
 

@@ -55,17 +55,18 @@ impl Response {
     ) -> Result<(), Failure> {
         let needs_body = form.needs_body(&self.received);
         let body = needs_body.then(|| self.bytes(JSON_BYTES_MAX)).transpose()?;
-        let checked = form.check(&self.received, body.as_deref().unwrap_or_default());
-        if let Some(body) = body {
-            *self.received.body_mut() = Body::builder().data(body);
-        }
-        checked.or_else(|error| match error {
+        let bytes = body.as_deref().unwrap_or_default();
+        let checked = form.check(&self.received, bytes).or_else(|error| match error {
             HeadwaterError::Network(_) => {
                 Err(Failure::because(Exit::Unavailable, &self.what, &error))
             }
-            _ if request.is_rewritten(form, self.status(), self.headers()) => Ok(()),
+            _ if request.is_rewritten(form, &self.received, bytes) => Ok(()),
             _ => Err(Failure::foreign(&self.what, &error)),
-        })
+        });
+        if let Some(body) = body {
+            *self.received.body_mut() = Body::builder().data(body);
+        }
+        checked
     }
 
     pub(crate) fn status(&self) -> StatusCode {

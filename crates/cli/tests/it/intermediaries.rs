@@ -247,6 +247,26 @@ fn a_route_that_hides_refusals_causes_a_warning_and_fails_strict_writes() {
 }
 
 #[test]
+fn a_purge_fails_behind_a_route_that_turns_it_into_a_read() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let address = server.url.replace("http://", "");
+    let url = listen(move |request| {
+        let line = request.line.replace("POST ", "GET ");
+        forward(&address, &Received { line, headers: request.headers.clone(), body: Vec::new() })
+    });
+    assert!(run_at(&url, "purge").fails_with(1).contains(FOREIGN));
+}
+
+#[test]
+fn a_catch_all_only_causes_a_warning_with_lenient_writes() {
+    let url = listen(|_| answer("200 OK", "Content-Type: application/json\r\n", "{}").into());
+    assert!(run_at(&url, "close demo/a").fails_with(1).contains(FOREIGN));
+    let ran = run_at(&url, "--lenient-writes close demo/a");
+    assert!(ran.code == Some(0) && ran.stderr.contains("writes may be lost"), "{ran:?}");
+}
+
+#[test]
 fn a_bare_201_confirms_no_write_to_a_stream() {
     let url = listen(|_| answer("201 Created", "", "").into());
     for command in [WRITES[0], "close demo/a", "create demo/a", "fork demo/a demo/b"] {

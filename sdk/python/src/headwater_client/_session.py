@@ -62,6 +62,7 @@ class Session:
         headers: Mapping[str, str] | None,
         multiplex: bool,
         strict_writes: bool = False,
+        lenient_writes: bool = False,
     ) -> None:
         if not url.startswith(("http://", "https://")):
             raise ValueError("the URL must begin with http:// or https://")
@@ -83,6 +84,7 @@ class Session:
         self._headers = {name.title(): value for name, value in (headers or {}).items()}
         self._follow_for = follow_for
         self._strict_writes = strict_writes
+        self._lenient_writes = lenient_writes
         self._new_transport = new_transport
         self._has_answered = False
         self._states: dict[asyncio.AbstractEventLoop, LoopState] = {}
@@ -284,7 +286,12 @@ class Session:
         if not has_probe(request):
             raise foreign_error(answer)
         probing = is_rewritten(
-            self.state.transport, sent, answer, path=request.path, is_strict=self._strict_writes
+            self.state.transport,
+            sent,
+            answer,
+            path=request.path,
+            is_strict=self._strict_writes,
+            is_lenient=self._lenient_writes,
         )
         if not await self.scheduler.run(probing):
             raise foreign_error(answer)

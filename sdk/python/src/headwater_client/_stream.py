@@ -93,7 +93,7 @@ class AsyncStream:
         headers = (await self._request("HEAD")).headers
         next_record = headers.get("Stream-Record-Next")
         return Head(
-            content_type=headers["Content-Type"],
+            content_type=headers.get("Content-Type", ""),
             offset=next_offset(headers),
             closed="Stream-Closed" in headers,
             next_record=int(next_record) if next_record else None,

@@ -5,7 +5,7 @@ use std::thread;
 
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
-use http::{HeaderMap, Response, StatusCode};
+use http::{Response, StatusCode};
 use serde_json::Value;
 use ureq::config::RedirectAuthHeaders;
 use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
@@ -13,7 +13,7 @@ use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 use crate::error::HeadwaterError;
 use crate::form::ResponseForm;
 use crate::pin::IncarnationPin;
-use crate::probe::Verdict;
+use crate::probe::{self, Verdict};
 use crate::redirect::{MAX_BODY_BYTES, Redirect, Trust};
 use crate::request::Request;
 use crate::runtime::block_on;
@@ -67,21 +67,24 @@ impl RawRequest {
 
     /// Whether a success that lacks its `form` is the server's, which a proxy has rewritten. To
     /// find out, it can send requests that change nothing, and repeat them while a gateway is busy.
-    pub fn is_rewritten(
-        &self,
-        form: ResponseForm,
-        status: StatusCode,
-        headers: &HeaderMap,
-    ) -> bool {
-        let Some(mut probe) = self.inner.probe(form, status, headers) else { return false };
+    pub fn is_rewritten<B>(&self, form: ResponseForm, success: &Response<B>, body: &[u8]) -> bool {
+        let Some(mut probe) = self.inner.probe(form, success, body) else { return false };
         loop {
-            let request = Self { inner: probe.request.clone(), agent: self.agent.clone() };
-            match probe.judge(request.send().ok()) {
+            let inner = self.inner.probe_request(&probe);
+            let request = Self { inner, agent: self.agent.clone() };
+            match probe.judge(request.send_probe().ok()) {
                 Verdict::Success => return true,
                 Verdict::Foreign => return false,
                 Verdict::SendAfter(delay) => thread::sleep(delay),
             }
         }
+    }
+
+    fn send_probe(&self) -> io::Result<Response<Vec<u8>>> {
+        let (head, body) = self.send()?.into_parts();
+        let mut start = Vec::new();
+        body.into_reader().take(probe::BODY_BYTES as u64).read_to_end(&mut start)?;
+        Ok(Response::from_parts(head, start))
     }
 
     /// Where the request goes, if it comes from [`RawRequest::next_hop`].

@@ -36,6 +36,7 @@ interface ExchangeOptions {
   timeoutMs: number
   firstChunkMs?: number
   strictWrites?: boolean
+  lenientWrites?: boolean
   pin?: Pin
   /** Called if the response shows whether `fetch` streams bodies. */
   onBody: (isStreamed: boolean) => void
@@ -116,7 +117,8 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
         : { ...common, chunks: wholeBody(response), buffered: response }
     // The end of the body aborts `controller`.
     const sent = { ...options, url, init: { ...uncached, signal: init.signal } }
-    return await requireForm(options.form, incoming, () => isRewritten(response, sent))
+    const isConfirmed = () => isRewritten(response, () => keepBody(incoming), sent)
+    return await requireForm(options.form, incoming, isConfirmed)
   } catch (error) {
     controller.abort()
     throw redirects.explain(error)
@@ -141,16 +143,22 @@ async function requireForm(
     throw new ForeignResponse(`is a ${status} with ${type}`, status)
   }
   if (form === "receipt" && status === 200) {
-    const { body: bytes } = await readAll(incoming)
-    if (bytes.length === 0 || (await isConfirmed())) return { ...incoming, whole: { bytes } }
+    const bytes = await keepBody(incoming)
+    if (bytes.length === 0 || (await isConfirmed())) return incoming
     throw new ForeignResponse("has content, like that to a read")
   }
   if (typeof form !== "object") return incoming
-  const { body: bytes } = await readAll(incoming)
+  const bytes = await keepBody(incoming)
   const json = parseComplete<object>(bytes)
   const fits = form.member ? form.member in Object(json) : !Array.isArray(json)
   if (fits || (await isConfirmed())) return { ...incoming, whole: { bytes, json } }
   throw new ForeignResponse("has other JSON than this route", status)
+}
+
+/** Reads the body, and keeps it for the caller. */
+async function keepBody(incoming: Incoming): Promise<Uint8Array> {
+  incoming.whole ??= { bytes: (await readAll(incoming)).body }
+  return incoming.whole.bytes
 }
 
 /** Asks again if a publish has replaced the snapshot to which the server has just redirected. */
@@ -176,7 +184,10 @@ export function toResponse({
   whole,
 }: Incoming): Response {
   // React Native's `Response` does not decode bytes as UTF-8.
-  if (whole) return new Response(new TextDecoder().decode(whole.bytes), { status, headers })
+  if (whole) {
+    const text = status === 204 ? null : new TextDecoder().decode(whole.bytes)
+    return new Response(text, { status, headers })
+  }
   if (buffered) {
     // Without a `body` it is complete, so this only removes the listener from the caller's signal.
     if (!buffered.body) cancel()

@@ -41,7 +41,7 @@ const FORMS: [RegExp, Form][] = [
   [/^(GET \/-\/keys|POST \/-\/webhook-keys)$/, { member: "keys" }],
   [/^POST \/-\/keys$/, { member: "key_id" }],
   [/^POST \/-\/links$/, { member: "expires_at_ms" }],
-  [/^POST \/-\/purge$/, { member: "requested", or: "accepted" }],
+  [/^POST \/-\/purge$/, { member: "requested_at_ms", or: "accepted" }],
   [/^GET \/-\/purge$/, { member: "requested" }],
   [/^GET \/-\/me$/, { member: "scopes" }],
   [/^GET \/-\/stats$/, { member: "started_at_ms" }],
@@ -105,6 +105,6 @@ export function headFits(
     case "any":
       return true
     default:
-      return type.includes("json")
+      return type.includes("json") && !type.includes("problem+json")
   }
 }

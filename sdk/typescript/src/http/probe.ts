@@ -11,6 +11,9 @@ import { MAX_RETRY_AFTER_MS } from "./retry.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3
+/** A refusal of the server has this text within its first `BODY_BYTES`. */
+const PROBLEM_TYPE = "urn:headwater:error:"
+const BODY_BYTES = 1024
 /** A busy gateway sends these, whatever is behind it. */
 const INCONCLUSIVE = [408, 429, 503, 504]
 /** Without `Retry-After`, they wait 1, 2, 4 and 8 s. */
@@ -32,39 +35,76 @@ export interface Sent {
   form: Form
   timeoutMs: number
   strictWrites?: boolean
+  lenientWrites?: boolean
+}
+
+interface Answer {
+  status: number
+  /** A route can hide the status of a refusal, and still pass on its content type or body. */
+  isProblem: boolean
 }
 
 /** Whether a success that lacks its form still stands for the server's. */
-export async function isRewritten(response: Response, sent: Sent): Promise<boolean> {
-  const isRead = /^(GET|HEAD)$/i.test(sent.init.method ?? "GET")
+export async function isRewritten(
+  response: Response,
+  readBody: () => Promise<Uint8Array>,
+  sent: Sent,
+): Promise<boolean> {
+  const isRead = isOfRead(sent.init)
   if (!hasProbe(sent.form, isRead) || isPage(response)) return false
+  if (!isRead && isHiddenRefusal(response, await readBody())) return false
   if (isFromMock(response, isRead)) return true
+  const hasProblemType = isProblem(response)
   const isEmpty = response.status === 204
   const methodAfterWrite = isEmpty ? "HEAD" : "POST"
-  const answer = await probeWithRetries(isRead ? "GET" : methodAfterWrite, sent)
-  if (isRefused(answer, response)) return true
-  if (!answer?.ok) return false
+  const answer = await (isRead
+    ? ask("GET", invalid(sent), sent)
+    : ask(methodAfterWrite, sent.url, sent))
+  if (!answer) return false
+  if (answer.status >= 400 || (answer.isProblem && !hasProblemType)) return true
   if (isEmpty !== (answer.status === 204)) return true
-  if (isRead || isProblem(response) || sent.strictWrites) return false
-  // A browser can have turned the write into a read.
-  if (response.redirected) return false
-  // A route that hides the refusals of writes can still store them. Unlike a catch-all, it refuses
-  // this read.
-  if (!isRefused(await probeWithRetries("GET", sent), response)) return false
+  if (isRead || hasProblemType || sent.strictWrites) return false
+  // A read gets no other status.
+  if (response.status === 200 && !(await keepsMethod(sent))) return false
+  // A route that hides the refusals of writes can still store them.
+  if (!sent.lenientWrites && !(await showsServer(response, sent))) return false
   if (!hasWarned) console.warn(WARNING)
   hasWarned = true
   return true
 }
 
-/** A route can hide the status of a refusal, and still pass on its content type. */
-function isRefused(answer: Response | undefined, success: Response): boolean {
-  if (!answer) return false
-  return answer.ok ? isProblem(answer) && !isProblem(success) : answer.status >= 400
+/** If a route or a browser turns writes into reads, the server refuses the query of this one. */
+async function keepsMethod(sent: Sent): Promise<boolean> {
+  const answer = await ask("POST", invalid(sent), sent)
+  if (!answer || answer.isProblem) return false
+  // The route itself may not know the path of this probe.
+  return answer.status < 400 || answer.status === 404
 }
 
-function isProblem({ headers }: Response): boolean {
-  return headers.get("content-type")?.includes("problem+json") ?? false
+/** A catch-all sends no header of the protocol, and refuses no read. */
+async function showsServer({ headers, redirected }: Response, sent: Sent): Promise<boolean> {
+  let hasProtocolHeader = false
+  headers.forEach((_, name) => {
+    hasProtocolHeader ||= /^(stream|producer)-/.test(name)
+  })
+  // A redirect can have dropped the query, and so have hidden that the write became a read.
+  if (hasProtocolHeader && !redirected) return true
+  const answer = await ask("GET", invalid(sent), sent)
+  return answer !== undefined && (answer.status >= 400 || answer.isProblem)
 }
+
+/** The receipt of a stream can have the content type of refusals, but has no body. */
+function isHiddenRefusal(response: Response, body: Uint8Array): boolean {
+  const isReceipt = body.length === 0 && response.headers.has(STREAM_OFFSET_HEADER)
+  return isProblem(response, body) && !isReceipt
+}
+
+function isProblem({ headers }: Response, body?: Uint8Array): boolean {
+  if (headers.get("content-type")?.includes("problem+json")) return true
+  return String.fromCharCode(...(body?.subarray(0, BODY_BYTES) ?? [])).includes(PROBLEM_TYPE)
+}
+
+const isOfRead = ({ method = "GET" }: Init) => /^(GET|HEAD)$/i.test(method)
 
 /** Other routes can act on an empty POST. */
 function hasProbe(form: Form, isRead: boolean): boolean {
@@ -91,10 +131,22 @@ function isFromMock({ url, headers }: Response, isRead: boolean): boolean {
   return !type || type.startsWith("text/plain") || headers.has(STREAM_OFFSET_HEADER)
 }
 
-async function probeWithRetries(method: string, sent: Sent): Promise<Response | undefined> {
+/** A URL of the same resource that the server refuses, also in a read. */
+function invalid({ url, route }: Sent): URL {
+  const target = new URL(url.href)
+  // These routes ignore the query.
+  if (/ (\/-\/|subscription)/.test(route)) target.pathname += "/hw-probe"
+  for (const name of ["offset", "incarnation", "bytes"]) target.searchParams.set(name, ",")
+  return target
+}
+
+/** Sends a probe, with retries. Returns nothing if it gets neither a success nor a refusal. */
+async function ask(method: string, url: URL, sent: Sent): Promise<Answer | undefined> {
   for (let retries = 0; ; retries++) {
-    const answer = await probe(method, sent).catch(() => undefined)
-    if (answer && !INCONCLUSIVE.includes(answer.status)) return answer
+    const answer = await probe(method, url, sent).catch(() => undefined)
+    if (answer && !INCONCLUSIVE.includes(answer.status)) {
+      return answer.status >= 300 && answer.status < 400 ? undefined : answer
+    }
     if (retries === MAX_RETRIES) return undefined
     const asked = Number.parseInt(answer?.headers.get("retry-after") ?? "", 10)
     const seconds = asked >= 0 ? asked : 2 ** retries
@@ -102,14 +154,7 @@ async function probeWithRetries(method: string, sent: Sent): Promise<Response | 
   }
 }
 
-async function probe(method: string, sent: Sent): Promise<Response> {
-  const { fetch, url, route, init, timeoutMs } = sent
-  const target = new URL(url.href)
-  if (method === "GET") {
-    // These routes ignore the query.
-    if (/ (\/-\/|subscription)/.test(route)) target.pathname += "/hw-probe"
-    for (const name of ["offset", "incarnation", "bytes"]) target.searchParams.set(name, ",")
-  }
+async function probe(method: string, url: URL, { fetch, init, timeoutMs }: Sent) {
   const headers = new Headers()
   new Headers(init.headers).forEach((value, name) => {
     if (!HEADER_OF_WRITE.test(name)) headers.set(name, value)
@@ -119,9 +164,17 @@ async function probe(method: string, sent: Sent): Promise<Response> {
   const request = { ...init, method, headers, signal, body: undefined }
   const timer = setTimeout(() => controller.abort(), timeoutMs)
   try {
-    return await unlessAborted(new Redirects(fetch, target, request).send(), signal)
+    const answer = await unlessAborted(new Redirects(fetch, url, request).send(), signal)
+    // The body of a read can be any content, so the probe's cannot be compared with it.
+    const start = isOfRead(init) ? undefined : await unlessAborted(firstChunk(answer), signal)
+    return { status: answer.status, headers: answer.headers, isProblem: isProblem(answer, start) }
   } finally {
     clearTimeout(timer)
     controller.abort()
   }
+}
+
+async function firstChunk(response: Response): Promise<Uint8Array | undefined> {
+  if (!response.body?.getReader) return new Uint8Array(await response.arrayBuffer())
+  return (await response.body.getReader().read()).value
 }

@@ -87,7 +87,8 @@ def _is_json(response: Response) -> bool:
 
 
 def _is_object(response: Response) -> bool:
-    return _is_json(response) and isinstance(response.json(), dict)
+    is_success = _is_json(response) and _type_of(response) != PROBLEM
+    return is_success and isinstance(response.json(), dict)
 
 
 def _is_batch(response: Response) -> bool:
@@ -137,7 +138,7 @@ FORMS = [
     _route(r"(GET /-/keys|POST /-/webhook-keys)$", _has("keys")),
     _route(r"POST /-/keys$", _has("key_id")),
     _route(r"POST /-/links$", _has("expires_at_ms")),
-    _route(r"POST /-/purge$", lambda response: response.status == 202, _has("requested")),
+    _route(r"POST /-/purge$", lambda response: response.status == 202, _has("requested_at_ms")),
     _route(r"GET /-/purge$", _has("requested")),
     _route(r"GET /-/me$", _has("scopes")),
     _route(r"GET /-/stats$", _has("started_at_ms")),

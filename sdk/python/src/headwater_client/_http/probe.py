@@ -7,6 +7,7 @@ answers as before.
 import asyncio
 import re
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 
 from httpx import URL
@@ -18,6 +19,9 @@ from .redirects import Redirects
 
 # Web frameworks also call an empty body or `OK` HTML.
 MIN_PAGE_BYTES = 3
+# A refusal of the server has this text within its first `BODY_BYTES`.
+PROBLEM_TYPE = b"urn:headwater:error:"
+BODY_BYTES = 1024
 # A busy gateway sends these, whatever is behind it.
 INCONCLUSIVE = (408, 429, 503, 504)
 # Without `Retry-After`, they wait 1, 2, 4 and 8 s.
@@ -28,18 +32,27 @@ ROUTES_WITHOUT_QUERY = ("/-/", "/v1/stream/__ds/")
 
 
 async def is_rewritten(
-    transport: Transport, request: Prepared, response: Response, *, path: str, is_strict: bool
+    transport: Transport,
+    request: Prepared,
+    response: Response,
+    *,
+    path: str,
+    is_strict: bool,
+    is_lenient: bool,
 ) -> bool:
     """Whether a success that lacks its form still stands for the server's."""
-    if _is_page(request, response):
+    is_read = request.method in ("GET", "HEAD")
+    if _is_page(request, response) or (not is_read and _is_hidden_refusal(response)):
         return False
     if _is_from_mock(request, response):
         return True
-    is_read = request.method in ("GET", "HEAD")
     is_empty = response.status == 204
-    read = _invalid_read(request, path)
+    read = _invalid(request, "GET", path)
     probe = read if is_read else _emptied(request, "HEAD" if is_empty else "POST")
     answer = await _send_with_retries(transport, probe)
+    if is_read and answer:
+        # The body of a read can be any content, so the probe's cannot be compared with it.
+        answer = replace(answer, body=b"")
     if _is_refused(answer, response):
         return True
     if answer is None or answer.status >= 300:
@@ -48,12 +61,31 @@ async def is_rewritten(
         return True
     if is_read or _is_problem(response) or is_strict:
         return False
-    # A route that hides the refusals of writes can still store them. Unlike a catch-all, it refuses
-    # this read.
-    if not _is_refused(await _send_with_retries(transport, read), response):
+    # A read gets no other status.
+    can_be_read = response.status == 200
+    if can_be_read and not await _keeps_method(transport, _invalid(request, "POST", path)):
+        return False
+    # A route that hides the refusals of writes can still store them.
+    if not is_lenient and not await _shows_server(transport, read, response):
         return False
     _warn_once()
     return True
+
+
+async def _keeps_method(transport: Transport, invalid_write: Prepared) -> bool:
+    """If a route turns writes into reads, the server refuses the query of this one."""
+    answer = await _send_with_retries(transport, invalid_write)
+    if answer is None or _is_problem(answer):
+        return False
+    # The route itself may not know the path of this probe.
+    return answer.status < 300 or answer.status == 404
+
+
+async def _shows_server(transport: Transport, invalid_read: Prepared, success: Response) -> bool:
+    """A catch-all sends no header of the protocol, and refuses no read."""
+    if any(name.lower().startswith(("stream-", "producer-")) for name in success.headers):
+        return True
+    return _is_refused(await _send_with_retries(transport, invalid_read), success)
 
 
 @cache
@@ -65,7 +97,7 @@ def _warn_once() -> None:
 
 
 def _is_refused(answer: Response | None, success: Response) -> bool:
-    """A route can hide the status of a refusal, and still pass on its content type."""
+    """A route can hide the status of a refusal, and still pass on its content type or body."""
     if answer is None:
         return False
     if answer.status >= 300:
@@ -73,8 +105,15 @@ def _is_refused(answer: Response | None, success: Response) -> bool:
     return _is_problem(answer) and not _is_problem(success)
 
 
+def _is_hidden_refusal(response: Response) -> bool:
+    """The receipt of a stream can have the content type of refusals, but has no body."""
+    is_receipt = not response.body and "Stream-Next-Offset" in response.headers
+    return _is_problem(response) and not is_receipt
+
+
 def _is_problem(response: Response) -> bool:
-    return response.headers.get("Content-Type", "").startswith(PROBLEM)
+    has_type = response.headers.get("Content-Type", "").startswith(PROBLEM)
+    return has_type or PROBLEM_TYPE in response.body[:BODY_BYTES]
 
 
 async def _send_with_retries(transport: Transport, probe: Prepared) -> Response | None:
@@ -122,8 +161,9 @@ def _emptied(request: Prepared, method: str) -> Prepared:
     return request._replace(method=method, headers=kept, body=None)
 
 
-def _invalid_read(request: Prepared, path: str) -> Prepared:
+def _invalid(request: Prepared, method: str, path: str) -> Prepared:
+    """A request for the same resource that the server refuses, also as a read."""
     resource, _, query = request.url.partition("?")
     suffix = "/hw-probe" if path.startswith(ROUTES_WITHOUT_QUERY) else ""
     url = URL(f"{resource}{suffix}?{query}").copy_merge_params(INVALID_QUERY)
-    return _emptied(request, "GET")._replace(url=str(url))
+    return _emptied(request, method)._replace(url=str(url))
