@@ -42,6 +42,7 @@ export function environment(mode, isOptimised) {
     ...process.env,
     ...(mode.isQuick ? { QUICK: "1" } : {}),
     HEADWATER_BINARY: mode.binary ?? `${TARGET}/${isOptimised ? "release" : "debug"}/headwater`,
+    TEST_TARGET: TARGET,
     // The programs that `compile` builds.
     TEST_PROGRAMS: `${TARGET}/${mode.isRelease ? "tests/release" : "debug"}`,
     TEST_CARGO_FLAGS: cargoFlags(mode).map(quoted).join(" "),

@@ -35,6 +35,15 @@ export function commandsOf({ programs = [], run }, env) {
 }
 
 /**
+ * The command that lowers the priority of a job.
+ * @param {Job} job
+ */
+function priorityOf({ load }) {
+  if (load === "spare" && process.platform === "linux") return ["chrt", "--idle", "0"]
+  return load === "spare" || load === "background" ? ["nice", "-n", "19"] : []
+}
+
+/**
  * The second line of `times` has the user and the system time of children, such as 1m2.345s.
  * @param {string} file
  */
@@ -56,8 +65,7 @@ export async function execute(job, { folder, env, args, signal, follow }) {
   // A pipe would stay open for as long as a process that a test has left behind.
   const writer = openSync(log, "a")
   const reader = openSync(log, "r")
-  const nice = job.load === "background" ? ["nice", "-n", "19"] : []
-  const [program, ...words] = [...nice, STEP, times, commandsOf(job, env), ...args]
+  const [program, ...words] = [...priorityOf(job), STEP, times, commandsOf(job, env), ...args]
   const child = spawn(program, words, { env, stdio: ["ignore", writer, writer] })
 
   const interrupt = () => child.kill()

@@ -10,10 +10,13 @@
  * @typedef {Step & { needs: string[], isOptimised: boolean }} Job
  */
 
-/** Many tests wait, so three steps keep two cores busy. With more, tests would time out. */
-export const JOBS_AT_ONCE = 3
+/** Many tests wait, so several steps keep two cores busy. With more, tests would time out. */
+export const SLOTS = 6
 
-const START_ORDER = ["preparation", "background", "quiet", "long", "usual", "alone"]
+/** A step with this much processor time takes one more slot, since it runs more processes. */
+const SECONDS_OF_FURTHER_SLOTS = [60, 180]
+
+const START_ORDER = ["spare", "preparation", "background", "quiet", "long", "usual", "alone"]
 
 /**
  * The chosen steps and all that they need, in the order of the table.
@@ -54,13 +57,22 @@ function needsOf({ needs = [] }, { isRelease, hasBinary }) {
  */
 function excludes(job, other) {
   if (job.load === "alone") return true
-  if (job.load === "quiet" && other.load !== "background") return true
+  if (job.load === "quiet" && other.load !== "background" && other.load !== "spare") return true
   const folders = [...(other.reads ?? []), ...(other.writes ?? [])]
   return (job.writes ?? []).some((folder) => folders.includes(folder))
 }
 
 /** @param {Job} job */
 const cost = ({ seconds = 0 }) => seconds
+
+/** @param {Job} job */
+export function slotsOf(job) {
+  if (job.load === "spare") return 0
+  if (job.load === "quiet") return 1
+  // Beside more than one short step, it would get no processor time, and others wait for it.
+  if (job.load === "background") return SLOTS - 1
+  return 1 + SECONDS_OF_FURTHER_SLOTS.filter((seconds) => cost(job) >= seconds).length
+}
 
 /** @param {Job} job */
 function rank({ group, load }) {
@@ -75,10 +87,11 @@ function rank({ group, load }) {
 export function nextJobs(ready, running) {
   const active = [...running]
   for (const job of ready.toSorted((a, b) => rank(a) - rank(b) || cost(b) - cost(a))) {
-    if (active.length >= JOBS_AT_ONCE) break
-    if (!active.some((other) => excludes(job, other) || excludes(other, job))) active.push(job)
-    // If later jobs started, the quiet one would wait for them too.
-    else if (job.load === "quiet") break
+    const fits = [...active, job].reduce((sum, other) => sum + slotsOf(other), 0) <= SLOTS
+    const isExcluded = active.some((other) => excludes(job, other) || excludes(other, job))
+    if (fits && !isExcluded) active.push(job)
+    // If later jobs started, this one would wait for them too.
+    else if (job.load === "quiet" || (job.load === "background" && !isExcluded)) break
   }
   return active.slice(running.length)
 }

@@ -7,7 +7,7 @@ import { test } from "node:test"
 import { setImmediate } from "node:timers/promises"
 import { matches } from "./changes.mjs"
 import { commandsOf } from "./execute.mjs"
-import { JOBS_AT_ONCE, plan, schedule } from "./plan.mjs"
+import { plan, SLOTS, schedule, slotsOf } from "./plan.mjs"
 import { ALL, QUICK, STEPS } from "./steps.mjs"
 
 const DEBUG = { isRelease: false, hasBinary: false }
@@ -69,7 +69,9 @@ test("./test all runs each step once, after its needs, and beside no step that d
   for (let seed = 1; seed <= 50; seed++) {
     const starts = await rehearse(jobs, seed)
     assert.deepEqual(namesOf(starts.map(({ job }) => job)).sort(), namesOf(jobs).sort())
-    assert.equal(Math.max(...starts.map(({ beside }) => beside.length)) + 1, JOBS_AT_ONCE)
+    const slots = ({ job, beside }) =>
+      beside.reduce((sum, other) => sum + slotsOf(other), slotsOf(job))
+    assert.equal(Math.max(...starts.map(slots)), SLOTS)
     const only = starts.filter(({ isOnly }) => isOnly).map(({ job }) => job)
     for (const { job, beside, after } of starts) {
       for (const need of job.needs) assert.ok(after.has(need), `${job.name} before ${need}`)
@@ -80,7 +82,7 @@ test("./test all runs each step once, after its needs, and beside no step that d
       for (const [one, other] of pairs) {
         const pair = `${one.name} beside ${other.name}`
         assert.ok(one.load !== "alone" && !only.includes(one), pair)
-        assert.ok(one.load !== "quiet" || other.load === "background", pair)
+        assert.ok(one.load !== "quiet" || ["background", "spare"].includes(other.load), pair)
         const used = [...(other.reads ?? []), ...(other.writes ?? [])]
         assert.ok(!one.writes?.some((folder) => used.includes(folder)), pair)
       }
@@ -92,6 +94,14 @@ test("the quiet steps use the time in which the Rust tests compile", async () =>
   const jobs = plan(STEPS, named("sdk_python", "conformance", "cache", "unit"), RELEASE)
   const order = namesOf((await rehearse(jobs, 1)).map(({ job }) => job))
   assert.deepEqual(order.slice(3, 6), ["compile", "conformance", "cache"])
+})
+
+test("Clippy starts first, and the longest tests start when the Rust tests are compiled", async () => {
+  const starts = await rehearse(plan(STEPS, ALL, RELEASE), 1)
+  assert.equal(starts[0].job.name, "clippy")
+  for (const { job, after } of starts.filter(({ job }) => ["cluster", "unit"].includes(job.name))) {
+    assert.ok(after.has("compile"), job.name)
+  }
 })
 
 test("a failure stops only the steps that need the failed one", async () => {

@@ -21,9 +21,10 @@ import { clientsOf, documentTestsOf, exampleTestsOf } from "./narrow.mjs"
  * @property {Pattern[]} [lints] These select the step too, but do not count as tested by it.
  * @property {(causes: Cause[]) => string[]} [narrow] The arguments `"$@"` of `run`, with which
  *   `./test changed` runs only a part of the step.
- * @property {"background" | "quiet" | "long" | "alone"} [load] A `background` step has the lowest
- *   priority. Only such steps run beside a `quiet` one, and none beside one that runs `alone`.
- *   A `long` step starts early, whatever its `seconds`.
+ * @property {"spare" | "background" | "quiet" | "long" | "alone"} [load] A `background` step has a
+ *   low priority. A `spare` one starts first, and gets only the time that all others leave. Only
+ *   these run beside a `quiet` step, and none beside one that runs `alone`. A `long` step starts
+ *   early, whatever its `seconds`.
  * @property {string[]} [writes] No other step reads or writes these folders at the same time.
  * @property {string[]} [reads]
  *
@@ -163,12 +164,14 @@ const GROUPS = {
     clippy: {
       purpose: "Clippy has no warning",
       seconds: 340,
-      run: "cargo clippy $WORKSPACE --all-targets -- -D warnings",
+      // With its own folder, no other call of Cargo waits for it.
+      run: [
+        "cargo clippy --workspace --features headwater/otel --locked --all-targets \\",
+        '  --target-dir "$TEST_TARGET/clippy" -- -D warnings',
+      ],
       paths: ["clippy.toml"],
       lints: [RUST],
-      // In the background it would end last, and all steps that call Cargo wait for it.
-      load: "long",
-      writes: ["target"],
+      load: "spare",
       reads: ["sdk/rust"],
     },
     lint: {
