@@ -4,7 +4,7 @@
 //! - An idle server compacts what the tail cache lacks, releases a large cache, and looks for
 //!   deleted data. A batch could take months there.
 //! - A busy server holds short appends in the cache, and compacts them as often as
-//!   [`CHECKPOINT_FACTOR_MAX`] allows. The cache lacks those from before the start, so they go first.
+//!   [`CHECKPOINT_FACTOR_MAX`] allows. Those from before its start are uncached, and go first.
 //!
 //! Both cost a checkpoint, so both need enough new writes.
 

@@ -159,7 +159,8 @@ fn the_small_log_files_of_a_store_stay_cached_until_the_checkpoint_for_their_num
         assert!(second > 55 || !is_released(second), "at {second} s");
     }
     assert!(is_released(69));
-    assert_eq!((segments(&node), checkpoints(&node)), (1, 1));
+    assert_eq!(node.engine.remote.as_ref().unwrap().segment_count(), 1);
+    assert_eq!(node.engine.store().checkpoint_files(), 1);
 }
 
 #[test]
