@@ -579,14 +579,6 @@ const GROUPS = {
       paths: ["tests/deploy/", "deploy/", ".dockerignore"],
       reads: ["sdk/rust"],
     },
-    stock: {
-      purpose: "stock HTTP clients get each message, directly and behind four proxies",
-      seconds: 39,
-      run: ["scripts/setup-tests.sh stock", "unittest tests/stock"],
-      needs: ["debug", "python_libraries"],
-      paths: ["tests/stock/", "tests/support/proxy.py", "tests/data/svelte"],
-      except: [NOT_SERVER],
-    },
     python: {
       purpose: "the official Python client works",
       seconds: 11,
@@ -652,14 +644,6 @@ const GROUPS = {
       ],
       needs: ["debug"],
       paths: ["tests/identity/"],
-      except: [NOT_SERVER],
-    },
-    acme: {
-      purpose: "certificates are issued and renewed",
-      seconds: 26,
-      run: "tests/support/run tests/acme",
-      needs: ["debug"],
-      paths: ["tests/acme/"],
       except: [NOT_SERVER],
     },
     tls: {
@@ -789,6 +773,27 @@ const GROUPS = {
         `${SERVER}/net`,
       ],
       load: "quiet",
+    },
+    stock: {
+      purpose: "stock HTTP clients get each message, directly and behind four proxies",
+      seconds: 39,
+      run: ["scripts/setup-tests.sh stock", "unittest tests/stock"],
+      needs: ["debug", "python_libraries"],
+      paths: [
+        "tests/stock/",
+        "tests/support/proxy.py",
+        "tests/data/svelte",
+        `${SERVER}/http/response/`,
+        `${SERVER}/http/handlers/sse`,
+        `${SERVER}/http/handlers/bootstrap`,
+      ],
+    },
+    acme: {
+      purpose: "certificates are issued and renewed",
+      seconds: 26,
+      run: "tests/support/run tests/acme",
+      needs: ["debug"],
+      paths: ["tests/acme/", `${SERVER}/certificates`, `${SERVER}/net`],
     },
     npm_install: {
       purpose: "npm installs the TypeScript package from a path and from git, as its README says",
