@@ -96,7 +96,12 @@ pub struct MemoryPlan {
 impl MemoryPlan {
     /// The plan for a server with these settings in the container of this process.
     pub fn of_this_process(config: &Config) -> Self {
-        Self::new(config, platform::current().memory_limit())
+        let platform = platform::current();
+        let mut plan = Self::new(config, platform.memory_limit());
+        if let Some(machine) = platform.machine_memory() {
+            plan.buffers.tail_cache_factor = plan.buffers.tail_cache_factor_within(machine.total);
+        }
+        plan
     }
 
     fn new(config: &Config, container_limit: Option<u64>) -> Self {
@@ -173,13 +178,18 @@ impl MemoryPlan {
 }
 
 impl BufferSizes {
+    /// The tail cache grows only within its part of `memory`, also on a machine without a limit.
+    fn tail_cache_factor_within(self, memory: u64) -> u64 {
+        let fitting = memory / TAIL_CACHE_DIVISOR / self.tail_cache_bytes.max(1);
+        self.tail_cache_factor.min(fitting.max(1))
+    }
+
     fn within(self, limit: u64) -> Self {
         let cache_bytes_max = limit / CACHE_DIVISOR;
-        let tail_caches = limit / TAIL_CACHE_DIVISOR / self.tail_cache_bytes.max(1);
         Self {
             compaction_bytes: self.compaction_bytes.min(limit / BUDGET_DIVISOR),
             tail_cache_bytes: self.tail_cache_bytes.min(limit / TAIL_CACHE_DIVISOR),
-            tail_cache_factor: self.tail_cache_factor.min(tail_caches.max(1)),
+            tail_cache_factor: self.tail_cache_factor_within(limit),
             footer_cache_bytes: self.footer_cache_bytes.min(cache_bytes_max),
             download_cache_bytes: self.download_cache_bytes.min(cache_bytes_max),
             snapshot_cache_bytes: self.snapshot_cache_bytes.min(cache_bytes_max),
