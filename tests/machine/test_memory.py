@@ -249,7 +249,16 @@ class Memory(unittest.TestCase):
             for connection in [server.connect(), connections[0]]:
                 self.addCleanup(connection.close)
                 self.assertEqual(server.ask("POST", "/demo/a", b"x", None, connection).status, 204)
-            eventually("a warning", 120, lambda: "takes more than --memory" in server.log())
+
+            def warns_while_all_are_used():
+                # An idle connection frees its buffers.
+                for connection in connections:
+                    connection.request("HEAD", "/demo/a")
+                for connection in connections:
+                    self.assertEqual(connection.getresponse().read(), b"")
+                return "takes more than --memory" in server.log()
+
+            eventually("a warning", 120, warns_while_all_are_used)
 
     def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):
         with Server.temporary("--memory", "64MiB") as server:
