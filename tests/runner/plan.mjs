@@ -14,7 +14,7 @@
 export const SLOTS = 6
 
 /** A step with this much processor time takes one more slot, since it runs more processes. */
-const SECONDS_OF_FURTHER_SLOTS = [60, 180]
+const SECONDS_OF_FURTHER_SLOTS = [60, 180, 300]
 
 const START_ORDER = ["spare", "preparation", "background", "quiet", "long", "usual", "alone"]
 

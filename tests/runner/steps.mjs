@@ -73,7 +73,7 @@ const GROUPS = {
     },
     compile: {
       purpose: "builds the Rust tests",
-      seconds: 610,
+      seconds: 720,
       run: [UNOPTIMISED_TESTS, "cargo test $WORKSPACE --no-run"],
       needs: ["debug"],
       load: "background",
@@ -163,7 +163,7 @@ const GROUPS = {
     },
     clippy: {
       purpose: "Clippy has no warning",
-      seconds: 340,
+      seconds: 480,
       // With its own folder, no other call of Cargo waits for it.
       run: [
         "cargo clippy --workspace --features headwater/otel --locked --all-targets \\",
@@ -302,7 +302,7 @@ const GROUPS = {
   sdk: {
     sdk_typescript: {
       purpose: "the tests of the TypeScript package",
-      seconds: 190,
+      seconds: 240,
       run: "sdk/typescript/test",
       needs: ["debug", "typescript_package", "python_package"],
       paths: [
@@ -404,7 +404,7 @@ const GROUPS = {
     },
     scenarios: {
       purpose: "all clients pass one table of failures",
-      seconds: 180,
+      seconds: 330,
       run: 'sdk/scenarios/test "$@"',
       needs: ["debug", "compile", "typescript_package", "console_libraries", "python_package"],
       paths: ["sdk/scenarios/", DRIVERS, "sdk/rust/src/", "crates/server/console/"],
@@ -417,7 +417,7 @@ const GROUPS = {
   replication: {
     cluster: {
       purpose: "replicas, standbys and erasure work on an object store that fails",
-      seconds: 370,
+      seconds: 390,
       run: [
         "tests/stores/run minio tests/support/run --jobs 8 tests/cluster",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --rounds 8 \\`,
@@ -484,7 +484,7 @@ const GROUPS = {
   rust: {
     unit: {
       purpose: "the Rust tests; QUICK=1 shortens long seeded runs",
-      seconds: 670,
+      seconds: 770,
       run: 'HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE -- "$@"',
       needs: ["compile"],
       paths: [
