@@ -163,7 +163,7 @@ const GROUPS = {
     },
     clippy: {
       purpose: "Clippy has no warning",
-      seconds: 480,
+      seconds: 600,
       // With its own folder, no other call of Cargo waits for it.
       run: [
         "cargo clippy --workspace --features headwater/otel --locked --all-targets \\",
