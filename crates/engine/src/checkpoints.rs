@@ -119,20 +119,19 @@ impl Checkpoints {
     /// so that checkpoints write no more than the log does.
     fn is_long_replay(&self, backlog: u64) -> bool {
         let Options { replay_bytes_max, is_replay_adaptive, .. } = *self.log.store.options();
-        if backlog < replay_bytes_max && !self.log.store.has_many_log_files(0, 0) {
-            return false;
-        }
-        // Not earlier, since this takes the locks of all shards.
-        let bytes = if is_replay_adaptive { self.estimated_bytes() } else { 0 };
-        backlog >= bytes.max(replay_bytes_max) || self.log.store.has_many_log_files(0, bytes)
+        let has_many_bytes = backlog >= replay_bytes_max
+            && (!is_replay_adaptive || backlog >= self.estimated_bytes());
+        has_many_bytes || self.is_due_after_files(0)
     }
 
     /// Whether the number of log files makes a checkpoint due if `more` are added.
     pub(super) fn is_due_after_files(&self, more: FileNo) -> bool {
         let store = &self.log.store;
-        store.has_many_log_files(more, 0)
-            && (!store.options().is_replay_adaptive
-                || store.has_many_log_files(more, self.estimated_bytes()))
+        let is_due_with_size =
+            |bytes| store.files_until_checkpoint(bytes).is_some_and(|files| files <= more);
+        // The estimate comes last, since it takes the locks of all shards.
+        is_due_with_size(0)
+            && (!store.options().is_replay_adaptive || is_due_with_size(self.estimated_bytes()))
     }
 
     /// Whether checkpoints still write less than the log, with one after `log_bytes`. If their size

@@ -106,6 +106,11 @@ pub trait Platform: Sync {
         None
     }
 
+    /// What this process can still get without swapping, on the machine and in its container.
+    fn available_memory(&self) -> Option<u64> {
+        None
+    }
+
     /// The number of open file descriptors.
     fn open_fds(&self) -> Option<u64> {
         // One of them is that of the listing.

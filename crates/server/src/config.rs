@@ -166,8 +166,6 @@ pub struct BufferSizes {
     pub(crate) compaction_bytes: u64,
     /// The newest messages.
     pub(crate) tail_cache_bytes: u64,
-    /// The factor by which that cache grows for short appends.
-    pub(crate) tail_cache_factor: u64,
     /// The footers of files.
     pub(crate) footer_cache_bytes: u64,
     /// Pages from an object store.
@@ -187,7 +185,6 @@ impl Default for BufferSizes {
         Self {
             compaction_bytes: storage.compact_bytes,
             tail_cache_bytes: storage.tail_cache_bytes,
-            tail_cache_factor: storage.tail_cache_factor,
             footer_cache_bytes: storage.footer_cache_bytes,
             download_cache_bytes: store.memory_cache_bytes,
             snapshot_cache_bytes: 64 << 20,

@@ -8,6 +8,7 @@
 //! full at once, and parts that always fitted would refuse loads that leave most of the memory
 //! free. The server warns if the process does exceed the limit.
 
+pub(crate) mod cache_growth;
 pub(crate) mod container;
 
 use headwater_engine::MemoryQuota;
@@ -96,12 +97,7 @@ pub struct MemoryPlan {
 impl MemoryPlan {
     /// The plan for a server with these settings in the container of this process.
     pub fn of_this_process(config: &Config) -> Self {
-        let platform = platform::current();
-        let mut plan = Self::new(config, platform.memory_limit());
-        if let Some(machine) = platform.machine_memory() {
-            plan.buffers.tail_cache_factor = plan.buffers.tail_cache_factor_within(machine.total);
-        }
-        plan
+        Self::new(config, platform::current().memory_limit())
     }
 
     fn new(config: &Config, container_limit: Option<u64>) -> Self {
@@ -178,18 +174,11 @@ impl MemoryPlan {
 }
 
 impl BufferSizes {
-    /// The tail cache grows only within its part of `memory`, also on a machine without a limit.
-    fn tail_cache_factor_within(self, memory: u64) -> u64 {
-        let fitting = memory / TAIL_CACHE_DIVISOR / self.tail_cache_bytes.max(1);
-        self.tail_cache_factor.min(fitting.max(1))
-    }
-
     fn within(self, limit: u64) -> Self {
         let cache_bytes_max = limit / CACHE_DIVISOR;
         Self {
             compaction_bytes: self.compaction_bytes.min(limit / BUDGET_DIVISOR),
             tail_cache_bytes: self.tail_cache_bytes.min(limit / TAIL_CACHE_DIVISOR),
-            tail_cache_factor: self.tail_cache_factor_within(limit),
             footer_cache_bytes: self.footer_cache_bytes.min(cache_bytes_max),
             download_cache_bytes: self.download_cache_bytes.min(cache_bytes_max),
             snapshot_cache_bytes: self.snapshot_cache_bytes.min(cache_bytes_max),
@@ -271,7 +260,6 @@ mod tests {
             buffers: BufferSizes {
                 compaction_bytes: 16 * MIB,
                 tail_cache_bytes: 8 * MIB,
-                tail_cache_factor: 1,
                 footer_cache_bytes: 4 * MIB,
                 download_cache_bytes: 4 * MIB,
                 snapshot_cache_bytes: 4 * MIB,
@@ -281,12 +269,6 @@ mod tests {
         };
         assert_eq!(MemoryPlan::new(&with_memory(128), None), expected);
         assert_eq!(MemoryPlan::new(&with_memory(4096), Some(limit)), expected);
-    }
-
-    #[test]
-    fn the_tail_cache_grows_only_within_its_part_of_the_limit() {
-        let factor = |mib| MemoryPlan::new(&with_memory(mib), None).buffers.tail_cache_factor;
-        assert_eq!([1024, 2047, 2048, 3072, 65_536].map(factor), [1, 1, 2, 3, 3]);
     }
 
     #[test]

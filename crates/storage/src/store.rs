@@ -77,8 +77,6 @@ pub struct Options {
     pub frame_bytes_max: u64,
     /// The number of bytes of the newest frames that are kept in memory.
     pub tail_cache_bytes: u64,
-    /// By this factor the tail cache can grow while it [holds frames](Store::hold_frames).
-    pub tail_cache_factor: u64,
     /// The number of bytes of footers and segment tables that are kept in memory.
     pub footer_cache_bytes: u64,
     /// The maximum number of open files. Beyond it, the least recently used ones are closed, and
@@ -115,7 +113,6 @@ impl Default for Options {
             allocation_timeout: None,
             frame_bytes_max: 4 << 20,
             tail_cache_bytes: 64 << 20,
-            tail_cache_factor: 3,
             footer_cache_bytes: 64 << 20,
             open_files_max: 256,
             compact_bytes: 256 << 20,
@@ -166,8 +163,8 @@ pub struct Store<T> {
     next_frame: Mutex<Option<DurableFrame<T>>>,
     location: Arc<Location>,
     tail_cache: Arc<TailCache>,
-    /// Whether the tail cache may grow, because its frames wait for a compaction.
-    holds_frames: AtomicBool,
+    /// The memory that the tail cache may take beyond its usual size.
+    cache_growth_max: AtomicU64,
     context: Arc<ReadContext>,
     epochs: Arc<EpochGuards>,
     blobs: Blobs,

@@ -84,8 +84,16 @@ impl TailCache {
         gone
     }
 
+    /// By how many bytes the cache may exceed its usual size.
+    pub(crate) fn growth(&self) -> u64 {
+        self.frames.read().growth
+    }
+
     /// Lets the cache exceed its usual size by `bytes`, and removes the oldest frames above that.
     pub(crate) fn set_growth(&self, bytes: u64) {
+        if bytes == self.growth() {
+            return;
+        }
         self.remove_while(|frames| {
             // It falls with each removed frame, so that no commit has to remove the rest.
             frames.growth = bytes.max(frames.bytes.saturating_sub(self.bytes_max));

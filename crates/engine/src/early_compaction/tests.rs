@@ -135,9 +135,10 @@ fn a_busy_server_compacts_short_appends_with_at_most_twice_the_checkpoints() {
 
 #[test]
 fn a_busy_server_reads_no_chat_from_a_log_file() {
-    let fixed_cache = Options { tail_cache_bytes: 4 * MIB, tail_cache_factor: 1, ..small(6 * MIB) };
-    for options in [small(8 * MIB), fixed_cache] {
+    let fixed_cache = Options { tail_cache_bytes: 4 * MIB, ..small(6 * MIB) };
+    for (options, growth_max) in [(small(8 * MIB), u64::MAX), (fixed_cache, 0)] {
         let node = Node::open(MemDisk::new(), options);
+        node.engine.store().limit_cache_growth(growth_max);
         for second in 0..40 {
             chat(&node, second);
             assert!((0..=second).all(|earlier| !is_scattered(&node, earlier)), "at {second} s");
@@ -174,6 +175,19 @@ fn the_cache_grows_only_by_its_factor_and_only_for_short_appends() {
         node.run(1);
     }
     assert!(cached() <= 2 * MIB, "{}", cached());
+}
+
+#[test]
+fn a_grown_cache_returns_the_memory_that_is_no_longer_spare() {
+    let node = Node::open(MemDisk::new(), small(1000 * MIB));
+    let store = node.engine.store();
+    (0..30).for_each(|second| chat(&node, second));
+    for growth_mib in [3, 1, 0] {
+        store.limit_cache_growth(growth_mib * MIB);
+        chat(&node, 30);
+        assert_eq!(store.cached_logs().unwrap().bytes.div_ceil(MIB), 2 + growth_mib);
+    }
+    assert!((0..30).all(|second| node.read(second * CHATS).messages == DELTAS));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The clocks of Linux, and what it reports in `/proc` and `/sys`.
 
+mod available;
 mod swap;
 
 use std::ffi::OsStr;
@@ -88,6 +89,10 @@ impl Platform for Linux {
 
     fn machine_memory(&self) -> Option<MachineMemory> {
         parse_meminfo(&fs::read_to_string("/proc/meminfo").ok()?)
+    }
+
+    fn available_memory(&self) -> Option<u64> {
+        available::available_memory(|file| fs::read_to_string(file).ok())
     }
 
     fn open_fds(&self) -> Option<u64> {

@@ -100,7 +100,6 @@ impl Starter {
             open_files_max: shares.storage,
             compact_bytes: config.buffers.compaction_bytes.min(log_file_bytes.max(cache_bytes / 4)),
             tail_cache_bytes: config.buffers.tail_cache_bytes,
-            tail_cache_factor: config.buffers.tail_cache_factor,
             footer_cache_bytes: config.buffers.footer_cache_bytes,
             ..defaults
         };

@@ -22,7 +22,7 @@ use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::http::{Service, Shutdown, StartAs, Telemetry, Traces};
-use crate::memory::{MemoryPlan, container};
+use crate::memory::{MemoryPlan, cache_growth, container};
 use crate::metrics::Metrics;
 use crate::net::{Acceptor, Workers};
 
@@ -320,7 +320,10 @@ async fn watch_quotas(service: &Arc<Service>) {
         async { quota_warnings::watch_segments(service.engine().await, segments_max).await };
     let of_container =
         async { container::follow_limit(service.engine().await, &service.app.config).await };
-    tokio::join!(of_streams, of_segments, of_process, of_container);
+    let of_cache = async {
+        cache_growth::follow_available_memory(service.engine().await, &service.app.config).await;
+    };
+    tokio::join!(of_streams, of_segments, of_process, of_container, of_cache);
 }
 
 /// Stores the number of dropped records from time to time. Never returns.

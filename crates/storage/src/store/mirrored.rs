@@ -3,8 +3,6 @@
 //! A mirror ends log files early, so they may be many and small. Each costs a request when it is
 //! read from an object store. So their number also triggers checkpoints and compaction.
 
-use std::sync::atomic::Ordering;
-
 use headwater_format::error::Result;
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{Manifest, VERSION_WITH_SPLITS};
@@ -31,15 +29,14 @@ impl<T: Send> Store<T> {
         self.mirror.as_ref().is_some_and(|mirror| mirror.is_primary())
     }
 
-    /// Whether a checkpoint is due because of the number of log files after the last one, if `more`
-    /// are added. The limit is at least twice the number of full files that `log_bytes` take.
-    pub fn has_many_log_files(&self, more: FileNo, log_bytes: u64) -> bool {
-        let needed = log_bytes / self.options.log_file_bytes.max(FULL_FILE_BYTES_MIN);
+    /// How many more log files make a checkpoint due; `None` without a mirror. The limit is at
+    /// least twice the number of full files that `checkpoint_bytes` take.
+    pub fn files_until_checkpoint(&self, checkpoint_bytes: u64) -> Option<FileNo> {
+        let (newest, _) = self.mirror.as_ref().and_then(|_| self.allocator.front())?;
+        let needed = checkpoint_bytes / self.options.log_file_bytes.max(FULL_FILE_BYTES_MIN);
         let files_max = FileNo::try_from(2 * needed).unwrap_or(FileNo::MAX).max(REPLAY_FILES_MAX);
-        let front = self.mirror.as_ref().and_then(|_| self.allocator.front());
-        front.is_some_and(|(file, _)| {
-            file.no.saturating_sub(self.upkeep.lock().manifest.floor) + more >= files_max
-        })
+        let files = newest.no.saturating_sub(self.upkeep.lock().manifest.floor);
+        Some(files_max.saturating_sub(files))
     }
 
     /// Raises the version of the manifest, so that programs without splits refuse the data.
@@ -66,7 +63,7 @@ impl<T: Send> Store<T> {
     pub(super) fn end_file_for_mirror(&self) {
         if let Some(no) = self.mirror.as_ref().and_then(|mirror| mirror.file_to_end()) {
             self.allocator.capacity().lock().end_early(no, Use::Normal);
-            let holds = self.holds_frames.load(Ordering::Relaxed);
+            let holds = self.tail_cache.growth() > 0;
             let files_max = if holds { HELD_FILES_MAX } else { CACHED_FILES_MAX };
             self.tail_cache.remove_before(no.saturating_sub(files_max));
         }

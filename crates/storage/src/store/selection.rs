@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use headwater_core::ids::Lsn;
 use headwater_format::log_file::FileNo;
 
+use super::Store;
 use super::state::ManifestState;
-use super::{Options, Store};
 use crate::location::FileRef;
 use crate::tail_cache::CachedLogs;
 
@@ -18,6 +18,9 @@ const UNCACHED_BATCH_DIVISOR: u64 = 512;
 /// The lower bound of each part of a batch. Ending a log file writes a `NoOp` into the next one,
 /// and that entry alone must not cause another compaction.
 const BYTES_MIN: u64 = 1024;
+
+/// The tail cache grows by at most this many times its usual size.
+const CACHE_GROWTH_FACTOR: u64 = 2;
 
 /// What the compaction of the log files up to some file still needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,12 +57,18 @@ impl<T: Send> Store<T> {
     /// Lets the tail cache grow, for frames that wait for their compaction, or returns it to its
     /// usual size.
     pub fn hold_frames(&self, holds: bool) {
-        if self.holds_frames.swap(holds, Ordering::Relaxed) == holds {
-            return;
-        }
-        let Options { tail_cache_bytes, tail_cache_factor, .. } = self.options;
-        let growth = tail_cache_bytes.saturating_mul(tail_cache_factor.saturating_sub(1));
-        self.tail_cache.set_growth(if holds { growth } else { 0 });
+        let wanted = self.options.tail_cache_bytes.saturating_mul(CACHE_GROWTH_FACTOR);
+        self.grow_cache(if holds { wanted } else { 0 });
+    }
+
+    /// Sets the growth of the tail cache to `bytes`, or to its present limit if that is less.
+    pub(super) fn grow_cache(&self, bytes: u64) {
+        self.tail_cache.set_growth(bytes.min(self.cache_growth_max.load(Ordering::Relaxed)));
+    }
+
+    /// Limits that growth. [`Store::maintain`] removes the frames beyond it.
+    pub fn limit_cache_growth(&self, bytes: u64) {
+        self.cache_growth_max.store(bytes, Ordering::Relaxed);
     }
 
     /// Whether the tail cache has frames that a compaction is about to release.
