@@ -80,6 +80,13 @@ function rank({ group, load }) {
 }
 
 /**
+ * Whether the end of one active job makes room for `job`, whatever starts until then.
+ * @param {Job} job
+ * @param {Job[]} active
+ */
+const fitsAfterOne = (job, active) => active.some((other) => slotsOf(other) >= slotsOf(job))
+
+/**
  * The jobs that start now. `ready` are those whose needs have passed.
  * @param {Job[]} ready
  * @param {Job[]} running
@@ -91,7 +98,7 @@ export function nextJobs(ready, running) {
     const isExcluded = active.some((other) => excludes(job, other) || excludes(other, job))
     if (fits && !isExcluded) active.push(job)
     // If later jobs started, this one would wait for them too.
-    else if (job.load === "quiet" || (job.load === "background" && !isExcluded)) break
+    else if (job.load === "quiet" || (!isExcluded && !fitsAfterOne(job, active))) break
   }
   return active.slice(running.length)
 }

@@ -7,7 +7,7 @@ import { test } from "node:test"
 import { setImmediate } from "node:timers/promises"
 import { matches } from "./changes.mjs"
 import { commandsOf } from "./execute.mjs"
-import { plan, SLOTS, schedule, slotsOf } from "./plan.mjs"
+import { nextJobs, plan, SLOTS, schedule, slotsOf } from "./plan.mjs"
 import { ALL, QUICK, STEPS } from "./steps.mjs"
 
 const DEBUG = { isRelease: false, hasBinary: false }
@@ -102,6 +102,12 @@ test("Clippy starts first, and the longest tests start when the Rust tests are c
   for (const { job, after } of starts.filter(({ job }) => ["cluster", "unit"].includes(job.name))) {
     assert.ok(after.has("compile"), job.name)
   }
+})
+
+test("short steps run beside a long one, but do not keep it from starting", () => {
+  const ready = named("unit", "import")
+  assert.deepEqual(namesOf(nextJobs(ready, named("cluster"))), ["import"])
+  assert.deepEqual(namesOf(nextJobs(ready, named("console", "editing"))), [])
 })
 
 test("a failure stops only the steps that need the failed one", async () => {
