@@ -159,7 +159,12 @@ impl Visitor for Distributor {
     }
 
     fn end(&mut self) -> Result<(), InvalidItem> {
-        ShardNo::all().for_each(|no| self.hand_over(no));
+        for no in ShardNo::all() {
+            // Each batch wakes a thread, and a short log leaves most shards without entries.
+            if self.entries[no.index()].newest > Lsn::ZERO {
+                self.hand_over(no);
+            }
+        }
         self.senders.clear();
         // The oldest one, so that the result does not depend on the speed of the threads.
         self.invalid_items.iter().min_by_key(|invalid| invalid.item).map_or(Ok(()), Err)

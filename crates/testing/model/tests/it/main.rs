@@ -45,7 +45,7 @@ fn every_injected_fault_is_detected() {
     for fault in InjectedFault::ALL.into_iter().step_by(stride()) {
         let plan = Plan { seed: 7, steps: STEPS, fault: Some(fault) };
         // Cases run side by side, and a few are enough for most faults.
-        let is_found = [16, 384].into_iter().any(|cases| !run(&plan, 0, cases, 1).0.is_empty());
+        let is_found = (0..384).step_by(8).any(|first| !run(&plan, first, 8, 1).0.is_empty());
         assert!(is_found, "{fault:?} was not found");
     }
 }

@@ -92,7 +92,9 @@ impl World {
         {
             drop(self.disk.create("cut/left").and_then(|file| file.write_at(bytes, 0)));
         }
-        let has_mark = |bytes: &[u8]| bytes.array_windows().any(|it| deleted.contains(it));
+        // No mark is ASCII, so the zeroes of a file need no lookup.
+        let is_deleted = |window: &Mark| !window.is_ascii() && deleted.contains(window);
+        let has_mark = |bytes: &[u8]| bytes.array_windows().any(is_deleted);
         if before.iter().any(|(_, bytes)| has_mark(bytes)) {
             self.sometimes("purge erased data");
         }
