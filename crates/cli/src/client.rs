@@ -61,8 +61,7 @@ impl Client {
         let agent = connections.agent(args.config()?);
         let mut server = Headwater::new(&args.url.to_string(), None)
             .with_agent(agent)
-            .strict_writes(args.strict_writes)
-            .lenient_writes(args.lenient_writes);
+            .strict_writes(args.strict_writes);
         if let Some(value) = &args.auth {
             server = server.with_header("authorization", value);
         }

@@ -97,7 +97,6 @@ class Operation:
     async def do_client(self):
         options = {"headers": self.headers, "multiplex": self.multiplex is not False}
         options["strict_writes"] = bool(self.strict_writes)
-        options["lenient_writes"] = bool(self.lenient_writes)
         if self.retry_for_ms is not None:
             options["retry_for"] = self.retry_for_ms / 1000
         if self.timeout_ms is not None:

@@ -47,13 +47,6 @@ impl AsyncHeadwater {
         self.with(|settings| settings.strict_writes = is_strict)
     }
 
-    /// Whether a write succeeds, with that warning, behind a route that looks like a catch-all.
-    /// Default: `false`.
-    #[must_use]
-    pub fn lenient_writes(self, is_lenient: bool) -> Self {
-        self.with(|settings| settings.lenient_writes = is_lenient)
-    }
-
     /// How long a single request is repeated while the server is unavailable. Default: 60 seconds.
     #[must_use]
     pub fn retry_for(self, duration: Duration) -> Self {

@@ -24,6 +24,8 @@ enum Form {
     Content,
     /// The headers of a create, an append or a close.
     Receipt,
+    /// The same for a strict `POST`, to which the server answers 200 only for a producer.
+    StrictReceipt,
     /// A new bucket. The official servers create a stream instead.
     Bucket,
     NoContent,
@@ -58,9 +60,19 @@ impl ResponseForm {
         }
     }
 
+    /// The form with strict writes. A route that has turned a `POST` into a read can pass on only
+    /// the status and the offset, which look like a receipt.
+    pub(crate) fn strict(self, method: &Method) -> Self {
+        match self.0 {
+            Form::Receipt if method == Method::POST => Self(Form::StrictReceipt),
+            _ => self,
+        }
+    }
+
     /// Whether [`ResponseForm::check`] or a probe needs the body of this response.
     pub fn needs_body<B>(self, response: &Response<B>) -> bool {
-        let is_of_write = matches!(self.0, Form::Receipt | Form::Bucket | Form::NoContent);
+        let is_of_write =
+            matches!(self.0, Form::Receipt | Form::StrictReceipt | Form::Bucket | Form::NoContent);
         self.fits_head(response.status(), response.headers())
             .is_none_or(|fits| !fits && is_of_write)
     }
@@ -83,7 +95,11 @@ impl ResponseForm {
     /// Other routes can act on an empty `POST`, or are useless without their JSON.
     pub(crate) fn has_probe(self, method: &Method) -> bool {
         match self.0 {
-            Form::Content | Form::Receipt | Form::Bucket | Form::NoContent => true,
+            Form::Content
+            | Form::Receipt
+            | Form::StrictReceipt
+            | Form::Bucket
+            | Form::NoContent => true,
             Form::Object("next_wake" | "lease_ttl_ms" | "bucket_id") => !method.is_safe(),
             _ => false,
         }
@@ -95,7 +111,12 @@ impl ResponseForm {
         match self.0 {
             Form::Any => Some(true),
             Form::Content => Some(is_content(headers)),
-            Form::Receipt => Some(is_receipt(status, headers)),
+            Form::StrictReceipt
+                if status == StatusCode::OK && !headers.contains_key("producer-seq") =>
+            {
+                Some(false)
+            }
+            Form::Receipt | Form::StrictReceipt => Some(is_receipt(status, headers)),
             Form::NoContent => Some(status == StatusCode::NO_CONTENT),
             Form::NotHtml => Some(is_content(headers) || !is_html()),
             Form::Bucket if is_receipt(status, headers) => Some(true),
@@ -126,6 +147,15 @@ impl ResponseForm {
             Form::Object(member) => Ok(members()?.contains_key(member)),
             _ => members().map(|_| true),
         }
+    }
+}
+
+/// Whether a `PUT` or `PATCH` is that of a stream, of attributes, of a subscription or of limits.
+/// A snapshot can have any body.
+pub(crate) fn validates_body(method: &Method, path: &str) -> bool {
+    match ResponseForm::of(method, path).0 {
+        Form::Receipt | Form::Object(_) => true,
+        _ => matches!(ResponseForm::of(&Method::GET, path).0, Form::Attributes),
     }
 }
 

@@ -74,7 +74,9 @@ impl Batch {
     ) -> Result<Self> {
         let (headers, mut body) = (response.headers(), response.body().as_slice());
         let mut batch = Self::empty(next_offset(headers)?, incarnation(headers));
-        batch.up_to_date = headers.contains_key("stream-up-to-date");
+        // A route can drop that header, and only the end of a stream gives no progress.
+        batch.up_to_date =
+            headers.contains_key("stream-up-to-date") || start == Some(&batch.offset);
         batch.closed = headers.contains_key("stream-closed");
         if has_times {
             for line in body.split(|&byte| byte == b'\n').filter(|line| !line.is_empty()) {

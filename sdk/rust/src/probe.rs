@@ -10,7 +10,7 @@ use std::time::Duration;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, TRANSFER_ENCODING};
 use http::{HeaderMap, Method, Response, StatusCode};
 
-use crate::response::{PROBLEM, has_protocol_header, has_type, header, retry_after};
+use crate::response::{PROBLEM, has_type, header, retry_after};
 use crate::retry::MAX_RETRY_AFTER;
 
 /// Web frameworks also call an empty body or `OK` HTML.
@@ -26,26 +26,16 @@ const MAX_RETRIES: u32 = 4;
 const WARNING: &str = "headwater: writes may be lost, because something in front of the server \
                        also answers invalid writes with a success";
 
-/// What a client does if a write succeeds, but so does an invalid one.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Strictness {
-    /// It fails.
-    Strict,
-    /// It warns if a response shows that the server is behind the route, and fails otherwise.
-    Usual,
-    /// It warns.
-    Lenient,
-}
-
 /// What a probe finds out. Each follows if the one before has left a doubt.
 #[derive(Clone, Copy)]
 pub(crate) enum Question {
     /// Does the route pass on the refusal of a request like the original one?
     PassesRefusals,
-    /// Does it turn writes into reads? The server then refuses the invalid query of a `POST`.
-    ChangesMethod,
-    /// Does it pass on the refusal of a read? A catch-all does not.
-    PassesReads,
+    /// Does it turn a `POST` into a read? The server then refuses its invalid query.
+    ChangesPost,
+    /// Does it keep a `PUT` or `PATCH`, as `fetch` does after a 301? The server then refuses its
+    /// invalid body.
+    KeepsMethod,
 }
 
 /// What follows from one attempt of a probe.
@@ -60,22 +50,29 @@ pub(crate) enum Verdict {
 pub(crate) struct Probe {
     pub(crate) question: Question,
     pub(crate) status: StatusCode,
-    is_read: bool,
+    method: Method,
+    /// Whether the server refuses the probe of [`Question::KeepsMethod`].
+    validates_body: bool,
     has_problem_type: bool,
-    has_protocol_header: bool,
-    strictness: Strictness,
+    /// Whether a doubt is an error, and not a warning.
+    is_strict: bool,
     retries: u32,
 }
 
 impl Probe {
-    pub(crate) fn new<B>(sent: &Method, success: &Response<B>, strictness: Strictness) -> Self {
+    pub(crate) fn new<B>(
+        method: &Method,
+        validates_body: bool,
+        success: &Response<B>,
+        strict_writes: bool,
+    ) -> Self {
         Self {
             question: Question::PassesRefusals,
             status: success.status(),
-            is_read: sent.is_safe(),
+            method: method.clone(),
+            validates_body,
             has_problem_type: has_type(success.headers(), PROBLEM),
-            has_protocol_header: has_protocol_header(success.headers()),
-            strictness,
+            is_strict: strict_writes || method.is_safe(),
             retries: 0,
         }
     }
@@ -94,32 +91,32 @@ impl Probe {
         // A route can hide the status of a refusal, and still pass on its content type or body.
         // The body of a read can be any content, so the probe's cannot be compared with it.
         let is_problem =
-            is_problem(answer.headers(), if self.is_read { &[] } else { answer.body() });
+            is_problem(answer.headers(), if self.method.is_safe() { &[] } else { answer.body() });
         let is_refused = status >= 400 || (is_problem && !self.has_problem_type);
         let has_other_status = (status == 204) != (self.status == StatusCode::NO_CONTENT);
-        let is_strict = self.is_read || self.strictness == Strictness::Strict;
         match self.question {
             Question::PassesRefusals if is_refused || has_other_status => Verdict::Success,
-            Question::PassesRefusals if is_strict || self.has_problem_type => Verdict::Foreign,
+            Question::PassesRefusals if self.is_strict || self.has_problem_type => Verdict::Foreign,
             // A read gets no other status.
             Question::PassesRefusals if self.status == StatusCode::OK => {
-                self.ask(Question::ChangesMethod)
+                self.ask(Question::ChangesPost)
             }
             // The route itself may not know the path of this probe.
-            Question::ChangesMethod if status == 404 && !is_problem => self.look_for_server(),
-            Question::ChangesMethod if is_refused => Verdict::Foreign,
-            Question::PassesRefusals | Question::ChangesMethod => self.look_for_server(),
-            Question::PassesReads if is_refused => warn(),
-            Question::PassesReads => Verdict::Foreign,
+            Question::ChangesPost if status == 404 && !is_problem => warn(),
+            Question::ChangesPost if is_refused => self.after_changed_post(),
+            Question::KeepsMethod if !is_refused => Verdict::Foreign,
+            // A route that hides the refusals of writes can still store them.
+            _ => warn(),
         }
     }
 
-    /// A route that hides the refusals of writes can still store them.
-    fn look_for_server(&mut self) -> Verdict {
-        if self.has_protocol_header || self.strictness == Strictness::Lenient {
-            return warn();
+    /// The first probe was a read, so the resource exists.
+    fn after_changed_post(&mut self) -> Verdict {
+        match self.method {
+            Method::POST | Method::DELETE => Verdict::Foreign,
+            _ if self.validates_body => self.ask(Question::KeepsMethod),
+            _ => warn(),
         }
-        self.ask(Question::PassesReads)
     }
 
     fn ask(&mut self, question: Question) -> Verdict {

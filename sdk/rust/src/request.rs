@@ -13,11 +13,11 @@ use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::error::{HeadwaterError, Result};
-use crate::form::ResponseForm;
+use crate::form::{ResponseForm, validates_body};
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
-use crate::probe::{self, Probe, Question, Strictness, Verdict};
+use crate::probe::{self, Probe, Question, Verdict};
 use crate::redirect::{self, Redirect, Trust};
 use crate::response::{self, Body, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
@@ -93,6 +93,10 @@ impl Request {
         body: impl Into<Bytes>,
     ) -> Self {
         Self { body: body.into(), ..self }.header("content-type", content_type)
+    }
+
+    pub(crate) fn has_body(&self) -> bool {
+        !self.body.is_empty()
     }
 
     pub(crate) fn json_body(self, value: &Value) -> Self {
@@ -244,7 +248,7 @@ impl Request {
         if !response.status().is_success() {
             return Err(self.refusal(response, token).await);
         }
-        let form = ResponseForm::of(&self.method, &self.path);
+        let form = self.form();
         let body = if form.needs_body(&response) {
             response.body_mut().buffer().await?
         } else {
@@ -262,6 +266,11 @@ impl Request {
         self.session.has_answered.store(true, Ordering::Relaxed);
         self.check_pin(&response)?;
         Ok(response)
+    }
+
+    pub(crate) fn form(&self) -> ResponseForm {
+        let form = ResponseForm::of(&self.method, &self.path);
+        if self.session.settings.strict_writes { form.strict(&self.method) } else { form }
     }
 
     async fn confirms(&self, mut probe: Probe, token: &str) -> bool {
@@ -293,15 +302,8 @@ impl Request {
         if !form.has_probe(&self.method) || is_page || is_refusal {
             return None;
         }
-        let settings = &self.session.settings;
-        let strictness = if settings.strict_writes {
-            Strictness::Strict
-        } else if settings.lenient_writes {
-            Strictness::Lenient
-        } else {
-            Strictness::Usual
-        };
-        Some(Probe::new(&self.method, success, strictness))
+        let validates_body = validates_body(&self.method, &self.path);
+        Some(Probe::new(&self.method, validates_body, success, self.session.settings.strict_writes))
     }
 
     /// The request that answers the question of `probe`.
@@ -312,8 +314,11 @@ impl Request {
                 self.emptied(Method::HEAD)
             }
             Question::PassesRefusals => self.emptied(Method::POST),
-            Question::ChangesMethod => self.invalid(Method::POST),
-            Question::PassesReads => self.invalid(Method::GET),
+            Question::ChangesPost => self.invalid(Method::POST),
+            // The `PUT` of an existing stream ignores its body, but not this header.
+            Question::KeepsMethod => {
+                self.emptied(self.method.clone()).header("stream-ttl", ",").body(JSON, "?")
+            }
         }
     }
 
@@ -362,6 +367,10 @@ impl Request {
             && !self.method.is_safe()
         {
             *code = None;
+        }
+        // A worker would take the refusal of its missing token for the end of its wake.
+        if failure.error.has_code(&["TOKEN_INVALID"]) {
+            failure.error = HeadwaterError::unauthorized("the token of the wake is missing");
         }
         failure.error.add_note(&format!("{redirect} without the credential"));
         failure

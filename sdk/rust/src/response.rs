@@ -138,6 +138,7 @@ pub(crate) fn has_placeholder(headers: &HeaderMap) -> bool {
 }
 
 pub(crate) fn next_offset(headers: &HeaderMap) -> Result<String> {
-    header(headers, "stream-next-offset")
-        .ok_or_else(|| HeadwaterError::invalid("the response has no Stream-Next-Offset"))
+    let missing = "the response has no Stream-Next-Offset: something else has answered, or a \
+                   proxy drops that header";
+    header(headers, "stream-next-offset").ok_or_else(|| HeadwaterError::invalid(missing))
 }

@@ -43,7 +43,6 @@ pub(crate) struct Settings {
     pub(crate) live_patience: Patience,
     pub(crate) multiplex: bool,
     pub(crate) strict_writes: bool,
-    pub(crate) lenient_writes: bool,
     pub(crate) producers: Arc<ProducerPool>,
 }
 
@@ -89,7 +88,6 @@ impl Session {
             live_patience: Patience::Unlimited,
             multiplex: true,
             strict_writes: false,
-            lenient_writes: false,
             producers: Arc::default(),
         })
     }

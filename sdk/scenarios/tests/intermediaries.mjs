@@ -9,12 +9,15 @@ import { filledStream, PACKAGES, PROGRAMS, WRITES } from "./writes.mjs"
 
 const { CLIENT } = process.env
 const CORS = { "access-control-allow-origin": "*" }
+const EXPOSED = { "access-control-expose-headers": "*" }
 /** A browser would apply a permanent redirect to a later proxy with the same port. */
 const UNCACHED = { ...CORS, "cache-control": "no-store" }
 const ANY_WRITE = /^(POST|PUT|PATCH|DELETE) /
 const INVALID_READ = /^GET .*offset=(,|%2C)/
 const FOREIGN = "something else has answered"
 const ANY_CAUSE = ""
+/** For responses that a route can also send after it has stored the write. */
+const STRICT = { strict_writes: true }
 
 const respond =
   (type, body) =>
@@ -29,12 +32,12 @@ const redirect =
 const moved = (status) => redirect(status, (url) => `/moved${url}`)
 const signInPage = respond("text/html", "<!doctype html><h1>Sign in</h1>")
 
-/** Each has its fault, and words of the error. */
+/** Each has its fault, words of the error, and the options of the client. */
 const IMPOSTORS = {
   "a sign-in page": [signInPage, FOREIGN],
   "a redirect to a sign-in page": [redirect(302, () => "/sign-in"), "/sign-in"],
-  "a catch-all application": [respond("application/json", '{"ok":true}'), FOREIGN],
-  "an empty 200": [respond("text/plain", ""), FOREIGN],
+  "a catch-all application": [respond("application/json", '{"ok":true}'), FOREIGN, STRICT],
+  "an empty 200": [respond("text/plain", ""), FOREIGN, STRICT],
 }
 
 /** Applies `fault` to the requests that match, and to probes. The server is also below `/moved`. */
@@ -110,14 +113,14 @@ for (const status of [301, 302, 303, 307, 308]) {
   }
 }
 
-for (const [name, [fault, cause]] of Object.entries(IMPOSTORS)) {
+for (const [name, [fault, cause, options]] of Object.entries(IMPOSTORS)) {
   scenarios[`${name} fails each read and each write`] = async (context) => {
     const call = await context.client()
     intercept(context.proxy, ANY_READ, fault)
     for (const [op, members] of await prepareReads(context)) {
       await assert.rejects(call(op, members), new RegExp(cause), op)
     }
-    await tryEachWrite(context, call, { fault, cause })
+    await tryEachWrite(context, options ? await context.client(options) : call, { fault, cause })
   }
 }
 
@@ -143,9 +146,7 @@ const withOwnJson = rewriting((headers) => ({
 const busy =
   (status) =>
   ({ response }) =>
-    response
-      .writeHead(status, { ...CORS, "access-control-expose-headers": "*", "retry-after": 0 })
-      .end()
+    response.writeHead(status, { ...CORS, ...EXPOSED, "retry-after": 0 }).end()
 
 /** A route that passes on the server's headers, but turns each refusal into `status`. */
 const refusingWith =
@@ -175,11 +176,28 @@ const hidingAll = afterServer(respond("application/json", '{"ok":true}'))
 /** A route whose HTTP client follows a redirect of the server with a GET, as that of Go does. */
 async function asRead({ response, forward }) {
   const upstream = await forward(undefined, "GET")
-  const headers = { ...upstream.headers, "access-control-expose-headers": "*" }
+  const headers = { ...upstream.headers, ...EXPOSED }
   delete headers["content-security-policy"]
   delete headers["stream-up-to-date"]
   response.writeHead(upstream.statusCode, headers).end(await buffer(upstream))
 }
+
+/** A route with its own response, whose `fetch` follows a 301 of the server. */
+async function withPostAsRead({ response, forward }) {
+  const method = response.req.method.replace("POST", "GET")
+  const { statusCode } = (await forward(undefined, method)).resume()
+  const headers = { ...CORS, "content-type": "application/json" }
+  response.writeHead(statusCode < 300 ? 200 : statusCode, headers).end("{}")
+}
+
+/** A route that passes on only the status and the offset, and sends each request with `method`. */
+const withOnlyOffset =
+  (method) =>
+  async ({ response, forward }) => {
+    const { statusCode, headers } = (await forward(undefined, method)).resume()
+    const offset = { "stream-next-offset": headers["stream-next-offset"] ?? [] }
+    response.writeHead(statusCode, { ...CORS, ...EXPOSED, ...offset }).end()
+  }
 
 /** Each of these writes succeeds after `setUp`, and is stored. */
 async function storesEach(context, call, names, setUp) {
@@ -223,7 +241,7 @@ if (PROGRAMS.includes(CLIENT)) {
   }
 
   scenarios["behind a gateway that passes on only bodies, a refusal fails"] = async (context) => {
-    const call = await context.client({ strict_writes: true })
+    const call = await context.client(STRICT)
     const setUp = () => intercept(context.proxy, ANY_WRITE, passingBodies)
     await storesEach(context, call, withoutResult, setUp)
     await assert.rejects(call("close", { path: `/${context.bucket}/missing` }))
@@ -245,24 +263,41 @@ if (PROGRAMS.includes(CLIENT)) {
     await (await client())("create", stream)
   }
 
-  scenarios["lenient writes work behind a route that looks like a catch-all"] = async (context) => {
-    const call = await context.client({ lenient_writes: true })
-    await storesEach(context, call, withoutResult, () =>
-      intercept(context.proxy, ANY_WRITE, hidingAll),
-    )
+  scenarios["writes work behind a route that looks like a catch-all"] = async (context) => {
+    const names = CLIENT === "cli" ? [...withoutResult, "append", "writer"] : withoutResult
+    const setUp = () => intercept(context.proxy, /./, hidingAll)
+    await storesEach(context, await context.client(), names, setUp)
+  }
+
+  scenarios["only a POST fails if a route turns that into a read"] = async (context) => {
+    const call = await context.client()
+    const setUp = () => intercept(context.proxy, ANY_WRITE, withPostAsRead)
+    const names = ["new stream", "attributes", "snapshot", "rule", "new bucket", "pause"]
+    await storesEach(context, call, [...names, "deletion of a stream"], setUp)
     const { run } = await WRITES.close.prepare(context)
-    intercept(context.proxy, ANY_WRITE, signInPage)
     await assert.rejects(run(call), new RegExp(FOREIGN))
+  }
+
+  scenarios["strict writes tell the offset of a read from a receipt"] = async (context) => {
+    const call = await context.client(STRICT)
+    const names = ["append", "close"]
+    await storesEach(context, call, names, () =>
+      intercept(context.proxy, /^POST /, withOnlyOffset()),
+    )
+    intercept(context.proxy, /^POST /, withOnlyOffset("GET"))
+    for (const name of names) {
+      const { run } = await WRITES[name].prepare(context)
+      await assert.rejects(run(call), new RegExp(FOREIGN), name)
+    }
   }
 
   scenarios["strict writes fail behind a catch-all that passes on reads"] = async (context) => {
     const [fault, cause] = IMPOSTORS["a catch-all application"]
-    const call = await context.client({ strict_writes: true })
-    await tryEachWrite(context, call, { fault, cause, ofInvalidRead: pass })
+    await tryEachWrite(context, await context.client(STRICT), { fault, cause, ofInvalidRead: pass })
   }
 
-  scenarios["a proxy's fixed 200 without a date confirms no write"] = async (context) => {
-    const call = await context.client()
+  scenarios["a proxy's fixed 200 without a date confirms no strict write"] = async (context) => {
+    const call = await context.client(STRICT)
     const { run } = await WRITES.close.prepare(context)
     intercept(context.proxy, ANY_WRITE, ({ response }) => {
       response.sendDate = false
@@ -271,8 +306,8 @@ if (PROGRAMS.includes(CLIENT)) {
     await assert.rejects(run(call), new RegExp(FOREIGN))
   }
 
-  scenarios["a catch-all with 204 for all but GET confirms no write"] = async (context) => {
-    const call = await context.client()
+  scenarios["a catch-all with 204 for all but GET confirms no strict write"] = async (context) => {
+    const call = await context.client(STRICT)
     const { run } = await WRITES.close.prepare(context)
     const empty = ({ response }) => response.writeHead(204, CORS).end()
     intercept(context.proxy, /./, empty, respond("application/json", "{}"))
@@ -282,7 +317,7 @@ if (PROGRAMS.includes(CLIENT)) {
   scenarios["a route that turns a write into a read confirms no write"] = async (context) => {
     // A read of a subscription or of limits looks like their change.
     const except = ["pause", "conflicting subscription", "limits"]
-    const call = await context.client({ lenient_writes: true })
+    const call = await context.client()
     await tryEachWrite(context, call, { fault: asRead, cause: ANY_CAUSE, except })
   }
 
@@ -367,8 +402,15 @@ scenarios["a loop of redirects ends a write"] = async ({ client, proxy, stream }
 }
 
 if (PACKAGES.includes(CLIENT)) {
-  scenarios["a bare 201 confirms no write to a stream"] = async ({ client, proxy, stream }) => {
-    const call = await client()
+  scenarios["an append to a catch-all also fails without strict writes"] = async (context) => {
+    const [fault, cause] = IMPOSTORS["a catch-all application"]
+    const appends = ["append", "writer", "batch", "concurrent appends", "update"]
+    const except = Object.keys(WRITES).filter((name) => !appends.includes(name))
+    await tryEachWrite(context, await context.client(), { fault, cause, except })
+  }
+
+  scenarios["a bare 201 confirms no strict write"] = async ({ client, proxy, stream }) => {
+    const call = await client(STRICT)
     intercept(proxy, ANY_WRITE, ({ response }) => response.writeHead(201, CORS).end())
     for (const op of ["create", "close"]) {
       await assert.rejects(call(op, { path: await stream() }), new RegExp(FOREIGN), op)
@@ -379,12 +421,16 @@ if (PACKAGES.includes(CLIENT)) {
     const { bucket, proxy } = context
     const call = await context.client()
     const { token } = await context.key(`${bucket}/own-*:read`)
+    const strict = await context.client(STRICT)
     const withNarrowKey = await context.client({ token })
     for (const fault of [signInPage, respond("application/json", "{}")]) {
       intercept(proxy, /^\w+ \/[^/]*(\/streams\b.*)?$/, fault)
       await call("create_bucket", { bucket })
       await withNarrowKey("create_bucket", { bucket })
-      await assert.rejects(call("create_bucket", { bucket: `${bucket}-new` }), new RegExp(FOREIGN))
+      await strict("create_bucket", { bucket })
+      const failing = fault === signInPage ? call : strict
+      const created = failing("create_bucket", { bucket: `${bucket}-new` })
+      await assert.rejects(created, new RegExp(FOREIGN))
     }
   }
 
@@ -398,6 +444,20 @@ if (PACKAGES.includes(CLIENT)) {
     assert.equal(`${await other.matching(/^POST/)[0].body}`, "[1]")
     const seen = other.requests.map(({ line, headers }) => [line, headers])
     assert.ok(!JSON.stringify(seen).includes(ROOT_KEY))
+  }
+
+  scenarios["a worker reports a redirect that drops the token of its wake"] = async (context) => {
+    const toServer = redirect(307, (url) => context.server.url + url)
+    const { run } = await WRITES.acknowledgement.prepare(context)
+    intercept(context.proxy, /\/ack\b/, toServer)
+    await assert.rejects(run(await context.client()), /token of the wake is missing.*redirected to/)
+  }
+
+  scenarios["a read ends if a route drops Stream-Up-To-Date"] = async (context) => {
+    const { path } = await filledStream(context)
+    intercept(context.proxy, /^GET /, asRead)
+    const { messages } = await (await context.client())("read", { path })
+    assert.deepEqual(messages, [0])
   }
 
   scenarios["a link is signed through a 307, and not by a catch-all"] = async (context) => {

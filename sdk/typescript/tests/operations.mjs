@@ -31,8 +31,7 @@ function connect({ client, url, token, token_url, headers, multiplex, ...rest })
     return response.text()
   }
   const { retry_for_ms: retryForMs, timeout_ms: timeoutMs, strict_writes: strictWrites } = rest
-  const lenientWrites = rest.lenient_writes
-  const options = { retryForMs, timeoutMs, headers, multiplex, strictWrites, lenientWrites }
+  const options = { retryForMs, timeoutMs, headers, multiplex, strictWrites }
   clients.set(client, new Headwater(url, token_url ? renew : token, options))
 }
 

@@ -46,12 +46,14 @@ impl<'a> Call<'a> {
     pub(super) fn new(client: &'a Client, method: Method, path: &str, what: &dyn Display) -> Self {
         let place = if client.is_source { " at the source" } else { "" };
         let what = printable(&format!("cannot {what}{place}"));
+        let is_write = !method.is_safe();
+        let request = client.server.raw(method, path);
         Self {
             client,
-            form: ResponseForm::of(&method, path),
-            is_write: !method.is_safe(),
-            asks_for_snapshot: method.is_safe() && path.ends_with("/snapshot"),
-            request: client.server.raw(method, path),
+            form: request.form(),
+            is_write,
+            asks_for_snapshot: !is_write && path.ends_with("/snapshot"),
+            request,
             what,
             subject: Subject::default(),
             pin: None,

@@ -50,10 +50,6 @@ pub(crate) struct ServerArgs {
     /// Fail instead of warning if a proxy also answers invalid writes with a success.
     #[arg(long, env = "STREAM_STRICT_WRITES", value_parser = FalseyValueParser::new())]
     pub(super) strict_writes: bool,
-
-    /// Warn instead of failing if a proxy answers all requests alike, as a catch-all does.
-    #[arg(long, env = "STREAM_LENIENT_WRITES", value_parser = FalseyValueParser::new())]
-    pub(super) lenient_writes: bool,
 }
 
 /// The last arguments of a client command that prints one result.

@@ -6,6 +6,7 @@ mod retry;
 use std::borrow::Cow;
 use std::fs::File;
 
+use headwater_client::ResponseForm;
 use http::{Method, StatusCode};
 use serde_json::Value;
 
@@ -127,11 +128,9 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     }
     let client = Client::new(&args.server)?;
     let what = format!("append to {}", args.stream);
-    let content_type = if let Some(content_type) = &args.content_type {
-        content_type.clone()
-    } else {
-        let head = client.head(&args.stream, None, &args.pin, &what)?;
-        head.promised("content-type")?.to_owned()
+    let content_type = match &args.content_type {
+        Some(content_type) => content_type.clone(),
+        None => content_type_of_stream(&client, args, &what)?,
     };
     let mut appender = Appender {
         client,
@@ -199,6 +198,18 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         appender.close()?;
     }
     appender.finish()
+}
+
+fn content_type_of_stream(client: &Client, args: &Args, what: &str) -> Result<String, Failure> {
+    let head = match client.head(&args.stream, None, &args.pin, what) {
+        // A route that hides all responses can still store the append, which has its own check.
+        Err(failure) if failure.is_foreign() => {
+            let call = client.stream_call(Method::HEAD, &args.stream, None, what);
+            call.expecting(ResponseForm::UNKNOWN).send().or(Err(failure))?
+        }
+        head => head?,
+    };
+    head.promised("content-type").map(str::to_owned)
 }
 
 /// Whether `failure` is about a limit of one append, and no line of `data` exceeds that.

@@ -81,9 +81,15 @@ fn catch_all(content_type: &str, body: &str) -> String {
 
 #[test]
 fn no_command_takes_a_catch_all_for_the_server() {
-    for url in [catch_all("text/html", "Sign in"), catch_all("application/json", r#"{"id":1}"#)] {
-        for command in WRITES.iter().chain(&READS) {
-            let ran = run_at(&url, command);
+    let page = catch_all("text/html", "Sign in");
+    let api = catch_all("application/json", r#"{"id":1}"#);
+    for (url, flag_of_writes) in [(page, ""), (api, " --strict-writes")] {
+        let writes = WRITES.iter().chain(&["append demo/a 1"]);
+        // `bench` has no such flag.
+        let flag = |write: &str| if write.starts_with("bench") { "" } else { flag_of_writes };
+        let writes = writes.map(|write| format!("{write}{}", flag(write)));
+        for command in writes.chain(READS.map(str::to_owned)) {
+            let ran = run_at(&url, &command);
             assert!(ran.stderr.contains(FOREIGN), "{command}: {ran:?}");
             ran.fails_with(1);
         }
@@ -259,18 +265,21 @@ fn a_purge_fails_behind_a_route_that_turns_it_into_a_read() {
 }
 
 #[test]
-fn a_catch_all_only_causes_a_warning_with_lenient_writes() {
-    let url = listen(|_| answer("200 OK", "Content-Type: application/json\r\n", "{}").into());
-    assert!(run_at(&url, "close demo/a").fails_with(1).contains(FOREIGN));
-    let ran = run_at(&url, "--lenient-writes close demo/a");
-    assert!(ran.code == Some(0) && ran.stderr.contains("writes may be lost"), "{ran:?}");
+fn no_write_to_a_catch_all_succeeds_without_a_warning() {
+    let url = catch_all("application/json", "{}");
+    for command in WRITES {
+        let ran = run_at(&url, command);
+        let expected = if ran.code == Some(0) { "writes may be lost" } else { FOREIGN };
+        assert!(ran.stderr.contains(expected), "{command}: {ran:?}");
+    }
 }
 
 #[test]
-fn a_bare_201_confirms_no_write_to_a_stream() {
+fn a_bare_201_confirms_no_strict_write_to_a_stream() {
     let url = listen(|_| answer("201 Created", "", "").into());
     for command in [WRITES[0], "close demo/a", "create demo/a", "fork demo/a demo/b"] {
-        assert!(run_at(&url, command).fails_with(1).contains(FOREIGN), "{command}");
+        let ran = run_at(&url, &format!("{command} --strict-writes"));
+        assert!(ran.fails_with(1).contains(FOREIGN), "{command}");
     }
 }
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._address import Address
-from ._errors import HeadwaterError, refusal
+from ._errors import refusal, without_offset
 from ._http import Request
 from ._messages import JSON, join_frames, json_array, media_type
 from ._pin import INCARNATION, Pin
@@ -72,7 +72,7 @@ class Append:
             request = Request("POST", self.address.path, query, headers, body, bearer)
             response = await session.send(request, self.pin)
             if (offset := response.headers.get("Stream-Next-Offset")) is None:
-                raise HeadwaterError("the answer has no Stream-Next-Offset", response.status)
+                raise without_offset(response.status)
             next_record = response.headers.get("Stream-Record-Next")
             self.next_record = int(next_record) if next_record else None
             return Appended(offset, response.status == 204, response.headers.get(INCARNATION))

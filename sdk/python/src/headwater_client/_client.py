@@ -41,7 +41,6 @@ class AsyncHeadwater:
     An attempt fails after `timeout` seconds of silence. `headers` are added to each request.
     Without `multiplex`, each reader and each append has its own request.
     With `strict_writes`, writes fail behind a route that also answers invalid ones with a success.
-    With `lenient_writes`, they only warn behind a route that answers all requests alike.
     `http` is the application's HTTP client, which `close` leaves open.
     """
 
@@ -56,7 +55,6 @@ class AsyncHeadwater:
         headers: Mapping[str, str] | None = None,
         multiplex: bool = True,
         strict_writes: bool = False,
-        lenient_writes: bool = False,
         cache_token: bool = True,
         http: "aiohttp.ClientSession | httpx.AsyncClient | None" = None,
     ) -> None:
@@ -87,7 +85,6 @@ class AsyncHeadwater:
             headers=headers,
             multiplex=multiplex,
             strict_writes=strict_writes,
-            lenient_writes=lenient_writes,
         )
 
     @classmethod

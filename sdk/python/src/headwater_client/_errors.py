@@ -54,6 +54,11 @@ def foreign(content_type: str, status: int) -> HeadwaterError:
     return HeadwaterError(f"something else has answered, with {body}: check the URL", status)
 
 
+def without_offset(status: int) -> HeadwaterError:
+    cause = "something else has answered, or a proxy drops that header"
+    return HeadwaterError(f"the answer has no Stream-Next-Offset: {cause}", status)
+
+
 def replaced() -> HeadwaterError:
     return HeadwaterError("another stream has this name now", 409, "STREAM_REPLACED")
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ._address import Address
-from ._errors import HeadwaterError, history_lost, incomplete
+from ._errors import HeadwaterError, history_lost, incomplete, without_offset
 from ._follower import Follower
 from ._http import Request, Response, next_offset
 from ._messages import FRAMES, FrameParser, decode, json_array
@@ -107,7 +107,7 @@ class Reader:
         response = await self._session.send(request, self._pin)
         headers, offset = response.headers, start.get("offset", "")
         if (end := headers.get("Stream-Next-Offset")) is None:
-            raise HeadwaterError("the answer has no Stream-Next-Offset", response.status)
+            raise without_offset(response.status)
         messages: list[Any] = []
         times: list[int | None] | None = [] if self._times else None
         if response.status == 200 and self._times:
@@ -117,7 +117,9 @@ class Reader:
         wanted = self._position.get("offset", "")
         gap = gap_before(wanted, headers, self._skip_gaps) if offset == OLDEST else None
         self._cursor = headers.get("Stream-Cursor")
-        up_to_date, closed = "Stream-Up-To-Date" in headers, "Stream-Closed" in headers
+        # A route can drop that header, and only the end of a stream gives no progress.
+        up_to_date = "Stream-Up-To-Date" in headers or end == offset
+        closed = "Stream-Closed" in headers
         return Batch(messages, end, up_to_date, closed, headers.get(INCARNATION), gap, times)
 
 

@@ -11,7 +11,7 @@ from urllib.parse import urlencode
 from ._credentials import Credentials
 from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
-from ._http.forms import foreign_error, has_form, has_probe
+from ._http.forms import foreign_error, has_form, has_probe, validates_body
 from ._http.probe import is_rewritten
 from ._http.redirects import Redirects
 from ._messages import JSON
@@ -62,7 +62,6 @@ class Session:
         headers: Mapping[str, str] | None,
         multiplex: bool,
         strict_writes: bool = False,
-        lenient_writes: bool = False,
     ) -> None:
         if not url.startswith(("http://", "https://")):
             raise ValueError("the URL must begin with http:// or https://")
@@ -84,7 +83,6 @@ class Session:
         self._headers = {name.title(): value for name, value in (headers or {}).items()}
         self._follow_for = follow_for
         self._strict_writes = strict_writes
-        self._lenient_writes = lenient_writes
         self._new_transport = new_transport
         self._has_answered = False
         self._states: dict[asyncio.AbstractEventLoop, LoopState] = {}
@@ -208,7 +206,7 @@ class Session:
             response = await state.scheduler.run(redirects.send())
             self.writes += request.method not in ("GET", "HEAD")
             self._require_success(request, response, token_number)
-            if not has_form(request, response):
+            if not has_form(request, response, is_strict=self._strict_writes):
                 await self._require_rewritten(request, prepared, response)
         self._has_answered = True
         if pin:
@@ -290,8 +288,8 @@ class Session:
             sent,
             answer,
             path=request.path,
+            validates_body=validates_body(request),
             is_strict=self._strict_writes,
-            is_lenient=self._lenient_writes,
         )
         if not await self.scheduler.run(probing):
             raise foreign_error(answer)

@@ -67,13 +67,6 @@ impl Headwater {
         self.map(|inner| inner.strict_writes(is_strict))
     }
 
-    /// Whether a write succeeds, with that warning, behind a route that looks like a catch-all.
-    /// Default: `false`.
-    #[must_use]
-    pub fn lenient_writes(self, is_lenient: bool) -> Self {
-        self.map(|inner| inner.lenient_writes(is_lenient))
-    }
-
     /// How long a request is repeated while the server is unavailable. Default: 60 seconds.
     ///
     /// It also limits `follow` and `changes`, unless [`Headwater::retry_live_for`] is called.

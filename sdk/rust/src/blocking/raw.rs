@@ -65,6 +65,11 @@ impl RawRequest {
         Ok(Some(Self { inner, agent: self.agent.clone() }))
     }
 
+    /// The form of a success, with the settings of the client.
+    pub fn form(&self) -> ResponseForm {
+        self.inner.form()
+    }
+
     /// Whether a success that lacks its `form` is the server's, which a proxy has rewritten. To
     /// find out, it can send requests that change nothing, and repeat them while a gateway is busy.
     pub fn is_rewritten<B>(&self, form: ResponseForm, success: &Response<B>, body: &[u8]) -> bool {
@@ -81,7 +86,12 @@ impl RawRequest {
     }
 
     fn send_probe(&self) -> io::Result<Response<Vec<u8>>> {
-        let (head, body) = self.send()?.into_parts();
+        let response = if self.inner.has_body() {
+            self.exchange(|request| request.map(Vec::from))
+        } else {
+            self.send()
+        };
+        let (head, body) = response?.into_parts();
         let mut start = Vec::new();
         body.into_reader().take(probe::BODY_BYTES as u64).read_to_end(&mut start)?;
         Ok(Response::from_parts(head, start))

@@ -31,7 +31,6 @@ pub(crate) fn client(call: &Call) -> AsyncHeadwater {
         .fold(client, AsyncHeadwater::with_timeout);
     client = call.multiplex.into_iter().fold(client, AsyncHeadwater::multiplex);
     client = call.strict_writes.into_iter().fold(client, AsyncHeadwater::strict_writes);
-    client = call.lenient_writes.into_iter().fold(client, AsyncHeadwater::lenient_writes);
     call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
 }
 

@@ -23,7 +23,6 @@ pub(crate) fn client(call: &Call) -> Headwater {
         .fold(client, Headwater::with_timeout);
     client = call.multiplex.into_iter().fold(client, Headwater::multiplex);
     client = call.strict_writes.into_iter().fold(client, Headwater::strict_writes);
-    client = call.lenient_writes.into_iter().fold(client, Headwater::lenient_writes);
     call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
 }
 

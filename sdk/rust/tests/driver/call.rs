@@ -29,7 +29,6 @@ pub(crate) struct Call {
     pub(crate) headers: HashMap<String, String>,
     pub(crate) multiplex: Option<bool>,
     pub(crate) strict_writes: Option<bool>,
-    pub(crate) lenient_writes: Option<bool>,
     pub(crate) path: String,
     pub(crate) attrs: Option<Value>,
     pub(crate) if_missing: bool,

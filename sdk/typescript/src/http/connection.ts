@@ -31,8 +31,6 @@ export interface ClientOptions {
   multiplex?: boolean
   /** Fails writes, instead of warning, behind a route that answers invalid ones with a success. */
   strictWrites?: boolean
-  /** Warns, instead of failing writes, behind a route that answers all requests alike. */
-  lenientWrites?: boolean
   /** Called with each failure that is retried. */
   onRetry?: (error: unknown) => void
 }
@@ -162,7 +160,7 @@ export class Connection {
     if (token?.startsWith(LINK_PREFIX)) query.token = token
     else if (token) headers.set("authorization", `Bearer ${token}`)
     const url = new URL(`${this.url}${path}?${new URLSearchParams(query)}`)
-    const { fetch = globalThis.fetch, strictWrites, lenientWrites } = this.#options
+    const { fetch = globalThis.fetch, strictWrites } = this.#options
     const onBody = (isStreamed: boolean) => {
       this.hasStreamingFetch = isStreamed
     }
@@ -170,7 +168,7 @@ export class Connection {
     const route = routeOf(method ?? "GET", path)
     const { form = formOf(route) } = request
     const { timeoutMs } = this
-    const checks = { route, form, pin, strictWrites, lenientWrites }
+    const checks = { route, form, pin, strictWrites }
     const options = { ...checks, fetch, timeoutMs, firstChunkMs, onBody, openRequests }
     return {
       ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),

@@ -5,7 +5,7 @@ import { ForeignResponse, refusal, Timeout, unreachable } from "../errors.js"
 import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
 import { childController, onAbort, unlessAborted } from "../signals.js"
-import { type Form, headFits, isAnsweredLikeGet } from "./forms.js"
+import { canBeOfRead, type Form, headFits, isAnsweredLikeGet } from "./forms.js"
 import { isRewritten } from "./probe.js"
 import { type Fetch, type Init, Redirects } from "./redirects.js"
 
@@ -36,7 +36,6 @@ interface ExchangeOptions {
   timeoutMs: number
   firstChunkMs?: number
   strictWrites?: boolean
-  lenientWrites?: boolean
   pin?: Pin
   /** Called if the response shows whether `fetch` streams bodies. */
   onBody: (isStreamed: boolean) => void
@@ -118,6 +117,10 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     // The end of the body aborts `controller`.
     const sent = { ...options, url, init: { ...uncached, signal: init.signal } }
     const isConfirmed = () => isRewritten(response, () => keepBody(incoming), sent)
+    if (options.strictWrites && canBeOfRead(options.route, response)) {
+      if (await isConfirmed()) return incoming
+      throw new ForeignResponse("is a 200, like that to a read")
+    }
     return await requireForm(options.form, incoming, isConfirmed)
   } catch (error) {
     controller.abort()

@@ -79,6 +79,12 @@ export function isAnsweredLikeGet(route: string): boolean {
   return /^(PUT|PATCH) (subscription$|\/-\/limits\/)|^POST \/-\/(split|purge)$/.test(route)
 }
 
+/** The server answers a POST with 200 only for a producer. A read has an offset too. */
+export function canBeOfRead(route: string, { status, headers }: Response): boolean {
+  const hasOnlyOffset = headers.has(STREAM_OFFSET_HEADER) && !headers.has("producer-seq")
+  return route === "POST stream" && status === 200 && hasOnlyOffset
+}
+
 /** Whether a success has the form, as far as its status and headers show. */
 export function headFits(
   form: Form,

@@ -4,6 +4,7 @@
  */
 
 import { STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "@durable-streams/client"
+import { utf8 } from "../codec.js"
 import { childController, sleep, unlessAborted } from "../signals.js"
 import type { Form } from "./forms.js"
 import { type Fetch, type Init, Redirects } from "./redirects.js"
@@ -21,6 +22,10 @@ const MAX_RETRIES = 4
 const HEADER_OF_WRITE = /^(content|if|stream|producer)-/
 /** The JSON of acknowledgements, subscriptions, buckets and limits, which few callers need. */
 const OPTIONAL_RESULTS = ["next_wake", "lease_ttl_ms", "bucket_id"]
+/** The server refuses a probe with the method of these writes. A snapshot can have any body. */
+const VALIDATES_BODY = /^(PUT|PATCH) (stream$|stream\/attrs$|subscription$|\/-\/limits\/)/
+/** The PUT of an existing stream ignores its body, but not its TTL. */
+const INVALID_HEADERS = { "content-type": "application/json", "stream-ttl": "," }
 const WARNING =
   "headwater: writes may be lost, because something in front of the server also answers invalid " +
   "writes with a success"
@@ -35,7 +40,6 @@ export interface Sent {
   form: Form
   timeoutMs: number
   strictWrites?: boolean
-  lenientWrites?: boolean
 }
 
 interface Answer {
@@ -65,33 +69,27 @@ export async function isRewritten(
   if (isEmpty !== (answer.status === 204)) return true
   if (isRead || hasProblemType || sent.strictWrites) return false
   // A read gets no other status.
-  if (response.status === 200 && !(await keepsMethod(sent))) return false
+  if (response.status === 200 && !(await keepsMethod(sent, response.redirected))) return false
   // A route that hides the refusals of writes can still store them.
-  if (!sent.lenientWrites && !(await showsServer(response, sent))) return false
   if (!hasWarned) console.warn(WARNING)
   hasWarned = true
   return true
 }
 
-/** If a route or a browser turns writes into reads, the server refuses the query of this one. */
-async function keepsMethod(sent: Sent): Promise<boolean> {
-  const answer = await ask("POST", invalid(sent), sent)
-  if (!answer || answer.isProblem) return false
-  // The route itself may not know the path of this probe.
-  return answer.status < 400 || answer.status === 404
+/** A route or a browser that follows a redirect can have turned the write into a read. */
+async function keepsMethod(sent: Sent, isRedirected: boolean): Promise<boolean> {
+  const post = await ask("POST", invalid(sent), sent)
+  if (!post) return false
+  // The server refuses that query only in a read. The route itself may not know that path.
+  if (!isRefused(post) || (post.status === 404 && !post.isProblem)) return true
+  // After a 301, `fetch` changes only a POST. The first probe was a read, so the resource exists.
+  const [method = ""] = sent.route.split(" ")
+  if (!VALIDATES_BODY.test(sent.route)) return method === "PUT" && !isRedirected
+  const answer = await ask(method, sent.url, sent)
+  return answer !== undefined && isRefused(answer)
 }
 
-/** A catch-all sends no header of the protocol, and refuses no read. */
-async function showsServer({ headers, redirected }: Response, sent: Sent): Promise<boolean> {
-  let hasProtocolHeader = false
-  headers.forEach((_, name) => {
-    hasProtocolHeader ||= /^(stream|producer)-/.test(name)
-  })
-  // A redirect can have dropped the query, and so have hidden that the write became a read.
-  if (hasProtocolHeader && !redirected) return true
-  const answer = await ask("GET", invalid(sent), sent)
-  return answer !== undefined && (answer.status >= 400 || answer.isProblem)
-}
+const isRefused = ({ status, isProblem }: Answer) => status >= 400 || isProblem
 
 /** The receipt of a stream can have the content type of refusals, but has no body. */
 function isHiddenRefusal(response: Response, body: Uint8Array): boolean {
@@ -155,13 +153,14 @@ async function ask(method: string, url: URL, sent: Sent): Promise<Answer | undef
 }
 
 async function probe(method: string, url: URL, { fetch, init, timeoutMs }: Sent) {
-  const headers = new Headers()
+  const hasBody = method === "PUT" || method === "PATCH"
+  const headers = new Headers(hasBody ? INVALID_HEADERS : {})
   new Headers(init.headers).forEach((value, name) => {
     if (!HEADER_OF_WRITE.test(name)) headers.set(name, value)
   })
   const controller = childController(init.signal)
   const { signal } = controller
-  const request = { ...init, method, headers, signal, body: undefined }
+  const request = { ...init, method, headers, signal, body: hasBody ? utf8("?") : undefined }
   const timer = setTimeout(() => controller.abort(), timeoutMs)
   try {
     const answer = await unlessAborted(new Redirects(fetch, url, request).send(), signal)

@@ -57,10 +57,14 @@ export class Redirects {
     if (!isKept) throw new Error("the write may have arrived as a GET")
   }
 
-  /** Throws for a refusal that only a GET can get. */
+  /** Throws for a refusal that only a GET can get, or a request that has lost its token. */
   requireOwnRefusal({ status }: Response, code?: string): void {
     if (!this.#target || this.#method !== "POST") return
     if (status === 405 || code === "OFFSET_TRIMMED") throw answerToGet()
+    // A worker would take this code for the end of its wake.
+    if (code === "TOKEN_INVALID" && !this.#target.startsWith(`${this.#url.origin}/`)) {
+      throw new HeadwaterError(status, "UNAUTHORIZED", "the token of the wake is missing")
+    }
   }
 
   /** Adds the target to the message of a failure. */

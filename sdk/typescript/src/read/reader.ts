@@ -163,7 +163,8 @@ async function* pages<T>(
     const position = { offset: nextOffset(headers), incarnation: incarnationOf(headers) }
     const closed = headers.has(STREAM_CLOSED_HEADER)
     const gap = query.offset === "oldest" ? gapBetween(wanted, retainedOffset(headers)) : undefined
-    upToDate = headers.has(STREAM_UP_TO_DATE_HEADER)
+    // A route can drop that header, and only the end of a stream gives no progress.
+    upToDate = headers.has(STREAM_UP_TO_DATE_HEADER) || position.offset === query.offset
     query = { offset: position.offset, cursor: headers.get(STREAM_CURSOR_HEADER) }
     yield { ...content, ...position, upToDate, closed, ...(gap && { gap }) }
     if (closed) return

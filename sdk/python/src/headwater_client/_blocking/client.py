@@ -51,7 +51,6 @@ class Headwater:
         headers: Mapping[str, str] | None = None,
         multiplex: bool = True,
         strict_writes: bool = False,
-        lenient_writes: bool = False,
         cache_token: bool = False,
         http: httpx.Client | None = None,
     ) -> None:
@@ -73,7 +72,6 @@ class Headwater:
             headers=headers,
             multiplex=multiplex,
             strict_writes=strict_writes,
-            lenient_writes=lenient_writes,
         )
         self._client = AsyncHeadwater._of(session)
         # The first request can come while the program exits, when no thread can start.

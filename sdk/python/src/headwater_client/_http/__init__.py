@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from http.client import responses
 from typing import Any, NamedTuple, Protocol
 
-from .._errors import HeadwaterError, incomplete, refusal, replaced
+from .._errors import HeadwaterError, incomplete, refusal, replaced, without_offset
 from .._messages import JSON, media_type, to_json
 
 PROBLEM = "application/problem+json"
@@ -112,5 +112,5 @@ def error_of(method: str, response: Response) -> HeadwaterError:
 def next_offset(headers: Mapping[str, str]) -> str:
     """That of a success. A proxy can have dropped it."""
     if (offset := headers.get("Stream-Next-Offset")) is None:
-        raise HeadwaterError("the answer has no Stream-Next-Offset", 200)
+        raise without_offset(200)
     return offset

@@ -13,14 +13,18 @@ Form = Callable[[Response], bool]
 OPTIONAL_RESULT = re.compile(
     r"(PUT|PATCH) (bucket$|subscription$|/-/limits/)|POST subscription/(ack|callback)$"
 )
+VALIDATES_BODY = re.compile(r"(PUT|PATCH) (stream$|stream/attrs$|subscription$|/-/limits/)")
 
 
-def has_form(request: Request, response: Response) -> bool:
+def has_form(request: Request, response: Response, *, is_strict: bool = False) -> bool:
     """Whether a success is as the server sends it. Content is judged without its body."""
     route = _route_of(request)
     if request.is_raw and route == "POST stream" and _is_json(response):
         # The caller gets the JSON, and judges it.
         return True
+    if is_strict and route == "POST stream" and response.status == 200:
+        # The server sends that status only for a producer. A read has an offset too.
+        return _is_receipt(response) and "Producer-Seq" in response.headers
     return any(fits(response) for fits in _forms_of(route))
 
 
@@ -29,6 +33,11 @@ def has_probe(request: Request) -> bool:
     route = _route_of(request)
     has_no_json = {_is_content, _is_receipt, _is_no_content}.issuperset(_forms_of(route))
     return has_no_json or OPTIONAL_RESULT.match(route) is not None
+
+
+def validates_body(request: Request) -> bool:
+    """Whether the server refuses a probe with this method. A snapshot can have any body."""
+    return VALIDATES_BODY.match(_route_of(request)) is not None
 
 
 def foreign_error(response: Response) -> HeadwaterError:

@@ -28,6 +28,8 @@ INCONCLUSIVE = (408, 429, 503, 504)
 MAX_RETRIES = 4
 HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
 INVALID_QUERY = {"offset": ",", "incarnation": ",", "bytes": ","}
+# The PUT of an existing stream ignores its body, but not its TTL.
+INVALID_HEADERS = {"Content-Type": "application/json", "Stream-TTL": ","}
 ROUTES_WITHOUT_QUERY = ("/-/", "/v1/stream/__ds/")
 
 
@@ -37,8 +39,8 @@ async def is_rewritten(
     response: Response,
     *,
     path: str,
+    validates_body: bool,
     is_strict: bool,
-    is_lenient: bool,
 ) -> bool:
     """Whether a success that lacks its form still stands for the server's."""
     is_read = request.method in ("GET", "HEAD")
@@ -63,29 +65,30 @@ async def is_rewritten(
         return False
     # A read gets no other status.
     can_be_read = response.status == 200
-    if can_be_read and not await _keeps_method(transport, _invalid(request, "POST", path)):
+    if can_be_read and not await _keeps_method(transport, request, path, validates_body):
         return False
     # A route that hides the refusals of writes can still store them.
-    if not is_lenient and not await _shows_server(transport, read, response):
-        return False
     _warn_once()
     return True
 
 
-async def _keeps_method(transport: Transport, invalid_write: Prepared) -> bool:
-    """If a route turns writes into reads, the server refuses the query of this one."""
-    answer = await _send_with_retries(transport, invalid_write)
-    if answer is None or _is_problem(answer):
+async def _keeps_method(
+    transport: Transport, write: Prepared, path: str, validates_body: bool
+) -> bool:
+    """A route that follows a redirect can have turned the write into a read."""
+    post = await _send_with_retries(transport, _invalid(write, "POST", path))
+    if post is None or 300 <= post.status < 400:
         return False
-    # The route itself may not know the path of this probe.
-    return answer.status < 300 or answer.status == 404
-
-
-async def _shows_server(transport: Transport, invalid_read: Prepared, success: Response) -> bool:
-    """A catch-all sends no header of the protocol, and refuses no read."""
-    if any(name.lower().startswith(("stream-", "producer-")) for name in success.headers):
+    # The server refuses that query only in a read. The route itself may not know that path.
+    if (post.status < 300 or post.status == 404) and not _is_problem(post):
         return True
-    return _is_refused(await _send_with_retries(transport, invalid_read), success)
+    # After a 301, `fetch` changes only a POST. The first probe was a read, so the resource exists.
+    if not validates_body:
+        return write.method == "PUT"
+    empty = _emptied(write, write.method)
+    invalid = empty._replace(headers={**empty.headers, **INVALID_HEADERS}, body=b"?")
+    answer = await _send_with_retries(transport, invalid)
+    return answer is not None and (answer.status >= 400 or _is_problem(answer))
 
 
 @cache

@@ -52,6 +52,10 @@ class Redirects:
         try:
             yield
         except HeadwaterError as error:
+            # A worker would take this code for the end of its wake.
+            if self._has_left_origin and error.code == "TOKEN_INVALID":
+                error.code = "UNAUTHORIZED"
+                error.args = ("UNAUTHORIZED: the token of the wake is missing",)
             if self._target:
                 shown = self._target.copy_with(query=None)
                 error.args = (f"{error} (redirected to {shown})",)
