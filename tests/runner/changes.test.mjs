@@ -52,6 +52,7 @@ test("a shared helper selects the steps that use it", () => {
 test("a step of the group release is selected by its own paths", () => {
   assertSelects("crates/os/src/platform/macos.rs", ["macos", "portable"], ["proxies"])
   assertSelects("LICENSE", ["packages"], ["cluster"])
+  assertSelects("crates/uplink/src/protocol.rs", ["rolling_upgrade"], ["proxies"])
 })
 
 test("a page selects the tests that read it", () => {

@@ -91,7 +91,8 @@ function chooseChanged(bases) {
     return { steps: [...ALL, ...steps] }
   }
   const seconds = steps.reduce((sum, step) => sum + (step.seconds ?? 0), 0)
-  console.log(`The difference to ${base} selects ${steps.length} steps (CPU about ${seconds} s).`)
+  const time = `CPU about ${seconds} s, without builds`
+  console.log(`The difference to ${base} selects ${steps.length} steps (${time}).`)
   for (const [{ name }, causes] of affected) console.log(`  ${name}: ${explain(causes)}`)
   console.log()
   return {

@@ -721,7 +721,12 @@ const GROUPS = {
       ],
       needs: ["build", "compile", "typescript_package", "console_libraries"],
       programs: ["chromium"],
-      paths: [/\/(processor_time\.rs|chat-load-time\.mjs|fast-tail\.mjs)$/],
+      paths: [
+        /\/(processor_time\.rs|chat-load-time\.mjs|fast-tail\.mjs)$/,
+        `${SERVER}/net`,
+        "sdk/typescript/src/ai/",
+        "console/src/views/stream/",
+      ],
       load: "alone",
     },
     packages: {
@@ -860,7 +865,14 @@ const GROUPS = {
       ],
       needs: ["debug", "minio"],
       programs: [MINIO],
-      paths: ["tests/cluster/upgrade.py", "scripts/build-released-version"],
+      paths: [
+        "tests/cluster/upgrade.py",
+        "scripts/build-released-version",
+        "crates/uplink/src/",
+        "crates/replication/src/layout",
+        `${SERVER}/cluster`,
+        `${SERVER}/http/standby`,
+      ],
     },
     older_packages: {
       purpose: "the TypeScript and Python packages pass the tests of all earlier releases",
