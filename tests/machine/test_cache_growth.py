@@ -41,6 +41,7 @@ class CacheGrowth(unittest.TestCase):
         group.set_limit(1024 * MIB)
         eventually("less", GUARD_SECONDS, lambda: self.memory_after_writes(server) < THRESHOLD)
 
-    def test_the_cache_does_not_grow_near_the_memory_setting(self):
-        server = self.enterContext(Server.temporary(*FLAGS, "--memory", "1GiB"))
-        self.assertLess(self.memory_after_writes(server, 300), THRESHOLD)
+    def test_the_cache_does_not_grow_near_the_memory_setting_or_if_it_is_fixed(self):
+        for flag in ("--memory=1GiB", "--fixed-cache"):
+            with self.subTest(flag), Server.temporary(*FLAGS, flag) as server:
+                self.assertLess(self.memory_after_writes(server, 300), THRESHOLD)

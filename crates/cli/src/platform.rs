@@ -28,7 +28,7 @@ mod glibc {
     use std::thread;
     use std::time::{Duration, Instant};
 
-    use headwater_os::platform;
+    use headwater_os::{heap, platform};
 
     /// Buffers of at least this size are allocated with `mmap`, and unmapped when freed.
     const LARGE_BYTES: i32 = 256 * 1024;
@@ -37,7 +37,7 @@ mod glibc {
     /// a long response would get new pages.
     const FREE_END_BYTES_MAX: i32 = 1024 * 1024;
 
-    /// The shortest pause between two searches for free pages.
+    /// The shortest pause between two searches for free pages, unless the server requests one.
     const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 
     /// The same near a strict `--memory`, where free pages would make the server refuse readers.
@@ -78,14 +78,18 @@ mod glibc {
     }
 
     fn wait_for_next_trim(least: Duration, memory_limit: Option<u64>) {
-        let Some(limit) = memory_limit else { return thread::sleep(TRIM_INTERVAL.max(least)) };
+        let Some(limit) = memory_limit else {
+            heap::wait_for_trim_request(TRIM_INTERVAL.max(least));
+            return;
+        };
         let began = Instant::now();
-        thread::sleep(TRIM_INTERVAL_NEAR_LIMIT.max(least));
         let is_near = |bytes: u64| bytes > limit / 8 * 7;
-        while began.elapsed() < TRIM_INTERVAL
+        let mut pause = TRIM_INTERVAL_NEAR_LIMIT.max(least);
+        while !heap::wait_for_trim_request(pause)
+            && began.elapsed() < TRIM_INTERVAL
             && !platform::current().anonymous_bytes().is_some_and(is_near)
         {
-            thread::sleep(TRIM_INTERVAL_NEAR_LIMIT);
+            pause = TRIM_INTERVAL_NEAR_LIMIT;
         }
     }
 }

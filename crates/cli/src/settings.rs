@@ -385,6 +385,7 @@ impl ServeArgs {
             memory_limit: self.memory.limit.map(|size| size.0),
             buffers: DEFAULTS.buffers,
             strict_memory: self.memory.is_strict,
+            fixed_cache: self.memory.fixed_cache,
             enforces_container_quota: self.memory.container_quota == ContainerQuota::Refuse,
             connections_max: self.max_connections,
             http2_connection_streams_max: self.http2_max_connection_streams,
@@ -522,6 +523,7 @@ mod tests {
             memory_limit: Some(99 << 20),
             buffers: DEFAULTS.buffers,
             strict_memory: true,
+            fixed_cache: true,
             enforces_container_quota: true,
             connections_max: 14,
             http2_connection_streams_max: 18,
@@ -587,7 +589,7 @@ mod tests {
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
             --max-answer-memory 26 --memory 99MiB --strict-memory --container-quota refuse \
             --webhook-loopback --webhook-timeout 29s --webhook-ca w --webhook-proxy http://p:36 \
-            --split-from s3://bucket/q \
+            --fixed-cache --split-from s3://bucket/q \
             --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
             --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \
             --advertise-url http://n --redirect --insecure-peers --cold-standby --forward-moved";

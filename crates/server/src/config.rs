@@ -103,6 +103,8 @@ pub struct Config {
     pub buffers: BufferSizes,
     /// Whether live readers are refused at `memory_limit`: 503. Otherwise they may exceed it.
     pub strict_memory: bool,
+    /// Whether the tail cache borrows no spare memory.
+    pub fixed_cache: bool,
     /// Whether creates are refused near the limit of a container. Otherwise the log warns.
     pub enforces_container_quota: bool,
     /// The most connections at a time. Further ones wait. The limit is lower
@@ -425,6 +427,7 @@ impl Default for Config {
             memory_limit: None,
             buffers: BufferSizes::default(),
             strict_memory: false,
+            fixed_cache: false,
             enforces_container_quota: false,
             connections_max: 16_384,
             http2_connection_streams_max: 1024,

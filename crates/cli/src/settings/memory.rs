@@ -21,6 +21,10 @@ pub(super) struct MemoryArgs {
     )]
     pub(super) is_strict: bool,
 
+    /// Keep the cache of the newest messages from growing into spare memory.
+    #[arg(long, env = "HEADWATER_FIXED_CACHE", help_heading = LIMITS)]
+    pub(super) fixed_cache: bool,
+
     /// Without --memory: refuse new streams near the memory limit of the container or systemd unit
     /// (507), or only warn. At that limit, the kernel kills the server.
     #[arg(

@@ -1,11 +1,12 @@
 //! Lets the tail cache grow only into memory that nothing else needs.
 //!
-//! The growth ends far from any limit, so that it causes neither a refusal nor a kill.
+//! The growth ends far from any limit, so that the memory is back before another use reaches that.
 
 use std::time::Duration;
 
 use headwater_engine::Engine;
-use headwater_os::platform;
+use headwater_os::{heap, platform};
+use tokio::time::sleep;
 
 use crate::config::Config;
 
@@ -18,12 +19,30 @@ const SPARE_DIVISOR: u64 = 4;
 
 const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Never returns.
+/// The same while the cache has grown. A process needs several of these to fill the reserve.
+const UPDATE_INTERVAL_WHEN_GROWN: Duration = Duration::from_millis(100);
+
+/// If the cache frees less at once, that memory waits for the usual trim of the heap.
+const TRIMMED_BYTES_MIN: u64 = 4 << 20;
+
+/// Never returns, unless the cache has a fixed size.
 pub(crate) async fn follow_available_memory(engine: &Engine, config: &Config) {
+    let store = engine.store();
+    if config.fixed_cache {
+        return store.limit_cache_growth(0);
+    }
+    let cached_bytes = || store.cached_logs().map_or(0, |logs| logs.bytes);
     loop {
+        let before = cached_bytes();
         let available = available_bytes(config.memory_limit).unwrap_or(0);
-        engine.store().limit_cache_growth(available.saturating_sub(RESERVE_BYTES) / SPARE_DIVISOR);
-        tokio::time::sleep(UPDATE_INTERVAL).await;
+        store.limit_cache_growth(available.saturating_sub(RESERVE_BYTES) / SPARE_DIVISOR);
+        let has_grown = before > config.buffers.tail_cache_bytes;
+        let after = cached_bytes();
+        let is_usual_again = has_grown && after <= config.buffers.tail_cache_bytes;
+        if is_usual_again || before >= after + TRIMMED_BYTES_MIN {
+            heap::request_trim();
+        }
+        sleep(if has_grown { UPDATE_INTERVAL_WHEN_GROWN } else { UPDATE_INTERVAL }).await;
     }
 }
 

@@ -58,17 +58,16 @@ impl<T: Send> Store<T> {
     /// usual size.
     pub fn hold_frames(&self, holds: bool) {
         let wanted = self.options.tail_cache_bytes.saturating_mul(CACHE_GROWTH_FACTOR);
-        self.grow_cache(if holds { wanted } else { 0 });
+        let allowed = wanted.min(self.cache_growth_max.load(Ordering::Relaxed));
+        self.tail_cache.set_growth(if holds { allowed } else { 0 });
     }
 
-    /// Sets the growth of the tail cache to `bytes`, or to its present limit if that is less.
-    pub(super) fn grow_cache(&self, bytes: u64) {
-        self.tail_cache.set_growth(bytes.min(self.cache_growth_max.load(Ordering::Relaxed)));
-    }
-
-    /// Limits that growth. [`Store::maintain`] removes the frames beyond it.
+    /// Limits that growth, and removes the frames beyond it.
     pub fn limit_cache_growth(&self, bytes: u64) {
         self.cache_growth_max.store(bytes, Ordering::Relaxed);
+        if self.tail_cache.growth() > bytes {
+            self.tail_cache.set_growth(bytes);
+        }
     }
 
     /// Whether the tail cache has frames that a compaction is about to release.

@@ -34,7 +34,6 @@ impl<T: Send> Store<T> {
         let mut state = self.manifest_state();
         self.health.check()?;
         self.end_file_for_mirror();
-        self.grow_cache(self.tail_cache.growth());
         self.tail_cache.settle();
         self.release_skipped_logs(&state);
         for path in self.allocator.take_skipped() {
