@@ -50,7 +50,7 @@ function help() {
     const steps = STEPS.filter((step) => step.group === group)
     const rows = steps.map(
       ({ name, seconds, purpose }) =>
-        `  ${name.padEnd(width)} ${String(seconds ?? "?").padStart(4)} s  ${purpose}`,
+        `  ${name.padEnd(width)} ${String(seconds).padStart(4)} s  ${purpose}`,
     )
     return [`${group}:`, ...rows].join("\n")
   })
@@ -90,7 +90,7 @@ function chooseChanged(bases) {
     console.log(`No step names ${unknown}, so its change can affect all steps.\n`)
     return { steps: [...ALL, ...steps] }
   }
-  const seconds = steps.reduce((sum, step) => sum + (step.seconds ?? 0), 0)
+  const seconds = steps.reduce((sum, step) => sum + step.seconds, 0)
   const time = `CPU about ${seconds} s, without builds`
   console.log(`The difference to ${base} selects ${steps.length} steps (${time}).`)
   for (const [{ name }, causes] of affected) console.log(`  ${name}: ${explain(causes)}`)

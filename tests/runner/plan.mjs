@@ -63,7 +63,7 @@ function excludes(job, other) {
 }
 
 /** @param {Job} job */
-const cost = ({ seconds = 0 }) => seconds
+const cost = ({ seconds }) => seconds
 
 /** @param {Job} job */
 export function slotsOf(job) {

@@ -44,9 +44,9 @@ test("a step installs only what it needs", () => {
   assert.deepEqual(planned(["aged"], DEBUG), ["build", "minio", "aged"])
 })
 
-test("the help has the processor time of each step of ./test all", () => {
+test("the help has the processor time of each step", () => {
   const help = execFileSync("./test", ["--help"], { encoding: "utf8" })
-  for (const { name } of ALL) assert.match(help, new RegExp(`^  ${name} +[1-9]\\d* s `, "m"))
+  for (const { name } of STEPS) assert.match(help, new RegExp(`^  ${name} +[1-9]\\d* s `, "m"))
 })
 
 test("--without leaves out a step, but not one that another needs", () => {

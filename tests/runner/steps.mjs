@@ -6,8 +6,8 @@ import { clientsOf, documentTestsOf, exampleTestsOf } from "./narrow.mjs"
 /**
  * @typedef {object} Row
  * @property {string} purpose
- * @property {number} [seconds] The usual processor time in `.ci/run`, on a Xeon at 2 GHz. Longer
- *   steps start earlier. Only a step of the group `release` may lack it.
+ * @property {number} seconds The usual processor time in `.ci/run`, on a Xeon at 2 GHz. Longer
+ *   steps start earlier.
  * @property {string | string[]} run Lines of Bash. `$WORKSPACE` stands for the flags of the Cargo
  *   build in use. The file `step` defines `unittest` and `need_history`.
  * @property {string[]} [needs] The steps that must pass first. `debug` gives the step any binary in
@@ -900,6 +900,8 @@ const GROUPS = {
     },
     ursula: {
       purpose: "streams are copied from two real versions of Ursula, which answer as the mock does",
+      // Converted from a faster machine. Nearly all of it is the first build of both versions.
+      seconds: 1000,
       run: "tests/import/real_ursula.py",
       needs: ["debug", "minio"],
       programs: [MINIO],
