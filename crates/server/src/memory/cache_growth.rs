@@ -48,6 +48,8 @@ pub(crate) async fn follow_available_memory(engine: &Engine, config: &Config) {
 
 fn available_bytes(limit: Option<u64>) -> Option<u64> {
     let platform = platform::current();
-    let below_limit = limit.unwrap_or(u64::MAX).saturating_sub(platform.anonymous_bytes()?);
-    Some(platform.available_memory()?.min(below_limit))
+    let available = platform.available_memory()?;
+    // `bench/instructions` sets no limit, and valgrind cannot run `anonymous_bytes`.
+    let Some(limit) = limit else { return Some(available) };
+    Some(available.min(limit.saturating_sub(platform.anonymous_bytes()?)))
 }
