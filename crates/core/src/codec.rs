@@ -21,6 +21,7 @@ pub struct Encoder(Encoded);
 
 impl Encoder {
     /// Writes a [`varint`].
+    #[inline]
     pub fn number(&mut self, value: u64) -> &mut Self {
         varint::encode(value, |byte| self.0.push(byte));
         self

@@ -15,6 +15,7 @@ pub fn encode(mut value: u64, mut put: impl FnMut(u8)) {
 }
 
 /// The number of bytes that [`encode`] makes of `value`.
+#[inline]
 pub fn len(value: u64) -> u64 {
     u64::from((value | 1).ilog2() / 7 + 1)
 }

@@ -518,6 +518,7 @@ impl<'a> Fields<'a> {
 }
 
 /// Whether a name is one that most requests do not have, see [`Fields::is_plain`].
+#[inline]
 fn is_special(name: &HeaderName) -> bool {
     let name = name.as_str();
     match name.as_bytes().first() {
@@ -531,7 +532,8 @@ fn is_special(name: &HeaderName) -> bool {
 
 /// The values of a header that most requests lack. A search through their few names is faster than
 /// a lookup in the map.
-#[inline]
+#[expect(clippy::inline_always, reason = "the comparison with a constant name is much shorter")]
+#[inline(always)]
 pub fn rare<'a>(map: &'a HeaderMap, name: &HeaderName) -> Option<ValueIter<'a, HeaderValue>> {
     map.keys().any(|key| key == name).then(|| map.get_all(name).iter())
 }
