@@ -1,12 +1,11 @@
 //! Compacts log files before they are a whole batch, since a stream of short appends takes a read
 //! for each of them in a log file.
 //!
-//! - An idle server compacts what the tail cache lacks, releases a large cache, and looks for
-//!   deleted data. A batch could take months there.
-//! - A busy server holds short appends in the cache, and compacts them as often as
-//!   [`CHECKPOINT_FACTOR_MAX`] allows. Those from before its start are uncached, and go first.
+//! - What the tail cache lacks is compacted after a start, and while the server is idle.
+//! - The cached log is compacted when enough of it waits. An idle server thereby returns memory.
+//!   A busy one does so only for short appends, and holds them in the cache until then.
 //!
-//! Both cost a checkpoint, so both need enough new writes.
+//! Both cost a checkpoint, so both need enough bytes. An idle server also looks for deleted data.
 
 use headwater_core::ids::NodeTime;
 use headwater_format::log_file::FileNo;
@@ -40,9 +39,6 @@ const CACHE_QUARTERS: u64 = 3;
 /// compacted this many files earlier, so that one checkpoint serves both.
 const FILES_AHEAD: FileNo = 4;
 
-/// After a start, their interval divided by this number shows whether the appends are short.
-const SAMPLE_DIVISOR: u64 = 128;
-
 /// The open log file is left for their next compaction if it has less than their interval divided
 /// by this number. Ending it would waste the space that was prepared for it.
 const OPEN_LOG_DIVISOR: u64 = 8;
@@ -58,8 +54,6 @@ struct Inner {
     selecting: Option<FileNo>,
     /// When the server has started, or the cached log files were last chosen.
     released_at: Written,
-    /// Whether the log from before the start was considered.
-    has_seen_old_log: bool,
 }
 
 /// How much the log has got.
@@ -90,13 +84,17 @@ struct Period {
     end: NodeTime,
     /// The bytes of the log at its start.
     written: u64,
-    /// Whether the server was idle in the period before.
-    is_idle: bool,
+    /// Whether the server was idle in the period before, if there was one.
+    is_idle: Option<bool>,
 }
 
 impl EarlyCompaction {
     pub(super) fn new(log: &Log) -> Self {
-        Self(Mutex::new(Inner { released_at: Written::so_far(log), ..Inner::default() }))
+        Self(Mutex::new(Inner {
+            selecting: log.store.last_uncached_log(),
+            released_at: Written::so_far(log),
+            ..Inner::default()
+        }))
     }
 
     /// Does one step. Returns false if none is due.
@@ -108,7 +106,7 @@ impl EarlyCompaction {
     ) -> Result<bool, Error> {
         let mut inner = self.0.lock();
         let written = Written::so_far(log);
-        let is_idle = inner.is_idle(now, written.bytes);
+        let Some(is_idle) = inner.is_idle(now, written.bytes) else { return Ok(false) };
         if now < inner.next_step {
             return Ok(false);
         }
@@ -127,7 +125,7 @@ impl EarlyCompaction {
             };
             if inner.selecting.is_some() {
                 inner.released_at = written;
-            } else if is_idle || inner.takes_old_log(waiting, interval, checkpoints) {
+            } else if is_idle {
                 inner.selecting = log.store.last_uncached_log();
             }
         }
@@ -142,27 +140,16 @@ impl EarlyCompaction {
 }
 
 impl Inner {
-    fn is_idle(&mut self, now: NodeTime, written: u64) -> bool {
+    /// `None` until the first period has ended.
+    fn is_idle(&mut self, now: NodeTime, written: u64) -> Option<bool> {
         let next = |is_idle| Period { end: now.plus(PERIOD_MS), written, is_idle };
-        let period = self.period.get_or_insert(next(false));
+        let period = self.period.get_or_insert(next(None));
         if written - period.written > IDLE_BYTES_MAX {
-            *period = next(false);
+            *period = next(Some(false));
         } else if period.end <= now {
-            *period = next(true);
+            *period = next(Some(true));
         }
         period.is_idle
-    }
-
-    /// Whether a busy server compacts the log from before its start now. It does so at most once.
-    fn takes_old_log(
-        &mut self,
-        waiting: Written,
-        interval: u64,
-        checkpoints: &Checkpoints,
-    ) -> bool {
-        waiting.bytes >= interval / SAMPLE_DIVISOR
-            && !std::mem::replace(&mut self.has_seen_old_log, true)
-            && checkpoints.allows_another_after(interval)
     }
 }
 

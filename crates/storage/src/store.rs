@@ -165,6 +165,8 @@ pub struct Store<T> {
     tail_cache: Arc<TailCache>,
     /// The memory that the tail cache may take beyond its usual size.
     cache_growth_max: AtomicU64,
+    /// See [`Store::hold_frames`].
+    holds_frames: AtomicBool,
     context: Arc<ReadContext>,
     epochs: Arc<EpochGuards>,
     blobs: Blobs,

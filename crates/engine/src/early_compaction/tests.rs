@@ -148,8 +148,18 @@ fn a_busy_server_reads_no_chat_from_a_log_file() {
 
 #[test]
 fn the_small_log_files_of_a_store_stay_cached_until_the_checkpoint_for_their_number() {
+    check_small_log_files_of_a_store(u64::MAX);
+}
+
+#[test]
+fn the_small_log_files_of_a_store_also_stay_in_a_cache_that_cannot_grow() {
+    check_small_log_files_of_a_store(0);
+}
+
+fn check_small_log_files_of_a_store(growth_max: u64) {
     let options = Options { disk_reserve: Some(0), log_file_bytes: MIB, ..Options::default() };
     let node = Node::in_store(DELTAS as u64 / 2, options);
+    node.engine.store().limit_cache_growth(growth_max);
     let is_released = |second| {
         let cached = node.engine.store().cached_logs().unwrap();
         cached.bytes < (second as u64 + 1) * (CHATS * DELTAS * DELTA_BYTES) as u64
@@ -191,14 +201,14 @@ fn a_grown_cache_returns_the_memory_that_is_no_longer_spare() {
 }
 
 #[test]
-fn a_busy_server_compacts_the_short_appends_from_before_its_start_at_once() {
+fn a_busy_server_compacts_the_log_from_before_its_start_once() {
     let first = Node::open(MemDisk::new(), small(8 * MIB));
     (0..12).for_each(|second| chat(&first, second));
     let node = first.restart();
     assert!(is_scattered(&node, 0));
-    (12..14).for_each(|second| chat(&node, second));
-    assert!((0..14).all(|second| !is_scattered(&node, second)));
-    (14..24).for_each(|second| chat(&node, second));
+    (12..18).for_each(|second| chat(&node, second));
+    assert!((0..18).all(|second| !is_scattered(&node, second)));
+    (18..24).for_each(|second| chat(&node, second));
     assert_eq!((segments(&node), checkpoints(&node)), (1, 1));
 }
 
@@ -206,11 +216,6 @@ fn a_busy_server_compacts_the_short_appends_from_before_its_start_at_once() {
 fn long_appends_wait_for_a_batch() {
     let node = Node::open(MemDisk::new(), small(8 * MIB));
     while written(&node) < 7 * MIB {
-        node.append(0..=24, 10_000).unwrap();
-        node.run(1);
-    }
-    let node = node.restart();
-    for _ in 0..3 {
         node.append(0..=24, 10_000).unwrap();
         node.run(1);
     }

@@ -3,6 +3,8 @@
 //! A mirror ends log files early, so they may be many and small. Each costs a request when it is
 //! read from an object store. So their number also triggers checkpoints and compaction.
 
+use std::sync::atomic::Ordering;
+
 use headwater_format::error::Result;
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{Manifest, VERSION_WITH_SPLITS};
@@ -63,7 +65,7 @@ impl<T: Send> Store<T> {
     pub(super) fn end_file_for_mirror(&self) {
         if let Some(no) = self.mirror.as_ref().and_then(|mirror| mirror.file_to_end()) {
             self.allocator.capacity().lock().end_early(no, Use::Normal);
-            let holds = self.tail_cache.growth() > 0;
+            let holds = self.holds_frames.load(Ordering::Relaxed);
             let files_max = if holds { HELD_FILES_MAX } else { CACHED_FILES_MAX };
             self.tail_cache.remove_before(no.saturating_sub(files_max));
         }

@@ -242,6 +242,7 @@ impl<T: Send> Store<T> {
             epochs: Arc::new(EpochGuards::default()),
             appends: AtomicU64::new(0),
             cache_growth_max: AtomicU64::new(u64::MAX),
+            holds_frames: AtomicBool::new(false),
             freed: AtomicU64::new(0),
             has_deletions: AtomicBool::new(false),
             allocation_timeout: AllocationTimeout::new(options.allocation_timeout),

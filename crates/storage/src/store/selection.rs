@@ -57,6 +57,7 @@ impl<T: Send> Store<T> {
     /// Lets the tail cache grow, for frames that wait for their compaction, or returns it to its
     /// usual size.
     pub fn hold_frames(&self, holds: bool) {
+        self.holds_frames.store(holds, Ordering::Relaxed);
         let wanted = self.options.tail_cache_bytes.saturating_mul(CACHE_GROWTH_FACTOR);
         let allowed = wanted.min(self.cache_growth_max.load(Ordering::Relaxed));
         self.tail_cache.set_growth(if holds { allowed } else { 0 });
