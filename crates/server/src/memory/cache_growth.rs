@@ -2,12 +2,14 @@
 //!
 //! The growth ends far from any limit, so that the memory is back before another use reaches that.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_engine::Engine;
 use headwater_os::{heap, platform};
 use tokio::time::sleep;
 
+use crate::blocking;
 use crate::config::Config;
 
 /// With less available memory, the cache has its usual size.
@@ -26,7 +28,7 @@ const UPDATE_INTERVAL_WHEN_GROWN: Duration = Duration::from_millis(100);
 const TRIMMED_BYTES_MIN: u64 = 4 << 20;
 
 /// Never returns, unless the cache has a fixed size.
-pub(crate) async fn follow_available_memory(engine: &Engine, config: &Config) {
+pub(crate) async fn follow_available_memory(engine: &Arc<Engine>, config: &Config) {
     let store = engine.store();
     if config.fixed_cache {
         return store.limit_cache_growth(0);
@@ -35,8 +37,16 @@ pub(crate) async fn follow_available_memory(engine: &Engine, config: &Config) {
     loop {
         let before = cached_bytes();
         let available = available_bytes(config.memory_limit).unwrap_or(0);
-        store.limit_cache_growth(available.saturating_sub(RESERVE_BYTES) / SPARE_DIVISOR);
-        let has_grown = before > config.buffers.tail_cache_bytes;
+        let growth_max = available.saturating_sub(RESERVE_BYTES) / SPARE_DIVISOR;
+        let grown = before.saturating_sub(config.buffers.tail_cache_bytes);
+        if grown > growth_max {
+            // This task also accepts connections, which must not wait until the frames are freed.
+            let engine = engine.clone();
+            drop(blocking::spawn(move || engine.store().limit_cache_growth(growth_max)).await);
+        } else {
+            store.limit_cache_growth(growth_max);
+        }
+        let has_grown = grown > 0;
         let after = cached_bytes();
         let is_usual_again = has_grown && after <= config.buffers.tail_cache_bytes;
         if is_usual_again || before >= after + TRIMMED_BYTES_MIN {

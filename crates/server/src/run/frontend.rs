@@ -132,6 +132,7 @@ impl Frontend {
                 () = watch_for_pauses(metrics) => {}
                 () = watch_commits(service) => {}
                 () = watch_quotas(service) => {}
+                () = resize_tail_cache(service) => {}
                 () = watch_lease(service), if is_in_cluster => {}
             }
         });
@@ -320,10 +321,13 @@ async fn watch_quotas(service: &Arc<Service>) {
         async { quota_warnings::watch_segments(service.engine().await, segments_max).await };
     let of_container =
         async { container::follow_limit(service.engine().await, &service.app.config).await };
-    let of_cache = async {
-        cache_growth::follow_available_memory(service.engine().await, &service.app.config).await;
-    };
-    tokio::join!(of_streams, of_segments, of_process, of_container, of_cache);
+    tokio::join!(of_streams, of_segments, of_process, of_container);
+}
+
+/// Never returns.
+async fn resize_tail_cache(service: &Service) {
+    cache_growth::follow_available_memory(service.engine().await, &service.app.config).await;
+    std::future::pending::<()>().await;
 }
 
 /// Stores the number of dropped records from time to time. Never returns.
