@@ -13,7 +13,7 @@ import sys
 import threading
 import urllib.error
 import urllib.request
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 
 import aiohttp
 from headwater_client import (
@@ -21,6 +21,7 @@ from headwater_client import (
     Cancellation,
     Cancelled,
     Headwater,
+    HeadwaterError,
     drain_answers,
     finish_interrupted,
     stop_answer,
@@ -121,6 +122,15 @@ class Operation:
             await self.pause()
         await result(writer.flush())
         return {"offset": writer.offset, "incarnation": writer.incarnation}
+
+    async def do_unsent(self):
+        writer = self.stream.writer()
+        for message in self.incoming():
+            await result(writer.append(message))
+        reply(id=self.id, item="queued")
+        with suppress(HeadwaterError):
+            await result(writer.flush())
+        return self.outgoing(writer.unsent())
 
     async def do_read(self):
         options = {"last": self.last, "since_ms": self.since_ms, "times": bool(self.times)}

@@ -6,11 +6,12 @@ use std::collections::HashMap;
 
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, Method, Response, StatusCode};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::error::{HeadwaterError, Result};
 use crate::message::{FRAMES, JSON};
-use crate::probe::has_messages;
+use crate::probe::{error_code_in, has_messages};
 use crate::response::{PROBLEM, broken_off, has_protocol_header, has_type, header};
 
 /// What each successful response to a request has. It serves the callers of
@@ -24,8 +25,6 @@ enum Form {
     Content,
     /// The headers of a create, an append or a close.
     Receipt,
-    /// The same for a strict `POST`, to which the server answers 200 only for a producer.
-    StrictReceipt,
     /// A new bucket. The official servers create a stream instead.
     Bucket,
     NoContent,
@@ -60,19 +59,36 @@ impl ResponseForm {
         }
     }
 
-    /// The form with strict writes. A route that has turned a `POST` into a read can pass on only
-    /// the status and the offset, which look like a receipt.
-    pub(crate) fn strict(self, method: &Method) -> Self {
+    /// Whether a success that has this form can be the answer to a read, which a route has sent in
+    /// place of the write with the body `sent`.
+    pub(crate) fn can_be_of_read<B>(
+        self,
+        method: &Method,
+        sent: &[u8],
+        success: &Response<B>,
+        body: &[u8],
+    ) -> bool {
+        if method.is_safe() || success.status() != StatusCode::OK {
+            return false;
+        }
         match self.0 {
-            Form::Receipt if method == Method::POST => Self(Form::StrictReceipt),
-            _ => self,
+            // The server answers a `POST` with 200 only for a producer.
+            Form::Receipt => {
+                method == Method::POST && !success.headers().contains_key("producer-seq")
+            }
+            Form::Object("lease_ttl_ms" | "bucket_id") => {
+                let parse = |json| serde_json::from_slice::<Value>(json).ok();
+                parse(sent)
+                    .zip(parse(body))
+                    .is_some_and(|(sent, result)| contradicts(&sent, &result))
+            }
+            _ => false,
         }
     }
 
     /// Whether [`ResponseForm::check`] or a probe needs the body of this response.
     pub fn needs_body<B>(self, response: &Response<B>) -> bool {
-        let is_of_write =
-            matches!(self.0, Form::Receipt | Form::StrictReceipt | Form::Bucket | Form::NoContent);
+        let is_of_write = matches!(self.0, Form::Receipt | Form::Bucket | Form::NoContent);
         self.fits_head(response.status(), response.headers())
             .is_none_or(|fits| !fits && is_of_write)
     }
@@ -88,18 +104,14 @@ impl ResponseForm {
             Err(error) if error.is_eof() && has_type(headers, JSON) && !is_empty => {
                 Err(broken_off())
             }
-            Ok(false) | Err(_) => Err(foreign(status, headers)),
+            Ok(false) | Err(_) => Err(foreign(status, headers, body)),
         }
     }
 
     /// Other routes can act on an empty `POST`, or are useless without their JSON.
     pub(crate) fn has_probe(self, method: &Method) -> bool {
         match self.0 {
-            Form::Content
-            | Form::Receipt
-            | Form::StrictReceipt
-            | Form::Bucket
-            | Form::NoContent => true,
+            Form::Content | Form::Receipt | Form::Bucket | Form::NoContent => true,
             Form::Object("next_wake" | "lease_ttl_ms" | "bucket_id") => !method.is_safe(),
             _ => false,
         }
@@ -111,12 +123,7 @@ impl ResponseForm {
         match self.0 {
             Form::Any => Some(true),
             Form::Content => Some(is_content(headers)),
-            Form::StrictReceipt
-                if status == StatusCode::OK && !headers.contains_key("producer-seq") =>
-            {
-                Some(false)
-            }
-            Form::Receipt | Form::StrictReceipt => Some(is_receipt(status, headers)),
+            Form::Receipt => Some(is_receipt(status, headers)),
             Form::NoContent => Some(status == StatusCode::NO_CONTENT),
             Form::NotHtml => Some(is_content(headers) || !is_html()),
             Form::Bucket if is_receipt(status, headers) => Some(true),
@@ -152,18 +159,33 @@ impl ResponseForm {
 
 /// Whether a `PUT` or `PATCH` is that of a stream, of attributes, of a subscription or of limits.
 /// A snapshot can have any body.
-pub(crate) fn validates_body(method: &Method, path: &str) -> bool {
+pub(crate) fn has_method_probe(method: &Method, path: &str) -> bool {
     match ResponseForm::of(method, path).0 {
         Form::Receipt | Form::Object(_) => true,
         _ => matches!(ResponseForm::of(&Method::GET, path).0, Form::Attributes),
     }
 }
 
-fn foreign(status: StatusCode, headers: &HeaderMap) -> HeadwaterError {
-    let content_type: Option<String> = header(headers, CONTENT_TYPE.as_str());
-    let content_type = content_type.as_deref().unwrap_or("no content type");
+/// Whether a result has another value than the write has set. Lists have another form there.
+fn contradicts(sent: &Value, result: &Value) -> bool {
+    match (sent, result) {
+        (Value::Array(_), _) => false,
+        (Value::Object(sent), Value::Object(result)) => sent
+            .iter()
+            .any(|(name, value)| result.get(name).is_some_and(|other| contradicts(value, other))),
+        _ => sent != result,
+    }
+}
+
+fn foreign(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> HeadwaterError {
+    let refusal = error_code_in(body).map(|code| format!("with the server's refusal {code}"));
+    let content = refusal.or_else(|| header(headers, CONTENT_TYPE.as_str()));
+    foreign_error(status, content.as_deref().unwrap_or("no content type"))
+}
+
+pub(crate) fn foreign_error(status: StatusCode, content: &str) -> HeadwaterError {
     HeadwaterError::Invalid(format!(
-        "something else has answered in place of the server: {status}, {content_type}"
+        "something else has answered in place of the server: {status}, {content}"
     ))
 }
 

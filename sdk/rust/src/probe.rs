@@ -10,6 +10,7 @@ use std::time::Duration;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, DATE, ETAG, TRANSFER_ENCODING};
 use http::{HeaderMap, Method, Response, StatusCode};
 
+use crate::error::HeadwaterError;
 use crate::response::{PROBLEM, has_type, header, retry_after};
 use crate::retry::MAX_RETRY_AFTER;
 
@@ -29,6 +30,9 @@ const WARNING: &str = "headwater: writes may be lost, because something in front
 /// What a probe finds out. Each follows if the one before has left a doubt.
 #[derive(Clone, Copy)]
 pub(crate) enum Question {
+    /// Does an empty `POST` succeed like a read? This is for a success that has its form. Most of
+    /// those are right, so any other result confirms it, without a retry.
+    SucceedsLikeRead,
     /// Does the route pass on the refusal of a request like the original one?
     PassesRefusals,
     /// Does it turn a `POST` into a read? The server then refuses its invalid query.
@@ -50,9 +54,11 @@ pub(crate) enum Verdict {
 pub(crate) struct Probe {
     pub(crate) question: Question,
     pub(crate) status: StatusCode,
+    /// The error after [`Verdict::Foreign`].
+    pub(crate) error: HeadwaterError,
     method: Method,
     /// Whether the server refuses the probe of [`Question::KeepsMethod`].
-    validates_body: bool,
+    has_method_probe: bool,
     has_problem_type: bool,
     /// Whether a doubt is an error, and not a warning.
     is_strict: bool,
@@ -62,15 +68,17 @@ pub(crate) struct Probe {
 impl Probe {
     pub(crate) fn new<B>(
         method: &Method,
-        validates_body: bool,
+        has_method_probe: bool,
         success: &Response<B>,
         strict_writes: bool,
+        error: HeadwaterError,
     ) -> Self {
         Self {
             question: Question::PassesRefusals,
             status: success.status(),
+            error,
             method: method.clone(),
-            validates_body,
+            has_method_probe,
             has_problem_type: has_type(success.headers(), PROBLEM),
             is_strict: strict_writes || method.is_safe(),
             retries: 0,
@@ -80,6 +88,12 @@ impl Probe {
     /// `answer` has the first [`BODY_BYTES`] of its body. It is `None` after a failure of the
     /// network.
     pub(crate) fn judge(&mut self, answer: Option<Response<Vec<u8>>>) -> Verdict {
+        if matches!(self.question, Question::SucceedsLikeRead) {
+            if answer.as_ref().is_none_or(|answer| answer.status() != StatusCode::OK) {
+                return Verdict::Success;
+            }
+            self.question = Question::PassesRefusals;
+        }
         let Some(answer) = answer else { return self.retry(None) };
         let status = answer.status().as_u16();
         match status {
@@ -114,7 +128,7 @@ impl Probe {
     fn after_changed_post(&mut self) -> Verdict {
         match self.method {
             Method::POST | Method::DELETE => Verdict::Foreign,
-            _ if self.validates_body => self.ask(Question::KeepsMethod),
+            _ if self.has_method_probe => self.ask(Question::KeepsMethod),
             _ => warn(),
         }
     }
@@ -149,8 +163,14 @@ pub(crate) fn is_hidden_refusal(headers: &HeaderMap, body: &[u8]) -> bool {
 }
 
 fn is_problem(headers: &HeaderMap, body: &[u8]) -> bool {
-    let start = body.get(..BODY_BYTES).unwrap_or(body);
-    has_type(headers, PROBLEM) || String::from_utf8_lossy(start).contains(PROBLEM_TYPE)
+    has_type(headers, PROBLEM) || error_code_in(body).is_some()
+}
+
+/// The code of the server's refusal, also if a route has wrapped that in its own JSON.
+pub(crate) fn error_code_in(body: &[u8]) -> Option<String> {
+    let start = String::from_utf8_lossy(body.get(..BODY_BYTES).unwrap_or(body));
+    let (_, rest) = start.split_once(PROBLEM_TYPE)?;
+    Some(rest.chars().take_while(|it| it.is_ascii_alphanumeric() || *it == '_').collect())
 }
 
 /// A web page, or a page of messages in answer to a write.

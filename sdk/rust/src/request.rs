@@ -1,5 +1,7 @@
 //! A request, and its attempts.
 
+mod probing;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,14 +12,14 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH};
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::error::{HeadwaterError, Result};
-use crate::form::{ResponseForm, validates_body};
+use crate::form::ResponseForm;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
-use crate::probe::{self, Probe, Question, Verdict};
+use crate::probe;
 use crate::redirect::{self, Redirect, Trust};
 use crate::response::{self, Body, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
@@ -25,7 +27,6 @@ use crate::session::Session;
 use crate::transport::Timeout;
 
 const LINK_PREFIX: &str = "hwl_";
-const INVALID_QUERY: &str = "offset=,&incarnation=,&bytes=,";
 const MAX_LONG_POLL_SECONDS: u64 = 30;
 /// The progress of an upload is not visible, so each such part of it adds a second to the timeout.
 const UPLOAD_BYTES_PER_SECOND: usize = 32 << 10;
@@ -248,94 +249,20 @@ impl Request {
         if !response.status().is_success() {
             return Err(self.refusal(response, token).await);
         }
-        let form = self.form();
+        let form = ResponseForm::of(&self.method, &self.path);
         let body = if form.needs_body(&response) {
             response.body_mut().buffer().await?
         } else {
             Bytes::new()
         };
-        if let Err(error) = form.check(&response, &body) {
-            let is_complete = matches!(error, HeadwaterError::Invalid(_));
-            let probe = self.probe(form, &response, &body);
-            let Some(probe) = probe.filter(|_| is_complete) else { return Err(error.into()) };
-            let is_from_mock = probe::is_from_mock(&self.method, response.headers());
-            if !is_from_mock && !self.confirms(probe, token).await {
-                return Err(error.into());
-            }
+        if let Some(probe) = self.check_form(form, &self.body, &response, &body)?
+            && !probe::is_from_mock(&self.method, response.headers())
+        {
+            self.confirm(probe, token).await?;
         }
         self.session.has_answered.store(true, Ordering::Relaxed);
         self.check_pin(&response)?;
         Ok(response)
-    }
-
-    pub(crate) fn form(&self) -> ResponseForm {
-        let form = ResponseForm::of(&self.method, &self.path);
-        if self.session.settings.strict_writes { form.strict(&self.method) } else { form }
-    }
-
-    async fn confirms(&self, mut probe: Probe, token: &str) -> bool {
-        loop {
-            let answer = self.probe_request(&probe).transmit_probe(token).await.ok();
-            match probe.judge(answer) {
-                Verdict::Success => return true,
-                Verdict::Foreign => return false,
-                Verdict::SendAfter(delay) => sleep(delay).await,
-            }
-        }
-    }
-
-    async fn transmit_probe(&self, token: &str) -> Result<Response<Vec<u8>>> {
-        let (head, mut body) = self.transmit(token).await?.into_parts();
-        Ok(Response::from_parts(head, body.collect_up_to(probe::BODY_BYTES).await?))
-    }
-
-    /// The probes for a success that lacks its `form`, unless that is certainly foreign.
-    pub(crate) fn probe<B>(
-        &self,
-        form: ResponseForm,
-        success: &Response<B>,
-        body: &[u8],
-    ) -> Option<Probe> {
-        let is_refusal =
-            !self.method.is_safe() && probe::is_hidden_refusal(success.headers(), body);
-        let is_page = probe::is_page(success.status(), success.headers());
-        if !form.has_probe(&self.method) || is_page || is_refusal {
-            return None;
-        }
-        let validates_body = validates_body(&self.method, &self.path);
-        Some(Probe::new(&self.method, validates_body, success, self.session.settings.strict_writes))
-    }
-
-    /// The request that answers the question of `probe`.
-    pub(crate) fn probe_request(&self, probe: &Probe) -> Self {
-        match probe.question {
-            Question::PassesRefusals if self.method.is_safe() => self.invalid(Method::GET),
-            Question::PassesRefusals if probe.status == StatusCode::NO_CONTENT => {
-                self.emptied(Method::HEAD)
-            }
-            Question::PassesRefusals => self.emptied(Method::POST),
-            Question::ChangesPost => self.invalid(Method::POST),
-            // The `PUT` of an existing stream ignores its body, but not this header.
-            Question::KeepsMethod => {
-                self.emptied(self.method.clone()).header("stream-ttl", ",").body(JSON, "?")
-            }
-        }
-    }
-
-    /// A request to the same URL that has only the credential.
-    fn emptied(&self, method: Method) -> Self {
-        let mut request = Self { method, body: Bytes::new(), pin: None, ..self.clone() };
-        request.headers.retain(|(name, _)| name.eq_ignore_ascii_case("authorization"));
-        request
-    }
-
-    /// A request for the same resource that the server refuses, also as a read.
-    fn invalid(&self, method: Method) -> Self {
-        let ignores_query = ["/-/", "/v1/stream/__ds/"].iter().any(|it| self.path.starts_with(it));
-        let suffix = if ignores_query { "/hw-probe" } else { "" };
-        let path = format!("{}{suffix}?{INVALID_QUERY}", self.path());
-        let redirect = self.redirect().map(|target| target.with_ending(suffix, INVALID_QUERY));
-        Self { path, redirect: redirect.map(Box::new), ..self.emptied(method) }
     }
 
     /// The same request to the target of `response`, if that is a redirect.

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict"
 import { buffer } from "node:stream/consumers"
-import { ROOT_KEY, receives } from "./context.mjs"
+import { BINARY, base64, ROOT_KEY, receives, until } from "./context.mjs"
 import { NGINX, startNginx } from "./nginx.mjs"
-import { afterServer, openProxy, pass } from "./proxy.mjs"
+import { afterServer, drop, openProxy, pass } from "./proxy.mjs"
 import { filledStream, PACKAGES, PROGRAMS, WRITES } from "./writes.mjs"
 
 const { CLIENT } = process.env
@@ -199,6 +199,21 @@ const withOnlyOffset =
     response.writeHead(statusCode, { ...CORS, ...EXPOSED, ...offset }).end()
   }
 
+/** A route like one in PHP, whose default is a 200 with the content type of web pages. */
+async function withOffsetAs200({ response, forward }) {
+  const { statusCode, headers } = (await forward()).resume()
+  const offset = { "stream-next-offset": headers["stream-next-offset"] ?? [] }
+  const sent = { ...CORS, ...EXPOSED, ...offset, "content-type": "text/html" }
+  response.writeHead(statusCode < 300 ? 200 : statusCode, sent).end()
+}
+
+/** The first probe of each write. */
+async function emptyPosts(proxy) {
+  const posts = proxy.matching(/^POST /).filter(({ headers }) => !headers["stream-closed"])
+  const bodies = await Promise.all(posts.map(({ body }) => body))
+  return posts.filter((_, index) => bodies[index].length === 0).map(({ line }) => line)
+}
+
 /** Each of these writes succeeds after `setUp`, and is stored. */
 async function storesEach(context, call, names, setUp) {
   for (const name of names) {
@@ -244,7 +259,7 @@ if (PROGRAMS.includes(CLIENT)) {
     const call = await context.client(STRICT)
     const setUp = () => intercept(context.proxy, ANY_WRITE, passingBodies)
     await storesEach(context, call, withoutResult, setUp)
-    await assert.rejects(call("close", { path: `/${context.bucket}/missing` }))
+    await assert.rejects(call("close", { path: `/${context.bucket}/missing` }), /STREAM_NOT_FOUND/)
     intercept(context.proxy, /./, passingBodies)
     const withWrongKey = await context.client({ token: "wrong" })
     await assert.rejects(withWrongKey("create_bucket", { bucket: `${context.bucket}-other` }))
@@ -278,7 +293,45 @@ if (PROGRAMS.includes(CLIENT)) {
     await assert.rejects(run(call), new RegExp(FOREIGN))
   }
 
-  scenarios["strict writes tell the offset of a read from a receipt"] = async (context) => {
+  scenarios["the offset of a read is no receipt"] = async (context) => {
+    const call = await context.client()
+    intercept(context.proxy, /^POST /, withOnlyOffset("GET"))
+    for (const name of ["append", "close"]) {
+      const { run } = await WRITES[name].prepare(context)
+      await assert.rejects(run(call), new RegExp(FOREIGN), name)
+    }
+  }
+
+  scenarios["the read of an empty stream is no receipt"] = async ({ client, proxy, stream }) => {
+    const call = await client()
+    const path = await stream(undefined, { "content-type": BINARY.content_type })
+    intercept(proxy, ANY_WRITE, asRead)
+    const written = call("append", { path, ...BINARY, messages: [base64("a")] })
+    await assert.rejects(written, new RegExp(FOREIGN))
+  }
+
+  scenarios["a receipt like a read counts, also if a gateway refuses its probe"] = async (
+    context,
+  ) => {
+    for (const ofProbe of [busy(429), moved(302), drop]) {
+      const first = [withOffsetAs200]
+      await storesEach(context, await context.client(), ["append"], () =>
+        intercept(context.proxy, /^POST /, (exchange) => (first.pop() ?? ofProbe)(exchange)),
+      )
+    }
+  }
+
+  scenarios["the server's own responses cause no probe"] = async (context) => {
+    const call = await context.client()
+    await tryEachWrite(context, call, {})
+    const { run } = await WRITES["new subscription"].prepare(context)
+    await context.direct("DELETE", `/-/subscriptions/${context.bucket}/new`)
+    await run(call)
+    await run(call)
+    assert.deepEqual(await emptyPosts(context.proxy), [])
+  }
+
+  scenarios["strict writes fail as soon as a route turns them into reads"] = async (context) => {
     const call = await context.client(STRICT)
     const names = ["append", "close"]
     await storesEach(context, call, names, () =>
@@ -315,10 +368,8 @@ if (PROGRAMS.includes(CLIENT)) {
   }
 
   scenarios["a route that turns a write into a read confirms no write"] = async (context) => {
-    // A read of a subscription or of limits looks like their change.
-    const except = ["pause", "conflicting subscription", "limits"]
     const call = await context.client()
-    await tryEachWrite(context, call, { fault: asRead, cause: ANY_CAUSE, except })
+    await tryEachWrite(context, call, { fault: asRead, cause: ANY_CAUSE })
   }
 
   scenarios["a gateway's refusal of a probe confirms no write"] = async (context) => {
@@ -407,6 +458,37 @@ if (PACKAGES.includes(CLIENT)) {
     const appends = ["append", "writer", "batch", "concurrent appends", "update"]
     const except = Object.keys(WRITES).filter((name) => !appends.includes(name))
     await tryEachWrite(context, await context.client(), { fault, cause, except })
+  }
+
+  scenarios["receipts like reads share one probe"] = async (context) => {
+    const setUp = () => intercept(context.proxy, /^POST /, withOffsetAs200)
+    await storesEach(context, await context.client(), ["append", "append", "close"], setUp)
+    assert.equal((await emptyPosts(context.proxy)).length, 1)
+  }
+
+  scenarios["a writer that has failed has its unsent messages"] = async (context) => {
+    const call = await context.client()
+    const texts = { ...BINARY, messages: ["a", "b", "c"].map(base64) }
+    for (const fault of [moved(301), signInPage]) {
+      for (const members of [{ messages: [1, [2], { a: 3 }] }, texts]) {
+        const type = members.content_type ?? "application/json"
+        const path = await context.stream(undefined, { "content-type": type })
+        const unsent = call("unsent", { path, ...members })
+        intercept(context.proxy, ANY_WRITE, async (exchange) => {
+          await until(() => unsent.items.includes("queued"))
+          await fault(exchange)
+        })
+        assert.deepEqual(await unsent, members.messages)
+      }
+    }
+    intercept(context.proxy, ANY_WRITE, pass)
+    assert.deepEqual(await call("unsent", { path: await context.stream(), messages: [1] }), [])
+  }
+
+  scenarios["a worker reports that its reads lack their headers"] = async (context) => {
+    const { run } = await WRITES.acknowledgement.prepare(context)
+    intercept(context.proxy, /^GET \/(?!-\/)/, passingBodies, pass)
+    await assert.rejects(run(await context.client()), new RegExp(FOREIGN))
   }
 
   scenarios["a bare 201 confirms no strict write"] = async ({ client, proxy, stream }) => {

@@ -62,6 +62,13 @@ function operations(request, signal, emit) {
       await writer.flush()
       return { offset: writer.offset ?? null, incarnation: writer.incarnation ?? null }
     },
+    async unsent() {
+      const writer = stream.writer({ signal })
+      for (const message of messages()) writer.append(message)
+      emit("queued")
+      await writer.flush().catch(() => {})
+      return shown({ messages: writer.unsentMessages() })
+    },
     async read() {
       const { last, since_ms: since, times } = request
       const batches = []

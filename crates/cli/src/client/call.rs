@@ -33,6 +33,8 @@ pub(crate) struct Call<'a> {
     client: &'a Client,
     request: RawRequest,
     form: ResponseForm,
+    /// The body of [`Self::send_json`], which the result must not contradict.
+    json: Vec<u8>,
     is_write: bool,
     /// Whether the server itself answers with a redirect, to the current snapshot.
     asks_for_snapshot: bool,
@@ -47,10 +49,12 @@ impl<'a> Call<'a> {
         let place = if client.is_source { " at the source" } else { "" };
         let what = printable(&format!("cannot {what}{place}"));
         let is_write = !method.is_safe();
+        let form = ResponseForm::of(&method, path);
         let request = client.server.raw(method, path);
         Self {
             client,
-            form: request.form(),
+            form,
+            json: Vec::new(),
             is_write,
             asks_for_snapshot: !is_write && path.ends_with("/snapshot"),
             request,
@@ -122,7 +126,9 @@ impl<'a> Call<'a> {
 
     pub(crate) fn send_json(self, body: Option<Value>) -> Result<Response, Failure> {
         let Some(body) = body else { return self.send() };
-        self.header("content-type", "application/json").send_bytes(body.to_string().as_bytes())
+        let json = body.to_string().into_bytes();
+        let call = Self { json: json.clone(), ..self };
+        call.header("content-type", "application/json").send_bytes(&json)
     }
 
     /// Sends a large body. The server can refuse the request before the body is sent.
@@ -206,7 +212,7 @@ impl<'a> Call<'a> {
         received: http::Response<Body>,
     ) -> Result<Response, Failure> {
         let mut response = Response::new(received, self.what.clone(), &self.subject)?;
-        response.check_form(self.form, request)?;
+        response.check_form(self.form, request, &self.json)?;
         if let Some(pin) = &self.pin {
             pin.check_response(response.headers(), &self.what)?;
         }

@@ -52,21 +52,19 @@ impl Response {
         &mut self,
         form: ResponseForm,
         request: &RawRequest,
+        sent: &[u8],
     ) -> Result<(), Failure> {
         let needs_body = form.needs_body(&self.received);
         let body = needs_body.then(|| self.bytes(JSON_BYTES_MAX)).transpose()?;
         let bytes = body.as_deref().unwrap_or_default();
-        let checked = form.check(&self.received, bytes).or_else(|error| match error {
-            HeadwaterError::Network(_) => {
-                Err(Failure::because(Exit::Unavailable, &self.what, &error))
-            }
-            _ if request.is_rewritten(form, &self.received, bytes) => Ok(()),
-            _ => Err(Failure::foreign(&self.what, &error)),
-        });
+        request.confirm(form, sent, &self.received, bytes).map_err(|error| match error {
+            HeadwaterError::Network(_) => Failure::because(Exit::Unavailable, &self.what, &error),
+            _ => Failure::foreign(&self.what, &error),
+        })?;
         if let Some(body) = body {
             *self.received.body_mut() = Body::builder().data(body);
         }
-        checked
+        Ok(())
     }
 
     pub(crate) fn status(&self) -> StatusCode {

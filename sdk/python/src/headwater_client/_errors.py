@@ -48,9 +48,9 @@ def incomplete(cause: object) -> HeadwaterError:
     return HeadwaterError(f"no complete answer from the server: {cause}")
 
 
-def foreign(content_type: str, status: int) -> HeadwaterError:
+def foreign(content: str, status: int) -> HeadwaterError:
     """A success that cannot be the server's answer to the request."""
-    body = content_type or "no content type"
+    body = content or "no content type"
     return HeadwaterError(f"something else has answered, with {body}: check the URL", status)
 
 

@@ -37,9 +37,9 @@ if hasattr(os, "register_at_fork"):
 
 
 class Outbox:
-    """Stores messages in order and once. Only `offer` can be called outside the event loop.
+    """Stores messages in order and once. Only `offer` and `unsent` work outside the event loop.
 
-    After a failure, the queue is dropped and each call raises the error.
+    After a failure, nothing more is sent and each call raises the error.
     """
 
     def __init__(
@@ -70,6 +70,12 @@ class Outbox:
     @property
     def incarnation(self) -> str | None:
         return self._pin.incarnation
+
+    def unsent(self) -> list[bytes]:
+        if self._forks != _forks:
+            return []
+        with self._lock:
+            return self._taken + self._queue
 
     def offer(self, data: bytes) -> bool:
         """Queues a message unless the queue is full."""
@@ -112,6 +118,8 @@ class Outbox:
         # Unlike that of `threading`, it works between threads under gevent and eventlet.
         self._lock = RLock()
         self._changed = Signal()
+        # Those of the current request. After a failure, also those that were queued.
+        self._taken: list[bytes] = []
         self._queue: list[bytes] = []
         self._queued_bytes = self._accepted = self._stored = 0
         self._is_sending = False
@@ -208,6 +216,8 @@ class Outbox:
     def _take(self) -> list[bytes]:
         with self._lock:
             messages, self._queue, self._queued_bytes = self._queue, [], 0
+            if not self.error:
+                self._taken = messages
             if not messages:
                 self._is_sending, self._task = False, None
                 self._session.runtime.end_writing(self)
@@ -233,6 +243,7 @@ class Outbox:
                         # Its processes end without `atexit`.
                         multiprocessing.Finalize(self, self._report, exitpriority=0)
             self.error = self.error or error
+            self._taken = self._taken + self._queue
             self._queue, self._queued_bytes, self._append = [], 0, None
             self._session.runtime.end_writing(self)
         self._changed.notify()

@@ -11,8 +11,8 @@ from urllib.parse import urlencode
 from ._credentials import Credentials
 from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
-from ._http.forms import foreign_error, has_form, has_probe, validates_body
-from ._http.probe import is_rewritten
+from ._http.forms import foreign_error, has_form
+from ._http.probe import Probes
 from ._http.redirects import Redirects
 from ._messages import JSON
 from ._pin import INCARNATION, Pin
@@ -82,7 +82,7 @@ class Session:
         self._url = url.rstrip("/")
         self._headers = {name.title(): value for name, value in (headers or {}).items()}
         self._follow_for = follow_for
-        self._strict_writes = strict_writes
+        self._probes = Probes(is_strict=strict_writes)
         self._new_transport = new_transport
         self._has_answered = False
         self._states: dict[asyncio.AbstractEventLoop, LoopState] = {}
@@ -206,8 +206,9 @@ class Session:
             response = await state.scheduler.run(redirects.send())
             self.writes += request.method not in ("GET", "HEAD")
             self._require_success(request, response, token_number)
-            if not has_form(request, response, is_strict=self._strict_writes):
-                await self._require_rewritten(request, prepared, response)
+            if self._probes.are_needed(request, response):
+                probing = self._probes.confirm(state.transport, request, prepared, response)
+                await state.scheduler.run(probing)
         self._has_answered = True
         if pin:
             pin.check(response.headers.get(INCARNATION))
@@ -279,20 +280,6 @@ class Session:
         url = self._url + request.path + (f"?{urlencode(query)}" if query else "")
         prepared = Prepared(request.method, url, headers, request.body, self.timeout)
         return prepared, self.credentials.number
-
-    async def _require_rewritten(self, request: Request, sent: Prepared, answer: Response) -> None:
-        if not has_probe(request):
-            raise foreign_error(answer)
-        probing = is_rewritten(
-            self.state.transport,
-            sent,
-            answer,
-            path=request.path,
-            validates_body=validates_body(request),
-            is_strict=self._strict_writes,
-        )
-        if not await self.scheduler.run(probing):
-            raise foreign_error(answer)
 
     def _require_success(self, request: Request, response: Response, token_number: int) -> None:
         if 200 <= response.status < 300:

@@ -1,6 +1,8 @@
 """Appends in the background, in batches."""
 
-from ._messages import encode
+from typing import Any
+
+from ._messages import JSON, decode, encode, media_type
 from ._outbox import Outbox
 
 
@@ -24,13 +26,21 @@ class WriterPosition:
         """Identifies the stream of `offset`: see `Stream.with_incarnation`."""
         return self._outbox.incarnation
 
+    def unsent(self) -> list[Any]:
+        """The messages that the server has not acknowledged, in order.
+
+        After a failure, a new writer can send them. The server may have stored the first ones, if
+        their response was lost.
+        """
+        return decode(self._outbox.unsent(), media_type(self._outbox.content_type) == JSON)
+
 
 class AsyncWriter(WriterPosition):
     """Stores messages in order and once, from `AsyncStream.writer`.
 
     Leaving an `async with` block flushes, unless the task is cancelled: the messages are then
-    sent in the background. After a failed request, queued messages are dropped and each call
-    raises the error.
+    sent in the background. After a failed request, each call raises the error, and `unsent` has
+    the remaining messages.
     """
 
     async def append(self, message: object) -> None:

@@ -65,21 +65,25 @@ impl RawRequest {
         Ok(Some(Self { inner, agent: self.agent.clone() }))
     }
 
-    /// The form of a success, with the settings of the client.
-    pub fn form(&self) -> ResponseForm {
-        self.inner.form()
-    }
-
-    /// Whether a success that lacks its `form` is the server's, which a proxy has rewritten. To
-    /// find out, it can send requests that change nothing, and repeat them while a gateway is busy.
-    pub fn is_rewritten<B>(&self, form: ResponseForm, success: &Response<B>, body: &[u8]) -> bool {
-        let Some(mut probe) = self.inner.probe(form, success, body) else { return false };
+    /// Like [`ResponseForm::check`], but it accepts a success that a proxy has rewritten, and
+    /// refuses that of a write which has become a read. To find out, it can send requests that
+    /// change nothing, and repeat them while a gateway is busy. `sent` is the request's JSON, if any.
+    pub fn confirm<B>(
+        &self,
+        form: ResponseForm,
+        sent: &[u8],
+        success: &Response<B>,
+        body: &[u8],
+    ) -> Result<(), HeadwaterError> {
+        let Some(mut probe) = self.inner.check_form(form, sent, success, body)? else {
+            return Ok(());
+        };
         loop {
             let inner = self.inner.probe_request(&probe);
             let request = Self { inner, agent: self.agent.clone() };
-            match probe.judge(request.send_probe().ok()) {
-                Verdict::Success => return true,
-                Verdict::Foreign => return false,
+            match self.inner.judge(&mut probe, request.send_probe().ok()) {
+                Verdict::Success => return Ok(()),
+                Verdict::Foreign => return Err(probe.error),
                 Verdict::SendAfter(delay) => thread::sleep(delay),
             }
         }

@@ -61,6 +61,15 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
             writer.flush().await?;
             json!({ "offset": writer.offset(), "incarnation": writer.incarnation() })
         }
+        "unsent" => {
+            let writer = stream()?.writer();
+            for message in call.messages() {
+                writer.append(message).await?;
+            }
+            call.send("item", &json!("queued"));
+            drop(writer.flush().await);
+            call.shown(&writer.unsent())
+        }
         "read" => {
             call.read_result(&stream()?.read_from(call.start()).try_collect::<Vec<_>>().await?)
         }

@@ -50,6 +50,15 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
             writer.flush()?;
             json!({ "offset": writer.offset(), "incarnation": writer.incarnation() })
         }
+        "unsent" => {
+            let writer = stream()?.writer();
+            for message in call.messages() {
+                writer.append(message)?;
+            }
+            call.send("item", &json!("queued"));
+            drop(writer.flush());
+            call.shown(&writer.unsent())
+        }
         "read" => call.read_result(&stream()?.read_from(call.start()).collect::<Result<Vec<_>>>()?),
         "follow" => {
             for batch in stream()?.follow_from(call.start()) {

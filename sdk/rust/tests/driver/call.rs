@@ -118,7 +118,7 @@ impl Call {
         self.lease_ms.map(Duration::from_millis).into_iter().fold(config, SubscriptionConfig::lease)
     }
 
-    fn shown<'a>(&self, messages: impl IntoIterator<Item = &'a Message>) -> Value {
+    pub(crate) fn shown<'a>(&self, messages: impl IntoIterator<Item = &'a Message>) -> Value {
         let show = |message: &Message| match self.content_type {
             Some(_) => STANDARD.encode(&message.0).into(),
             None => message.parse::<Value>().expect("JSON"),
@@ -161,7 +161,7 @@ impl Call {
         }
     }
 
-    fn send(&self, name: &str, value: &Value) {
+    pub(crate) fn send(&self, name: &str, value: &Value) {
         let line = format!("{}\n", json!({ "id": self.id, name: value }));
         drop(stdout().write_all(line.as_bytes()));
     }

@@ -5,9 +5,9 @@ import { ForeignResponse, refusal, Timeout, unreachable } from "../errors.js"
 import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
 import { childController, onAbort, unlessAborted } from "../signals.js"
-import { canBeOfRead, type Form, headFits, isAnsweredLikeGet } from "./forms.js"
-import { isRewritten } from "./probe.js"
-import { type Fetch, type Init, Redirects } from "./redirects.js"
+import { type Form, headFits, isAnsweredLikeGet } from "./forms.js"
+import { errorCodeIn, hasArrivedAsRead, isRewritten, type Sent } from "./probe.js"
+import { answerToGet, type Init, Redirects } from "./redirects.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
@@ -29,13 +29,8 @@ export interface Incoming {
   token?: string | null
 }
 
-interface ExchangeOptions {
-  fetch: Fetch
-  route: string
-  form: Form
-  timeoutMs: number
+interface ExchangeOptions extends Omit<Sent, "url" | "init"> {
   firstChunkMs?: number
-  strictWrites?: boolean
   pin?: Pin
   /** Called if the response shows whether `fetch` streams bodies. */
   onBody: (isStreamed: boolean) => void
@@ -110,52 +105,51 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     if (!response.ok) throw await refusalOf(response)
     if (isAnsweredLikeGet(options.route)) await timed(redirects.requireKeptMethod(response))
     const common = { status, headers, cancel, isRedirected: response.redirected }
-    const incoming =
+    const incoming: Incoming =
       body && isStreamed
         ? { ...common, chunks: chunks(body.getReader()) }
         : { ...common, chunks: wholeBody(response), buffered: response }
     // The end of the body aborts `controller`.
     const sent = { ...options, url, init: { ...uncached, signal: init.signal } }
-    const isConfirmed = () => isRewritten(response, () => keepBody(incoming), sent)
-    if (options.strictWrites && canBeOfRead(options.route, response)) {
-      if (await isConfirmed()) return incoming
-      throw new ForeignResponse("is a 200, like that to a read")
+    const mismatch = await findMismatch(options.form, incoming)
+    if (mismatch) {
+      if (await isRewritten(response, () => keepBody(incoming), sent)) return incoming
+      throw await foreign(mismatch, incoming)
     }
-    return await requireForm(options.form, incoming, isConfirmed)
+    if (await hasArrivedAsRead(response, incoming.whole?.json, sent)) throw answerToGet()
+    return incoming
   } catch (error) {
     controller.abort()
     throw redirects.explain(error)
   }
 }
 
-/** Throws unless a success can be the server's answer. Content stays unread. */
-async function requireForm(
-  form: Form,
-  incoming: Incoming,
-  isConfirmed: () => Promise<boolean>,
-): Promise<Incoming> {
-  const { status, headers, chunks } = incoming
+/** How a success differs from the server's, if it does. Content stays unread. */
+async function findMismatch(form: Form, incoming: Incoming): Promise<string | undefined> {
+  const { status, headers } = incoming
   if (typeof form === "object" && form.or && headFits(form.or, incoming)) {
-    return requireForm(form.or, incoming, isConfirmed)
+    return findMismatch(form.or, incoming)
   }
   if (!headFits(form, incoming)) {
-    if (await isConfirmed()) return incoming
-    // A cancellation or a broken connection takes precedence.
-    await chunks.next()
-    const type = headers.get("content-type") ?? "no content type"
-    throw new ForeignResponse(`is a ${status} with ${type}`, status)
+    return `is a ${status} with ${headers.get("content-type") ?? "no content type"}`
   }
   if (form === "receipt" && status === 200) {
     const bytes = await keepBody(incoming)
-    if (bytes.length === 0 || (await isConfirmed())) return incoming
-    throw new ForeignResponse("has content, like that to a read")
+    return bytes.length === 0 ? undefined : "has content, like that to a read"
   }
-  if (typeof form !== "object") return incoming
+  if (typeof form !== "object") return undefined
   const bytes = await keepBody(incoming)
   const json = parseComplete<object>(bytes)
+  incoming.whole = { bytes, json }
   const fits = form.member ? form.member in Object(json) : !Array.isArray(json)
-  if (fits || (await isConfirmed())) return { ...incoming, whole: { bytes, json } }
-  throw new ForeignResponse("has other JSON than this route", status)
+  return fits ? undefined : "has other JSON than this route"
+}
+
+async function foreign(mismatch: string, { status, chunks, whole }: Incoming) {
+  // A cancellation or a broken connection takes precedence.
+  const { value } = await chunks.next()
+  const code = errorCodeIn(whole?.bytes ?? (value || undefined))
+  return new ForeignResponse(code ? `hides the server's refusal ${code}` : mismatch, status)
 }
 
 /** Reads the body, and keeps it for the caller. */

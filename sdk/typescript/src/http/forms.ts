@@ -76,14 +76,27 @@ export function formOf(route: string): Form {
 
 /** Whether the server answers a GET of the same URL in the same form as this write. */
 export function isAnsweredLikeGet(route: string): boolean {
-  return /^(PUT|PATCH) (subscription$|\/-\/limits\/)|^POST \/-\/(split|purge)$/.test(route)
+  return changesSettings(route) || /^POST \/-\/(split|purge)$/.test(route)
+}
+
+/** Whether the result of this write repeats the values of its JSON. */
+export function changesSettings(route: string): boolean {
+  return /^(PUT|PATCH) (subscription$|\/-\/limits\/)/.test(route)
 }
 
 /** The server answers a POST with 200 only for a producer. A read has an offset too. */
-export function canBeOfRead(route: string, { status, headers }: Response): boolean {
-  const hasOnlyOffset = headers.has(STREAM_OFFSET_HEADER) && !headers.has("producer-seq")
-  return route === "POST stream" && status === 200 && hasOnlyOffset
+export function isReceiptLikeRead(route: string, { status, headers }: Response): boolean {
+  return route === "POST stream" && status === 200 && !headers.has("producer-seq")
 }
+
+/** Whether a result has another value than the write has set. Lists have another form there. */
+export function contradicts(sent: unknown, result: unknown): boolean {
+  if (result === undefined || Array.isArray(sent)) return false
+  if (!isObject(sent) || !isObject(result)) return sent !== result
+  return Object.entries(sent).some(([name, value]) => contradicts(value, result[name]))
+}
+
+const isObject = (value: unknown): value is Record<string, unknown> => Object(value) === value
 
 /** Whether a success has the form, as far as its status and headers show. */
 export function headFits(

@@ -4,16 +4,17 @@
  */
 
 import { STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "@durable-streams/client"
-import { utf8 } from "../codec.js"
+import { parseJson, utf8 } from "../codec.js"
 import { childController, sleep, unlessAborted } from "../signals.js"
-import type { Form } from "./forms.js"
+import { changesSettings, contradicts, type Form, isReceiptLikeRead } from "./forms.js"
 import { type Fetch, type Init, Redirects } from "./redirects.js"
 import { MAX_RETRY_AFTER_MS } from "./retry.js"
+import type { Suspensions } from "./suspensions.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3
 /** A refusal of the server has this text within its first `BODY_BYTES`. */
-const PROBLEM_TYPE = "urn:headwater:error:"
+const PROBLEM_TYPE = /urn:headwater:error:(\w*)/
 const BODY_BYTES = 1024
 /** A busy gateway sends these, whatever is behind it. */
 const INCONCLUSIVE = [408, 429, 503, 504]
@@ -23,7 +24,7 @@ const HEADER_OF_WRITE = /^(content|if|stream|producer)-/
 /** The JSON of acknowledgements, subscriptions, buckets and limits, which few callers need. */
 const OPTIONAL_RESULTS = ["next_wake", "lease_ttl_ms", "bucket_id"]
 /** The server refuses a probe with the method of these writes. A snapshot can have any body. */
-const VALIDATES_BODY = /^(PUT|PATCH) (stream$|stream\/attrs$|subscription$|\/-\/limits\/)/
+const HAS_METHOD_PROBE = /^(PUT|PATCH) (stream$|stream\/attrs$|subscription$|\/-\/limits\/)/
 /** The PUT of an existing stream ignores its body, but not its TTL. */
 const INVALID_HEADERS = { "content-type": "application/json", "stream-ttl": "," }
 const WARNING =
@@ -40,6 +41,8 @@ export interface Sent {
   form: Form
   timeoutMs: number
   strictWrites?: boolean
+  /** The routes whose writes have recently arrived as writes. */
+  suspendedProbes: Suspensions
 }
 
 interface Answer {
@@ -57,7 +60,41 @@ export async function isRewritten(
   const isRead = isOfRead(sent.init)
   if (!hasProbe(sent.form, isRead) || isPage(response)) return false
   if (!isRead && isHiddenRefusal(response, await readBody())) return false
-  if (isFromMock(response, isRead)) return true
+  return isFromMock(response, isRead) || probesConfirm(response, sent)
+}
+
+/** Whether a success that has its form is the answer to a read, which a route has sent instead. */
+export async function hasArrivedAsRead(
+  response: Response,
+  result: unknown,
+  sent: Sent,
+): Promise<boolean> {
+  if (!canBeOfRead(response, result, sent) || isFromMock(response, false)) return false
+  if (sent.strictWrites) return !(await probesConfirm(response, sent))
+  // Most such successes are right, so only a probe that succeeds like a read leads to more.
+  const answer = await probe("POST", sent.url, sent).catch(() => undefined)
+  const isAlike = answer?.status === 200 && answer.redirected === response.redirected
+  if (isAlike && !(await probesConfirm(response, sent))) return true
+  sent.suspendedProbes.add(sent.route)
+  return false
+}
+
+function canBeOfRead(response: Response, result: unknown, sent: Sent): boolean {
+  const { route, init, form } = sent
+  if (isReceiptLikeRead(route, response)) {
+    return form === "receipt" && !sent.suspendedProbes.has(route)
+  }
+  // `Redirects` has checked the method after a redirect.
+  if (response.status !== 200 || response.redirected || !changesSettings(route)) return false
+  try {
+    return init.body !== undefined && contradicts(parseJson(init.body), result)
+  } catch {
+    return true
+  }
+}
+
+async function probesConfirm(response: Response, sent: Sent): Promise<boolean> {
+  const isRead = isOfRead(sent.init)
   const hasProblemType = isProblem(response)
   const isEmpty = response.status === 204
   const methodAfterWrite = isEmpty ? "HEAD" : "POST"
@@ -84,7 +121,7 @@ async function keepsMethod(sent: Sent, isRedirected: boolean): Promise<boolean> 
   if (!isRefused(post) || (post.status === 404 && !post.isProblem)) return true
   // After a 301, `fetch` changes only a POST. The first probe was a read, so the resource exists.
   const [method = ""] = sent.route.split(" ")
-  if (!VALIDATES_BODY.test(sent.route)) return method === "PUT" && !isRedirected
+  if (!HAS_METHOD_PROBE.test(sent.route)) return method === "PUT" && !isRedirected
   const answer = await ask(method, sent.url, sent)
   return answer !== undefined && isRefused(answer)
 }
@@ -99,7 +136,12 @@ function isHiddenRefusal(response: Response, body: Uint8Array): boolean {
 
 function isProblem({ headers }: Response, body?: Uint8Array): boolean {
   if (headers.get("content-type")?.includes("problem+json")) return true
-  return String.fromCharCode(...(body?.subarray(0, BODY_BYTES) ?? [])).includes(PROBLEM_TYPE)
+  return errorCodeIn(body) !== undefined
+}
+
+/** The code of the server's refusal, also if a route has wrapped that in its own JSON. */
+export function errorCodeIn(body?: Uint8Array): string | undefined {
+  return PROBLEM_TYPE.exec(String.fromCharCode(...(body?.subarray(0, BODY_BYTES) ?? [])))?.[1]
 }
 
 const isOfRead = ({ method = "GET" }: Init) => /^(GET|HEAD)$/i.test(method)
@@ -166,7 +208,8 @@ async function probe(method: string, url: URL, { fetch, init, timeoutMs }: Sent)
     const answer = await unlessAborted(new Redirects(fetch, url, request).send(), signal)
     // The body of a read can be any content, so the probe's cannot be compared with it.
     const start = isOfRead(init) ? undefined : await unlessAborted(firstChunk(answer), signal)
-    return { status: answer.status, headers: answer.headers, isProblem: isProblem(answer, start) }
+    const { status, redirected } = answer
+    return { status, redirected, headers: answer.headers, isProblem: isProblem(answer, start) }
   } finally {
     clearTimeout(timer)
     controller.abort()

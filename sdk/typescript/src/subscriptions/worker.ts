@@ -28,7 +28,7 @@ export interface ProcessOptions extends CallOptions {
   contentType?: string
   /**
    * Gets the handler's exceptions, whose messages come again, and each `FOREIGN_RESPONSE` to a
-   * claim or an acknowledgement. Default: `console.error`.
+   * claim, a read or an acknowledgement. Default: `console.error`.
    */
   onError?: (error: unknown) => void
   /** For a webhook, the `leaseMs` of the subscription. Default: 30,000. */
@@ -160,13 +160,13 @@ export class Worker {
     cursor: Cursor,
     handle: (batch: Batch<T> & { id: string }) => Promise<unknown>,
     ack: (acks: Ack[]) => Promise<unknown>,
-    { signal, contentType }: ProcessOptions & { signal: AbortSignal },
+    { signal, contentType, onError }: ProcessOptions & { signal: AbortSignal },
   ) {
     const { id, offset, tail } = cursor
     const endpoint = { ...this.#endpoint<T>(id, contentType), pin: new Pin(cursor.incarnation) }
     let earlierGap = cursor.gap
     const options = { offset, skipGaps: true, signal }
-    for await (const batch of read(endpoint, options, { retryForMs: Infinity })) {
+    for await (const batch of read(endpoint, options, unlimitedRetries({ onError }))) {
       const gap = earlierGap ? { ...(batch.gap ?? earlierGap), from: earlierGap.from } : batch.gap
       earlierGap = undefined
       if (gap || batch.messages.length > 0) await handle({ ...batch, id, ...(gap && { gap }) })

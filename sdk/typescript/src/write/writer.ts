@@ -76,6 +76,15 @@ export class Writer<T> {
   }
 
   /**
+   * Those messages, in order. After a failure, a new writer can send them. The server may have
+   * stored the first ones, if their response was lost.
+   */
+  unsentMessages(): T[] {
+    const inBatches = this.#batches.flatMap(({ messages }) => messages)
+    return [...inBatches, ...this.#queue].map((bytes) => this.#endpoint.codec.decode(bytes.slice()))
+  }
+
+  /**
    * After `flush`, the offset behind this writer's last message. Messages of other writers can be
    * before it, and a snapshot at it has to include them. It is undefined before the first message,
    * and if the end of a retried append cannot be found.

@@ -57,15 +57,18 @@ Examples:
   headwater subscription create /v1/stream/mail --pattern 'orders/**' --wake-stream wakes/mail";
 
 pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
-    let body = json!({
+    let mut body = json!({
         "type": if args.webhook.is_some() { "webhook" } else { "pull-wake" },
         "pattern": args.pattern,
         "streams": args.stream,
         "webhook": args.webhook.as_ref().map(|url| json!({ "url": url })),
         "wake_stream": args.wake_stream,
-        "lease_ttl_ms": args.lease.map(|lease| lease.0.as_millis()),
         "description": args.description,
     });
+    // The default in the result would contradict a null, and cause a probe.
+    if let Some(lease) = args.lease {
+        body["lease_ttl_ms"] = json!(lease.0.as_millis());
+    }
     let mut response = args.target.send(Method::PUT, "", Some(body), "create")?;
     if response.status() == StatusCode::CREATED {
         say(format_args!("created {}", args.target));

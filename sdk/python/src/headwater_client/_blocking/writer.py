@@ -11,7 +11,7 @@ class Writer(WriterPosition):
 
     Leaving a `with` block flushes, except by Ctrl-C or `Cancelled`: the messages are then sent in
     the background. At its exit, the program waits up to 60 seconds for queued messages.
-    After a failed request, they are dropped and each call raises the error.
+    After a failed request, each call raises the error, and `unsent` has the remaining messages.
     """
 
     def append(self, message: object) -> None:

@@ -1,6 +1,7 @@
 """Requests, responses, and what the package needs from an HTTP library."""
 
 import json
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from http.client import responses
@@ -10,6 +11,9 @@ from .._errors import HeadwaterError, incomplete, refusal, replaced, without_off
 from .._messages import JSON, media_type, to_json
 
 PROBLEM = "application/problem+json"
+# A refusal of the server has this text within its first `PROBLEM_TYPE_BYTES`.
+PROBLEM_TYPE = re.compile(rb"urn:headwater:error:(\w*)")
+PROBLEM_TYPE_BYTES = 1024
 
 
 @dataclass(slots=True)
@@ -45,6 +49,11 @@ class Response:
             return json.loads(self.body)
         except ValueError:
             raise incomplete("the JSON breaks off") from None
+
+    def error_code(self) -> str | None:
+        """That of the server's refusal, also if a route has wrapped that in its own JSON."""
+        match = PROBLEM_TYPE.search(self.body, endpos=PROBLEM_TYPE_BYTES)
+        return match[1].decode() if match else None
 
 
 class MockResponse(Response):

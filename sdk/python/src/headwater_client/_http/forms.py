@@ -1,5 +1,6 @@
 """The form of each route's success, which tells the server's response from a foreign one."""
 
+import json
 import re
 from collections.abc import Callable
 
@@ -13,19 +14,41 @@ Form = Callable[[Response], bool]
 OPTIONAL_RESULT = re.compile(
     r"(PUT|PATCH) (bucket$|subscription$|/-/limits/)|POST subscription/(ack|callback)$"
 )
-VALIDATES_BODY = re.compile(r"(PUT|PATCH) (stream$|stream/attrs$|subscription$|/-/limits/)")
+# The result of these writes repeats the values of their JSON.
+CHANGES_SETTINGS = re.compile(r"(PUT|PATCH) (subscription$|/-/limits/)")
+HAS_METHOD_PROBE = re.compile(r"(PUT|PATCH) (stream$|stream/attrs$|subscription$|/-/limits/)")
 
 
-def has_form(request: Request, response: Response, *, is_strict: bool = False) -> bool:
+def has_form(request: Request, response: Response) -> bool:
     """Whether a success is as the server sends it. Content is judged without its body."""
     route = _route_of(request)
     if request.is_raw and route == "POST stream" and _is_json(response):
         # The caller gets the JSON, and judges it.
         return True
-    if is_strict and route == "POST stream" and response.status == 200:
-        # The server sends that status only for a producer. A read has an offset too.
-        return _is_receipt(response) and "Producer-Seq" in response.headers
     return any(fits(response) for fits in _forms_of(route))
+
+
+def can_be_of_read(request: Request, response: Response) -> bool:
+    """Whether a success that has the form of a write can be the answer to a read instead."""
+    if response.status != 200 or request.method == "GET" or "Producer-Seq" in response.headers:
+        return False
+    route = _route_of(request)
+    if route == "POST stream":
+        # The server sends that status only for a producer. A read has an offset too.
+        return "Stream-Next-Offset" in response.headers
+    if not CHANGES_SETTINGS.match(route):
+        return False
+    try:
+        return _contradicts(json.loads(request.body or b""), response.json())
+    except ValueError:
+        return True
+
+
+def _contradicts(sent: object, result: object) -> bool:
+    """Whether a result has another value than the write has set. Lists have another form there."""
+    if isinstance(sent, dict) and isinstance(result, dict):
+        return any(_contradicts(sent[name], result[name]) for name in sent.keys() & result.keys())
+    return not isinstance(sent, list) and sent != result
 
 
 def has_probe(request: Request) -> bool:
@@ -35,13 +58,14 @@ def has_probe(request: Request) -> bool:
     return has_no_json or OPTIONAL_RESULT.match(route) is not None
 
 
-def validates_body(request: Request) -> bool:
+def has_method_probe(request: Request) -> bool:
     """Whether the server refuses a probe with this method. A snapshot can have any body."""
-    return VALIDATES_BODY.match(_route_of(request)) is not None
+    return HAS_METHOD_PROBE.match(_route_of(request)) is not None
 
 
 def foreign_error(response: Response) -> HeadwaterError:
-    return foreign(_type_of(response), response.status)
+    code = response.error_code()
+    return foreign(f"the server's refusal {code}" if code else _type_of(response), response.status)
 
 
 def _route_of(request: Request) -> str:

@@ -12,16 +12,15 @@ from functools import cache
 
 from httpx import URL
 
-from .._errors import HeadwaterError, log
+from .._errors import HeadwaterError, foreign, log
 from .._retries import MAX_RETRY_AFTER_SECONDS
-from . import PROBLEM, MockResponse, Prepared, Response, Transport
+from .._suspensions import Suspensions
+from . import PROBLEM, MockResponse, Prepared, Request, Response, Transport
+from .forms import can_be_of_read, foreign_error, has_form, has_method_probe, has_probe
 from .redirects import Redirects
 
 # Web frameworks also call an empty body or `OK` HTML.
 MIN_PAGE_BYTES = 3
-# A refusal of the server has this text within its first `BODY_BYTES`.
-PROBLEM_TYPE = b"urn:headwater:error:"
-BODY_BYTES = 1024
 # A busy gateway sends these, whatever is behind it.
 INCONCLUSIVE = (408, 429, 503, 504)
 # Without `Retry-After`, they wait 1, 2, 4 and 8 s.
@@ -30,27 +29,65 @@ HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
 INVALID_QUERY = {"offset": ",", "incarnation": ",", "bytes": ","}
 # The PUT of an existing stream ignores its body, but not its TTL.
 INVALID_HEADERS = {"Content-Type": "application/json", "Stream-TTL": ","}
+READS = ("GET", "HEAD")
 ROUTES_WITHOUT_QUERY = ("/-/", "/v1/stream/__ds/")
 
 
-async def is_rewritten(
-    transport: Transport,
-    request: Prepared,
-    response: Response,
-    *,
-    path: str,
-    validates_body: bool,
-    is_strict: bool,
+class Probes:
+    """Those of one client."""
+
+    def __init__(self, *, is_strict: bool) -> None:
+        self._is_strict = is_strict
+        # Has POST while that has recently arrived as a write.
+        self._suspended = Suspensions()
+
+    def are_needed(self, request: Request, success: Response) -> bool:
+        if not has_form(request, success):
+            return True
+        return can_be_of_read(request, success) and request.method not in self._suspended
+
+    async def confirm(
+        self, transport: Transport, request: Request, sent: Prepared, success: Response
+    ) -> None:
+        """Raises unless a success stands for the server's answer to the request."""
+        if not has_form(request, success):
+            if not await self._is_rewritten(transport, request, sent, success):
+                raise foreign_error(success)
+        elif await self._has_arrived_as_read(transport, request, sent, success):
+            raise foreign("the response to a GET", success.status)
+        elif request.method == "POST" and not self._is_strict:
+            self._suspended.add(request.method)
+
+    async def _is_rewritten(
+        self, transport: Transport, request: Request, sent: Prepared, success: Response
+    ) -> bool:
+        is_refusal = request.method not in READS and _is_hidden_refusal(success)
+        if not has_probe(request) or _is_page(sent, success) or is_refusal:
+            return False
+        if _is_from_mock(sent, success):
+            return True
+        return await _probes_confirm(transport, request, sent, success, self._is_strict)
+
+    async def _has_arrived_as_read(
+        self, transport: Transport, request: Request, sent: Prepared, success: Response
+    ) -> bool:
+        if _is_from_mock(sent, success):
+            return False
+        # Most such successes are right, so only a probe that succeeds like a read leads to more.
+        if not self._is_strict:
+            answer = await _send(transport, _emptied(sent, "POST"))
+            if answer is None or answer.status != 200:
+                return False
+        return not await _probes_confirm(transport, request, sent, success, self._is_strict)
+
+
+async def _probes_confirm(
+    transport: Transport, request: Request, sent: Prepared, response: Response, is_strict: bool
 ) -> bool:
-    """Whether a success that lacks its form still stands for the server's."""
-    is_read = request.method in ("GET", "HEAD")
-    if _is_page(request, response) or (not is_read and _is_hidden_refusal(response)):
-        return False
-    if _is_from_mock(request, response):
-        return True
+    is_read = request.method in READS
     is_empty = response.status == 204
-    read = _invalid(request, "GET", path)
-    probe = read if is_read else _emptied(request, "HEAD" if is_empty else "POST")
+    read = _invalid(sent, "GET", request.path)
+    probe = read if is_read else _emptied(sent, "HEAD" if is_empty else "POST")
     answer = await _send_with_retries(transport, probe)
     if is_read and answer:
         # The body of a read can be any content, so the probe's cannot be compared with it.
@@ -65,25 +102,23 @@ async def is_rewritten(
         return False
     # A read gets no other status.
     can_be_read = response.status == 200
-    if can_be_read and not await _keeps_method(transport, request, path, validates_body):
+    if can_be_read and not await _keeps_method(transport, request, sent):
         return False
     # A route that hides the refusals of writes can still store them.
     _warn_once()
     return True
 
 
-async def _keeps_method(
-    transport: Transport, write: Prepared, path: str, validates_body: bool
-) -> bool:
+async def _keeps_method(transport: Transport, request: Request, write: Prepared) -> bool:
     """A route that follows a redirect can have turned the write into a read."""
-    post = await _send_with_retries(transport, _invalid(write, "POST", path))
+    post = await _send_with_retries(transport, _invalid(write, "POST", request.path))
     if post is None or 300 <= post.status < 400:
         return False
     # The server refuses that query only in a read. The route itself may not know that path.
     if (post.status < 300 or post.status == 404) and not _is_problem(post):
         return True
     # After a 301, `fetch` changes only a POST. The first probe was a read, so the resource exists.
-    if not validates_body:
+    if not has_method_probe(request):
         return write.method == "PUT"
     empty = _emptied(write, write.method)
     invalid = empty._replace(headers={**empty.headers, **INVALID_HEADERS}, body=b"?")
@@ -116,7 +151,7 @@ def _is_hidden_refusal(response: Response) -> bool:
 
 def _is_problem(response: Response) -> bool:
     has_type = response.headers.get("Content-Type", "").startswith(PROBLEM)
-    return has_type or PROBLEM_TYPE in response.body[:BODY_BYTES]
+    return has_type or response.error_code() is not None
 
 
 async def _send_with_retries(transport: Transport, probe: Prepared) -> Response | None:
@@ -124,12 +159,17 @@ async def _send_with_retries(transport: Transport, probe: Prepared) -> Response 
     for retries in range(MAX_RETRIES + 1):
         await asyncio.sleep(delay)
         delay = 2**retries
-        with suppress(HeadwaterError):
-            answer = await Redirects(transport, probe).send()
+        if answer := await _send(transport, probe):
             if answer.status not in INCONCLUSIVE:
                 return answer
             if (asked := answer.headers.get("Retry-After", "")).isdecimal():
                 delay = min(int(asked), MAX_RETRY_AFTER_SECONDS)
+    return None
+
+
+async def _send(transport: Transport, probe: Prepared) -> Response | None:
+    with suppress(HeadwaterError):
+        return await Redirects(transport, probe).send()
     return None
 
 
@@ -152,7 +192,7 @@ def _is_from_mock(request: Prepared, response: Response) -> bool:
     headers = response.headers
     if "Date" in headers or "ETag" in headers:
         return False
-    if isinstance(response, MockResponse) and request.method not in ("GET", "HEAD"):
+    if isinstance(response, MockResponse) and request.method not in READS:
         return True
     # A fixed response of HAProxy has only its length.
     is_bare = "Content-Type" not in headers and "Content-Length" not in headers
