@@ -14,6 +14,8 @@ use crate::message::{FRAMES, JSON};
 use crate::probe::{error_code_in, has_messages};
 use crate::response::{PROBLEM, broken_off, has_protocol_header, has_type, header};
 
+const OFFSET_DIGITS: usize = 20;
+
 /// What each successful response to a request has. It serves the callers of
 /// [`Headwater::raw`](crate::Headwater::raw); all other methods check their responses.
 #[derive(Debug, Clone, Copy)]
@@ -67,14 +69,15 @@ impl ResponseForm {
         sent: &[u8],
         success: &Response<B>,
         body: &[u8],
+        is_strict: bool,
     ) -> bool {
         if method.is_safe() || success.status() != StatusCode::OK {
             return false;
         }
         match self.0 {
-            // The server answers a `POST` with 200 only for a producer.
-            Form::Receipt => {
-                method == Method::POST && !success.headers().contains_key("producer-seq")
+            // A route that drops `Producer-Seq` sends neither messages nor the offset 0.
+            Form::Receipt if method == Method::POST && is_like_read(success) => {
+                is_strict || !body.is_empty() || has_zero_offset(success.headers())
             }
             Form::Object("lease_ttl_ms" | "bucket_id") => {
                 let parse = |json| serde_json::from_slice::<Value>(json).ok();
@@ -88,6 +91,9 @@ impl ResponseForm {
 
     /// Whether [`ResponseForm::check`] or a probe needs the body of this response.
     pub fn needs_body<B>(self, response: &Response<B>) -> bool {
+        if matches!(self.0, Form::Receipt) && is_like_read(response) {
+            return true;
+        }
         let is_of_write = matches!(self.0, Form::Receipt | Form::Bucket | Form::NoContent);
         self.fits_head(response.status(), response.headers())
             .is_none_or(|fits| !fits && is_of_write)
@@ -164,6 +170,16 @@ pub(crate) fn has_method_probe(method: &Method, path: &str) -> bool {
         Form::Receipt | Form::Object(_) => true,
         _ => matches!(ResponseForm::of(&Method::GET, path).0, Form::Attributes),
     }
+}
+
+/// The server answers a `POST` with 200 only for a producer.
+fn is_like_read<B>(receipt: &Response<B>) -> bool {
+    receipt.status() == StatusCode::OK && !receipt.headers().contains_key("producer-seq")
+}
+
+fn has_zero_offset(headers: &HeaderMap) -> bool {
+    let offset: String = header(headers, "stream-next-offset").unwrap_or_default();
+    offset.len() >= OFFSET_DIGITS && offset.trim_matches(['0', '_']).is_empty()
 }
 
 /// Whether a result has another value than the write has set. Lists have another form there.

@@ -30,9 +30,6 @@ const WARNING: &str = "headwater: writes may be lost, because something in front
 /// What a probe finds out. Each follows if the one before has left a doubt.
 #[derive(Clone, Copy)]
 pub(crate) enum Question {
-    /// Does an empty `POST` succeed like a read? This is for a success that has its form. Most of
-    /// those are right, so any other result confirms it, without a retry.
-    SucceedsLikeRead,
     /// Does the route pass on the refusal of a request like the original one?
     PassesRefusals,
     /// Does it turn a `POST` into a read? The server then refuses its invalid query.
@@ -58,7 +55,7 @@ pub(crate) struct Probe {
     pub(crate) error: HeadwaterError,
     method: Method,
     /// Whether the server refuses the probe of [`Question::KeepsMethod`].
-    has_method_probe: bool,
+    can_ask_for_method: bool,
     has_problem_type: bool,
     /// Whether a doubt is an error, and not a warning.
     is_strict: bool,
@@ -68,7 +65,7 @@ pub(crate) struct Probe {
 impl Probe {
     pub(crate) fn new<B>(
         method: &Method,
-        has_method_probe: bool,
+        can_ask_for_method: bool,
         success: &Response<B>,
         strict_writes: bool,
         error: HeadwaterError,
@@ -78,7 +75,7 @@ impl Probe {
             status: success.status(),
             error,
             method: method.clone(),
-            has_method_probe,
+            can_ask_for_method,
             has_problem_type: has_type(success.headers(), PROBLEM),
             is_strict: strict_writes || method.is_safe(),
             retries: 0,
@@ -88,12 +85,6 @@ impl Probe {
     /// `answer` has the first [`BODY_BYTES`] of its body. It is `None` after a failure of the
     /// network.
     pub(crate) fn judge(&mut self, answer: Option<Response<Vec<u8>>>) -> Verdict {
-        if matches!(self.question, Question::SucceedsLikeRead) {
-            if answer.as_ref().is_none_or(|answer| answer.status() != StatusCode::OK) {
-                return Verdict::Success;
-            }
-            self.question = Question::PassesRefusals;
-        }
         let Some(answer) = answer else { return self.retry(None) };
         let status = answer.status().as_u16();
         match status {
@@ -128,7 +119,7 @@ impl Probe {
     fn after_changed_post(&mut self) -> Verdict {
         match self.method {
             Method::POST | Method::DELETE => Verdict::Foreign,
-            _ if self.has_method_probe => self.ask(Question::KeepsMethod),
+            _ if self.can_ask_for_method => self.ask(Question::KeepsMethod),
             _ => warn(),
         }
     }
@@ -176,7 +167,9 @@ pub(crate) fn error_code_in(body: &[u8]) -> Option<String> {
 /// A web page, or a page of messages in answer to a write.
 pub(crate) fn is_page(status: StatusCode, headers: &HeaderMap) -> bool {
     let length = header(headers, CONTENT_LENGTH.as_str()).unwrap_or(u64::MAX);
-    let is_web_page = has_type(headers, "text/html") && length >= MIN_PAGE_BYTES;
+    let is_web_page = has_type(headers, "text/html")
+        && length >= MIN_PAGE_BYTES
+        && !headers.contains_key("stream-next-offset");
     status == StatusCode::OK && (is_web_page || has_messages(headers))
 }
 

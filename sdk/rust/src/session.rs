@@ -133,8 +133,7 @@ impl Session {
     }
 }
 
-/// The routes that do not work at present and the probes that are not needed, each with the time
-/// of the next try.
+/// The routes that do not work at present, each with the time of the next try.
 #[derive(Default)]
 pub(crate) struct Pauses(Mutex<HashMap<String, Instant>>);
 

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { buffer } from "node:stream/consumers"
-import { BINARY, base64, ROOT_KEY, receives, until } from "./context.mjs"
+import { BINARY, base64, ROOT_KEY, receives, TEXT, until } from "./context.mjs"
 import { NGINX, startNginx } from "./nginx.mjs"
 import { afterServer, drop, openProxy, pass } from "./proxy.mjs"
 import { filledStream, PACKAGES, PROGRAMS, WRITES } from "./writes.mjs"
@@ -192,20 +192,22 @@ async function withPostAsRead({ response, forward }) {
 
 /** A route that passes on only the status and the offset, and sends each request with `method`. */
 const withOnlyOffset =
-  (method) =>
+  (method, body) =>
   async ({ response, forward }) => {
     const { statusCode, headers } = (await forward(undefined, method)).resume()
     const offset = { "stream-next-offset": headers["stream-next-offset"] ?? [] }
-    response.writeHead(statusCode, { ...CORS, ...EXPOSED, ...offset }).end()
+    response.writeHead(statusCode, { ...CORS, ...EXPOSED, ...offset }).end(body)
   }
 
 /** A route like one in PHP, whose default is a 200 with the content type of web pages. */
-async function withOffsetAs200({ response, forward }) {
-  const { statusCode, headers } = (await forward()).resume()
-  const offset = { "stream-next-offset": headers["stream-next-offset"] ?? [] }
-  const sent = { ...CORS, ...EXPOSED, ...offset, "content-type": "text/html" }
-  response.writeHead(statusCode < 300 ? 200 : statusCode, sent).end()
-}
+const withOffsetAs200 =
+  (body) =>
+  async ({ response, forward }) => {
+    const { statusCode, headers } = (await forward()).resume()
+    const offset = { "stream-next-offset": headers["stream-next-offset"] ?? [] }
+    const sent = { ...CORS, ...EXPOSED, ...offset, "content-type": "text/html" }
+    response.writeHead(statusCode < 300 ? 200 : statusCode, sent).end(body)
+  }
 
 /** The first probe of each write. */
 async function emptyPosts(proxy) {
@@ -293,9 +295,9 @@ if (PROGRAMS.includes(CLIENT)) {
     await assert.rejects(run(call), new RegExp(FOREIGN))
   }
 
-  scenarios["the offset of a read is no receipt"] = async (context) => {
+  scenarios["messages in chunks are no receipt"] = async (context) => {
     const call = await context.client()
-    intercept(context.proxy, /^POST /, withOnlyOffset("GET"))
+    intercept(context.proxy, /^POST /, withOnlyOffset("GET", "[0]"))
     for (const name of ["append", "close"]) {
       const { run } = await WRITES[name].prepare(context)
       await assert.rejects(run(call), new RegExp(FOREIGN), name)
@@ -305,20 +307,22 @@ if (PROGRAMS.includes(CLIENT)) {
   scenarios["the read of an empty stream is no receipt"] = async ({ client, proxy, stream }) => {
     const call = await client()
     const path = await stream(undefined, { "content-type": BINARY.content_type })
-    intercept(proxy, ANY_WRITE, asRead)
+    const first = [asRead, busy(429), drop]
+    intercept(proxy, ANY_WRITE, (exchange) => (first.shift() ?? asRead)(exchange))
     const written = call("append", { path, ...BINARY, messages: [base64("a")] })
     await assert.rejects(written, new RegExp(FOREIGN))
+    await assert.rejects(call("close", { path }), new RegExp(FOREIGN))
   }
 
-  scenarios["a receipt like a read counts, also if a gateway refuses its probe"] = async (
-    context,
-  ) => {
-    for (const ofProbe of [busy(429), moved(302), drop]) {
-      const first = [withOffsetAs200]
-      await storesEach(context, await context.client(), ["append"], () =>
-        intercept(context.proxy, /^POST /, (exchange) => (first.pop() ?? ofProbe)(exchange)),
-      )
-    }
+  scenarios["a 200 with only an offset causes no probe"] = async (context) => {
+    const setUp = () => intercept(context.proxy, /^POST /, withOffsetAs200(""))
+    await storesEach(context, await context.client(), ["append", "close"], setUp)
+    assert.deepEqual(await emptyPosts(context.proxy), [])
+  }
+
+  scenarios["HTML with an offset is no web page"] = async (context) => {
+    const setUp = () => intercept(context.proxy, /^POST /, withOffsetAs200("stored"))
+    await storesEach(context, await context.client(), ["append", "close"], setUp)
   }
 
   scenarios["the server's own responses cause no probe"] = async (context) => {
@@ -331,7 +335,7 @@ if (PROGRAMS.includes(CLIENT)) {
     assert.deepEqual(await emptyPosts(context.proxy), [])
   }
 
-  scenarios["strict writes fail as soon as a route turns them into reads"] = async (context) => {
+  scenarios["strict writes tell the offset of a read from a receipt"] = async (context) => {
     const call = await context.client(STRICT)
     const names = ["append", "close"]
     await storesEach(context, call, names, () =>
@@ -460,15 +464,26 @@ if (PACKAGES.includes(CLIENT)) {
     await tryEachWrite(context, await context.client(), { fault, cause, except })
   }
 
-  scenarios["receipts like reads share one probe"] = async (context) => {
-    const setUp = () => intercept(context.proxy, /^POST /, withOffsetAs200)
-    await storesEach(context, await context.client(), ["append", "append", "close"], setUp)
-    assert.equal((await emptyPosts(context.proxy)).length, 1)
+  scenarios["a route that wraps each body stores no probe"] = async (context) => {
+    const { proxy, server } = context
+    const path = await context.stream()
+    intercept(proxy, /^POST /, async ({ response }) => {
+      const { headers: received, body } = proxy.matching(/^POST /).at(-1)
+      const passed = Object.entries(received).filter(([name]) => /^(auth|producer)/.test(name))
+      const headers = [...passed, ["content-type", "application/json"]]
+      const wrapped = JSON.stringify({ text: `${await body}` })
+      const upstream = await fetch(server.url + path, { method: "POST", headers, body: wrapped })
+      const offset = { "stream-next-offset": upstream.headers.get("stream-next-offset") ?? [] }
+      response.writeHead(upstream.status, { ...CORS, ...EXPOSED, ...offset }).end("stored")
+    })
+    await (await context.client())("append", { path, messages: [1] })
+    assert.deepEqual(await context.stored(path), [{ text: "[1]" }])
   }
 
   scenarios["a writer that has failed has its unsent messages"] = async (context) => {
     const call = await context.client()
-    const texts = { ...BINARY, messages: ["a", "b", "c"].map(base64) }
+    // The last two are the halves of a character.
+    const texts = { ...TEXT, messages: ["a", [0xc3], [0xa9]].map(base64) }
     for (const fault of [moved(301), signInPage]) {
       for (const members of [{ messages: [1, [2], { a: 3 }] }, texts]) {
         const type = members.content_type ?? "application/json"

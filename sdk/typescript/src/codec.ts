@@ -54,4 +54,13 @@ export class Codec<T> {
     if (this.isJson) return parseJson(bytes)
     return (this.#isText ? decoder.decode(bytes) : bytes) as T
   }
+
+  /** A message that `encode` turns into the same bytes. A text can end inside a character. */
+  decodeLosslessly(bytes: Bytes): T {
+    const message = this.decode(bytes)
+    if (!this.#isText) return message
+    const again = this.encode(message)
+    const isSame = again.length === bytes.length && again.every((byte, at) => byte === bytes[at])
+    return isSame ? message : (bytes as T)
+  }
 }

@@ -12,8 +12,9 @@ const clients = new Map()
 const running = new Map()
 
 const fromBase64 = (text) => Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0))
+const toBytes = (data) => (typeof data === "string" ? new TextEncoder().encode(data) : data)
 const toBase64 = (data) =>
-  globalThis.Buffer?.from(data).toString("base64") ?? btoa(String.fromCharCode(...data))
+  globalThis.Buffer?.from(data).toString("base64") ?? btoa(String.fromCharCode(...toBytes(data)))
 
 function sleep(ms, signal) {
   signal.throwIfAborted()

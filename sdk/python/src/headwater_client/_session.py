@@ -12,7 +12,7 @@ from ._credentials import Credentials
 from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
 from ._http.forms import foreign_error, has_form
-from ._http.probe import Probes
+from ._http.probe import confirm, is_doubtful
 from ._http.redirects import Redirects
 from ._messages import JSON
 from ._pin import INCARNATION, Pin
@@ -82,7 +82,7 @@ class Session:
         self._url = url.rstrip("/")
         self._headers = {name.title(): value for name, value in (headers or {}).items()}
         self._follow_for = follow_for
-        self._probes = Probes(is_strict=strict_writes)
+        self._strict_writes = strict_writes
         self._new_transport = new_transport
         self._has_answered = False
         self._states: dict[asyncio.AbstractEventLoop, LoopState] = {}
@@ -206,8 +206,9 @@ class Session:
             response = await state.scheduler.run(redirects.send())
             self.writes += request.method not in ("GET", "HEAD")
             self._require_success(request, response, token_number)
-            if self._probes.are_needed(request, response):
-                probing = self._probes.confirm(state.transport, request, prepared, response)
+            is_strict = self._strict_writes
+            if is_doubtful(request, response, is_strict=is_strict):
+                probing = confirm(state.transport, request, prepared, response, is_strict=is_strict)
                 await state.scheduler.run(probing)
         self._has_answered = True
         if pin:

@@ -81,7 +81,7 @@ impl RawRequest {
         loop {
             let inner = self.inner.probe_request(&probe);
             let request = Self { inner, agent: self.agent.clone() };
-            match self.inner.judge(&mut probe, request.send_probe().ok()) {
+            match probe.judge(request.send_probe().ok()) {
                 Verdict::Success => return Ok(()),
                 Verdict::Foreign => return Err(probe.error),
                 Verdict::SendAfter(delay) => thread::sleep(delay),

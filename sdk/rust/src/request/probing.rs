@@ -11,8 +11,6 @@ use crate::message::JSON;
 use crate::probe::{self, Probe, Question, Verdict};
 
 const INVALID_QUERY: &str = "offset=,&incarnation=,&bytes=,";
-/// Paused while a `POST` has recently arrived as a write.
-const RECEIPT_PROBE: &str = "probe of a receipt";
 
 impl Request {
     /// Fails if a success is certainly foreign, and returns the probes for a doubtful one. `sent`
@@ -25,8 +23,10 @@ impl Request {
         body: &[u8],
     ) -> Result<Option<Probe>> {
         let Err(error) = form.check(success, body) else {
-            let can_be_of_read = form.can_be_of_read(&self.method, sent, success, body);
-            return Ok(can_be_of_read.then(|| self.probe_for_read(success)).flatten());
+            let is_strict = self.session.settings.strict_writes;
+            let is_doubtful = form.can_be_of_read(&self.method, sent, success, body, is_strict);
+            let probe = || self.probe(success, foreign_error(success.status(), "as for a GET"));
+            return Ok(is_doubtful.then(probe));
         };
         let is_complete = matches!(error, HeadwaterError::Invalid(_));
         let is_refusal =
@@ -38,16 +38,6 @@ impl Request {
         Ok(Some(self.probe(success, error)))
     }
 
-    fn probe_for_read<B>(&self, success: &Response<B>) -> Option<Probe> {
-        let mut probe = self.probe(success, foreign_error(success.status(), "as for a GET"));
-        if self.session.settings.strict_writes {
-            return Some(probe);
-        }
-        probe.question = Question::SucceedsLikeRead;
-        let is_paused = self.method == Method::POST && self.session.pauses.has(RECEIPT_PROBE);
-        (!is_paused).then_some(probe)
-    }
-
     fn probe<B>(&self, success: &Response<B>, error: HeadwaterError) -> Probe {
         let has_method_probe = has_method_probe(&self.method, &self.path);
         let strict_writes = self.session.settings.strict_writes;
@@ -57,21 +47,12 @@ impl Request {
     pub(super) async fn confirm(&self, mut probe: Probe, token: &str) -> Result<()> {
         loop {
             let answer = self.probe_request(&probe).transmit_probe(token).await.ok();
-            match self.judge(&mut probe, answer) {
+            match probe.judge(answer) {
                 Verdict::Success => return Ok(()),
                 Verdict::Foreign => return Err(probe.error),
                 Verdict::SendAfter(delay) => sleep(delay).await,
             }
         }
-    }
-
-    /// Like [`Probe::judge`]. The client remembers that a `POST` has arrived as a write.
-    pub(crate) fn judge(&self, probe: &mut Probe, answer: Option<Response<Vec<u8>>>) -> Verdict {
-        let verdict = probe.judge(answer);
-        if matches!(verdict, Verdict::Success) && self.method == Method::POST {
-            self.session.pauses.add(RECEIPT_PROBE);
-        }
-        verdict
     }
 
     async fn transmit_probe(&self, token: &str) -> Result<Response<Vec<u8>>> {
@@ -86,7 +67,7 @@ impl Request {
             Question::PassesRefusals if probe.status == StatusCode::NO_CONTENT => {
                 self.emptied(Method::HEAD)
             }
-            Question::SucceedsLikeRead | Question::PassesRefusals => self.emptied(Method::POST),
+            Question::PassesRefusals => self.emptied(Method::POST),
             Question::ChangesPost => self.invalid(Method::POST),
             // The `PUT` of an existing stream ignores its body, but not this header.
             Question::KeepsMethod => {
@@ -95,10 +76,12 @@ impl Request {
         }
     }
 
-    /// A request to the same URL that has only the credential.
+    /// A request to the same URL that has only the credential and `Producer-Id`. The server
+    /// refuses that alone, also if a route has given the probe a body.
     fn emptied(&self, method: Method) -> Self {
         let mut request = Self { method, body: Bytes::new(), pin: None, ..self.clone() };
-        request.headers.retain(|(name, _)| name.eq_ignore_ascii_case("authorization"));
+        let kept = ["authorization", "producer-id"];
+        request.headers.retain(|(name, _)| kept.iter().any(|it| name.eq_ignore_ascii_case(it)));
         request
     }
 

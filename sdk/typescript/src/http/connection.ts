@@ -10,7 +10,6 @@ import { Credential, type MaybeToken, type Token, TokenFailure } from "./credent
 import { exchange, type Incoming, readAll } from "./exchange.js"
 import { type Form, formOf, routeOf } from "./forms.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
-import { Suspensions } from "./suspensions.js"
 
 /** A live reader fails when the server has refused so many new tokens in a row. */
 const MAX_REFUSED_TOKENS = 3
@@ -74,7 +73,6 @@ export class Connection {
   readonly #credential: Credential
   /** Breaks the connections of the live reads that have the client's credential. */
   readonly #liveRequests = new Set<() => void>()
-  readonly #suspendedProbes = new Suspensions()
   /** Until then, the URL may be wrong. */
   #hasAnswered = false
 
@@ -170,7 +168,7 @@ export class Connection {
     const route = routeOf(method ?? "GET", path)
     const { form = formOf(route) } = request
     const { timeoutMs } = this
-    const checks = { route, form, pin, strictWrites, suspendedProbes: this.#suspendedProbes }
+    const checks = { route, form, pin, strictWrites }
     const options = { ...checks, fetch, timeoutMs, firstChunkMs, onBody, openRequests }
     return {
       ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),

@@ -9,7 +9,6 @@ import { childController, sleep, unlessAborted } from "../signals.js"
 import { changesSettings, contradicts, type Form, isReceiptLikeRead } from "./forms.js"
 import { type Fetch, type Init, Redirects } from "./redirects.js"
 import { MAX_RETRY_AFTER_MS } from "./retry.js"
-import type { Suspensions } from "./suspensions.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3
@@ -20,7 +19,9 @@ const BODY_BYTES = 1024
 const INCONCLUSIVE = [408, 429, 503, 504]
 /** Without `Retry-After`, they wait 1, 2, 4 and 8 s. */
 const MAX_RETRIES = 4
-const HEADER_OF_WRITE = /^(content|if|stream|producer)-/
+/** The server refuses `Producer-Id` alone, also if a route has given the probe a body. */
+const HEADER_OF_WRITE = /^(content|if|stream|producer(?!-id))-/
+const ZERO_OFFSET = /^[0_]{20,}$/
 /** The JSON of acknowledgements, subscriptions, buckets and limits, which few callers need. */
 const OPTIONAL_RESULTS = ["next_wake", "lease_ttl_ms", "bucket_id"]
 /** The server refuses a probe with the method of these writes. A snapshot can have any body. */
@@ -41,8 +42,6 @@ export interface Sent {
   form: Form
   timeoutMs: number
   strictWrites?: boolean
-  /** The routes whose writes have recently arrived as writes. */
-  suspendedProbes: Suspensions
 }
 
 interface Answer {
@@ -70,19 +69,15 @@ export async function hasArrivedAsRead(
   sent: Sent,
 ): Promise<boolean> {
   if (!canBeOfRead(response, result, sent) || isFromMock(response, false)) return false
-  if (sent.strictWrites) return !(await probesConfirm(response, sent))
-  // Most such successes are right, so only a probe that succeeds like a read leads to more.
-  const answer = await probe("POST", sent.url, sent).catch(() => undefined)
-  const isAlike = answer?.status === 200 && answer.redirected === response.redirected
-  if (isAlike && !(await probesConfirm(response, sent))) return true
-  sent.suspendedProbes.add(sent.route)
-  return false
+  return !(await probesConfirm(response, sent))
 }
 
 function canBeOfRead(response: Response, result: unknown, sent: Sent): boolean {
   const { route, init, form } = sent
   if (isReceiptLikeRead(route, response)) {
-    return form === "receipt" && !sent.suspendedProbes.has(route)
+    // A route that drops `Producer-Seq` sends that too, but without the offset of an empty stream.
+    const isEmpty = ZERO_OFFSET.test(response.headers.get(STREAM_OFFSET_HEADER) ?? "")
+    return form === "receipt" && (isEmpty || sent.strictWrites === true)
   }
   // `Redirects` has checked the method after a redirect.
   if (response.status !== 200 || response.redirected || !changesSettings(route)) return false
@@ -158,7 +153,7 @@ export function isPage({ status, headers }: Pick<Response, "status" | "headers">
   if (headers.has(STREAM_UP_TO_DATE_HEADER)) return true
   // The server sends this policy only with stored content.
   const isContent = headers.get("content-security-policy") === "sandbox"
-  if (isContent && headers.has(STREAM_OFFSET_HEADER)) return true
+  if (headers.has(STREAM_OFFSET_HEADER)) return isContent
   const isHtml = /^text\/html/.test(headers.get("content-type") ?? "")
   return isHtml && Number(headers.get("content-length") ?? Infinity) >= MIN_PAGE_BYTES
 }
@@ -208,8 +203,7 @@ async function probe(method: string, url: URL, { fetch, init, timeoutMs }: Sent)
     const answer = await unlessAborted(new Redirects(fetch, url, request).send(), signal)
     // The body of a read can be any content, so the probe's cannot be compared with it.
     const start = isOfRead(init) ? undefined : await unlessAborted(firstChunk(answer), signal)
-    const { status, redirected } = answer
-    return { status, redirected, headers: answer.headers, isProblem: isProblem(answer, start) }
+    return { status: answer.status, headers: answer.headers, isProblem: isProblem(answer, start) }
   } finally {
     clearTimeout(timer)
     controller.abort()

@@ -1,6 +1,6 @@
 const SUSPENSION_MS = 60_000
 
-/** Routes that did not work or need no probe, and are tried again after a minute. */
+/** Routes that did not work, and are tried again after a minute. */
 export class Suspensions {
   /** In the order of their ends. */
   readonly #ends = new Map<string, number>()

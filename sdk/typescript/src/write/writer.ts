@@ -81,7 +81,8 @@ export class Writer<T> {
    */
   unsentMessages(): T[] {
     const inBatches = this.#batches.flatMap(({ messages }) => messages)
-    return [...inBatches, ...this.#queue].map((bytes) => this.#endpoint.codec.decode(bytes.slice()))
+    const { codec } = this.#endpoint
+    return [...inBatches, ...this.#queue].map((bytes) => codec.decodeLosslessly(bytes.slice()))
   }
 
   /**

@@ -16,6 +16,7 @@ OPTIONAL_RESULT = re.compile(
 )
 # The result of these writes repeats the values of their JSON.
 CHANGES_SETTINGS = re.compile(r"(PUT|PATCH) (subscription$|/-/limits/)")
+ZERO_OFFSET = re.compile(r"[0_]{20,}")
 HAS_METHOD_PROBE = re.compile(r"(PUT|PATCH) (stream$|stream/attrs$|subscription$|/-/limits/)")
 
 
@@ -28,14 +29,16 @@ def has_form(request: Request, response: Response) -> bool:
     return any(fits(response) for fits in _forms_of(route))
 
 
-def can_be_of_read(request: Request, response: Response) -> bool:
+def can_be_of_read(request: Request, response: Response, *, is_strict: bool) -> bool:
     """Whether a success that has the form of a write can be the answer to a read instead."""
     if response.status != 200 or request.method == "GET" or "Producer-Seq" in response.headers:
         return False
     route = _route_of(request)
     if route == "POST stream":
-        # The server sends that status only for a producer. A read has an offset too.
-        return "Stream-Next-Offset" in response.headers
+        # The server sends that status only for a producer. A route that drops `Producer-Seq` sends
+        # it too, but without the offset of an empty stream.
+        offset = response.headers.get("Stream-Next-Offset")
+        return offset is not None and (is_strict or ZERO_OFFSET.fullmatch(offset) is not None)
     if not CHANGES_SETTINGS.match(route):
         return False
     try:

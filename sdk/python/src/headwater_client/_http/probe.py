@@ -14,7 +14,6 @@ from httpx import URL
 
 from .._errors import HeadwaterError, foreign, log
 from .._retries import MAX_RETRY_AFTER_SECONDS
-from .._suspensions import Suspensions
 from . import PROBLEM, MockResponse, Prepared, Request, Response, Transport
 from .forms import can_be_of_read, foreign_error, has_form, has_method_probe, has_probe
 from .redirects import Redirects
@@ -25,7 +24,8 @@ MIN_PAGE_BYTES = 3
 INCONCLUSIVE = (408, 429, 503, 504)
 # Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 MAX_RETRIES = 4
-HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer)-", re.I)
+# The server refuses `Producer-Id` alone, also if a route has given the probe a body.
+HEADER_OF_WRITE = re.compile(r"(content|if|stream|producer(?!-id))-", re.I)
 INVALID_QUERY = {"offset": ",", "incarnation": ",", "bytes": ","}
 # The PUT of an existing stream ignores its body, but not its TTL.
 INVALID_HEADERS = {"Content-Type": "application/json", "Stream-TTL": ","}
@@ -33,52 +33,25 @@ READS = ("GET", "HEAD")
 ROUTES_WITHOUT_QUERY = ("/-/", "/v1/stream/__ds/")
 
 
-class Probes:
-    """Those of one client."""
+def is_doubtful(request: Request, success: Response, *, is_strict: bool) -> bool:
+    return not has_form(request, success) or can_be_of_read(request, success, is_strict=is_strict)
 
-    def __init__(self, *, is_strict: bool) -> None:
-        self._is_strict = is_strict
-        # Has POST while that has recently arrived as a write.
-        self._suspended = Suspensions()
 
-    def are_needed(self, request: Request, success: Response) -> bool:
-        if not has_form(request, success):
-            return True
-        return can_be_of_read(request, success) and request.method not in self._suspended
-
-    async def confirm(
-        self, transport: Transport, request: Request, sent: Prepared, success: Response
-    ) -> None:
-        """Raises unless a success stands for the server's answer to the request."""
-        if not has_form(request, success):
-            if not await self._is_rewritten(transport, request, sent, success):
-                raise foreign_error(success)
-        elif await self._has_arrived_as_read(transport, request, sent, success):
-            raise foreign("the response to a GET", success.status)
-        elif request.method == "POST" and not self._is_strict:
-            self._suspended.add(request.method)
-
-    async def _is_rewritten(
-        self, transport: Transport, request: Request, sent: Prepared, success: Response
-    ) -> bool:
+async def confirm(
+    transport: Transport, request: Request, sent: Prepared, success: Response, *, is_strict: bool
+) -> None:
+    """Raises unless a doubtful success stands for the server's answer to the request."""
+    if has_form(request, success):
+        error = foreign("the response to a GET", success.status)
+    else:
+        error = foreign_error(success)
         is_refusal = request.method not in READS and _is_hidden_refusal(success)
         if not has_probe(request) or _is_page(sent, success) or is_refusal:
-            return False
-        if _is_from_mock(sent, success):
-            return True
-        return await _probes_confirm(transport, request, sent, success, self._is_strict)
-
-    async def _has_arrived_as_read(
-        self, transport: Transport, request: Request, sent: Prepared, success: Response
-    ) -> bool:
-        if _is_from_mock(sent, success):
-            return False
-        # Most such successes are right, so only a probe that succeeds like a read leads to more.
-        if not self._is_strict:
-            answer = await _send(transport, _emptied(sent, "POST"))
-            if answer is None or answer.status != 200:
-                return False
-        return not await _probes_confirm(transport, request, sent, success, self._is_strict)
+            raise error
+    if _is_from_mock(sent, success):
+        return
+    if not await _probes_confirm(transport, request, sent, success, is_strict):
+        raise error
 
 
 async def _probes_confirm(
@@ -159,7 +132,8 @@ async def _send_with_retries(transport: Transport, probe: Prepared) -> Response 
     for retries in range(MAX_RETRIES + 1):
         await asyncio.sleep(delay)
         delay = 2**retries
-        if answer := await _send(transport, probe):
+        with suppress(HeadwaterError):
+            answer = await Redirects(transport, probe).send()
             if answer.status not in INCONCLUSIVE:
                 return answer
             if (asked := answer.headers.get("Retry-After", "")).isdecimal():
@@ -167,16 +141,11 @@ async def _send_with_retries(transport: Transport, probe: Prepared) -> Response 
     return None
 
 
-async def _send(transport: Transport, probe: Prepared) -> Response | None:
-    with suppress(HeadwaterError):
-        return await Redirects(transport, probe).send()
-    return None
-
-
 def _is_page(request: Prepared, response: Response) -> bool:
     """A web page, or a page of messages in answer to a write."""
     is_html = response.headers.get("Content-Type", "").startswith("text/html")
-    is_web_page = is_html and (request.method == "HEAD" or len(response.body) >= MIN_PAGE_BYTES)
+    has_text = request.method == "HEAD" or len(response.body) >= MIN_PAGE_BYTES
+    is_web_page = is_html and has_text and "Stream-Next-Offset" not in response.headers
     return response.status == 200 and (is_web_page or _has_messages(response))
 
 
