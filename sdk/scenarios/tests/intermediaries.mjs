@@ -212,8 +212,9 @@ const withOffsetAs200 =
 /** The first probe of each write. */
 async function emptyPosts(proxy) {
   const posts = proxy.matching(/^POST /).filter(({ headers }) => !headers["stream-closed"])
-  const bodies = await Promise.all(posts.map(({ body }) => body))
-  return posts.filter((_, index) => bodies[index].length === 0).map(({ line }) => line)
+  // A worker that is cancelled can break off its request.
+  const bodies = await Promise.allSettled(posts.map(({ body }) => body))
+  return posts.filter((_, index) => bodies[index].value?.length === 0).map(({ line }) => line)
 }
 
 /** Each of these writes succeeds after `setUp`, and is stored. */
