@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
+use std::sync::LazyLock;
 
 use clap::{ArgAction, CommandFactory as _};
 
@@ -24,13 +25,16 @@ const SECRET: &str = "HEADWATER_ROOT_KEY";
 const YES: [&str; 4] = ["true", "yes", "on", "1"];
 const NO: [&str; 4] = ["false", "no", "off", "0"];
 
+/// Lazy, because building clap's commands takes as long as the rest of a short command.
+static SWITCHES: LazyLock<Vec<String>> = LazyLock::new(switches);
+
 /// Restarts the program if a variable needs cleaning up.
 pub(crate) fn tidy() -> Outcome {
     let ours = env::vars_os().filter_map(|(name, value)| {
         let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
         is_ours(&name).then_some((name, value))
     });
-    let changes = changes(ours, &switches());
+    let changes = changes(ours);
     if changes.is_empty() {
         return Ok(());
     }
@@ -73,13 +77,10 @@ fn switches() -> Vec<String> {
 }
 
 /// Returns the corrected variables; `None` for a variable to remove.
-fn changes(
-    variables: impl Iterator<Item = (String, String)>,
-    switches: &[String],
-) -> BTreeMap<String, Option<String>> {
+fn changes(variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, Option<String>> {
     let mut changes = BTreeMap::new();
     for (name, value) in variables {
-        let meant = meant(without_mark(&name), &value, switches);
+        let meant = meant(without_mark(&name), &value);
         let is_named_so = without_mark(&name) == name;
         if is_named_so && meant.as_deref() == Some(&value) {
             continue;
@@ -98,19 +99,19 @@ fn without_mark(name: &str) -> &str {
 }
 
 /// The cleaned-up value; `None` if it is empty.
-fn meant(name: &str, value: &str, switches: &[String]) -> Option<String> {
+fn meant(name: &str, value: &str) -> Option<String> {
     let mut value = value.trim();
     while name != SECRET
         && let Some(inner) = unquoted(value)
     {
         value = inner.trim();
     }
-    if switches.iter().any(|switch| switch == name) {
-        let lowercase = value.to_ascii_lowercase();
-        let answers = [("true", YES), ("false", NO)];
-        if let Some((answer, _)) = answers.iter().find(|(_, words)| words.contains(&&*lowercase)) {
-            return Some((*answer).to_owned());
-        }
+    let lowercase = value.to_ascii_lowercase();
+    let answers = [("true", YES), ("false", NO)];
+    if let Some((answer, _)) = answers.iter().find(|(_, words)| words.contains(&&*lowercase))
+        && SWITCHES.iter().any(|switch| switch == name)
+    {
+        return Some((*answer).to_owned());
     }
     (!value.is_empty()).then(|| value.to_owned())
 }
@@ -126,7 +127,6 @@ mod tests {
 
     #[test]
     fn values_are_trimmed_unquoted_and_normalized() {
-        let switches = ["HEADWATER_AUTH".to_owned()];
         for (name, value, wanted) in [
             ("HEADWATER_DATA_DIR", "/data", Some("/data")),
             ("HEADWATER_DATA_DIR", "/data\r", Some("/data")),
@@ -144,11 +144,11 @@ mod tests {
             ("HEADWATER_ROOT_KEY", "\"key\"\r", Some("\"key\"")),
             ("STREAM_AUTH", "\"Bearer key\"", Some("Bearer key")),
         ] {
-            let meant = meant(name, value, &switches);
+            let meant = meant(name, value);
             assert_eq!(meant.as_deref(), wanted, "{name}={value:?}");
             // Otherwise the program would restart forever.
             if let Some(meant) = meant {
-                assert_eq!(super::meant(name, &meant, &switches), Some(meant));
+                assert_eq!(super::meant(name, &meant), Some(meant));
             }
         }
     }
@@ -158,7 +158,7 @@ mod tests {
         let variables = [("\u{feff}HEADWATER_AUTH", "true"), ("HEADWATER_LISTEN", "[::]:1")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert!(variables.iter().all(|(name, _)| is_ours(name)));
-        let changes = changes(variables.into_iter(), &[]);
+        let changes = changes(variables.into_iter());
         let wanted =
             [("HEADWATER_AUTH", Some("true".to_owned())), ("\u{feff}HEADWATER_AUTH", None)];
         assert_eq!(changes, BTreeMap::from(wanted.map(|(name, value)| (name.to_owned(), value))));
