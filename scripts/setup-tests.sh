@@ -8,7 +8,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 PARTS=(
-  azurite conformance deploy editing identity import injection lint minio python runtimes site stock
+  azurite conformance deploy editing identity import injection lint minio node python runtimes site
+  stock
 )
 
 # vitest 4, which runs the conformance suite, needs it. Debian has it from release 13 on.
@@ -89,6 +90,7 @@ for part; do
       conda_packages "tests/$part/conda-packages.txt" ".cache/$part"
       ;;
     minio) conda_packages tests/stores/conda-packages.txt .cache/stores ;;
+    node) conda_packages .ci/conda-packages.txt .cache/node ;;
     python) install pypi tests/python/requirements.txt .venv ;;
     site) conda_packages scripts/site-packages.txt .cache/site ;;
     *) echo "error: no part '$part'; the parts are ${PARTS[*]}" >&2 && exit 2 ;;

@@ -136,23 +136,30 @@ export async function downloaded(page, click) {
   return Buffer.concat(await (await download.createReadStream()).toArray()).toString()
 }
 
-/**
- * Checks a view with axe in both themes, and that it fits a narrow window. With `SCREENSHOTS` set
- * to a folder, it saves these states there.
- */
-export async function inspect(page, name) {
-  const save = (state) =>
-    process.env.SCREENSHOTS &&
-    page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${state}.png`) })
+async function assertAccessible(page, name) {
   await page.evaluate(axe.source)
   for (const colorScheme of ["dark", "light"]) {
     await page.emulateMedia({ colorScheme })
-    await save(colorScheme)
     const only = colorScheme === "dark" && { runOnly: ["color-contrast", "link-in-text-block"] }
     const { violations } = await page.evaluate((only) => axe.run(only || {}), only)
     const found = violations.flatMap((it) => it.nodes.map((node) => `${it.id}: ${node.html}`))
     assert.deepEqual(found, [], `${name}, ${colorScheme}`)
   }
+}
+
+/**
+ * Checks a view with axe in both themes, unless `WITHOUT_AXE` is set, and that it fits a narrow
+ * window. With `SCREENSHOTS` set to a folder, it saves these states there.
+ */
+export async function inspect(page, name) {
+  const save = (state) =>
+    process.env.SCREENSHOTS &&
+    page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}-${state}.png`) })
+  for (const colorScheme of ["dark", "light"]) {
+    await page.emulateMedia({ colorScheme })
+    await save(colorScheme)
+  }
+  if (!process.env.WITHOUT_AXE) await assertAccessible(page, name)
   const size = page.viewportSize()
   await page.setViewportSize({ width: 390, height: 900 })
   await until(() => page.evaluate(() => document.documentElement.scrollWidth <= innerWidth))

@@ -39,6 +39,8 @@ export function environment(mode, isOptimised) {
     ...(mode.isIncremental ? {} : ONE_BUILD),
     // Panics name their line without debug information.
     CARGO_PROFILE_DEV_DEBUG: "false",
+    // The Node that runs the tests of the TypeScript package.
+    PACKAGE_NODE: "node",
     ...process.env,
     ...(mode.isQuick ? { QUICK: "1" } : {}),
     HEADWATER_BINARY: mode.binary ?? `${TARGET}/${isOptimised ? "release" : "debug"}/headwater`,
@@ -49,6 +51,8 @@ export function environment(mode, isOptimised) {
     // Python compiles each module once, at its first import.
     PYTHONDONTWRITEBYTECODE: undefined,
     PYTHONPYCACHEPREFIX: resolve(".cache/python"),
+    // So does Node from version 22 on.
+    NODE_COMPILE_CACHE: resolve(".cache/node-compile"),
     // MinIO and promtool collect garbage less often.
     GOGC: "400",
     PATH: `${resolve(".cache/lint/bin")}${delimiter}${process.env.PATH}`,

@@ -44,10 +44,13 @@ const NOT_SERVER = /^(crates\/(bench|linearizability|torture)|sdk\/rust)\//
 const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
 /** A Rust test compares their versions with that of the binary. */
 const VERSIONED = /^(deploy\/.*\/Chart\.yaml|sdk\/\w+\/(pyproject\.toml|package\.json))$/
+const PACKAGES = /^sdk\/(python|typescript)\/(src\/|package|pyproject)/
 const DRIVERS = /^sdk\/\w+\/tests\/(driver|operations)/
 /** What a step reads if it calls Cargo, which finds the tests that `released_rust` extracts. */
 const CARGO = ["target", "sdk/rust"]
 const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc'
+/** Playwright's default browser. It takes a quarter less processor time than the whole Chromium. */
+const HEADLESS_SHELL = '[ -n "$CHROMIUM" ] || export CHROMIUM=$(command -v chromium-headless-shell)'
 const IGNORED_TESTS = "cargo test --quiet $WORKSPACE --test it -- --ignored"
 const CONFORMANCE = 'node conformance/run.mjs --binary "$HEADWATER_BINARY"'
 const TLS_SCAN = "test_only_what_is_strong"
@@ -367,24 +370,23 @@ const GROUPS = {
       except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
-    examples: {
-      purpose: "the examples work in Chromium",
-      seconds: 99,
-      run: 'examples/test "$@"',
+    web_pages: {
+      purpose: "the examples build, a closing page sends its writes, and EventSource resumes",
+      seconds: 50,
+      run: "examples/test tests/event-source.test.mjs tests/page-exit.test.mjs",
       needs: ["debug", "typescript_package", "python_package"],
       paths: ["examples/", `${SERVER}/http/handlers/static_files`],
       except: [PROGRAM],
-      narrow: exampleTestsOf,
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
     },
     guides: {
       purpose: "the code in the guides is that of the examples, and these start",
       seconds: 3,
       run: "tests/support/run tests/docs test_guides.",
-      needs: ["debug", "examples"],
+      needs: ["debug", "web_pages"],
       paths: [
         "tests/docs/terminal.py",
-        /^sdk\/(python|typescript)\/src\//,
+        PACKAGES,
         "tests/docs/test_guides.py",
         /^examples\/(?!tests)/,
         /^docs\/guides\/(ai-|documents|events)/,
@@ -395,7 +397,7 @@ const GROUPS = {
     console: {
       purpose: "the server has the current build of the console, and it works in Chromium",
       seconds: 94,
-      run: "console/test",
+      run: [HEADLESS_SHELL, "WITHOUT_AXE=1 console/test"],
       needs: ["debug", "typescript_package", "console_libraries", "minio"],
       programs: [MINIO],
       paths: ["console/", "crates/server/console/"],
@@ -405,7 +407,7 @@ const GROUPS = {
     scenarios: {
       purpose: "all clients pass one table of failures",
       seconds: 330,
-      run: 'sdk/scenarios/test "$@"',
+      run: [HEADLESS_SHELL, 'sdk/scenarios/test "$@"'],
       needs: ["debug", "compile", "typescript_package", "console_libraries", "python_package"],
       paths: ["sdk/scenarios/", DRIVERS, "sdk/rust/src/", "crates/server/console/"],
       except: [NOT_SERVER],
@@ -419,22 +421,21 @@ const GROUPS = {
       purpose: "replicas, standbys and erasure work on an object store that fails",
       seconds: 390,
       run: [
-        "tests/stores/run minio tests/support/run --jobs 8 tests/cluster",
+        "tests/stores/run minio tests/support/run --jobs 8 --skip test_deployments. tests/cluster",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --rounds 8 \\`,
         "  --round-ms 100..400 --takeover-after 1s",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --split --rounds 3 \\`,
         "  --round-ms 100..400 --takeover-after 1s --think-time 10ms",
       ],
-      needs: ["build", "minio", "helm", "python_libraries"],
+      needs: ["build", "minio"],
       programs: [MINIO],
-      paths: ["crates/cli/tests/golden/", "tests/cluster/", "tests/deploy/rendering.py", "deploy/"],
+      paths: ["crates/cli/tests/golden/", "tests/cluster/"],
     },
     split: {
-      purpose: "a split keeps the state of its buckets on three stores, and clients lose nothing",
+      purpose: "a split keeps the state of its buckets, and clients lose nothing",
       seconds: 74,
       run: [
         "tests/stores/run minio tests/support/run tests/split",
-        "tests/stores/run azurite tests/support/run tests/split test_state.",
         "tests/stores/run google tests/support/run tests/split test_state.",
       ],
       needs: [
@@ -442,7 +443,6 @@ const GROUPS = {
         "compile",
         "editors",
         "minio",
-        "azurite",
         "python_libraries",
         "typescript_package",
         "python_package",
@@ -453,19 +453,17 @@ const GROUPS = {
       reads: ["sdk/typescript"],
     },
     stores: {
-      purpose: "the object store client works on MinIO, moto, Azurite and a mock of Google",
+      purpose: "the object store client works on MinIO, moto and a mock of Google",
       seconds: 46,
       run: [
         `tests/stores/run minio ${IGNORED_TESTS} contract::`,
         "MODEL_DURABLE_IN=s3://headwater/model tests/stores/run minio \\",
         '  "$TEST_PROGRAMS/headwater-model" run --cases 128',
         `tests/stores/run moto ${IGNORED_TESTS} torture::`,
-        // Azurite has one thread, so the requests of one test would delay those of the others.
-        `tests/stores/run azurite ${IGNORED_TESTS} --test-threads 1 contract::`,
         `tests/stores/run google ${IGNORED_TESTS} contract::copies`,
         "tests/stores/run minio python3 -m unittest discover -v -s tests/stores",
       ],
-      needs: ["debug", "compile", "minio", "azurite", "python_libraries"],
+      needs: ["debug", "compile", "minio", "python_libraries"],
       programs: [MINIO],
       paths: [
         "crates/cli/tests/it/torture.rs",
@@ -543,8 +541,8 @@ const GROUPS = {
         // Both mostly wait.
         "sdk/python/test-released &",
         "failed=0",
-        "node sdk/typescript/tests/released.mjs || failed=1",
-        "node --test --test-force-exit sdk/typescript/tests/released-packages.mjs || failed=1",
+        '"$PACKAGE_NODE" sdk/typescript/tests/released.mjs || failed=1',
+        '"$PACKAGE_NODE" --test --test-force-exit sdk/typescript/tests/released-packages.mjs || failed=1',
         "wait $!",
         'exit "$failed"',
       ],
@@ -765,6 +763,52 @@ const GROUPS = {
       load: "quiet",
       reads: CARGO,
     },
+    deployments: {
+      purpose: "the containers of the Helm chart and the Compose file work as processes",
+      seconds: 30,
+      run: "tests/stores/run minio tests/support/run tests/cluster test_deployments.",
+      needs: ["build", "minio", "helm", "python_libraries"],
+      programs: [MINIO],
+      paths: [
+        "tests/cluster/test_deployments.py",
+        CLUSTER_HELPERS,
+        /^tests\/deploy\/(rendering|conda-packages)/,
+        /^deploy\/(?!clusters|npm)/,
+        `${SERVER}/cluster`,
+        `${SERVER}/http/standby`,
+        `${SERVER}/run`,
+      ],
+    },
+    azure: {
+      purpose: "the object store client and a split work on Azurite as on MinIO",
+      seconds: 25,
+      run: [
+        // Azurite has one thread, so the requests of one test would delay those of the others.
+        `tests/stores/run azurite ${IGNORED_TESTS} --test-threads 1 contract::`,
+        "tests/stores/run azurite tests/support/run tests/split test_state.",
+      ],
+      needs: ["debug", "compile", "azurite"],
+      paths: ["crates/store-client/", "tests/stores/", "tests/split/test_state.py"],
+      reads: ["target"],
+    },
+    examples: {
+      purpose: "the example applications work in Chromium",
+      seconds: 99,
+      run: 'examples/test "$@"',
+      needs: ["debug", "typescript_package", "python_package"],
+      paths: ["examples/", PACKAGES, `${SERVER}/http/handlers/static_files`],
+      narrow: exampleTestsOf,
+      writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
+    },
+    accessibility: {
+      purpose: "the console works in the whole Chromium, and axe finds no violation in its views",
+      seconds: 94,
+      run: "console/test",
+      needs: ["debug", "typescript_package", "console_libraries", "minio"],
+      programs: [MINIO],
+      paths: ["console/"],
+      reads: ["sdk/typescript"],
+    },
     proxies: {
       purpose: "clients survive a restart behind nginx, HAProxy, Caddy and Apache",
       seconds: 57,
@@ -881,7 +925,7 @@ const GROUPS = {
         "need_history",
         "sdk/python/test-released --older &",
         "failed=0",
-        "node sdk/typescript/tests/released.mjs --older || failed=1",
+        '"$PACKAGE_NODE" sdk/typescript/tests/released.mjs --older || failed=1',
         "wait $!",
         'exit "$failed"',
       ],

@@ -6,7 +6,7 @@ import { startDriver } from "../../sdk/scenarios/tests/driver.mjs"
 
 const PROGRAMS = process.env.TEST_PROGRAMS ?? `${process.env.CARGO_TARGET_DIR ?? "target"}/debug`
 const DRIVERS = {
-  typescript: "node sdk/typescript/tests/driver.mjs",
+  typescript: `${process.env.PACKAGE_NODE ?? "node"} sdk/typescript/tests/driver.mjs`,
   python: "sdk/python/.venv/bin/python sdk/python/tests/driver.py async",
   rust: `${PROGRAMS}/examples/scenario-driver async`,
 }
