@@ -45,7 +45,7 @@ const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
 /** A Rust test compares their versions with that of the binary. */
 const VERSIONED = /^(deploy\/.*\/Chart\.yaml|sdk\/\w+\/(pyproject\.toml|package\.json))$/
 const PACKAGES = /^sdk\/(python|typescript)\/(src\/|package|pyproject)/
-const DRIVERS = /^sdk\/\w+\/tests\/(driver|operations)/
+const DRIVERS = /^sdk\/\w+\/tests\/(driver|json-lines|operations)/
 /** What a step reads if it calls Cargo, which finds the tests that `released_rust` extracts. */
 const CARGO = ["target", "sdk/rust"]
 const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc'

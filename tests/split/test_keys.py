@@ -12,7 +12,7 @@ from server import BINARY
 
 PROGRAMS = os.environ.get("TEST_PROGRAMS", ROOT / "target/debug")
 DRIVERS = [
-    ["node", ROOT / "sdk/typescript/tests/driver.mjs"],
+    [os.environ.get("PACKAGE_NODE", "node"), ROOT / "sdk/typescript/tests/driver.mjs"],
     [ROOT / "sdk/python/.venv/bin/python", ROOT / "sdk/python/tests/driver.py", "async"],
     [f"{PROGRAMS}/examples/scenario-driver", "async"],
 ]

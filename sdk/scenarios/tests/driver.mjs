@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process"
 import { once } from "node:events"
-import { createInterface } from "node:readline"
+import { forEachJsonLine } from "./json-lines.mjs"
 
 export function startDriver(command, variables) {
   const [program, ...args] = command.split(" ")
@@ -12,8 +12,7 @@ export function startDriver(command, variables) {
   const running = new Map()
   let lastId = 0
 
-  createInterface({ input: child.stdout }).on("line", (line) => {
-    const { id, ...reply } = JSON.parse(line)
+  forEachJsonLine(child.stdout, ({ id, ...reply }) => {
     const { items, resolve, reject } = running.get(id)
     if ("item" in reply) return items.push(reply.item)
     running.delete(id)

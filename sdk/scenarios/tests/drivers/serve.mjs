@@ -1,13 +1,11 @@
 // The lines of a driver that runs on Node.js.
 
-import { createInterface } from "node:readline"
+import { forEachJsonLine } from "../json-lines.mjs"
 
 export const print = (line) => console.log(JSON.stringify(line))
 
 /** Passes on each request, until the input ends. */
-export async function forEachRequest(handle) {
-  for await (const line of createInterface({ input: process.stdin })) handle(JSON.parse(line))
-}
+export const forEachRequest = (handle) => forEachJsonLine(process.stdin, handle)
 
 /** For operations that end by themselves. `run` gets a request, and the one that made its client. */
 export function serve(run) {
