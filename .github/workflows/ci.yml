@@ -33,7 +33,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: ./test
 
-  # Each group of `./test --help`, as `.ci/run` runs it.
+  # Each group of `./test --help`, with the release build.
   group:
     strategy:
       fail-fast: false

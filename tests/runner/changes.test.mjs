@@ -53,8 +53,7 @@ test("a step of the group release is selected by its own paths", () => {
   assertSelects("crates/os/src/platform/macos.rs", ["macos", "portable"], ["proxies"])
   assertSelects("LICENSE", ["packages"], ["cluster"])
   assertSelects("crates/uplink/src/protocol.rs", ["rolling_upgrade"], ["proxies"])
-  assertSelects("crates/store-client/src/azure.rs", ["azure"], ["deployments"])
-  assertSelects("deploy/helm/headwater/values.yaml", ["deploy", "deployments"], ["cluster"])
+  assertSelects("sdk/typescript/src/yjs.ts", ["other_examples"], ["accessibility"])
   assertSelects("console/src/main.tsx", ["console", "accessibility"], ["examples"])
 })
 

@@ -44,7 +44,6 @@ const NOT_SERVER = /^(crates\/(bench|linearizability|torture)|sdk\/rust)\//
 const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
 /** A Rust test compares their versions with that of the binary. */
 const VERSIONED = /^(deploy\/.*\/Chart\.yaml|sdk\/\w+\/(pyproject\.toml|package\.json))$/
-const PACKAGES = /^sdk\/(python|typescript)\/(src\/|package|pyproject)/
 const DRIVERS = /^sdk\/\w+\/tests\/(driver|json-lines|operations)/
 /** What a step reads if it calls Cargo, which finds the tests that `released_rust` extracts. */
 const CARGO = ["target", "sdk/rust"]
@@ -53,6 +52,8 @@ const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/
 const HEADLESS_SHELL = '[ -n "$CHROMIUM" ] || export CHROMIUM=$(command -v chromium-headless-shell)'
 const IGNORED_TESTS = "cargo test --quiet $WORKSPACE --test it -- --ignored"
 const CONFORMANCE = 'node conformance/run.mjs --binary "$HEADWATER_BINARY"'
+/** `sdk_typescript` covers what these tests use of the package. */
+const OTHER_EXAMPLES = "editor|official-transport|orders|resumable"
 const TLS_SCAN = "test_only_what_is_strong"
 const TORTURE = '"$HEADWATER_BINARY" torture --seed "$RANDOM"'
 
@@ -344,6 +345,8 @@ const GROUPS = {
         "sdk/typescript/tests/support.mjs",
       ],
       except: [PROGRAM],
+      // Otherwise it would wait for all readers of the package, and then run alone.
+      load: "long",
       writes: ["sdk/typescript"],
     },
     collab: {
@@ -370,23 +373,27 @@ const GROUPS = {
       except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
-    web_pages: {
-      purpose: "the examples build, a closing page sends its writes, and EventSource resumes",
-      seconds: 50,
-      run: "examples/test tests/event-source.test.mjs tests/page-exit.test.mjs",
+    examples: {
+      purpose: "the examples build, and the chat, EventSource and closing pages work in Chromium",
+      seconds: 80,
+      run: [
+        `[ $# -gt 0 ] || set -- $(cd examples && ls tests/*.test.mjs | grep -vE '${OTHER_EXAMPLES}')`,
+        'examples/test "$@"',
+      ],
       needs: ["debug", "typescript_package", "python_package"],
       paths: ["examples/", `${SERVER}/http/handlers/static_files`],
       except: [PROGRAM],
+      narrow: exampleTestsOf,
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
     },
     guides: {
       purpose: "the code in the guides is that of the examples, and these start",
       seconds: 3,
       run: "tests/support/run tests/docs test_guides.",
-      needs: ["debug", "web_pages"],
+      needs: ["debug", "examples"],
       paths: [
         "tests/docs/terminal.py",
-        PACKAGES,
+        /^sdk\/(python|typescript)\/src\//,
         "tests/docs/test_guides.py",
         /^examples\/(?!tests)/,
         /^docs\/guides\/(ai-|documents|events)/,
@@ -421,21 +428,22 @@ const GROUPS = {
       purpose: "replicas, standbys and erasure work on an object store that fails",
       seconds: 390,
       run: [
-        "tests/stores/run minio tests/support/run --jobs 8 --skip test_deployments. tests/cluster",
+        "tests/stores/run minio tests/support/run --jobs 8 tests/cluster",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --rounds 8 \\`,
         "  --round-ms 100..400 --takeover-after 1s",
         `tests/stores/run minio ${TORTURE} --durable-in s3://headwater --split --rounds 3 \\`,
         "  --round-ms 100..400 --takeover-after 1s --think-time 10ms",
       ],
-      needs: ["build", "minio"],
+      needs: ["build", "minio", "helm", "python_libraries"],
       programs: [MINIO],
-      paths: ["crates/cli/tests/golden/", "tests/cluster/"],
+      paths: ["crates/cli/tests/golden/", "tests/cluster/", "tests/deploy/rendering.py", "deploy/"],
     },
     split: {
-      purpose: "a split keeps the state of its buckets, and clients lose nothing",
+      purpose: "a split keeps the state of its buckets on three stores, and clients lose nothing",
       seconds: 74,
       run: [
         "tests/stores/run minio tests/support/run tests/split",
+        "tests/stores/run azurite tests/support/run tests/split test_state.",
         "tests/stores/run google tests/support/run tests/split test_state.",
       ],
       needs: [
@@ -443,6 +451,7 @@ const GROUPS = {
         "compile",
         "editors",
         "minio",
+        "azurite",
         "python_libraries",
         "typescript_package",
         "python_package",
@@ -453,17 +462,19 @@ const GROUPS = {
       reads: ["sdk/typescript"],
     },
     stores: {
-      purpose: "the object store client works on MinIO, moto and a mock of Google",
+      purpose: "the object store client works on MinIO, moto, Azurite and a mock of Google",
       seconds: 46,
       run: [
         `tests/stores/run minio ${IGNORED_TESTS} contract::`,
         "MODEL_DURABLE_IN=s3://headwater/model tests/stores/run minio \\",
         '  "$TEST_PROGRAMS/headwater-model" run --cases 128',
         `tests/stores/run moto ${IGNORED_TESTS} torture::`,
+        // Azurite has one thread, so the requests of one test would delay those of the others.
+        `tests/stores/run azurite ${IGNORED_TESTS} --test-threads 1 contract::`,
         `tests/stores/run google ${IGNORED_TESTS} contract::copies`,
         "tests/stores/run minio python3 -m unittest discover -v -s tests/stores",
       ],
-      needs: ["debug", "compile", "minio", "python_libraries"],
+      needs: ["debug", "compile", "minio", "azurite", "python_libraries"],
       programs: [MINIO],
       paths: [
         "crates/cli/tests/it/torture.rs",
@@ -763,41 +774,15 @@ const GROUPS = {
       load: "quiet",
       reads: CARGO,
     },
-    deployments: {
-      purpose: "the containers of the Helm chart and the Compose file work as processes",
-      seconds: 30,
-      run: "tests/stores/run minio tests/support/run tests/cluster test_deployments.",
-      needs: ["build", "minio", "helm", "python_libraries"],
-      programs: [MINIO],
-      paths: [
-        "tests/cluster/test_deployments.py",
-        CLUSTER_HELPERS,
-        /^tests\/deploy\/(rendering|conda-packages)/,
-        /^deploy\/(?!clusters|npm)/,
-        `${SERVER}/cluster`,
-        `${SERVER}/http/standby`,
-        `${SERVER}/run`,
-      ],
-    },
-    azure: {
-      purpose: "the object store client and a split work on Azurite as on MinIO",
-      seconds: 25,
-      run: [
-        // Azurite has one thread, so the requests of one test would delay those of the others.
-        `tests/stores/run azurite ${IGNORED_TESTS} --test-threads 1 contract::`,
-        "tests/stores/run azurite tests/support/run tests/split test_state.",
-      ],
-      needs: ["debug", "compile", "azurite"],
-      paths: ["crates/store-client/", "tests/stores/", "tests/split/test_state.py"],
-      reads: ["target"],
-    },
-    examples: {
-      purpose: "the example applications work in Chromium",
-      seconds: 99,
-      run: 'examples/test "$@"',
+    other_examples: {
+      purpose: "the editor, the orders and the chats with other transports work in Chromium",
+      seconds: 55,
+      run: `examples/test $(cd examples && ls tests/*.test.mjs | grep -E '${OTHER_EXAMPLES}')`,
       needs: ["debug", "typescript_package", "python_package"],
-      paths: ["examples/", PACKAGES, `${SERVER}/http/handlers/static_files`],
-      narrow: exampleTestsOf,
+      paths: [
+        /^examples\/(?!agent|tests\/(chat|event-source|page-exit))/,
+        /^sdk\/typescript\/(src\/|package)/,
+      ],
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
     },
     accessibility: {

@@ -20,7 +20,7 @@ const { EventSource } = require("undici")
 const PAUSE_MS = 100
 const PROGRAMS = process.env.TEST_PROGRAMS ?? file("target/debug")
 const DRIVERS = {
-  typescript: `node ${file("sdk/typescript/tests/driver.mjs")}`,
+  typescript: `${process.env.PACKAGE_NODE ?? "node"} ${file("sdk/typescript/tests/driver.mjs")}`,
   python: `${file("sdk/python/.venv/bin/python")} ${file("sdk/python/tests/driver.py")} async`,
   rust: `${PROGRAMS}/examples/scenario-driver async`,
 }
