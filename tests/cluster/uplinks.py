@@ -90,7 +90,8 @@ def events(response):
                 value = value.removeprefix(" ")
                 event[name] = f"{event[name]}\n{value}" if name in event else value
             yield event
-    assert not rest, f"the response has ended inside an event: {rest[:200]}"
+    # A hand-over can end a response before its first event.
+    assert rest in (b"", b"retry:1000\n"), f"the response has ended inside an event: {rest[:200]}"
 
 
 def data(response):
