@@ -26,7 +26,10 @@ async function proxy(t, target) {
     const path = /^\/team\/streams(\/.*)/.exec(incoming.url)?.[1]
     if (!path) return outgoing.writeHead(404).end()
     const forwarded = request(target + path, { method: incoming.method, headers: incoming.headers })
-    forwarded.on("response", (it) => it.pipe(outgoing.writeHead(it.statusCode, it.headers)))
+    forwarded.on("response", (response) => {
+      response.on("error", () => outgoing.destroy())
+      response.pipe(outgoing.writeHead(response.statusCode, response.headers))
+    })
     forwarded.on("error", () =>
       outgoing.headersSent ? outgoing.destroy() : outgoing.writeHead(502).end(),
     )
@@ -48,6 +51,8 @@ test("links, commands and reloads keep the prefix of a proxy", async (t) => {
   await shows(contents(page), "1")
   await sees(page, `curl -N '${url}/v1/stream/a/b?`)
   await server.crash(() => sees(page, "No answer from the server"))
+  // The form moves up when the banner goes, so a click in that moment would miss its button.
+  await shows(page.locator(".offline"))
   await page.getByLabel("Message", { exact: true }).fill("2")
   await press(page, "Append")
   await shows(contents(page), "1", "2")
