@@ -375,7 +375,7 @@ const GROUPS = {
     },
     examples: {
       purpose: "the examples build, and the chat, EventSource and closing pages work in Chromium",
-      seconds: 80,
+      seconds: 72,
       run: [
         `[ $# -gt 0 ] || set -- $(cd examples && ls tests/*.test.mjs | grep -vE '${OTHER_EXAMPLES}')`,
         'examples/test "$@"',
@@ -403,7 +403,7 @@ const GROUPS = {
     },
     console: {
       purpose: "the server has the current build of the console, and it works in Chromium",
-      seconds: 94,
+      seconds: 75,
       run: [HEADLESS_SHELL, "WITHOUT_AXE=1 console/test"],
       needs: ["debug", "typescript_package", "console_libraries", "minio"],
       programs: [MINIO],
