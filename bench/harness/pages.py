@@ -1,4 +1,4 @@
-"""The two pages of results: the leading rows with their chart and the method, and all rows."""
+"""The two pages of results: the leading rows with their chart and the method, and the others."""
 
 from collections.abc import Iterator, Sequence
 
@@ -12,11 +12,12 @@ from .works import MEMORY, WORKS
 OTHERS_CORES_MAX = 0.3
 
 BUSY_CLIENT = "none, its client is `bench/harness/busy_replay.py`"
+WORKS_HEADING = "| work | rounds | arguments |\n| --- | ---: | --- |"
 
 LEADING = """# Benchmarks
 
 How fast is it? This page compares the throughput and latency of Headwater and its rivals, on the
-work by which you might choose a server. [All results]({details}) has further loads and servers.
+work by which you might choose a server. [More results]({details}) cover further loads and servers.
 
 The lead is the factor by which Headwater is ahead of the rival; below 1, it is behind. The spread
 names the lowest and the highest lead of the rounds. The CPU lead compares the processor time for
@@ -35,7 +36,7 @@ keeps the newest messages in a [cache of its own](reference/memory.md#caches-and
 `--memory` reduces.
 
 The first replay of a recent chat is a mean over all ages up to four minutes. It comes from
-[the cache or a segment](reference/compaction.md#replays-of-chats).
+[the cache or a segment](reference/resource-use.md#replays-of-chats).
 
 The lead in appends depends on the machine, and that over `ds-rust` can vanish, so measure it on
 yours.
@@ -50,19 +51,18 @@ bench/run
 ```
 
 - Each round has a new server and data directory. Results are medians of the rounds, and leads are
-  medians of the ratios within a round.
+  medians of the ratios within a round. [Most works](../bench/README.md#works) have three rounds.
 - Client and servers share the machine, so compare figures within one row only.
 - The network is loopback, where smaller responses save no time. A remote reader accepts gzip, and
   sends the `Via` of a proxy.
 - For the first replay, `ds-rust` gets each chat in one append and stays on its disk. The store of
   `--durable-in` is MinIO on the same machine.
-- Every server but `ceiling` has each write on disk before it answers.
+- Every server has each write on disk before it answers.
 """
 
-DETAILS = """# All benchmark results
+DETAILS = """# More benchmark results
 
-This page has each measurement of the [benchmarks]({leading}), which also describe the method and
-the servers.
+This page adds loads and servers to the [benchmarks]({leading}), which describe the method.
 
 The spread names the lowest and the highest result of the rounds. The lead is the factor by which
 Headwater is ahead of the server in that row. CPU is the server's processor time for each message,
@@ -78,7 +78,8 @@ def leading_page(results: Sequence[Measured], details: str, image: str) -> str:
     """`details` and `image` are the links to the second page and to the chart."""
     leading = [it for it in results if WORKS[it.work].leading_rivals]
     rows = [line for measured in leading for line in _leading_rows(measured)]
-    servers = [row(it.name, it.what) for it in SERVERS.values() if it.what]
+    names = {name for measured in results for name in _published_servers(measured)}
+    servers = [row(it.name, it.what) for it in SERVERS.values() if it.name in names]
     introduction = LEADING.format(details=details, build=_build(results))
     parts = [introduction, *rows, "", REMARKS.format(image=image)]
     parts += [*_notes(leading), METHOD, *_setups(results), ""]
@@ -101,12 +102,22 @@ def leading_chart(results: Sequence[Measured]) -> str:
 def details_page(results: Sequence[Measured], leading: str) -> str:
     """`leading` is the link to the first page."""
     rows = [line for measured in results for line in _detailed_rows(measured)]
-    parts = [DETAILS.format(leading=leading), *rows, "", *_notes(results), *_commands(results)]
-    return "\n".join([*parts, ""])
+    shown = [measured for measured in results if _further_figures(measured)]
+    return "\n".join([DETAILS.format(leading=leading), *rows, "", *_notes(shown)])
+
+
+def with_works(readme: str) -> str:
+    """The README of the harness, with the current table of works at its end."""
+    rows = []
+    for work in WORKS.values():
+        others = "".join(f"; for {name} `{it}`" for name, it in work.arguments_of.items())
+        client = BUSY_CLIENT if work.is_busy_replay else f"`{work.arguments}`{others}"
+        rows.append(row(f"`{work.name}`", str(work.rounds), client))
+    return "\n".join([readme[: readme.index(WORKS_HEADING)] + WORKS_HEADING, *rows, ""])
 
 
 def _build(results: Sequence[Measured]) -> str:
-    build = "the [profile-guided build](install.md#optimised-build) that the packages have"
+    build = "the [profile-guided build](install.md#optimised-build)"
     count = sum(BUILD_NAMES["packages"] in measured.setup.versions for measured in results)
     if count == len(results):
         return f"All figures are of {build}."
@@ -136,12 +147,23 @@ def _leading_rows(measured: Measured) -> Iterator[str]:
         )
 
 
+def _published_servers(measured: Measured) -> list[str]:
+    return [name for name in measured.servers if SERVERS[name].what]
+
+
+def _further_figures(measured: Measured) -> Sequence[str]:
+    """The figures of the work, without one that the first page has for all measured servers."""
+    work = WORKS[measured.work]
+    others = set(_published_servers(measured)) - {"headwater", *work.leading_rivals}
+    return work.figures[1:] if work.leading_rivals and not others else work.figures
+
+
 def _detailed_rows(measured: Measured) -> Iterator[str]:
     work = WORKS[measured.work]
-    for figure in work.figures:
+    for position, figure in enumerate(_further_figures(measured)):
         is_first = figure == work.figures[0]
-        title = _title(measured) if is_first else UNITS[figure]
-        for name in (name for name in measured.servers if SERVERS[name].what):
+        title = UNITS[figure] if position else f"{work.title}: {UNITS[figure]}"
+        for name in _published_servers(measured):
             values = measured.values(name, figure)
             lead = None if name == "headwater" else middle(measured.leads(name, figure))
             costs = (cpu_figure(work), "sent_kb_per_read", MEMORY)
@@ -152,25 +174,10 @@ def _detailed_rows(measured: Measured) -> Iterator[str]:
 
 def _setups(results: Sequence[Measured]) -> Iterator[str]:
     """A row for each run that has contributed results."""
-    runs: dict[Setup, list[Measured]] = {}
-    for measured in results:
-        runs.setdefault(measured.setup, []).append(measured)
-    yield "| run | date | versions | machine | rounds |\n| --- | --- | --- | --- | --- |"
-    for setup, works in runs.items():
-        counts = " or ".join(map(str, sorted({len(it.rounds) for it in works})))
-        rounds = f"{counts} of {setup.seconds:g} s"
-        yield row(f"`{setup.command}`", setup.date, setup.versions, setup.machine, rounds)
-
-
-def _commands(results: Sequence[Measured]) -> Iterator[str]:
-    yield "## Commands\n"
-    yield "In the order of the table, these are the works of `bench/run`, each with its rounds and"
-    yield "the arguments that `headwater bench` gets besides `--url` and `--pid`:\n"
-    for position, measured in enumerate(results, 1):
-        work = WORKS[measured.work]
-        others = "".join(f"; for {name} `{it}`" for name, it in work.arguments_of.items())
-        client = BUSY_CLIENT if work.is_busy_replay else f"`{work.arguments}`{others}"
-        yield f"{position}. `{work.name}` ({len(measured.rounds)}): {client}"
+    yield "| run | date | versions | machine | a round |\n| --- | --- | --- | --- | --- |"
+    for setup in dict.fromkeys(measured.setup for measured in results):
+        length = f"{setup.seconds:g} s"
+        yield row(f"`{setup.command}`", setup.date, setup.versions, setup.machine, length)
 
 
 def _notes(results: Sequence[Measured]) -> list[str]:

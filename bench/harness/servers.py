@@ -26,7 +26,7 @@ REDIS_SETTINGS = (
 
 #: The choices of `--build`, as the pages name them.
 BUILD_NAMES = {
-    "packages": "profile-guided, as in the packages",
+    "packages": "the profile-guided build",
     "dist": "`--profile dist`, not profile-guided",
     "release": "`--release`, not profile-guided",
 }
@@ -51,7 +51,7 @@ class Server:
 SERVERS = {
     server.name: server
     for server in [
-        Server("headwater", "the build that its run names; by default that of the packages"),
+        Server("headwater", "the build that its run names"),
         Server("headwater-release", "the same, built with `--release`"),
         Server("headwater-before", ""),
         Server("ds-rust", f"crate `durable-streams` {DS_RUST_VERSION}, durable mode (its default)"),

@@ -17,7 +17,7 @@ UNITS = {
     "p50_ms": "median ms",
     "p99_ms": "p99 ms",
     "publishing_p99_ms": "p99 ms",
-    "server_written_per_byte": "bytes written for each byte of those appends of 64 KiB",
+    "server_written_per_byte": "bytes written for each byte of its appends of 64 KiB",
     "bytes_per_stream": "bytes/stream",
     "bytes_per_reader": "bytes/reader",
     "log_start_s": "seconds from the log",

@@ -138,7 +138,9 @@ WORKS = {
         ),
         _leading(_busy_chat("busy-chat", "", "")),
         _leading(_busy_chat("busy-chat-store", ", with --durable-in", DURABLE_IN)),
-        _append("append-1", "To one stream", "--connections 64 --streams 1 --size 256"),
+        _append(
+            "append-1", "Append 256 B to one stream", "--connections 64 --streams 1 --size 256"
+        ),
         _append("append-1000", "To 1,000 streams", "--connections 64 --streams 1000 --size 256"),
         _append("append-16k", "Append 16 KiB", "--connections 64 --streams 64 --size 16KiB"),
         _append("append-alone", "One connection", "--connections 1 --streams 1 --size 256"),

@@ -13,7 +13,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 from harness import busy_replay, readme
 from harness.credentials import plain_signature
 from harness.measure import turns
-from harness.pages import details_page, leading_chart, leading_page
+from harness.pages import details_page, leading_chart, leading_page, with_works
 from harness.results import Measured, Setup, load
 from harness.servers import BUILD_NAMES, ROOT, SERVERS
 from harness.table import comparison
@@ -74,7 +74,8 @@ class PageTest(unittest.TestCase):
         results = [measured("create", values), measured("fan-out", values)]
         self.assertIn("streams/s | 40 | ds-rust | 10 | 4 |", first_page(*results))
         self.assertIn("p99 ms | 40 | ds-rust | 10 | 0.25 |", first_page(*results))
-        rates, latencies = second_page(*results).split("p99 ms | headwater | 40 |")
+        others = [measured("append-1", values), measured("open-loop", values)]
+        rates, latencies = second_page(*others).split("p99 ms | headwater | 40 |")
         self.assertIn("| ds-rust | 10 |  | 4 |", rates)
         self.assertIn("| ds-rust | 10 |  | 0.25 |", latencies)
 
@@ -83,7 +84,8 @@ class PageTest(unittest.TestCase):
         costs = {"server_cpu_us_per_op": 2, "server_anonymous_mb": 81, "server_rss_mb": 97}
         create = measured("create", *rounds, **costs, sent_kb_per_read=120)
         self.assertIn("| 40 | ds-rust | 10 | 4 | 2 to 5 | 1 | 81 | 81 |", first_page(create))
-        self.assertIn("| headwater | 40 | 20 to 50 |  | 2 | 120 | 81 |", second_page(create))
+        append = measured("append-1", *rounds, **costs, sent_kb_per_read=120)
+        self.assertIn("| headwater | 40 | 20 to 50 |  | 2 | 120 | 81 |", second_page(append))
 
     def test_another_version_is_compared_but_has_no_row(self):
         values = {"headwater": 40, "headwater-before": 20}
@@ -91,12 +93,23 @@ class PageTest(unittest.TestCase):
         self.assertNotIn("headwater-before", first_page(create) + second_page(create))
         self.assertIn("| create | 2 |  | 1 |", comparison([create]))
 
-    def test_the_first_page_and_its_chart_have_about_ten_rows_and_the_second_has_all(self):
+    def test_the_first_page_and_its_chart_have_about_ten_rows(self):
         results = [measured(it.name, dict.fromkeys(it.servers, 777)) for it in WORKS.values()]
         rows = [line for line in first_page(*results).splitlines() if "| 777 |" in line]
         self.assertIn(len(rows), range(8, 13))
         self.assertEqual(leading_chart(results).count("bold"), len(PARTS["leading"]))
-        self.assertEqual(second_page(*results).count("| headwater | 777 |"), len(WORKS))
+
+    def test_the_second_page_has_what_the_first_lacks(self):
+        for work in WORKS.values():
+            result = measured(work.name, dict.fromkeys(("headwater", *work.leading_rivals), 777))
+            self.assertNotEqual("| 777 |" in first_page(result), "| 777 |" in second_page(result))
+        pairs = measured("pairs", {"headwater": 1, "ds-rust": 2, "redis": 3})
+        self.assertIn("| redis | 3 |", second_page(pairs))
+
+    def test_only_servers_with_a_result_are_described(self):
+        page = first_page(measured("create", {"headwater": 1, "ds-rust": 1}))
+        self.assertIn("\n| ds-rust |", page)
+        self.assertNotIn("\n| redis |", page)
 
     def test_the_page_says_whether_it_shows_the_build_of_the_packages(self):
         other = measured("create", {"headwater": 1})
@@ -117,8 +130,9 @@ class PageTest(unittest.TestCase):
             self.assertIn('other processes used up to 1.5 cores during "Create streams"', told)
 
     def test_every_work_has_the_command_that_repeats_it(self):
-        told = second_page(measured("create", {"headwater": 1}))
-        self.assertIn("1. `create` (1): `create --connections 64 --streams 100000`", told)
+        told = (ROOT / "bench/README.md").read_text()
+        self.assertEqual(told, with_works(told))
+        self.assertIn("| `create` | 3 | `create --connections 64 --streams 100000` |", told)
 
     def test_the_readme_gets_its_four_figures(self):
         before = (ROOT / "README.md").read_text()

@@ -75,7 +75,7 @@ class Readme(Terminal):
             self.assertEqual(self.ask(read)[0], status)
 
     def test_its_figures_are_those_of_the_benchmarks(self):
-        page = (ROOT / "docs/reference/benchmarks.md").read_text()
+        page = "".join(path.read_text() for path in ROOT.glob("docs/**/benchmarks.md"))
         figures = re.findall(r"^\|.*\| ([\d,.]+) [a-z ]+\|$", README, re.M)
         self.assertEqual(len(figures), 4)
         for figure in figures:
