@@ -7,10 +7,11 @@ import ssl
 import uuid
 
 import certifi
+import httpx
 import pytest
 from headwater_client import AsyncHeadwater, Headwater
 from server import Server
-from support import GUARD_SECONDS, Silent
+from support import GUARD_SECONDS, Route, Silent
 
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
 
@@ -87,6 +88,13 @@ def name():
 def silent():
     with Silent() as silent:
         yield silent
+
+
+@pytest.fixture
+def route(monkeypatch):
+    route = Route(httpx.HTTPTransport.handle_request)
+    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lambda *call: route.handle(*call))
+    return route
 
 
 @pytest.fixture(params=["demo", "ds/demo", "/v1/stream/a"])

@@ -27,6 +27,27 @@ def other_tasks(before):
     return asyncio.all_tasks() - before
 
 
+class Route:
+    """Stands between blocking clients and the server, and records the `methods` of requests."""
+
+    def __init__(self, send):
+        self.methods = []
+        self._send = send
+        self._handlers = []
+
+    def intercept(self, text, handler, times=1):
+        """`handler(send)` answers the next requests that have this text in their method or URL."""
+        self._handlers += [(text, handler)] * times
+
+    def handle(self, transport, request):
+        self.methods.append(request.method)
+        for text, handler in self._handlers:
+            if text in f"{request.method} {request.url}":
+                self._handlers.remove((text, handler))
+                return handler(lambda: self._send(transport, request))
+        return self._send(transport, request)
+
+
 class Silent:
     """Accepts connections, and sends nothing."""
 

@@ -4,6 +4,7 @@ from ._answer_functions import drain_answers, finish_interrupted, stop_answer, w
 from ._blocking.bucket import Bucket
 from ._blocking.cancellation import Cancellation
 from ._blocking.client import Headwater
+from ._blocking.state import StateHandle
 from ._blocking.stream import Stream
 from ._blocking.subscription import Subscription
 from ._blocking.writer import Writer
@@ -26,6 +27,8 @@ from ._results import (
     SubscriptionInfo,
     Wake,
 )
+from ._state.definition import Loaded, StateDefinition, Updated
+from ._state.handle import AsyncStateHandle
 from ._stream import AsyncStream
 from ._subscription import AsyncSubscription
 from ._writer import AsyncWriter
@@ -35,6 +38,7 @@ __all__ = [
     "AsyncBootstrap",
     "AsyncBucket",
     "AsyncHeadwater",
+    "AsyncStateHandle",
     "AsyncStream",
     "AsyncSubscription",
     "AsyncWriter",
@@ -53,11 +57,15 @@ __all__ = [
     "HeadwaterError",
     "Key",
     "Link",
+    "Loaded",
     "Response",
+    "StateDefinition",
+    "StateHandle",
     "Stream",
     "StreamEntry",
     "Subscription",
     "SubscriptionInfo",
+    "Updated",
     "Wake",
     "Writer",
     "drain_answers",

@@ -32,7 +32,9 @@ class Append:
     # So the retries of a batch stay on its route, unless `/-/append` is refused.
     must_go_alone: bool = False
     was_shared: bool = False
-    # Once it is stored on a JSON stream: the number of the record behind its last one.
+    attempts: int = 0
+    # Once it is stored on a JSON stream: its first record, and the one behind its last.
+    first_record: int | None = None
     next_record: int | None = None
 
     @property
@@ -73,6 +75,8 @@ class Append:
             response = await session.send(request, self.pin)
             if (offset := response.headers.get("Stream-Next-Offset")) is None:
                 raise without_offset(response.status)
+            first_record = response.headers.get("Stream-Record-Start")
+            self.first_record = int(first_record) if first_record else None
             next_record = response.headers.get("Stream-Record-Next")
             self.next_record = int(next_record) if next_record else None
             return Appended(offset, response.status == 204, response.headers.get(INCARNATION))
@@ -117,11 +121,13 @@ class Append:
             retry_after = int(result.get("retry_after", 0))
             raise refusal(result["detail"], result["status"], result["code"], retry_after)
         self.pin.check(result.get("incarnation"))
+        self.first_record = result.get("record_start")
         self.next_record = result.get("record_next")
         return Appended(result["next_offset"], "duplicate" in result, result.get("incarnation"))
 
     def _begin_attempt(self) -> dict[str, int]:
         """With the age of a retry, the server knows if it may have forgotten the producer."""
+        self.attempts += 1
         now = time.monotonic()
         if self.sent_at is None:
             self.sent_at = now

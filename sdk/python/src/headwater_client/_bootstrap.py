@@ -22,7 +22,8 @@ class OpenBootstrap:
     def __init__(
         self, session: Session, address: Address, pin: Pin, response: OpenResponse
     ) -> None:
-        headers = response.headers
+        self.headers = headers = response.headers
+        self.is_trimmed = int(headers.get("Stream-Retained-Offset", "0")) > 0
         self.snapshot: bytes | None = None
         self.gap: Gap | None = None
         self.offset = next_offset(headers)

@@ -21,7 +21,11 @@ from ._results import Appended, AsyncBootstrap, Batch, Head, Link
 from ._retries import Retries
 from ._session import Session
 from ._shared_appends import store
-from ._update import Decide, State, Update
+from ._snapshot_body import snapshot_body
+from ._state.decisions import Decide
+from ._state.definition import State, StateDefinition
+from ._state.handle import AsyncStateHandle
+from ._state.update import Update
 from ._writer import AsyncWriter
 
 
@@ -126,19 +130,34 @@ class AsyncStream:
         append.producer = None if key is None else named_producer(key)
         return await store(self._session, append)
 
+    def state(
+        self,
+        definition: StateDefinition[State],
+        *,
+        snapshots: bool = False,
+        on_error: Callable[[Exception], object] | None = None,
+    ) -> AsyncStateHandle[State]:
+        """A handle that loads, updates and follows the state of this stream.
+
+        With `snapshots`, it publishes the state when the events outweigh the last snapshot.
+        `on_error` gets the error of a failed publish, which is otherwise logged.
+        """
+        return AsyncStateHandle(self, definition, snapshots, on_error)
+
     async def update(
         self,
         initial: State,
         fold: Callable[[State, Any], State],
         decide: Decide[State],
         *,
-        restore: Callable[[bytes], State] | None = None,
+        restore: Callable[[bytes], State | None] | None = None,
         key: str | None = None,
     ) -> State:
         """Folds the messages into a state and appends what `decide` returns for it.
 
         Decides again if another writer came first. Returns the state after the append.
-        With `restore`, starts from the snapshot, if there is one.
+        With `restore`, starts from the snapshot, if there is one. None declines that snapshot.
+        If the idempotency `key` is stored, returns the state also if `decide` refuses.
         Raises `OFFSET_TRIMMED` if messages are missing from the state.
         """
         return await Update(self, initial, fold, restore).run(decide, key)
@@ -232,7 +251,8 @@ class AsyncStream:
     ) -> None:
         """Publishes the state after all messages before `offset`."""
         resource = f"snapshot/{checked_offset(offset)}"
-        await self._request("PUT", resource, {"Content-Type": content_type}, snapshot)
+        body = await snapshot_body(self._session.runtime, snapshot)
+        await self._request("PUT", resource, {"Content-Type": content_type}, body)
 
     async def retain(self, offset: str) -> None:
         """Discards the messages before `offset`. The snapshot must cover them."""

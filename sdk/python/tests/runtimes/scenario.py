@@ -4,7 +4,7 @@ import sys
 import uuid
 from operator import add
 
-from headwater_client import Headwater, write_answer
+from headwater_client import Headwater, StateDefinition, write_answer
 
 
 def connect(**options):
@@ -35,6 +35,15 @@ def use(client, tokens=("a", "b")):
     answer = new_stream(client)
     assert write_answer(answer, tokens) == "complete"
     assert "".join(event.get("text", "") for event in messages(answer.read())) == "ab"
+
+
+def new_counter(client):
+    """A state handle for `count`."""
+    return new_stream(client).state(StateDefinition(version=1, initial=0, fold=max))
+
+
+def count(counter):
+    return counter.update(lambda highest: [highest + 1]).state
 
 
 def leave_messages_queued(client):

@@ -14,7 +14,7 @@ if "gevent" in sys.argv:
 import multiprocessing
 import warnings
 
-from scenario import connect, leave_messages_queued, messages, new_stream, use
+from scenario import connect, count, leave_messages_queued, messages, new_counter, new_stream, use
 
 warnings.filterwarnings("ignore", "Monkey-patching ssl|This process .* is multi-threaded")
 
@@ -23,12 +23,15 @@ def work(is_last):
     if "gevent-in-worker" in sys.argv:
         monkey.patch_all()
     use(client)
+    count(counter)
     assert messages(batches) == ["queued"]
     if is_last:
         leave_messages_queued(client)
 
 
 client = connect()
+counter = new_counter(client)
+count(counter)
 stream = new_stream(client)
 batches = stream.follow()
 for number in range(2):
@@ -47,3 +50,4 @@ assert messages(batches) == ["queued"]
 for worker in workers:
     worker.join()
     assert worker.exitcode == 0
+assert count(counter) == 4

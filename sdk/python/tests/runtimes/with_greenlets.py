@@ -30,7 +30,7 @@ import socket  # noqa: E402
 
 import httpx  # noqa: E402
 from headwater_client import Headwater  # noqa: E402
-from scenario import connect, leave_messages_queued, new_stream, use  # noqa: E402
+from scenario import connect, count, leave_messages_queued, new_counter, new_stream, use  # noqa: E402
 
 client = connect()
 if "late" in sys.argv:
@@ -85,6 +85,15 @@ while not outcomes:
     green.sleep(0.01)
 assert outcomes == [None], outcomes
 asyncio.run(coroutine())
+
+# A greenlet that is killed in `decide` passes its turn on.
+counter = new_counter(client)
+deciding = queue.Queue()
+stuck = green.spawn(counter.update, lambda state: (deciding.put(query(state)), green.sleep(600)))
+assert deciding.get() == 0
+counting = [green.spawn(count, counter) for _ in range(3)]
+stuck.kill()
+assert sorted(map(result, counting)) == [1, 2, 3]
 
 # The server is a greenlet of this thread. It runs only if the waiting client lets it.
 with socket.create_server(("127.0.0.1", 0)) as listener:

@@ -6,9 +6,10 @@ from typing import Any
 
 from .._bootstrap import OpenBootstrap
 from .._results import Appended, Batch, Bootstrap, Head, Link
+from .._state.definition import State, StateDefinition
 from .._stream import AsyncStream
-from .._update import State
 from .calls import iterate, run, soon
+from .state import StateHandle
 from .threads import Threads, is_inherited, threads
 from .writer import Writer
 
@@ -97,19 +98,34 @@ class Stream:
         """
         return run(self._stream.append(*messages, expect_offset=expect_offset, key=key))
 
+    def state(
+        self,
+        definition: StateDefinition[State],
+        *,
+        snapshots: bool = False,
+        on_error: Callable[[Exception], object] | None = None,
+    ) -> StateHandle[State]:
+        """A handle that loads, updates and follows the state of this stream.
+
+        With `snapshots`, it publishes the state when the events outweigh the last snapshot.
+        `on_error` gets the error of a failed publish, which is otherwise logged.
+        """
+        return StateHandle(self._stream.state(definition, snapshots=snapshots, on_error=on_error))
+
     def update(
         self,
         initial: State,
         fold: Callable[[State, Any], State],
         decide: Callable[[State], Sequence[object]],
         *,
-        restore: Callable[[bytes], State] | None = None,
+        restore: Callable[[bytes], State | None] | None = None,
         key: str | None = None,
     ) -> State:
         """Folds the messages into a state and appends what `decide` returns for it.
 
         Decides again if another writer came first. Returns the state after the append.
-        With `restore`, starts from the snapshot, if there is one.
+        With `restore`, starts from the snapshot, if there is one. None declines that snapshot.
+        If the idempotency `key` is stored, returns the state also if `decide` refuses.
         Raises `OFFSET_TRIMMED` if messages are missing from the state.
         """
         return run(self._stream.update(initial, fold, decide, restore=restore, key=key))

@@ -1,0 +1,1 @@
+"""State that is folded from a snapshot and the later events."""

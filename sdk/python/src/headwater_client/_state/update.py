@@ -1,0 +1,96 @@
+"""`Stream.update`: reads a state, decides, and appends if the stream is unchanged."""
+
+import json
+from collections.abc import Callable
+from copy import deepcopy
+from typing import TYPE_CHECKING, Any
+
+from .._bootstrap import OpenBootstrap
+from .._errors import Conflict, HeadwaterError, log
+from .decisions import Decide, conflict_delays, decided_events
+from .definition import State
+from .loader import Loader
+from .stored_keys import find_key
+
+if TYPE_CHECKING:
+    from .._stream import AsyncStream
+
+
+class Update(Loader[State]):
+    def __init__(
+        self,
+        stream: "AsyncStream",
+        initial: State,
+        fold: Callable[[State, Any], State],
+        restore: Callable[[bytes], State | None] | None,
+    ) -> None:
+        super().__init__(stream, fold, stream._session.single)
+        self._session = stream._session
+        self._initial = initial
+        self._restore: Callable[[bytes], Any] | None = restore
+
+    async def run(self, decide: Decide[State], key: str | None) -> State:
+        await self.load()
+        delays = conflict_delays()
+        while True:
+            try:
+                events = await decided_events(self._session.runtime, decide, self.state)
+            except Exception as error:
+                return await self._refuse(key, error)
+            if not events:
+                return await self._refuse(key, None)
+            try:
+                return await self._append(events, key)
+            except Conflict:
+                if (delay := next(delays, None)) is None:
+                    raise
+            await self._session.scheduler.sleep(delay)
+            await self.catch_up()
+
+    async def load(self) -> None:
+        await (super().load() if self._restore else self._fold_history("-1"))
+
+    async def _append(self, events: list[object], key: str | None) -> State:
+        try:
+            await self.stream.append(*events, expect_offset=self.offset, key=key)
+        except HeadwaterError as error:
+            # A closed stream also refuses a stored key.
+            if error.code == "STREAM_CLOSED":
+                return await self._refuse(key, error)
+            raise
+        # With a repeated key, the stream has other events than these.
+        await self.catch_up()
+        return self.state
+
+    async def _refuse(self, key: str | None, error: Exception | None) -> State:
+        if await find_key(self, key):
+            await self.catch_up()
+        elif error is not None:
+            raise error
+        return self.state
+
+    def _initial_state(self) -> State:
+        return deepcopy(self._initial)
+
+    async def _begin(self, start: OpenBootstrap) -> bool:
+        """None from `restore` declines the snapshot, or is the state. The history settles both."""
+        if start.snapshot is None or not self._restore:
+            self.state = await self.call(self._initial_state)
+            return True
+        self.state = await self.call(self._restore, start.snapshot)
+        if self.state is not None or start.snapshot.strip() in (b"", b"null"):
+            return True
+        if not start.is_trimmed:
+            return False
+        cause = "restore has returned None, and the events before the snapshot are discarded"
+        if _is_json_without_null(start.snapshot):
+            raise HeadwaterError(f"{cause}: let it convert the snapshot", 410, "OFFSET_TRIMMED")
+        log.warning("%s: None is taken as the state of %s", cause, self.stream._address.path)
+        return True
+
+
+def _is_json_without_null(snapshot: bytes) -> bool:
+    try:
+        return bool(json.loads(snapshot)) and b"null" not in snapshot
+    except ValueError:
+        return False

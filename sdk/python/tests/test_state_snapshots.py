@@ -1,0 +1,168 @@
+"""The snapshots of a state handle, and their versions."""
+
+import json
+from collections import Counter
+from dataclasses import asdict, dataclass, replace
+from datetime import date
+from http import HTTPStatus
+
+import httpx
+import pydantic
+import pytest
+from headwater_client import HeadwaterError, StateDefinition
+from test_retention_and_incarnation import ZERO
+from test_state import LIST
+from test_stream import messages, refused
+
+LARGE = "x" * 8192
+COUNT = StateDefinition(version=1, initial=0, fold=lambda count, _: count + 1)
+TENS = StateDefinition(version=2, initial=0, fold=lambda count, _: count + 10)
+
+
+@pytest.fixture
+def path(name):
+    return f"demo/{name}"
+
+
+@dataclass
+class Cart:
+    items: object
+
+
+class Plain:
+    def __init__(self, items):
+        self.items = items
+
+
+class Model(pydantic.BaseModel):
+    items: set[int] = set()
+    total: float = 0
+
+
+def store(handle, event):
+    return handle.update(lambda _: [event])
+
+
+def snapshot(stream):
+    with stream.bootstrap() as start:
+        return start.snapshot and json.loads(start.snapshot)
+
+
+def test_a_snapshot_is_due_when_the_events_outweigh_it(stream):
+    stream.publish_snapshot(ZERO, b"")
+    handle = stream.state(LIST, snapshots=True)
+    sizes = []
+    for event in ("a", LARGE * 2, LARGE, LARGE * 2):
+        updated = store(handle, event)
+        sizes.append(len(snapshot(stream) or []))
+    assert sizes == [0, 2, 2, 4]
+    assert stream.head().snapshot_offset == updated.offset
+    assert stream.state(replace(LIST, fold=pytest.fail)).load().state == messages(stream.read())
+
+
+def test_loading_and_following_publish_only_on_request(stream):
+    store(stream.state(COUNT), LARGE)
+    assert snapshot(stream) is None
+    assert stream.state(COUNT, snapshots=True).load().state == snapshot(stream) == 1
+    states = stream.state(COUNT, snapshots=True).follow()
+    next(states)
+    stream.append(LARGE)
+    assert next(states).state == snapshot(stream) == 2
+
+
+@pytest.mark.parametrize("parameter", ["", "; state-version=1"])
+def test_a_higher_version_repairs_a_snapshot_with_the_next_event(stream, parameter, caplog):
+    stream.publish_snapshot(stream.append("a").offset, b"bad", f"application/json{parameter}")
+    handle = stream.state(TENS, snapshots=True)
+    assert handle.load().state == 10
+    assert store(handle, "b").state == snapshot(stream) == 20
+    assert caplog.messages == []
+
+
+def test_without_the_history_another_version_needs_a_migration(stream):
+    stream.retain(store(stream.state(COUNT, snapshots=True), LARGE).offset)
+    with refused("OFFSET_TRIMMED") as raised:
+        stream.state(TENS).load()
+    raised.match("version 2 .* version 1.* migrate")
+    migrating = replace(TENS, migrate={1: lambda count: 10 * count})
+    assert store(stream.state(migrating, snapshots=True), "a").state == snapshot(stream) == 20
+
+
+@pytest.mark.parametrize("surface", ["", "ds/"])
+@pytest.mark.parametrize("first", ["a", LARGE], ids=["first", "later"])
+def test_older_code_never_replaces_a_newer_snapshot(client, stream, path, surface, first, caplog):
+    old = client.stream(surface + path).state(COUNT, snapshots=True)
+    store(old, first)
+    stream.publish_snapshot(store(old, "b").offset, b"20", "application/json; state-version=2")
+    assert [store(old, LARGE).state for _ in range(2)] == [3, 4]
+    assert (snapshot(stream), caplog.messages) == (20, [])
+
+
+def test_a_handle_publishes_again_after_a_lost_race(stream, caplog):
+    handle = stream.state(COUNT, snapshots=True)
+    handle.load()
+    store(stream.state(COUNT, snapshots=True), LARGE)
+    store(handle, "a")
+    assert snapshot(stream) == 1
+    store(handle, LARGE)
+    assert (snapshot(stream), caplog.messages) == (3, [])
+
+
+def test_a_failed_publish_is_reported_and_waits_for_more_events(stream, route, caplog):
+    route.intercept("PUT", lambda _: httpx.Response(403), times=3)
+    errors = []
+    handle = stream.state(COUNT, snapshots=True, on_error=errors.append)
+    assert [store(handle, event).state for event in (LARGE, "a")] == [1, 2]
+    assert [error.status for error in errors] == [403]
+    for on_error in (None, lambda _: 1 / 0):
+        assert stream.state(COUNT, snapshots=True, on_error=on_error).load().state == 2
+    assert [record.levelname for record in caplog.records] == ["WARNING", "ERROR"]
+    assert store(handle, LARGE).state == snapshot(stream) == 3
+
+
+def test_a_snapshot_with_a_hidden_version_is_neither_trusted_nor_replaced(stream, route):
+    def hide(send):
+        response = send()
+        del response.headers["Stream-Snapshot-Content-Type"]
+        return response
+
+    offset = store(stream.state(TENS, snapshots=True), LARGE).offset
+    route.intercept("/bootstrap", hide, times=3)
+    route.intercept("/info", lambda _: httpx.Response(404), times=3)
+    assert store(stream.state(COUNT, snapshots=True), LARGE).state == 2
+    stream.retain(offset)
+    with pytest.raises(HeadwaterError, match="Stream-Snapshot-Content-Type"):
+        stream.state(TENS).load()
+    assert stream.state(TENS).load().state == 20
+
+
+def publish(stream, state, **codec):
+    """The errors of a handle that has to publish this state."""
+    errors = []
+    definition = StateDefinition(version=1, initial=state, fold=lambda same, _: same, **codec)
+    store(stream.state(definition, snapshots=True, on_error=errors.append), LARGE)
+    return errors
+
+
+def test_a_state_that_json_would_change_is_not_published(stream):
+    for value in ({1}, (1,), {1: 2}, float("nan"), Counter("a"), HTTPStatus.OK, date.min, Cart(1)):
+        errors = publish(stream, {"items": [value]})
+        for kind in (Cart, Plain):
+            errors += publish(stream, kind(value), encode=lambda each: each.items, decode=kind)
+        assert ["encode and decode" in str(error) for error in errors] == [True] * 3
+    assert snapshot(stream) is None
+
+
+@pytest.mark.parametrize(
+    ("state", "encode", "decode"),
+    [
+        ({1}, sorted, set),
+        (date.min, str, date.fromisoformat),
+        (Cart([1]), asdict, lambda value: Cart(**value)),
+        (Plain([1]), vars, lambda value: Plain(**value)),
+        (Model(items={1}), lambda model: model.model_dump(mode="json"), Model.model_validate),
+    ],
+)
+def test_encode_and_decode_let_other_types_be_published(stream, state, encode, decode):
+    assert publish(stream, state, encode=encode, decode=decode) == []
+    assert snapshot(stream) == encode(state)
