@@ -95,6 +95,17 @@ fn forks_and_sources_are_named_only_to_credentials_that_may_read_them() {
 }
 
 #[test]
+fn a_producer_of_a_json_stream_has_the_records_of_its_last_batch() {
+    let server = Headwater::start();
+    server.create("/demo/a", "application/json", "[0]");
+    for (id, messages) in [("a", "[1,2]"), ("b", "[3]")] {
+        server.send(post("/demo/a").json(messages).producer(id, 0, 0)).expect(200);
+    }
+    let page = shown(&server, "/demo/a/producers");
+    has_members(&page["producers"][0], &json!({ "record_start": 1, "record_next": 3 }));
+}
+
+#[test]
 fn producers_are_listed_by_id_with_their_last_batch() {
     let server = Headwater::start();
     server.create("/demo/a", "text/plain", "");

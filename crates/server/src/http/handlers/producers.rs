@@ -22,6 +22,8 @@ pub(crate) async fn list(owner: &Owner, head: &Parts, stream_ref: StreamRef) -> 
             "epoch": state.epoch,
             "seq": state.seq,
             "last_write_at_ms": wall_at(&steps, state.at).0,
+            "record_start": stream.is_json().then_some(state.last.start.0),
+            "record_next": stream.is_json().then_some(state.last.next.0),
         })
     });
     let page = json!({

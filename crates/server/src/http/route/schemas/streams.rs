@@ -111,6 +111,8 @@ const PRODUCER: Schema = object(
         required("epoch", Count),
         required("seq", Count),
         required("last_write_at_ms", Count),
+        required("record_start", COUNT_OR_NULL),
+        required("record_next", COUNT_OR_NULL),
     ]],
 );
 
