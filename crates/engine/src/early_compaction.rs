@@ -7,26 +7,22 @@
 //!
 //! Both cost a checkpoint, so both need enough bytes. An idle server also looks for deleted data.
 
+mod load;
+
 use headwater_core::ids::NodeTime;
 use headwater_format::log_file::FileNo;
 use headwater_storage::{Error, LogSelection, Options, Use};
 use parking_lot::Mutex;
 
+use self::load::{Activity, IDLE_BYTES_MAX, Load, Written};
 use super::{Checkpoints, Log};
-
-/// The server is idle if its log has grown by at most this many bytes in [`PERIOD_MS`].
-const IDLE_BYTES_MAX: u64 = 1 << 20;
-const PERIOD_MS: u64 = 10_000;
 
 /// The pause between two steps.
 const REST_MS: u64 = 500;
 
 /// The tail cache is released if it has more than a checkpoint, and than a batch of log files
-/// divided by this number.
+/// divided by this number: by default, 8 MiB.
 const CACHED_BATCH_DIVISOR: u64 = 32;
-
-/// Appends are short if the log has one in this many bytes.
-const SHORT_APPEND_BYTES: u64 = 1024;
 
 /// Short appends raise the number of checkpoints by at most this factor.
 const CHECKPOINT_FACTOR_MAX: u64 = 2;
@@ -48,7 +44,7 @@ pub(super) struct EarlyCompaction(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    period: Option<Period>,
+    activity: Activity,
     next_step: NodeTime,
     /// The last of the log files that are being selected. Later writes do not move it.
     selecting: Option<FileNo>,
@@ -56,36 +52,14 @@ struct Inner {
     released_at: Written,
 }
 
-/// How much the log has got.
-#[derive(Clone, Copy, Default)]
-struct Written {
-    bytes: u64,
-    appends: u64,
-}
-
-impl Written {
-    fn so_far(log: &Log) -> Self {
-        Self { bytes: log.store.log_bytes_written(), appends: log.store.appends_written() }
-    }
-
-    fn since(self, earlier: Self) -> Self {
-        Self { bytes: self.bytes - earlier.bytes, appends: self.appends - earlier.appends }
-    }
-
-    /// Bytes beyond `interval` do not count, so that long appends only delay the short ones.
-    fn has_short_appends(self, interval: u64) -> bool {
-        self.appends >= self.bytes.min(interval) / SHORT_APPEND_BYTES
-    }
-}
-
-/// Measures how much the server writes.
+/// Which log files to compact next.
 #[derive(Clone, Copy)]
-struct Period {
-    end: NodeTime,
-    /// The bytes of the log at its start.
-    written: u64,
-    /// Whether the server was idle in the period before, if there was one.
-    is_idle: Option<bool>,
+enum Decision {
+    /// Those up to this one, which is in the tail cache.
+    Cached(FileNo),
+    /// Those up to this one, which the tail cache lacks.
+    Uncached(FileNo),
+    Wait,
 }
 
 impl EarlyCompaction {
@@ -106,31 +80,24 @@ impl EarlyCompaction {
     ) -> Result<bool, Error> {
         let mut inner = self.0.lock();
         let written = Written::so_far(log);
-        let Some(is_idle) = inner.is_idle(now, written.bytes) else { return Ok(false) };
+        let waiting = written.since(inner.released_at);
+        let load = match inner.activity.is_idle(now, written.bytes) {
+            None => return Ok(false),
+            Some(true) => Load::Idle,
+            Some(false) => waiting.load(interval_bytes(log.store.options())),
+        };
         if now < inner.next_step {
             return Ok(false);
         }
         inner.next_step = now.plus(REST_MS);
-        if is_idle {
+        if load == Load::Idle {
             log.store.request_survey_if_worthwhile();
         }
-        let waiting = written.since(inner.released_at);
-        let interval = interval_bytes(log.store.options());
-        let has_short_appends = !is_idle && waiting.has_short_appends(interval);
-        if inner.selecting.is_none() && (is_idle || has_short_appends) {
-            inner.selecting = if is_idle {
-                large_cache(log, checkpoints)
-            } else {
-                short_appends(waiting, log, checkpoints)
-            };
-            if inner.selecting.is_some() {
-                inner.released_at = written;
-            } else if is_idle {
-                inner.selecting = log.store.last_uncached_log();
-            }
+        if inner.selecting.is_none() {
+            inner.apply(decide(load, waiting, log, checkpoints), written);
         }
         let is_compacting = inner.selecting.is_some() || log.store.caches_selected_logs();
-        log.store.hold_frames(has_short_appends || is_compacting);
+        log.store.hold_frames(load == Load::ShortAppends || is_compacting);
         let Some(last) = inner.selecting else { return Ok(false) };
         if checkpoints.select_logs(last, Use::Normal)? == LogSelection::Selected {
             inner.selecting = None;
@@ -140,16 +107,27 @@ impl EarlyCompaction {
 }
 
 impl Inner {
-    /// `None` until the first period has ended.
-    fn is_idle(&mut self, now: NodeTime, written: u64) -> Option<bool> {
-        let next = |is_idle| Period { end: now.plus(PERIOD_MS), written, is_idle };
-        let period = self.period.get_or_insert(next(None));
-        if written - period.written > IDLE_BYTES_MAX {
-            *period = next(Some(false));
-        } else if period.end <= now {
-            *period = next(Some(true));
+    fn apply(&mut self, decision: Decision, written: Written) {
+        match decision {
+            Decision::Cached(last) => {
+                self.selecting = Some(last);
+                self.released_at = written;
+            }
+            Decision::Uncached(last) => self.selecting = Some(last),
+            Decision::Wait => {}
         }
-        period.is_idle
+    }
+}
+
+/// Changes nothing. `waiting` is what the log has got since cached files were last chosen.
+fn decide(load: Load, waiting: Written, log: &Log, checkpoints: &Checkpoints) -> Decision {
+    match load {
+        Load::Idle if let Some(last) = large_cache(log, checkpoints) => Decision::Cached(last),
+        Load::Idle if let Some(last) = log.store.last_uncached_log() => Decision::Uncached(last),
+        Load::ShortAppends if let Some(last) = short_appends(waiting, log, checkpoints) => {
+            Decision::Cached(last)
+        }
+        _ => Decision::Wait,
     }
 }
 
@@ -161,7 +139,7 @@ fn short_appends(waiting: Written, log: &Log, checkpoints: &Checkpoints) -> Opti
     if is_due { log.store.newest_log(interval / OPEN_LOG_DIVISOR) } else { None }
 }
 
-/// The least growth of the log between two compactions of short appends.
+/// The least growth of the log between two compactions of short appends: by default, 128 MiB.
 fn interval_bytes(options: &Options) -> u64 {
     let cached = options.tail_cache_bytes / 4 * CACHE_QUARTERS;
     cached.max(options.replay_bytes_max / CHECKPOINT_FACTOR_MAX).max(IDLE_BYTES_MAX)

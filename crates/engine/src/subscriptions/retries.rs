@@ -16,6 +16,26 @@ pub(super) struct Deferral {
     pub(super) retry: Option<Retry>,
 }
 
+/// Where a failing webhook is between two requests.
+///
+/// ```text
+/// failure ─► Deferred ─► DeferralOver ─► Scheduled ─► NeedsWake ─► request
+///               ▲                                                     │
+///               └──────────────────── Unanswered ◄────────────────────┘
+/// ```
+enum RetryState {
+    /// Nothing is written or sent until this time.
+    Deferred(NodeTime),
+    /// The retry has to be recorded now.
+    DeferralOver,
+    /// The retry is recorded, and gets its wake at this time.
+    Scheduled(NodeTime),
+    /// That time has come. A wake that is still running is extended.
+    NeedsWake { is_new: bool },
+    /// The lease of the request has ended without a response.
+    Unanswered(Progress),
+}
+
 impl Subscriptions {
     /// Writes each `Retry-After` that waits for a shared time, so that the next owner honours it.
     pub fn stop(&self) {
@@ -96,29 +116,50 @@ impl Tracker {
 
     /// Does what is due for a spread retry. Continues if the usual rules apply instead.
     pub(super) fn advance_retry(&mut self, no: SubscriptionNo) -> ControlFlow<()> {
-        let Some(tracked) = self.tracked.get(&no) else { return ControlFlow::Continue(()) };
-        let is_spread =
-            tracked.deferral.is_some() || (self.failing.are_spread() && self.failing.contains(no));
-        let Some(progress) = is_spread.then(|| self.progress(no)).flatten() else {
-            return ControlFlow::Continue(());
-        };
-        let now = self.clock.now();
-        let is_unanswered = tracked.in_flight.is_some_and(|sent| progress.is_undelivered(sent));
-        let deferred_until = tracked.deferral.as_ref().map(|deferral| deferral.until);
-        match deferred_until.or(progress.prepare_at(tracked.pending.backlog(), now)) {
-            Some(at) if now.node < at => self.timers.set(no, at),
-            Some(_) if deferred_until.is_some() => {
+        let Some(state) = self.retry_state(no) else { return ControlFlow::Continue(()) };
+        match state {
+            RetryState::Deferred(until) | RetryState::Scheduled(until) => {
+                self.timers.set(no, until)
+            }
+            RetryState::DeferralOver => {
                 self.end_deferral(no);
             }
-            Some(_) => return self.prepare(no, progress.current(now.node).is_none()),
-            None if is_unanswered && progress.current(now.node).is_none() => {
+            RetryState::NeedsWake { is_new } => return self.prepare(no, is_new),
+            RetryState::Unanswered(progress) => {
+                let now = self.clock.now().node;
                 let failure = Failure::unanswered();
                 self.spread_retry(no, &progress, &failure);
-                self.failing.note_failure(no, &failure, now.node);
+                self.failing.note_failure(no, &failure, now);
             }
-            None => return ControlFlow::Continue(()),
         }
         ControlFlow::Break(())
+    }
+
+    /// `None` if the webhook's retries are not spread, or if its request is next or on its way.
+    fn retry_state(&self, no: SubscriptionNo) -> Option<RetryState> {
+        let tracked = self.tracked.get(&no)?;
+        let is_spread = self.failing.are_spread() && self.failing.contains(no);
+        if !is_spread && tracked.deferral.is_none() {
+            return None;
+        }
+        let progress = self.progress(no)?;
+        let now = self.clock.now();
+        if let Some(&Deferral { until, .. }) = tracked.deferral.as_deref() {
+            let is_over = until <= now.node;
+            return Some(if is_over {
+                RetryState::DeferralOver
+            } else {
+                RetryState::Deferred(until)
+            });
+        }
+        let has_lease = progress.current(now.node).is_some();
+        let awaits_response = tracked.in_flight.is_some_and(|sent| progress.is_undelivered(sent));
+        match progress.prepare_at(tracked.pending.backlog(), now) {
+            Some(at) if now.node < at => Some(RetryState::Scheduled(at)),
+            Some(_) => Some(RetryState::NeedsWake { is_new: !has_lease }),
+            None if awaits_response && !has_lease => Some(RetryState::Unanswered(progress)),
+            None => None,
+        }
     }
 
     /// Prepares the wake of a retry. Continues if all its streams have ended.
