@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headwater_core::ids::BucketId;
 
+use crate::compared_settings::ComparedText;
+
 /// The bucket name in a rule for streams on the base surface, which are in no bucket.
 const BASE: &str = "/";
 
@@ -41,6 +43,21 @@ pub(crate) enum OriginDecision {
     This { named: bool },
     /// The origin is not allowed, or the request has none.
     None,
+}
+
+impl ComparedText for Cors {
+    fn text(&self) -> String {
+        format!("Cors {{ buckets: {}, others: {} }}", self.buckets.text(), self.others.text())
+    }
+}
+
+impl ComparedText for Origins {
+    fn text(&self) -> String {
+        match self {
+            Self::Any => "Any".to_owned(),
+            Self::These(origins) => format!("These({})", origins.text()),
+        }
+    }
 }
 
 impl Rule {

@@ -15,6 +15,7 @@ use std::net::{IpAddr, SocketAddr};
 use http::header::{FORWARDED, HeaderMap, HeaderName};
 use ipnet::IpNet;
 
+use crate::compared_settings::ComparedText;
 use crate::hosts::is_host;
 
 pub(crate) const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
@@ -54,6 +55,18 @@ impl Network {
         let text = text.trim();
         let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
         network.map(Self).map_err(|_not_one| "expected a network or an address, like 10.0.0.0/8")
+    }
+}
+
+impl ComparedText for Network {
+    fn text(&self) -> String {
+        format!("Network({})", self.0)
+    }
+}
+
+impl ComparedText for Proxies {
+    fn text(&self) -> String {
+        format!("Proxies({})", self.0.text())
     }
 }
 

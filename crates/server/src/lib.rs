@@ -5,6 +5,7 @@ pub mod auth;
 mod blocking;
 mod certificates;
 mod cluster;
+mod compared_settings;
 pub mod config;
 pub mod cors;
 mod descriptors;

@@ -155,7 +155,6 @@ impl fmt::Display for ScopeTemplate {
     }
 }
 
-/// Only the text, which is the same in all versions. Nodes compare their settings by it.
 impl fmt::Debug for ScopeTemplate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.text, f)

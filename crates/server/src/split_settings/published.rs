@@ -4,11 +4,11 @@
 //! All other values are digests, which are only compared.
 
 use std::collections::BTreeSet;
-use std::fmt::Debug;
 
 use headwater_replication::layout::SettingValues;
 
 use crate::auth::{JwtRules, Rules, ScopeClaim};
+use crate::compared_settings::{self, ComparedBy, ComparedText};
 use crate::config::Config;
 use crate::hosts::Hosts;
 
@@ -62,7 +62,9 @@ pub(super) fn values(config: &Config) -> SettingValues {
         (FORWARD_MOVED, flag(config.store.forward_moved)),
     ];
     all.extend(config.auth.iter().flat_map(of_auth));
-    all.extend(of_service(config));
+    for (name, text) in compared_settings::texts(config, ComparedBy::Split) {
+        all.push((name, [digest(&text)].into()));
+    }
     all.into_iter().map(|(name, values)| (name.to_owned(), values)).collect()
 }
 
@@ -95,32 +97,6 @@ fn of_jwts(rules: &JwtRules) -> [Setting; 6] {
     ]
 }
 
-/// The other settings that the clients of a bucket, or its operator, would notice.
-fn of_service(config: &Config) -> Vec<Setting> {
-    let settings: &[(&str, &dyn Debug)] = &[
-        ("insecure-peers", &config.store.insecure_peers),
-        ("long-poll-timeout", &config.long_poll_timeout),
-        ("max-append-size", &config.append_bytes_max),
-        ("max-request-rate", &config.limits.rate),
-        ("max-snapshot-size", &config.snapshot_bytes_max),
-        ("max-user-rate", &config.limits.user_rate),
-        ("paused", &config.paused),
-        ("public-metrics", &config.public_metrics),
-        ("public-url", &config.public_url),
-        ("purge-within", &config.purge_within),
-        ("read-page-size", &config.read_page_bytes),
-        ("sse-keep-alive", &config.sse_keep_alive),
-        ("sse-max-duration", &config.sse_max_duration),
-        ("store-delete-after", &config.store.delete_after),
-        ("tls-cert", &config.tls.is_some()),
-        ("trusted-proxies", &config.trusted_proxies),
-        ("webhook-allow", &config.webhooks.allowed),
-        ("webhook-loopback", &config.webhooks.loopback),
-        ("webhook-proxy", &config.webhooks.proxy.is_some()),
-    ];
-    settings.iter().map(|(name, value)| (*name, digests([value]))).collect()
-}
-
 fn flag(is_set: bool) -> BTreeSet<String> {
     texts(is_set.then_some(true))
 }
@@ -129,7 +105,10 @@ fn texts(values: impl IntoIterator<Item = impl ToString>) -> BTreeSet<String> {
     values.into_iter().map(|value| value.to_string()).collect()
 }
 
-fn digests(values: impl IntoIterator<Item = impl Debug>) -> BTreeSet<String> {
-    let digest = |value| blake3::derive_key(CONTEXT, format!("{value:?}").as_bytes());
-    texts(values.into_iter().map(digest).map(blake3::Hash::from))
+fn digests(values: impl IntoIterator<Item = impl ComparedText>) -> BTreeSet<String> {
+    values.into_iter().map(|value| digest(&value.text())).collect()
+}
+
+fn digest(text: &str) -> String {
+    blake3::Hash::from(blake3::derive_key(CONTEXT, text.as_bytes())).to_string()
 }

@@ -4,6 +4,8 @@ use std::fmt;
 
 use serde_json::Value;
 
+use crate::compared_settings::ComparedText;
+
 /// A value that a claim must have, or must not have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClaimCondition {
@@ -15,6 +17,17 @@ pub struct ClaimCondition {
 impl fmt::Display for ClaimCondition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}={}", self.claim, if self.is_negated { "!" } else { "" }, self.value)
+    }
+}
+
+impl ComparedText for ClaimCondition {
+    fn text(&self) -> String {
+        format!(
+            "ClaimCondition {{ claim: {}, value: {}, is_negated: {} }}",
+            self.claim.text(),
+            self.value.text(),
+            self.is_negated
+        )
     }
 }
 

@@ -1,7 +1,6 @@
 //! The settings for JWTs.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,7 +10,7 @@ use super::condition::ClaimCondition;
 use super::source::{Source, trusted_roots};
 
 /// Which JWTs are accepted, and what they permit.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JwtRules {
     /// The source of the JWK set.
     pub keys: Source,
@@ -97,87 +96,6 @@ impl JwtRules {
                 "JWTs grant nothing, because --jwt-scope-claim is none and --jwt-scope is not set"
             ),
             _ => {}
-        }
-    }
-}
-
-/// Nodes compare a hash of this text. It names a newer setting only if that is used, so that nodes
-/// of older versions can work with this one. The CA file is each node's own.
-impl fmt::Debug for JwtRules {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self {
-            keys,
-            keys_ca: _,
-            audiences,
-            issuers,
-            conditions,
-            iat_offset,
-            scope_claim,
-            templates,
-        } = self;
-        let mut text = f.debug_struct("JwtRules");
-        text.field("keys", keys);
-        match audiences.first() {
-            Some(audience) if audiences.len() == 1 => text.field("audience", audience),
-            _ => text.field("audiences", audiences),
-        };
-        match issuers.len() {
-            0 | 1 => text.field("issuer", &issuers.first()),
-            _ => text.field("issuers", issuers),
-        };
-        if !templates.is_empty() {
-            text.field("templates", templates);
-        }
-        if !conditions.is_empty() {
-            text.field("conditions", conditions);
-        }
-        if !iat_offset.is_zero() {
-            text.field("iat_offset", iat_offset);
-        }
-        if *scope_claim != ScopeClaim::Standard {
-            text.field("scope_claim", scope_claim);
-        }
-        text.finish()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn rules() -> JwtRules {
-        JwtRules {
-            keys: Source::parse("https://x/keys"),
-            keys_ca: Some("ca.pem".into()),
-            audiences: ["a".into()].into(),
-            issuers: ["i".into()].into(),
-            conditions: BTreeSet::new(),
-            iat_offset: Duration::ZERO,
-            scope_claim: ScopeClaim::Standard,
-            templates: Vec::new(),
-        }
-    }
-
-    #[test]
-    fn released_settings_keep_the_text_that_nodes_compare() {
-        let mut rules = rules();
-        let released =
-            r#"JwtRules { keys: Url("https://x/keys"), audience: "a", issuer: Some("i")"#;
-        assert_eq!(format!("{rules:?}"), format!("{released} }}"));
-        rules.templates.push(ScopeTemplate::parse("{org}:read").unwrap());
-        assert_eq!(format!("{rules:?}"), format!(r#"{released}, templates: ["{{org}}:read"] }}"#));
-    }
-
-    #[test]
-    fn each_newer_setting_changes_the_text_that_nodes_compare() {
-        for changed in [
-            JwtRules { audiences: ["a".into(), "b".into()].into(), ..rules() },
-            JwtRules { issuers: ["i".into(), "j".into()].into(), ..rules() },
-            JwtRules { conditions: [ClaimCondition::parse("a=b").unwrap()].into(), ..rules() },
-            JwtRules { iat_offset: Duration::from_mins(5), ..rules() },
-            JwtRules { scope_claim: ScopeClaim::None, ..rules() },
-        ] {
-            assert_ne!(format!("{changed:?}"), format!("{:?}", rules()));
         }
     }
 }

@@ -1,0 +1,74 @@
+//! The settings that nodes compare by the hash of a text: a standby with its owner
+//! (`http/uplink/settings.rs`), and both sides of a split (`split_settings/published.rs`).
+//!
+//! Nodes of different releases compare them too, so no name and no text may change.
+
+#[cfg(test)]
+mod tests;
+mod text;
+
+pub(crate) use self::text::ComparedText;
+use crate::config::Config;
+
+/// Only version 1 of the uplink compares it. Later, standbys use the root keys of the owner.
+pub(crate) const ROOT_KEY: &str = "the root key";
+
+/// Who compares a setting.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ComparedBy {
+    /// The setting decides responses, so the nodes of a cluster must agree on it.
+    Uplink,
+    /// The clients of a moved bucket, or its operator, would notice a difference.
+    Split,
+}
+
+/// The name and the text of each setting.
+pub(crate) fn texts(config: &Config, by: ComparedBy) -> Vec<(&'static str, String)> {
+    const UPLINK: &[ComparedBy] = &[ComparedBy::Uplink];
+    const SPLIT: &[ComparedBy] = &[ComparedBy::Split];
+    const BOTH: &[ComparedBy] = &[ComparedBy::Uplink, ComparedBy::Split];
+
+    let auth = config.auth.as_ref();
+    let limits = &config.limits;
+    // An owner compares only the names that it knows. The rate of users replaces one of them, so
+    // that an owner of 0.3.0 refuses the uplink, whose calls it could not decode.
+    let rates = match limits.user_rate {
+        None => ("max-request-rate", UPLINK, limits.rate.text()),
+        Some(_) => {
+            let both = format!("({}, {})", limits.rate.text(), limits.user_rate.text());
+            ("max-request-rate or max-user-rate", UPLINK, both)
+        }
+    };
+    let all = [
+        // A split publishes the settings for access in another form, to tell which are weaker.
+        ("auth", UPLINK, auth.is_some().text()),
+        (ROOT_KEY, UPLINK, auth.and_then(|rules| rules.root).map(|root| root.0.0).text()),
+        ("anonymous", UPLINK, auth.map(|rules| rules.anonymous.to_string()).text()),
+        ("jwt-*", UPLINK, auth.map(|rules| &rules.jwt).text()),
+        ("conceal", UPLINK, auth.map(|rules| rules.conceal).text()),
+        ("cors", UPLINK, config.cors.text()),
+        ("allowed-hosts", UPLINK, config.allowed_hosts.text()),
+        ("public-url", BOTH, config.public_url.text()),
+        ("long-poll-timeout", BOTH, config.long_poll_timeout.text()),
+        ("sse-max-duration", BOTH, config.sse_max_duration.text()),
+        ("sse-keep-alive", BOTH, config.sse_keep_alive.text()),
+        ("max-append-size", BOTH, config.append_bytes_max.text()),
+        ("read-page-size", BOTH, config.read_page_bytes.text()),
+        rates,
+        ("insecure-peers", SPLIT, config.store.insecure_peers.text()),
+        ("max-request-rate", SPLIT, limits.rate.text()),
+        ("max-snapshot-size", SPLIT, config.snapshot_bytes_max.text()),
+        ("max-user-rate", SPLIT, limits.user_rate.text()),
+        ("paused", SPLIT, config.paused.text()),
+        ("public-metrics", SPLIT, config.public_metrics.text()),
+        ("purge-within", SPLIT, config.purge_within.text()),
+        ("store-delete-after", SPLIT, config.store.delete_after.text()),
+        ("tls-cert", SPLIT, config.tls.is_some().text()),
+        ("trusted-proxies", SPLIT, config.trusted_proxies.text()),
+        ("webhook-allow", SPLIT, config.webhooks.allowed.text()),
+        ("webhook-loopback", SPLIT, config.webhooks.loopback.text()),
+        ("webhook-proxy", SPLIT, config.webhooks.proxy.is_some().text()),
+    ];
+    let compared = all.into_iter().filter(|(_, users, _)| users.contains(&by));
+    compared.map(|(name, _, text)| (name, text)).collect()
+}

@@ -1,0 +1,132 @@
+//! The texts of released versions. A change of one breaks a rolling upgrade.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::*;
+use crate::auth::{ClaimCondition, JwtRules, Rules, Scope, ScopeClaim, ScopeTemplate, Source};
+use crate::config::Allowed;
+use crate::cors::{Cors, Rule};
+use crate::forwarded::{Network, Proxies};
+use crate::hosts::{Host, Hosts};
+use crate::limits::Rate;
+
+fn lines(config: &Config, by: ComparedBy) -> Vec<String> {
+    texts(config, by).iter().map(|(name, text)| format!("{name} = {text}")).collect()
+}
+
+fn config() -> Config {
+    let mut rules = Rules::default();
+    rules.anonymous.extend(Scope::parse("acme:read"));
+    let mut config = Config {
+        auth: Some(rules),
+        cors: Cors::new(["acme=https://a", "*=*"].into_iter().flat_map(Rule::parse)),
+        allowed_hosts: Some(Hosts::new(Host::parse("a.example"))),
+        public_url: Some("https://a.example".into()),
+        trusted_proxies: Proxies::new(Network::parse("10.0.0.0/8")),
+        long_poll_timeout: Duration::from_millis(1500),
+        sse_max_duration: Duration::from_mins(1),
+        sse_keep_alive: Duration::from_millis(250),
+        purge_within: Duration::from_hours(1),
+        append_bytes_max: 1,
+        read_page_bytes: 2,
+        snapshot_bytes_max: 3,
+        ..Config::default()
+    };
+    config.limits.rate =
+        Some(Rate { per_second: 4.try_into().unwrap(), burst: 5.try_into().unwrap() });
+    config.webhooks.allowed = vec![
+        Allowed::Network("10.0.0.0/8".parse().unwrap()),
+        Allowed::Host("a".into()),
+        Allowed::Subdomains(".b".into()),
+    ];
+    config
+}
+
+const OF_BOTH: [&str; 6] = [
+    r#"public-url = Some("https://a.example")"#,
+    "long-poll-timeout = 1.5s",
+    "sse-max-duration = 60s",
+    "sse-keep-alive = 250ms",
+    "max-append-size = 1",
+    "read-page-size = 2",
+];
+const RATE: &str = "Some(Rate { per_second: 4, burst: 5 })";
+
+#[test]
+fn an_uplink_compares_the_released_texts() {
+    let of_access = [
+        "auth = true",
+        "the root key = None",
+        r#"anonymous = Some("acme:read")"#,
+        "jwt-* = Some(None)",
+        "conceal = Some(false)",
+        r#"cors = Cors { buckets: {"acme": These({"https://a"})}, others: Some(Any) }"#,
+        r#"allowed-hosts = Some(Hosts({"a.example"}))"#,
+    ];
+    let mut config = config();
+    let rate = format!("max-request-rate = {RATE}");
+    assert_eq!(lines(&config, ComparedBy::Uplink), [&of_access[..], &OF_BOTH, &[&rate]].concat());
+
+    config.limits.user_rate = config.limits.rate.take();
+    let rates = format!("max-request-rate or max-user-rate = (None, {RATE})");
+    assert_eq!(lines(&config, ComparedBy::Uplink).pop(), Some(rates));
+    assert_eq!([7_u8; 32].text(), format!("[{}7]", "7, ".repeat(31)), "the hash of a root key");
+}
+
+#[test]
+fn a_split_compares_the_released_texts() {
+    let others = [
+        "insecure-peers = false",
+        &format!("max-request-rate = {RATE}"),
+        "max-snapshot-size = 3",
+        "max-user-rate = None",
+        "paused = false",
+        "public-metrics = false",
+        "purge-within = 3600s",
+        "store-delete-after = 600s",
+        "tls-cert = false",
+        "trusted-proxies = Proxies([Network(10.0.0.0/8)])",
+        r#"webhook-allow = [Network(10.0.0.0/8), Host("a"), Subdomains(".b")]"#,
+        "webhook-loopback = None",
+        "webhook-proxy = false",
+    ];
+    assert_eq!(lines(&config(), ComparedBy::Split), [&OF_BOTH[..], &others].concat());
+}
+
+#[test]
+fn the_rules_for_jwts_name_a_newer_setting_only_if_it_is_used() {
+    let oldest = JwtRules {
+        keys: Source::parse("https://x/keys"),
+        keys_ca: Some("ca.pem".into()),
+        audiences: ["a".into()].into(),
+        issuers: ["i".into()].into(),
+        conditions: BTreeSet::new(),
+        iat_offset: Duration::ZERO,
+        scope_claim: ScopeClaim::Standard,
+        templates: Vec::new(),
+    };
+    let start = r#"JwtRules { keys: Url("https://x/keys"), audience: "a", issuer: Some("i")"#;
+    assert_eq!(oldest.text(), format!("{start} }}"));
+
+    let without_claim = JwtRules { scope_claim: ScopeClaim::None, ..oldest };
+    assert_eq!(without_claim.text(), format!("{start}, scope_claim: None }}"));
+
+    let newest = JwtRules {
+        keys: Source::parse("keys.json"),
+        keys_ca: None,
+        audiences: ["a".into(), "b".into()].into(),
+        issuers: ["i".into(), "j".into()].into(),
+        conditions: [ClaimCondition::parse("a!=b").unwrap()].into(),
+        iat_offset: Duration::from_mins(5),
+        scope_claim: ScopeClaim::Named("roles".into()),
+        templates: vec![ScopeTemplate::parse("{org}:read").unwrap()],
+    };
+    let expected = concat!(
+        r#"JwtRules { keys: File("keys.json"), audiences: {"a", "b"}, issuers: {"i", "j"}, "#,
+        r#"templates: ["{org}:read"], "#,
+        r#"conditions: {ClaimCondition { claim: "a", value: "b", is_negated: true }}, "#,
+        r#"iat_offset: 300s, scope_claim: Named("roles") }"#,
+    );
+    assert_eq!(newest.text(), expected);
+}

@@ -1,0 +1,137 @@
+//! The text of each type of setting. A type with private fields has its text beside them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::auth::{JwtRules, ScopeClaim, ScopeTemplate, Source};
+use crate::config::Allowed;
+use crate::hosts::Hosts;
+use crate::limits::Rate;
+
+/// A text that is the same in all releases, whatever the types and fields are called.
+pub(crate) trait ComparedText {
+    fn text(&self) -> String;
+}
+
+/// The standard library writes these. The tests notice if it changes their texts.
+macro_rules! as_debug {
+    ($($type:ty),*) => {$(
+        impl ComparedText for $type {
+            fn text(&self) -> String {
+                format!("{self:?}")
+            }
+        }
+    )*};
+}
+
+as_debug!(bool, u64, [u8; 32], String, PathBuf, Duration);
+
+impl<T: ComparedText> ComparedText for &T {
+    fn text(&self) -> String {
+        T::text(self)
+    }
+}
+
+impl<T: ComparedText> ComparedText for Option<T> {
+    fn text(&self) -> String {
+        self.as_ref().map_or_else(|| "None".to_owned(), |value| format!("Some({})", value.text()))
+    }
+}
+
+impl<T: ComparedText> ComparedText for Vec<T> {
+    fn text(&self) -> String {
+        format!("[{}]", joined(self.iter().map(T::text)))
+    }
+}
+
+impl<T: ComparedText> ComparedText for BTreeSet<T> {
+    fn text(&self) -> String {
+        format!("{{{}}}", joined(self.iter().map(T::text)))
+    }
+}
+
+impl<T: ComparedText> ComparedText for BTreeMap<String, T> {
+    fn text(&self) -> String {
+        let entries = self.iter().map(|(key, value)| format!("{}: {}", key.text(), value.text()));
+        format!("{{{}}}", joined(entries))
+    }
+}
+
+impl ComparedText for Rate {
+    fn text(&self) -> String {
+        format!("Rate {{ per_second: {}, burst: {} }}", self.per_second, self.burst)
+    }
+}
+
+impl ComparedText for Hosts {
+    fn text(&self) -> String {
+        format!("Hosts({})", self.names().text())
+    }
+}
+
+impl ComparedText for Allowed {
+    fn text(&self) -> String {
+        match self {
+            Self::Network(network) => format!("Network({network})"),
+            Self::Host(host) => format!("Host({})", host.text()),
+            Self::Subdomains(domain) => format!("Subdomains({})", domain.text()),
+        }
+    }
+}
+
+impl ComparedText for Source {
+    fn text(&self) -> String {
+        match self {
+            Self::File(path) => format!("File({})", path.text()),
+            Self::Url(url) => format!("Url({})", url.text()),
+        }
+    }
+}
+
+impl ComparedText for ScopeTemplate {
+    fn text(&self) -> String {
+        self.to_string().text()
+    }
+}
+
+/// Names a newer setting only if that is used, so that nodes of older versions can work with this
+/// one. The CA file is each node's own.
+impl ComparedText for JwtRules {
+    fn text(&self) -> String {
+        let Self {
+            keys,
+            keys_ca: _,
+            audiences,
+            issuers,
+            conditions,
+            iat_offset,
+            scope_claim,
+            templates,
+        } = self;
+        let members = [
+            Some(format!("keys: {}", keys.text())),
+            Some(match audiences.first() {
+                Some(audience) if audiences.len() == 1 => format!("audience: {}", audience.text()),
+                _ => format!("audiences: {}", audiences.text()),
+            }),
+            Some(match issuers.len() {
+                0 | 1 => format!("issuer: {}", issuers.first().text()),
+                _ => format!("issuers: {}", issuers.text()),
+            }),
+            (!templates.is_empty()).then(|| format!("templates: {}", templates.text())),
+            (!conditions.is_empty()).then(|| format!("conditions: {}", conditions.text())),
+            (!iat_offset.is_zero()).then(|| format!("iat_offset: {}", iat_offset.text())),
+            match scope_claim {
+                ScopeClaim::Standard => None,
+                ScopeClaim::Named(name) => Some(format!("scope_claim: Named({})", name.text())),
+                ScopeClaim::None => Some("scope_claim: None".to_owned()),
+            },
+        ];
+        format!("JwtRules {{ {} }}", joined(members.into_iter().flatten()))
+    }
+}
+
+fn joined(texts: impl Iterator<Item = String>) -> String {
+    texts.collect::<Vec<_>>().join(", ")
+}
