@@ -21,9 +21,11 @@ use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::http::access::ClockAndBuckets;
 use crate::http::dispatch::OwnerService;
+use crate::http::forwarding::Forwarding;
 use crate::http::held_batches::HeldBatches;
 use crate::http::owner::OwnerState;
-use crate::http::standby::{Forwarding, Pool, Standby};
+use crate::http::proxy::pool::Pool;
+use crate::http::standby::Standby;
 use crate::http::{Access, App, Node, Peer, Reply, RequestBody, Shutdown, Telemetry, uplink};
 use crate::metrics::Metrics;
 

@@ -3,23 +3,13 @@
 //! (`forward.rs`). It has no engine.
 //!
 //! After the promotion, `../service.rs` gives requests to an [`OwnerService`] with the same limits,
-//! so connections stay open. With `--forward-moved`, requests begin in `moved.rs` in both roles.
+//! so connections stay open. With `--forward-moved`, requests begin in `../forwarding.rs`.
 
-mod client_address;
-mod connection;
-mod early_response;
 mod forward;
-mod headers;
-mod hold;
-mod identity;
 mod link;
 mod monitor;
-mod moved;
-mod pool;
 mod reads;
-mod response;
 mod serve;
-mod upload;
 mod welcome;
 
 use std::sync::{Arc, OnceLock};
@@ -33,11 +23,14 @@ use http::{Method, StatusCode};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::forward::{Forwarded, Forwarder, MovedTo};
+use self::forward::{Forwarded, Forwarder};
 use self::link::Link;
 use super::dispatch::{OwnerService, Routing, found};
+use super::forwarding::Forwarding;
 use super::handlers::{metrics, refusals};
 use super::owner::OwnerState;
+use super::proxy::pool::Pool;
+use super::proxy::relay::MovedTo;
 use super::request::validation;
 use super::route::{Bound, Handler, Recorded, Route, RouteName, Serve};
 use super::router::{self, RouteNo};
@@ -46,12 +39,9 @@ use super::{App, Failure, Node, Peer, Reply, RequestBody};
 use crate::auth::Denied;
 use crate::cluster::Cluster;
 
-pub(super) use self::moved::Forwarding;
-pub(super) use self::pool::Pool;
-
 /// What a worker needs as a standby.
 pub(super) struct Standby {
-    app: Arc<App>,
+    pub(super) app: Arc<App>,
     pub(super) cluster: Arc<Cluster>,
     pool: Arc<Pool>,
     /// Set with `--forward-moved`.
@@ -153,7 +143,7 @@ impl Standby {
     }
 
     /// Fails if the request cannot be passed on. The owner may know routes that this node does not.
-    fn find_route(head: &mut Parts) -> Result<Option<RouteNo>, Failure> {
+    pub(super) fn find_route(head: &mut Parts) -> Result<Option<RouteNo>, Failure> {
         validation::validate(head)?;
         match path::parse(head.uri.path()) {
             _ if head.method == Method::OPTIONS => Ok(None),
@@ -185,7 +175,7 @@ impl Standby {
 
     /// `None` if this node has become the owner. The body is unread then, as after a response with
     /// [`MovedTo`].
-    async fn ask_owner(
+    pub(super) async fn ask_owner(
         &self,
         head: &mut Parts,
         body: &mut RequestBody,

@@ -2,25 +2,23 @@
 //! held for a limited time. A read may be sent several times. A write is sent again only if the
 //! owner has answered that it has not applied it.
 
-use std::error::Error;
 use std::sync::Arc;
 
 use headwater_core::wire::problem::Effect;
 use headwater_uplink::RETRY_PAUSE;
 use http::request::Parts;
-use http::{HeaderMap, Request, StatusCode, header};
+use http::{StatusCode, header};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::connection::Connection;
-use super::pool::{Permit, Pool};
-use super::upload::{self, ClientWait};
-use super::{client_address, headers, hold, response};
 use crate::cluster::{self, Claim, Cluster, Role};
-use crate::http::bodies::copy::BodyCopy;
+use crate::http::proxy::connection::Connection;
+use crate::http::proxy::pool::{Permit, Pool};
+use crate::http::proxy::relay::{Failed, Held, MovedTo, Relay};
+use crate::http::proxy::upload::ClientWait;
+use crate::http::proxy::{client_address, headers, hold, response};
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::{App, Failure, Reply, RequestBody, respond};
-use crate::limits::{LiveReaderPermit, Tenant};
 use crate::node_url::NodeUrl;
 
 /// A request on its way to the owner.
@@ -40,19 +38,6 @@ pub(super) struct Forwarder<'a> {
     pub(super) follows_moves: bool,
 }
 
-/// The extension of a 421 whose request can be sent again, with the store of the other cluster.
-#[derive(Clone)]
-pub(super) struct MovedTo(pub(super) Arc<str>);
-
-/// One attempt to pass a request on to the node at `url`.
-pub(super) struct Relay<'a> {
-    pub(super) app: &'a App,
-    pub(super) pool: &'a Arc<Pool>,
-    pub(super) head: &'a Parts,
-    pub(super) is_live: bool,
-    pub(super) url: &'a NodeUrl,
-}
-
 /// What has become of a request.
 pub(super) enum Forwarded {
     /// The owner has answered.
@@ -63,63 +48,12 @@ pub(super) enum Forwarded {
     Promoted,
 }
 
-/// Why an attempt has no response.
-pub(super) enum Failed {
-    /// The owner has got nothing.
-    Unsent(String),
-    /// The owner has answered that it cannot serve, and has applied nothing.
-    Declined(String),
-    /// The owner may have got the request.
-    Unanswered(String),
-    /// This node refuses the request.
-    Refused(Failure),
-}
-
-/// What a request keeps from one attempt to the next.
-pub(super) struct Held<'a> {
-    body: &'a mut RequestBody,
-    copy: BodyCopy,
-    pub(super) client_wait: ClientWait,
-    tenant: Tenant,
-    /// A live read also takes a connection of this node's own clients.
-    reader: Option<Arc<LiveReaderPermit>>,
-}
-
-impl<'a> Held<'a> {
-    /// Admits a request for a bucket that leaves this cluster, or has left it.
-    pub(super) fn for_other_cluster(
-        app: &App,
-        head: &Parts,
-        body: &'a mut RequestBody,
-        is_live: bool,
-    ) -> Result<Self, Failure> {
-        let tenant = Tenant::FORWARDED;
-        let reader = app.access.admit_forwarded(head, is_live)?.map(Arc::new);
-        body.charge_to(|| tenant);
-        let copy = BodyCopy::counting(&app.bodies, body)?;
-        Ok(Self { body, copy, client_wait: ClientWait::default(), tenant, reader })
-    }
-
-    /// Makes the body unread again. Returns false if that is not possible.
-    pub(super) fn rewind(&mut self) -> bool {
-        self.copy.rewind(self.body)
-    }
-}
-
 impl Forwarder<'_> {
     pub(super) async fn run(&self, body: &mut RequestBody) -> Result<Forwarded, Failure> {
         let is_read = is_read(&self.head.method, &self.head.uri);
         // The body of a `GET` has no meaning, and could not be sent again.
         let body = if is_get(&self.head.method) { &mut RequestBody::empty() } else { body };
-        let tenant = self.app.access.admit_proxied(self.head)?;
-        let reader = self.is_live.then(|| self.app.access.live_permit(self.head).map(Arc::new));
-        let mut held = Held {
-            body,
-            copy: BodyCopy::default(),
-            client_wait: ClientWait::default(),
-            tenant,
-            reader: reader.transpose()?,
-        };
+        let mut held = Held::for_owner(self.app, self.head, body, self.is_live)?;
         if self.is_recorded && !self.redirects {
             client_address::wait_for_registration(self.cluster).await;
         }
@@ -277,44 +211,5 @@ impl Forwarder<'_> {
                 () = cluster.cut_off.notified(), if is_live => "the owner does not answer",
             }
         }
-    }
-}
-
-impl Relay<'_> {
-    /// Sends the request with `headers`. `interrupted` ends the wait for the body of the response.
-    pub(super) async fn run(
-        &self,
-        mut connection: Connection,
-        permit: Permit,
-        headers: HeaderMap,
-        Held { body, copy, client_wait, tenant, reader }: &mut Held<'_>,
-        interrupted: impl Future<Output = &'static str> + Send + 'static,
-    ) -> Result<Reply, Failed> {
-        let Self { app, head, is_live, url, .. } = *self;
-        let mut request = Request::new(());
-        *request.method_mut() = head.method.clone();
-        *request.uri_mut() = headers::target(head);
-        *request.headers_mut() = headers;
-        let (request, uploader) = upload::attach(request, body);
-        let broken = |error: &dyn Error| format!("the connection to {url} has failed: {error}");
-        // A refusal may come before the end of the body.
-        let response = tokio::select! {
-            biased;
-            response = connection.sender.try_send_request(request) => response,
-            Err(failure) = uploader.run(&app.bodies, body, copy, client_wait) => {
-                return Err(Failed::Refused(failure));
-            }
-        };
-        let response = response.map_err(|mut error| match error.take_message() {
-            Some(_request) => Failed::Unsent(broken(&error.into_error())),
-            None => Failed::Unanswered(broken(&error.into_error())),
-        })?;
-        let permits = (permit, reader.clone());
-        let pool = body.is_end().then(|| Arc::clone(self.pool));
-        let response =
-            response.map(|body| response::pieces(body, connection, permits, pool, interrupted));
-        let is_read = is_read(&head.method, &head.uri);
-        let reply = response::reply(&app.budgets, *tenant, response, is_read, is_live).await;
-        reply.map_err(|error| Failed::Unanswered(broken(&error)))?.map_err(Failed::Refused)
     }
 }

@@ -24,16 +24,15 @@ use tokio::io::{AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
+use super::Standby;
 use super::welcome::WelcomeTimeout;
-use super::{Standby, identity};
 use crate::cluster::{Claim, Role};
+use crate::http::proxy::client_address::REGISTRATION_WAIT;
+use crate::http::proxy::identity;
 use crate::http::uplink::{ClearTextLink, shared_settings};
 use crate::node_url::NodeUrl;
 
 pub(super) const STARTING: &str = "this node is starting or taking over";
-
-/// How long the first uplink waits until this node has written its object to the store.
-pub(super) const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
 
 /// How long a worker waits while other ones open their uplinks.
 const TURN_WAIT: Duration = Duration::from_secs(1);

@@ -8,9 +8,10 @@ use std::time::Duration;
 use headwater_replication::failover::FullDisk;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::connection::Connection;
-use super::{Standby, identity};
+use super::Standby;
 use crate::cluster::{self, Claim, Role};
+use crate::http::proxy::connection::Connection;
+use crate::http::proxy::identity;
 use crate::node_url::NodeUrl;
 
 /// How often the monitor wakes.

@@ -10,13 +10,14 @@ use http::request::Parts;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::Standby;
 use super::link::Link;
-use super::{Standby, headers, hold};
 use crate::auth::Principal;
 use crate::http::access::admission::principal;
 use crate::http::bodies::BodyMemory;
 use crate::http::dispatch::{Routing, found};
 use crate::http::engine_handle::uplink::{Retry, UplinkRequest};
+use crate::http::proxy::{headers, hold};
 use crate::http::request::head::is_read;
 use crate::http::route::{Bound, Handler, Serve};
 use crate::http::router::RouteNo;

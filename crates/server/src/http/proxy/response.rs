@@ -24,7 +24,7 @@ use crate::http::{Body, Budgets, HandlerResult, Reply};
 use crate::limits::{SMALL_BYTES, Tenant};
 
 /// The body of the owner's response.
-pub(super) struct Pieces {
+pub(in crate::http) struct Pieces {
     stream: Stream,
     len: Option<u64>,
 }
@@ -32,7 +32,7 @@ pub(super) struct Pieces {
 /// Reads `body` from `connection`, which goes to `pool` afterwards. The result ends with an error
 /// if the body breaks off, or if `interrupted` resolves while the owner sends nothing. It
 /// keeps `permits` for as long as the connection.
-pub(super) fn pieces(
+pub(in crate::http) fn pieces(
     mut body: Incoming,
     connection: Connection,
     permits: impl Send + 'static,
@@ -61,7 +61,7 @@ pub(super) fn pieces(
 
 /// The response for the client. A small body is read first, and leaves together with the head. A
 /// read is refused if there is no memory for a long body in time.
-pub(super) async fn reply(
+pub(in crate::http) async fn reply(
     budgets: &Budgets,
     tenant: Tenant,
     response: Response<Pieces>,
@@ -95,7 +95,7 @@ pub(super) async fn reply(
 }
 
 /// The store that `reply` names, if it is a 421.
-pub(super) fn moved_to(reply: &Reply) -> Option<&str> {
+pub(in crate::http) fn moved_to(reply: &Reply) -> Option<&str> {
     if reply.status() != StatusCode::MISDIRECTED_REQUEST {
         return None;
     }
@@ -104,13 +104,13 @@ pub(super) fn moved_to(reply: &Reply) -> Option<&str> {
 }
 
 /// Whether `reply` says that a split has moved the bucket to this node's own store.
-pub(super) fn has_moved_here(config: &Config, reply: &Reply) -> bool {
+pub(in crate::http) fn has_moved_here(config: &Config, reply: &Reply) -> bool {
     moved_to(reply).zip(config.store.url()).is_some_and(|(store, own)| store == own.to_string())
 }
 
 /// The owner's reason, if `reply` shows that it cannot serve and the request may be sent again.
 /// Refusals under overload are not meant: they must reach the client.
-pub(super) fn declined(head: &Parts, reply: &Reply) -> Option<String> {
+pub(in crate::http) fn declined(head: &Parts, reply: &Reply) -> Option<String> {
     if reply.status() != StatusCode::SERVICE_UNAVAILABLE {
         return None;
     }

@@ -31,19 +31,19 @@ const HOP_BY_HOP: [HeaderName; 8] = [
 ];
 
 /// Whether a standby has passed the request on already. Doing that again could make a loop.
-pub(super) fn is_from_standby(head: &Parts) -> bool {
+pub(in crate::http) fn is_from_standby(head: &Parts) -> bool {
     // The standbys of earlier clusters do not count.
     let hops = header_elements(&head.headers, header::VIA);
     hops.filter(|hop| *hop == VIA.as_bytes() || is_cluster(hop)).last() == Some(VIA.as_bytes())
 }
 
 /// The number of clusters that have passed the request on.
-pub(super) fn hops(head: &Parts) -> usize {
+pub(in crate::http) fn hops(head: &Parts) -> usize {
     header_elements(&head.headers, header::VIA).filter(|hop| is_cluster(hop)).count()
 }
 
 /// Whether the cluster at `store` is one of them.
-pub(super) fn has_passed(head: &Parts, store: &str) -> bool {
+pub(in crate::http) fn has_passed(head: &Parts, store: &str) -> bool {
     let mut hops = header_elements(&head.headers, header::VIA);
     hops.any(|hop| is_cluster(hop) && hop == via_cluster(store).as_bytes())
 }
@@ -57,19 +57,19 @@ fn via_cluster(store: &str) -> String {
 }
 
 /// The path and query of a request.
-pub(super) fn target(head: &Parts) -> Uri {
+pub(in crate::http) fn target(head: &Parts) -> Uri {
     head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from)
 }
 
 /// The headers of a request as the owner gets them.
-pub(super) fn for_owner(config: &Config, head: &Parts, owner: &NodeUrl) -> HeaderMap {
+pub(in crate::http) fn for_owner(config: &Config, head: &Parts, owner: &NodeUrl) -> HeaderMap {
     let mut headers = for_node(config, head, owner);
     headers.append(header::VIA, HeaderValue::from_static(VIA));
     headers
 }
 
 /// The headers of a request as a node of another cluster gets them.
-pub(super) fn for_other_cluster(
+pub(in crate::http) fn for_other_cluster(
     config: &Config,
     head: &Parts,
     node: &NodeUrl,
@@ -108,7 +108,7 @@ fn for_node(config: &Config, head: &Parts, node: &NodeUrl) -> HeaderMap {
     headers
 }
 
-pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
+pub(in crate::http) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     let named = header_elements(headers, header::CONNECTION).flat_map(HeaderName::from_bytes);
     for name in named.chain(HOP_BY_HOP).collect::<Vec<_>>() {
         headers.remove(name);

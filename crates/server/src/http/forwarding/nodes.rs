@@ -18,8 +18,9 @@ use crate::certificates::Current;
 use crate::cluster::{Claim, Cluster};
 use crate::config::Config;
 use crate::http::owner::members::other_store;
-use crate::http::standby::connection::Connection;
-use crate::http::standby::{Pool, identity};
+use crate::http::proxy::connection::Connection;
+use crate::http::proxy::identity;
+use crate::http::proxy::pool::Pool;
 use crate::node_url::NodeUrl;
 
 /// The time between two checks of a ready node, and between two reads of the claim.

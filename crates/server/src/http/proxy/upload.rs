@@ -22,7 +22,7 @@ use crate::http::bodies::{BodyChunks, SizeLimit};
 use crate::http::{Bodies, Failure, RequestBody};
 
 /// The body for the connection to the owner.
-pub(super) struct Upload {
+pub(in crate::http) struct Upload {
     /// `None` marks the end of a complete body.
     pieces: mpsc::Receiver<Option<Bytes>>,
     is_empty: bool,
@@ -31,14 +31,14 @@ pub(super) struct Upload {
 }
 
 /// Feeds an [`Upload`].
-pub(super) struct Uploader {
+pub(in crate::http) struct Uploader {
     pieces: mpsc::Sender<Option<Bytes>>,
     wanted: Arc<Notify>,
 }
 
 /// The last wait of an upload for its client.
 #[derive(Clone, Default)]
-pub(super) struct ClientWait(Arc<Mutex<Wait>>);
+pub(in crate::http) struct ClientWait(Arc<Mutex<Wait>>);
 
 #[derive(Clone, Copy, Default)]
 enum Wait {
@@ -58,7 +58,7 @@ impl ClientWait {
     }
 
     /// The time that the client has taken of the attempt that `began` then.
-    pub(super) fn since(&self, began: Instant) -> Duration {
+    pub(in crate::http) fn since(&self, began: Instant) -> Duration {
         match self.get() {
             Wait::NotBegun => Duration::ZERO,
             Wait::Open => began.elapsed(),
@@ -67,7 +67,7 @@ impl ClientWait {
     }
 
     /// Resolves when the upload has not waited for its client for `time`.
-    pub(super) async fn over_for(&self, time: Duration) {
+    pub(in crate::http) async fn over_for(&self, time: Duration) {
         loop {
             match self.get() {
                 Wait::Open => sleep(time).await,
@@ -79,7 +79,10 @@ impl ClientWait {
 }
 
 /// Gives `request` a body with the framing of `body`.
-pub(super) fn attach(mut request: Request<()>, body: &RequestBody) -> (Request<Upload>, Uploader) {
+pub(in crate::http) fn attach(
+    mut request: Request<()>,
+    body: &RequestBody,
+) -> (Request<Upload>, Uploader) {
     let (headers, is_empty) = (request.headers_mut(), body.is_end());
     headers.remove(header::CONTENT_LENGTH);
     match body.declared_len().or(is_empty.then_some(0)) {
@@ -104,7 +107,7 @@ pub(super) fn attach(mut request: Request<()>, body: &RequestBody) -> (Request<U
 
 impl Uploader {
     /// Passes `body` on until it ends, or the connection takes no more. The owner limits its size.
-    pub(super) async fn run(
+    pub(in crate::http) async fn run(
         self,
         bodies: &Bodies,
         body: &mut RequestBody,

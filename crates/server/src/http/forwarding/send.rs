@@ -13,12 +13,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use super::nodes::OtherNode;
 use super::{Routed, events};
 use crate::cluster::Claim;
+use crate::http::proxy::pool::Permit;
+use crate::http::proxy::relay::{Failed, Held, Relay};
+use crate::http::proxy::{client_address, headers, hold, response};
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::route::Recorded;
-use crate::http::standby::forward::{Failed, Held, Relay};
-use crate::http::standby::pool::Permit;
-use crate::http::standby::{client_address, headers, hold, response};
 use crate::http::{Failure, HandlerResult, Reply, RequestBody};
 use crate::limits::{ConnectionShare, Tenant};
 
@@ -55,9 +55,8 @@ impl Routed<'_> {
     /// Tries the nodes of the cluster until one answers.
     async fn send(&self, store: &Arc<str>, held: &mut Held<'_>) -> HandlerResult {
         let app = &self.node.app;
-        let timeout = app.config.store.timeout;
-        let mut deadline = Instant::now() + timeout;
-        let mut was_sent = false;
+        let mut deadline = Instant::now() + app.config.store.timeout;
+        let mut is_extended = false;
         loop {
             let began = Instant::now();
             let permit = self.permit()?;
@@ -72,16 +71,13 @@ impl Routed<'_> {
                 Ok(reply) => return Ok(reply),
                 Err(failed) => failed,
             };
-            // The time that a live read has waited for data does not count, nor that of an upload.
-            if let Ok((node, _)) = &chosen
-                && !matches!(failed, Failed::Unsent(_))
-                && !std::mem::replace(&mut was_sent, true)
+            let was_sent = !matches!(failed, Failed::Unsent(_));
+            if was_sent
+                && !is_extended
+                && let Ok((node, _)) = &chosen
             {
-                deadline = if self.is_live() {
-                    deadline.max(node.answered_at() + timeout)
-                } else {
-                    deadline + held.client_wait.since(began)
-                };
+                deadline = self.extended(deadline, node, held.client_wait.since(began));
+                is_extended = true;
             }
             let (reason, pause) = match failed {
                 Failed::Refused(failure) => return Err(failure),
@@ -105,6 +101,16 @@ impl Routed<'_> {
                 }
                 () = sleep(pause) => {}
             }
+        }
+    }
+
+    /// The deadline after the first attempt that has reached a node. The time that a live read has
+    /// waited there for data does not count, nor the time of the client's `upload`.
+    fn extended(&self, deadline: Instant, node: &OtherNode, upload: Duration) -> Instant {
+        if self.is_live() {
+            deadline.max(node.answered_at() + self.node.app.config.store.timeout)
+        } else {
+            deadline + upload
         }
     }
 

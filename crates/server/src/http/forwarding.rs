@@ -1,5 +1,5 @@
 //! `--forward-moved`: serves a request in this cluster, or passes it on to the cluster that has its
-//! bucket since a split (`protocol.md` §30.5). This goes on after the promotion.
+//! bucket since a split (`protocol.md` §30.5). Owners and standbys do this.
 //!
 //! An owner has the placement. A standby asks its owner, and remembers each 421. `nodes.rs` finds
 //! the nodes of the other cluster, and `send.rs` passes the request on.
@@ -25,8 +25,10 @@ use parking_lot::RwLock;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::nodes::OtherClusters;
-use super::forward::{Held, MovedTo};
-use super::{Pool, Standby, headers, hold};
+use super::proxy::pool::Pool;
+use super::proxy::relay::{Held, MovedTo};
+use super::proxy::{headers, hold};
+use super::standby::Standby;
 use crate::auth::Principal;
 use crate::certificates::Current;
 use crate::cluster::Cluster;
@@ -41,7 +43,7 @@ use crate::http::{Failure, Peer, Reply, RequestBody};
 const KNOWN_BUCKETS_MAX: usize = 16_384;
 
 /// What a worker needs to reach other clusters.
-pub(in crate::http) struct Forwarding {
+pub(super) struct Forwarding {
     /// Separate from the connections to the owner, which the buckets of this cluster need.
     pool: Arc<Pool>,
     clusters: Arc<OtherClusters>,
@@ -50,7 +52,7 @@ pub(in crate::http) struct Forwarding {
 }
 
 impl Forwarding {
-    pub(in crate::http) fn new(
+    pub(super) fn new(
         config: &Config,
         cluster: &Arc<Cluster>,
         tls: Option<Current>,
@@ -108,7 +110,7 @@ enum Attempt {
 
 impl Standby {
     /// Like [`Self::answer`], in either role and for the buckets of all clusters.
-    pub(in crate::http) async fn answer_or_forward(
+    pub(super) async fn answer_or_forward(
         self: Arc<Self>,
         mut head: Parts,
         mut body: RequestBody,

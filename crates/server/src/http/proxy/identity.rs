@@ -16,7 +16,7 @@ use crate::node_url::NodeUrl;
 
 /// Checks that the peer has made the connection's claim. Returns false if it does not know this
 /// check. A successor at the same URL is refused, since only its own claim says if it needs TLS.
-pub(super) async fn check(connection: &mut Connection, url: &NodeUrl) -> io::Result<bool> {
+pub(in crate::http) async fn check(connection: &mut Connection, url: &NodeUrl) -> io::Result<bool> {
     let response = connection.ask(request(connection.claim, url)).await?;
     has_epoch(&response, connection.claim)
 }
@@ -25,7 +25,7 @@ pub(super) async fn check(connection: &mut Connection, url: &NodeUrl) -> io::Res
 ///
 /// # Errors
 /// `Unsupported` if the peer answers, but does not upgrade the connection.
-pub(super) async fn secure(
+pub(in crate::http) async fn secure(
     mut connection: Connection,
     url: &NodeUrl,
     transport: Transport,
@@ -45,7 +45,7 @@ pub(super) async fn secure(
 }
 
 /// Turns a checked connection into an uplink. `None` if the nodes have no protocol in common.
-pub(super) async fn uplink(
+pub(in crate::http) async fn uplink(
     connection: &mut Connection,
     url: &NodeUrl,
 ) -> io::Result<Option<(Upgraded, Protocol)>> {
@@ -96,25 +96,34 @@ fn request(claim: Claim, url: &NodeUrl) -> Builder {
 }
 
 /// The check for older releases. They only report that they are no standby.
-pub(super) async fn check_readiness(connection: &mut Connection, url: &NodeUrl) -> io::Result<()> {
+pub(in crate::http) async fn check_readiness(
+    connection: &mut Connection,
+    url: &NodeUrl,
+) -> io::Result<()> {
     let is_owner = readiness(connection, url).await?["recovered"] == true;
     if is_owner { Ok(()) } else { Err(not_the_owner()) }
 }
 
 /// The body of the peer's `/-/readyz`, or null if that is no JSON.
-pub(super) async fn readiness(connection: &mut Connection, url: &NodeUrl) -> io::Result<Value> {
+pub(in crate::http) async fn readiness(
+    connection: &mut Connection,
+    url: &NodeUrl,
+) -> io::Result<Value> {
     let request = Request::get("/-/readyz").header(header::HOST, url.authority.as_str());
     Ok(serde_json::from_slice(connection.ask(request).await?.body()).unwrap_or_default())
 }
 
 /// Whether the peer serves clients, in either role.
-pub(super) async fn is_ready(connection: &mut Connection, url: &NodeUrl) -> io::Result<bool> {
+pub(in crate::http) async fn is_ready(
+    connection: &mut Connection,
+    url: &NodeUrl,
+) -> io::Result<bool> {
     let request = Request::get("/-/readyz?role=any").header(header::HOST, url.authority.as_str());
     Ok(connection.ask(request).await?.status() == StatusCode::OK)
 }
 
 /// The id of the standby whose member object has `token_hash`, as the peer names it.
-pub(super) async fn standby_id(
+pub(in crate::http) async fn standby_id(
     connection: &mut Connection,
     url: &NodeUrl,
     token_hash: &[u8; 32],

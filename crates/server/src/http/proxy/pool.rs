@@ -51,7 +51,7 @@ struct Shared {
 }
 
 /// The right of a request to use a connection.
-pub(super) struct Permit {
+pub(in crate::http) struct Permit {
     _request: limits::Permit,
     _live_read: Option<limits::Permit>,
 }
@@ -72,7 +72,7 @@ impl Pool {
         }))
     }
 
-    pub(super) fn for_worker(&self) -> Arc<Self> {
+    pub(in crate::http) fn for_worker(&self) -> Arc<Self> {
         Self::sharing(Arc::clone(&self.shared))
     }
 
@@ -83,7 +83,7 @@ impl Pool {
     }
 
     /// Takes a permit for a request, or refuses it.
-    pub(super) fn permit(&self, tenant: Tenant, is_live: bool) -> Result<Permit, Failure> {
+    pub(in crate::http) fn permit(&self, tenant: Tenant, is_live: bool) -> Result<Permit, Failure> {
         let Shared { requests, live_reads, .. } = &*self.shared;
         let take = |budget: &Arc<Budget>, detail| {
             let permit = budget.take(tenant, 1);
@@ -98,31 +98,35 @@ impl Pool {
         Ok(Permit { _request: take(requests, detail)?, _live_read: live_read })
     }
 
-    pub(super) fn connections_max(&self) -> u64 {
+    pub(in crate::http) fn connections_max(&self) -> u64 {
         self.shared.requests.max()
     }
 
     /// An unused connection to the owner with `claim`.
-    pub(super) fn take(&self, claim: Claim) -> Option<Connection> {
+    pub(in crate::http) fn take(&self, claim: Claim) -> Option<Connection> {
         let mut idle = self.idle.lock();
         let at = idle.iter().rposition(|(it, _)| it.claim == claim && it.sender.is_ready())?;
         Some(idle.remove(at).0)
     }
 
     /// Keeps a connection whose response is complete.
-    pub(super) fn put(&self, connection: Connection) {
+    pub(in crate::http) fn put(&self, connection: Connection) {
         self.idle.lock().push((connection, Instant::now()));
     }
 
     /// Closes unused connections well before the owner does, at `idle_timeout`. Otherwise a write
     /// could cross the close, and its effect would be unknown.
-    pub(super) fn close_idle(&self, idle_timeout: Duration) {
+    pub(in crate::http) fn close_idle(&self, idle_timeout: Duration) {
         let longest = IDLE_MAX.min(idle_timeout / 2);
         self.idle.lock().retain(|(it, since)| since.elapsed() < longest && !it.sender.is_closed());
     }
 
     /// A new connection to the owner with `claim`.
-    pub(super) async fn connect(&self, url: &NodeUrl, claim: Claim) -> io::Result<Connection> {
+    pub(in crate::http) async fn connect(
+        &self,
+        url: &NodeUrl,
+        claim: Claim,
+    ) -> io::Result<Connection> {
         let connecting = async {
             let (mut connection, is_identified) = self.open(url, claim).await?;
             if !is_identified {
@@ -138,7 +142,7 @@ impl Pool {
     }
 
     /// What [`Self::connect`] needs for the standby of another cluster that has `token_hash`.
-    pub(super) async fn identify_standby(
+    pub(in crate::http) async fn identify_standby(
         &self,
         url: &NodeUrl,
         store: u128,

@@ -13,13 +13,13 @@ use crate::http::{Failure, Shutdown};
 
 /// How long a request waits for an owner. A live read should outlast a take-over, because a
 /// browser does not reconnect after a 503.
-pub(super) fn time(config: &Config, is_live: bool) -> Duration {
+pub(in crate::http) fn time(config: &Config, is_live: bool) -> Duration {
     let (timeout, live) = (config.store.timeout, config.long_poll_timeout);
     if is_live { timeout.max(live) } else { timeout }
 }
 
 /// Resolves when this node drains, or the client of a live read has left.
-pub(super) async fn cancelled(shutdown: &Shutdown, head: &Parts) -> Failure {
+pub(in crate::http) async fn cancelled(shutdown: &Shutdown, head: &Parts) -> Failure {
     let signals = head.extensions.get::<Arc<ConnectionSignals>>();
 
     tokio::select! {
@@ -30,7 +30,7 @@ pub(super) async fn cancelled(shutdown: &Shutdown, head: &Parts) -> Failure {
 }
 
 /// The response at the end of the wait.
-pub(super) fn expired(reason: &str) -> Failure {
+pub(in crate::http) fn expired(reason: &str) -> Failure {
     tracing::warn!(reason, "cannot pass a request on to the owner");
     Failure::owner_unavailable(reason, Effect::NotApplied).named("store-timeout")
 }

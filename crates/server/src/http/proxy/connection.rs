@@ -1,4 +1,4 @@
-//! One HTTP/1.1 connection to the owner.
+//! One HTTP/1.1 connection to another node.
 
 use std::future::poll_fn;
 use std::io;
@@ -40,9 +40,9 @@ const BUFFER_BYTES_MAX: usize = 64 * 1024;
 const ANSWER_BYTES_MAX: usize = 4 * 1024;
 
 /// A connection to the owner with `claim`. Dropping it closes it, which ends its request.
-pub(super) struct Connection {
-    pub(super) sender: SendRequest<Upload>,
-    pub(super) claim: Claim,
+pub(in crate::http) struct Connection {
+    pub(in crate::http) sender: SendRequest<Upload>,
+    pub(in crate::http) claim: Claim,
     task: AbortHandle,
     /// The task has the only strong reference, until the socket is closed or upgraded.
     descriptor: Weak<OwnedSemaphorePermit>,
@@ -50,7 +50,7 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects to `url`. `descriptor` is returned when the socket is closed.
-    pub(super) async fn open(
+    pub(in crate::http) async fn open(
         url: &NodeUrl,
         claim: Claim,
         tls: Option<&Current>,
@@ -68,12 +68,12 @@ impl Connection {
     }
 
     /// The descriptor, to keep it through an upgrade.
-    pub(super) fn descriptor(&self) -> io::Result<Arc<OwnedSemaphorePermit>> {
+    pub(in crate::http) fn descriptor(&self) -> io::Result<Arc<OwnedSemaphorePermit>> {
         self.descriptor.upgrade().ok_or_else(|| io::ErrorKind::ConnectionAborted.into())
     }
 
     /// Begins TLS on an upgraded socket. Fails unless `transport` accepts the peer's certificate.
-    pub(super) async fn with_tls(
+    pub(in crate::http) async fn with_tls(
         socket: Upgraded,
         transport: Transport,
         claim: Claim,
@@ -103,12 +103,15 @@ impl Connection {
     }
 
     /// Waits until the connection takes a request. Fails if it is closed.
-    pub(super) async fn ready(&mut self) -> io::Result<()> {
+    pub(in crate::http) async fn ready(&mut self) -> io::Result<()> {
         self.sender.ready().await.map_err(io::Error::other)
     }
 
     /// Sends a request of this node, without a body, and reads the short response.
-    pub(super) async fn ask(&mut self, request: request::Builder) -> io::Result<Response<Vec<u8>>> {
+    pub(in crate::http) async fn ask(
+        &mut self,
+        request: request::Builder,
+    ) -> io::Result<Response<Vec<u8>>> {
         let request = request.body(()).map_err(io::Error::other)?;
         let (request, _no_body) = upload::attach(request, &RequestBody::empty());
         self.ready().await?;

@@ -8,17 +8,20 @@
 //! A node of another cluster sends the second header, with the store that has its object.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use http::HeaderMap;
 use tokio::time::timeout;
 
-use super::link::REGISTRATION_WAIT;
 use crate::cluster::{Claim, Cluster, Role};
 use crate::http::owner::members::{CLIENT, FORWARDED_CLIENT};
 use crate::http::respond;
 
+/// How long a request or the first uplink waits until this node has its object in the store.
+pub(in crate::http) const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
+
 /// Waits a short time until a new standby has its object in the store, where the owner looks it up.
-pub(super) async fn wait_for_registration(cluster: &Cluster) {
+pub(in crate::http) async fn wait_for_registration(cluster: &Cluster) {
     if matches!(cluster.role(), Role::Standby { .. }) {
         let tried = cluster.has_tried_to_register.wait();
         let _too_slow = timeout(REGISTRATION_WAIT, tried).await.is_err();
@@ -26,12 +29,17 @@ pub(super) async fn wait_for_registration(cluster: &Cluster) {
 }
 
 /// Adds the header to a request for the owner of `claim`.
-pub(super) fn add(headers: &mut HeaderMap, address: IpAddr, cluster: &Cluster, claim: Claim) {
+pub(in crate::http) fn add(
+    headers: &mut HeaderMap,
+    address: IpAddr,
+    cluster: &Cluster,
+    claim: Claim,
+) {
     respond::insert(headers, CLIENT, with_proof(address, cluster, claim));
 }
 
 /// The same for the owner of another cluster.
-pub(super) fn add_for_other_cluster(
+pub(in crate::http) fn add_for_other_cluster(
     headers: &mut HeaderMap,
     address: IpAddr,
     cluster: &Cluster,

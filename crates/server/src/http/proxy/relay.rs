@@ -1,0 +1,125 @@
+//! One attempt to pass a request on, and what the request keeps for the next one.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use http::request::Parts;
+use http::{HeaderMap, Request};
+
+use super::connection::Connection;
+use super::pool::{Permit, Pool};
+use super::upload::{self, ClientWait};
+use super::{headers, response};
+use crate::http::bodies::copy::BodyCopy;
+use crate::http::request::head::is_read;
+use crate::http::{App, Failure, Reply, RequestBody};
+use crate::limits::{LiveReaderPermit, Tenant};
+use crate::node_url::NodeUrl;
+
+/// The extension of a 421 whose request can be sent again, with the store of the other cluster.
+#[derive(Clone)]
+pub(in crate::http) struct MovedTo(pub(in crate::http) Arc<str>);
+
+/// One attempt to pass a request on to the node at `url`.
+pub(in crate::http) struct Relay<'a> {
+    pub(in crate::http) app: &'a App,
+    pub(in crate::http) pool: &'a Arc<Pool>,
+    pub(in crate::http) head: &'a Parts,
+    pub(in crate::http) is_live: bool,
+    pub(in crate::http) url: &'a NodeUrl,
+}
+
+/// Why an attempt has no response.
+pub(in crate::http) enum Failed {
+    /// The other node has got nothing.
+    Unsent(String),
+    /// The other node has answered that it cannot serve, and has applied nothing.
+    Declined(String),
+    /// The other node may have got the request.
+    Unanswered(String),
+    /// This node refuses the request.
+    Refused(Failure),
+}
+
+/// What a request keeps from one attempt to the next.
+pub(in crate::http) struct Held<'a> {
+    body: &'a mut RequestBody,
+    copy: BodyCopy,
+    pub(in crate::http) client_wait: ClientWait,
+    pub(in crate::http) tenant: Tenant,
+    /// A live read also takes a connection of this node's own clients.
+    reader: Option<Arc<LiveReaderPermit>>,
+}
+
+impl<'a> Held<'a> {
+    /// Admits a request for the owner of this cluster.
+    pub(in crate::http) fn for_owner(
+        app: &App,
+        head: &Parts,
+        body: &'a mut RequestBody,
+        is_live: bool,
+    ) -> Result<Self, Failure> {
+        let tenant = app.access.admit_proxied(head)?;
+        let reader = is_live.then(|| app.access.live_permit(head).map(Arc::new)).transpose()?;
+        let copy = BodyCopy::default();
+        Ok(Self { body, copy, client_wait: ClientWait::default(), tenant, reader })
+    }
+
+    /// Admits a request for a bucket that leaves this cluster, or has left it.
+    pub(in crate::http) fn for_other_cluster(
+        app: &App,
+        head: &Parts,
+        body: &'a mut RequestBody,
+        is_live: bool,
+    ) -> Result<Self, Failure> {
+        let tenant = Tenant::FORWARDED;
+        let reader = app.access.admit_forwarded(head, is_live)?.map(Arc::new);
+        body.charge_to(|| tenant);
+        let copy = BodyCopy::counting(&app.bodies, body)?;
+        Ok(Self { body, copy, client_wait: ClientWait::default(), tenant, reader })
+    }
+
+    /// Makes the body unread again. Returns false if that is not possible.
+    pub(in crate::http) fn rewind(&mut self) -> bool {
+        self.copy.rewind(self.body)
+    }
+}
+
+impl Relay<'_> {
+    /// Sends the request with `headers`. `interrupted` ends the wait for the body of the response.
+    pub(in crate::http) async fn run(
+        &self,
+        mut connection: Connection,
+        permit: Permit,
+        headers: HeaderMap,
+        Held { body, copy, client_wait, tenant, reader }: &mut Held<'_>,
+        interrupted: impl Future<Output = &'static str> + Send + 'static,
+    ) -> Result<Reply, Failed> {
+        let Self { app, head, is_live, url, .. } = *self;
+        let mut request = Request::new(());
+        *request.method_mut() = head.method.clone();
+        *request.uri_mut() = headers::target(head);
+        *request.headers_mut() = headers;
+        let (request, uploader) = upload::attach(request, body);
+        let broken = |error: &dyn Error| format!("the connection to {url} has failed: {error}");
+        // A refusal may come before the end of the body.
+        let response = tokio::select! {
+            biased;
+            response = connection.sender.try_send_request(request) => response,
+            Err(failure) = uploader.run(&app.bodies, body, copy, client_wait) => {
+                return Err(Failed::Refused(failure));
+            }
+        };
+        let response = response.map_err(|mut error| match error.take_message() {
+            Some(_request) => Failed::Unsent(broken(&error.into_error())),
+            None => Failed::Unanswered(broken(&error.into_error())),
+        })?;
+        let permits = (permit, reader.clone());
+        let pool = body.is_end().then(|| Arc::clone(self.pool));
+        let response =
+            response.map(|body| response::pieces(body, connection, permits, pool, interrupted));
+        let is_read = is_read(&head.method, &head.uri);
+        let reply = response::reply(&app.budgets, *tenant, response, is_read, is_live).await;
+        reply.map_err(|error| Failed::Unanswered(broken(&error)))?.map_err(Failed::Refused)
+    }
+}
