@@ -42,6 +42,12 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
 
+    /// Write each JSON message as an object with `record`, `time_ms` and `value`, for analysis.
+    ///
+    /// Streams of other types have neither records nor times, and are written as without it.
+    #[arg(long)]
+    records: bool,
+
     /// Print one JSON object per stream.
     #[arg(long)]
     json: bool,
@@ -61,6 +67,7 @@ Files:
 
 Examples:
   headwater export demo saved
+  headwater export demo saved --records
   headwater export /v1/stream saved --prefix chat/";
 
 const COLUMNS: &[Column] = &[
@@ -86,7 +93,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         retry::while_stale(|| {
             let reader =
                 StreamReader::open_pinned(&client, Location::Headwater(stream), pin.clone())?;
-            let entry = Export { reader, stream, out: &args.out }.run();
+            let entry = Export { reader, stream, out: &args.out, with_records: args.records }.run();
             if entry.as_ref().is_err_and(Failure::is_stale) {
                 files::remove_stream(&args.out, &stream.relative_name())?;
             }
@@ -136,6 +143,7 @@ struct Export<'a> {
     reader: StreamReader<'a>,
     stream: &'a StreamAddress,
     out: &'a Path,
+    with_records: bool,
 }
 
 struct Written {
@@ -150,6 +158,7 @@ impl Export<'_> {
         let snapshot = self.snapshot()?;
         let attrs = self.reader.attributes()?.map(|text| self.file("attrs")?.fill(&text[..]));
         let is_json = self.reader.is_json();
+        let has_records = is_json && self.with_records;
         let mut data = self.file(if is_json { "ndjson" } else { "bin" })?;
         let mut offsets = (!is_json).then(|| self.file("offsets")).transpose()?;
         let mut differences = Differences::default();
@@ -157,8 +166,11 @@ impl Export<'_> {
             self.reader.retained() > 0 && snapshot.is_null(),
             Difference::BeginningDiscarded,
         );
-        let Written { messages, bytes } =
-            self.messages(&mut data, offsets.as_mut(), &mut differences)?;
+        let Written { messages, bytes } = if has_records {
+            self.records(&mut data)?
+        } else {
+            self.messages(&mut data, offsets.as_mut(), &mut differences)?
+        };
         let (head, retained) = (&self.reader.head, self.reader.retained());
         let Properties { is_imported, copy_of } = &self.reader.properties;
         let entry = json!({
@@ -213,6 +225,19 @@ impl Export<'_> {
             data.write(bytes)
         })?;
         Ok(Written { messages: count, bytes: position })
+    }
+
+    /// Writes one line for each message, with its record and its time.
+    fn records(&self, data: &mut Output) -> Result<Written, Failure> {
+        let bar = progress("exporting", self.stream, None);
+        let mut messages = 0;
+        let end = self.reader.each_record(&mut |record| {
+            messages += 1;
+            bar.inc(record.len() as u64);
+            data.write(record)?;
+            data.write(b"\n")
+        })?;
+        Ok(Written { messages, bytes: end - self.reader.retained() })
     }
 
     fn snapshot(&self) -> Result<Value, Failure> {

@@ -6,6 +6,7 @@ mod head;
 mod length;
 mod other_server;
 pub(crate) mod page;
+mod records;
 mod resume;
 
 use std::cell::Cell;

@@ -42,6 +42,32 @@ fn a_bucket_becomes_lines_and_bytes_with_offsets() {
 }
 
 #[test]
+fn records_have_their_number_and_time_over_several_pages() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &["--bucket=demo", "--read-page-size=1KiB"]);
+    document(&server);
+    server.create_json("demo/empty", "[]");
+    server.create_json("demo/ev", "[[1,\n2]]");
+    let many = numbered(1_000, |n| n.to_string());
+    server.run_with(&["append", "demo/ev", "--batch"], many.as_bytes()).ok();
+    let plain = Directory::new();
+    let out = Directory::new();
+    let rows = server.run(&["export", "demo", plain.text()]).ok();
+    assert_eq!(server.run(&["export", "demo", out.text(), "--records"]).ok(), rows);
+
+    let messages = lines(&text(&plain, "streams/ev.ndjson"));
+    let records = lines(&text(&out, "streams/ev.ndjson"));
+    assert_eq!(records.len(), 1_001);
+    for (number, (record, message)) in records.iter().zip(messages).enumerate() {
+        let time = record["time_ms"].as_u64().expect("a time");
+        assert_eq!(*record, json!({ "record": number, "time_ms": time, "value": message }));
+    }
+    for name in ["index.ndjson", "streams/doc.offsets", "streams/empty.ndjson"] {
+        assert_eq!(text(&out, name), text(&plain, name));
+    }
+}
+
+#[test]
 fn each_name_gets_its_own_plain_file() {
     let (directory, out) = (Directory::new(), Directory::new());
     let server = Server::start(&directory, DEMO);
