@@ -1,6 +1,7 @@
-//! Passes the commit that is being built to this crate as `BUILD_COMMIT`.
+//! Passes the commit that is being built to this crate as `BUILD_COMMIT`, and its level of
+//! optimisation as `BUILD_OPT_LEVEL`.
 //!
-//! Only this crate gets it, so a new commit recompiles no library.
+//! Only this crate gets them, so a new commit recompiles no library.
 
 use std::path::Path;
 use std::process::Command;
@@ -26,6 +27,7 @@ fn main() {
     commit.truncate(DIGITS);
     let shown = if commit.is_empty() { "unknown" } else { &commit };
     println!("cargo::rustc-env=BUILD_COMMIT={shown}");
+    println!("cargo::rustc-env=BUILD_OPT_LEVEL={}", env::var("OPT_LEVEL").unwrap_or_default());
 }
 
 fn from_environment() -> Option<String> {

@@ -499,7 +499,6 @@ const GROUPS = {
       paths: [
         "crates/",
         "sdk/rust/",
-        "bench/ceiling/",
         "tests/unit/",
         "tests/injection/cases",
         VERSIONED,

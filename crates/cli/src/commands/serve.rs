@@ -70,6 +70,7 @@ pub(crate) fn serve(
         upgraded_from_manifest = headwater_server::upgraded_from(&config.data_dir),
         "starting"
     );
+    warn_of_trial_build();
     for Lowered { key, in_force, reason } in lowered(config) {
         if layers.is_given(key) {
             tracing::warn!("--{key} is lowered to {in_force}, {reason}");
@@ -94,6 +95,16 @@ pub(crate) fn serve(
         }
     })
     .map_err(|error| stopped(&error, config))
+}
+
+/// The profile `trial` is for newcomers. Builds with debug assertions are for contributors.
+fn warn_of_trial_build() {
+    if env!("BUILD_OPT_LEVEL") == "0" && !cfg!(debug_assertions) {
+        tracing::warn!(
+            "this build is not optimised: for production and benchmarks, use \
+             `cargo build --release`"
+        );
+    }
 }
 
 /// It is a warning only if the operator has asked for a deadline, which the server then misses.

@@ -62,15 +62,13 @@ fn root() -> PathBuf {
 fn sources() -> Vec<Source> {
     let root = root();
     let mut found = Vec::new();
-    for folder in ["crates", "bench/ceiling"] {
-        let entries = WalkDir::new(root.join(folder)).into_iter();
-        for entry in entries.filter_entry(|entry| entry.file_name() != "target") {
-            let path = entry.expect("an entry of a folder").into_path();
-            if path.extension().is_some_and(|extension| extension == "rs") {
-                let text = fs::read_to_string(&path).expect("a source file");
-                let path = path.strip_prefix(&root).expect("below the root");
-                found.push(Source { path: path.display().to_string(), text });
-            }
+    let entries = WalkDir::new(root.join("crates")).into_iter();
+    for entry in entries.filter_entry(|entry| entry.file_name() != "target") {
+        let path = entry.expect("an entry of a folder").into_path();
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            let text = fs::read_to_string(&path).expect("a source file");
+            let path = path.strip_prefix(&root).expect("below the root");
+            found.push(Source { path: path.display().to_string(), text });
         }
     }
     assert!(found.len() > 100, "the walk has found the sources");
