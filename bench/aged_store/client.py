@@ -2,11 +2,12 @@
 
 import json
 import threading
-import time
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from typing import Any, TypeVar
+
+from tests.support.server import eventually
 
 THREADS = 16
 #: Guards against a server that hangs.
@@ -25,11 +26,7 @@ def expect(what: str, found: object, expected: object) -> None:
 
 
 def wait_until(what: str, is_done: Callable[[], bool], pause: float = 0.05) -> None:
-    deadline = time.monotonic() + WAIT_SECONDS_MAX
-    while not is_done():
-        if time.monotonic() > deadline:
-            raise WrongResult(f"never happened: {what}")
-        time.sleep(pause)
+    eventually(what, WAIT_SECONDS_MAX, is_done, pause)
 
 
 def in_parallel(function: Callable[[Item], object], items: Iterable[Item]) -> None:

@@ -12,8 +12,8 @@ from contextlib import closing
 from itertools import chain, islice
 from pathlib import Path
 
-import faketime
-from server import Server
+from tests.support import faketime
+from tests.support.server import Server
 
 from .client import Client, in_parallel, wait_until
 from .plan import (

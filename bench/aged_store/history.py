@@ -9,8 +9,8 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-import faketime
-from server import Server
+from tests.support import faketime
+from tests.support.server import Server
 
 from .bulk import send_all
 from .client import Client, expect, wait_until

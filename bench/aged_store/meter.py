@@ -2,18 +2,18 @@
 
 import os
 import re
-import socket
 import threading
 import time
 from collections import Counter
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from tests.support.relay import Filter, Relay
+
 SAMPLE_SECONDS = 0.02
-CHUNK_BYTES = 256 << 10
 #: A client sends a request after the last response, so the request begins a chunk.
 REQUEST = re.compile(rb"(GET|HEAD|PUT|POST|DELETE) (/\S*) HTTP/1")
 FOLDER = re.compile(r"(?:/|%2F)(blob|file|segment|checkpoint|body|manifest)(?:/|%2F)")
@@ -63,61 +63,44 @@ def kind_of(method: str, target: str) -> str:
     return " ".join(["LIST" if "prefix=" in target else method, *FOLDER.findall(target)[:1]])
 
 
-class CountingRelay:
+class CountingRelay(Relay):
     """Passes connections on to the store at a port of this machine, and counts their requests."""
 
     def __init__(self, target: int) -> None:
-        self._target = target
         self._traffic = Traffic(Counter(), Counter())
         self._lock = threading.Lock()
-        self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
-        threading.Thread(target=self._accept, daemon=True).start()
-
-    def close(self) -> None:
-        self._listener.shutdown(socket.SHUT_RDWR)
-        self._listener.close()
+        super().__init__(f"127.0.0.1:{target}")
 
     def environment(self) -> dict[str, str]:
-        return {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{self._listener.getsockname()[1]}"}
+        return {"AWS_ENDPOINT_URL": f"http://{self.host}"}
 
     def traffic(self) -> Traffic:
         with self._lock:
             return Traffic(*map(Counter, self._traffic))
 
-    def _accept(self) -> None:
-        with suppress(OSError):
-            while True:
-                client = self._listener.accept()[0]
-                threading.Thread(target=self._serve, args=[client], daemon=True).start()
-
-    def _serve(self, client: socket.socket) -> None:
-        kind = ""
-
-        def copy(source: socket.socket, sink: socket.socket) -> None:
-            nonlocal kind
-            with suppress(OSError):
-                sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                while chunk := source.recv(CHUNK_BYTES):
-                    with self._lock:
-                        if request := REQUEST.match(chunk):
-                            kind = kind_of(request[1].decode(), request[2].decode())
-                            self._traffic.requests[kind] += 1
-                        self._traffic.sizes[kind] += len(chunk)
-                    sink.sendall(chunk)
-            with suppress(OSError):
-                sink.shutdown(socket.SHUT_RDWR)
-
-        with closing(client), socket.create_connection(("127.0.0.1", self._target)) as store:
-            responses = threading.Thread(target=copy, args=[store, client], daemon=True)
-            responses.start()
-            copy(client, store)
-            responses.join()
+    def new_filter(self) -> Filter:
+        return _Counting(self._traffic, self._lock)
 
 
-def processor_seconds(pid: int) -> float:
-    """Of all threads, also of a process that has ended but was not waited for."""
-    # The clock that `clock_getcpuclockid` returns on Linux. /proc counts only hundredths.
-    return time.clock_gettime(~pid << 3 | 2)
+@dataclass
+class _Counting(Filter):
+    traffic: Traffic
+    lock: threading.Lock
+    #: That of the connection's last request.
+    kind: str = ""
+
+    def request(self, chunk: bytes) -> bytes:
+        with self.lock:
+            if request := REQUEST.match(chunk):
+                self.kind = kind_of(request[1].decode(), request[2].decode())
+                self.traffic.requests[self.kind] += 1
+            self.traffic.sizes[self.kind] += len(chunk)
+        return chunk
+
+    def response(self, chunk: bytes) -> bytes:
+        with self.lock:
+            self.traffic.sizes[self.kind] += len(chunk)
+        return chunk
 
 
 def reads(pid: int) -> int:

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from server import Server
+from tests.support.server import Server
 
 from . import reads
 from .client import Client, expect

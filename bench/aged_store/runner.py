@@ -10,7 +10,8 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from server import BINARY, Server, ready_url
+from tests.support.measurements import processor_seconds
+from tests.support.server import BINARY, Server, ready_url
 
 from . import meter
 from .client import Client, WrongResult, expect, wait_until
@@ -81,9 +82,9 @@ class Runner:
         """Keeps the background work of a start out of the next operation's cost."""
 
         def is_quiet() -> bool:
-            before = meter.processor_seconds(self._running.pid)
+            before = processor_seconds(self._running.pid)
             time.sleep(QUIET_SECONDS)
-            return meter.processor_seconds(self._running.pid) - before < QUIET_LOAD * QUIET_SECONDS
+            return processor_seconds(self._running.pid) - before < QUIET_LOAD * QUIET_SECONDS
 
         wait_until("a quiet server", is_quiet, 0)
 
@@ -107,7 +108,7 @@ class Runner:
             process = subprocess.Popen(command, stdout=output, stderr=output, env=environment)
             with meter.peaks(process.pid, cost):
                 meter.wait_for_end(process.pid)
-            cost.processor_seconds += meter.processor_seconds(process.pid)
+            cost.processor_seconds += processor_seconds(process.pid)
             if process.wait():
                 output.seek(0)
                 raise WrongResult(f"{command}: {output.read()[-2000:].decode(errors='replace')}")
@@ -125,12 +126,12 @@ class Runner:
     def _measure(self, name: str | None, directory: Path | None = None) -> Iterator[Cost]:
         cost = Cost()
         before = self._traffic()
-        processor_seconds = meter.processor_seconds(self._server.pid) if self._server else 0
+        used_before = processor_seconds(self._server.pid) if self._server else 0
         reads = meter.reads(self._server.pid) if self._server else 0
         began = time.monotonic()
         yield cost
         cost.seconds = time.monotonic() - began
-        cost.processor_seconds += meter.processor_seconds(self._running.pid) - processor_seconds
+        cost.processor_seconds += processor_seconds(self._running.pid) - used_before
         after = self._traffic()
         cost.requests = after.requests - before.requests
         cost.reads = max(0, meter.reads(self._running.pid) - reads)

@@ -1,7 +1,6 @@
 """Runs operations of a cluster beside a client that appends, and records its longest wait."""
 
 import json
-import re
 import threading
 import time
 import uuid
@@ -10,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 from functools import partial
 
-from server import Server
+from tests.support.measurements import Metrics
+from tests.support.server import Server
 
 from .client import Client, expect, wait_until
 from .meter import Cost
@@ -140,6 +140,4 @@ def _is_splitting(client: Client) -> bool:
 
 def metric(client: Client, name: str) -> float:
     """0 while the node does not have it."""
-    text = client.ask("GET", "/-/metrics")[1].decode()
-    found = re.search(rf"^headwater_{re.escape(name)} (\S+)", text, re.MULTILINE)
-    return float(found[1]) if found else 0
+    return Metrics(client.ask("GET", "/-/metrics")[1]).get(f"headwater_{name}", 0)

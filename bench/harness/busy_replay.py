@@ -10,7 +10,9 @@ import statistics
 import time
 from pathlib import Path
 
-from .chats import DELTAS_A_CHAT, DELTAS_A_SECOND, Chats, WrongResponse, processor_seconds
+from tests.support.measurements import processor_seconds
+
+from .chats import DELTAS_A_CHAT, DELTAS_A_SECOND, Chats, WrongResponse
 from .works import CPU, MEMORY
 
 CHATS = 300

@@ -3,8 +3,9 @@
 import json
 import random
 import string
-import time
 from http.client import HTTPConnection
+
+from tests.support.measurements import Metrics
 
 DELTAS_A_CHAT = 500
 DELTAS_A_SECOND = 20
@@ -19,11 +20,6 @@ def _delta(seed: int, padding: int) -> str:
     chance = random.Random(seed)
     token = "".join(chance.choices(string.ascii_lowercase, k=chance.randint(2, 9) + padding))
     return f'{{"type":"text-delta","id":"text-0","delta":" {token}"}}'
-
-
-def processor_seconds(pid: int) -> float:
-    """Of all threads, by the clock that `clock_getcpuclockid` returns on Linux."""
-    return time.clock_gettime(~pid << 3 | 2)
 
 
 class Chats:
@@ -73,6 +69,4 @@ class Chats:
 
     def metric(self, prefix: str) -> float:
         """The sum of the metrics of Headwater that begin with `prefix`."""
-        lines = self.call("GET", "/-/metrics").decode().splitlines()
-        name = f"headwater_{prefix}"
-        return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
+        return Metrics(self.call("GET", "/-/metrics")).total(f"headwater_{prefix}")

@@ -6,10 +6,11 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
+
+from tests.stores import stores
 
 from . import busy_replay, credentials, nginx
 from .chats import Chats, WrongResponse
@@ -17,10 +18,6 @@ from .quiet import Moment, say, wait_until_quiet
 from .restarts import filled_and_restarted
 from .servers import BUCKET, ROOT, Installation, NotThere, home, proxying, serving
 from .works import PROXIED_RIVAL, RIVAL, TRACE
-
-sys.path.insert(0, str(ROOT / "tests/stores"))
-
-import stores
 
 #: Beyond the measured seconds: creating streams, filling them, waiting for what is late.
 OVERHEAD_SECONDS_MAX = 240

@@ -1,8 +1,10 @@
 """How long a server takes to stop and to start again with all that it keeps."""
 
-import os
 import time
 import urllib.request
+
+from tests.support.measurements import Metrics, processor_seconds
+from tests.support.server import eventually
 
 from .servers import NotThere, home, serving
 
@@ -30,7 +32,7 @@ def _start_and_stop(whence, *server):
     begun = time.monotonic()
     with serving(*server) as (process, _):
         ready = time.monotonic()
-        cpu = _cpu_seconds(process.pid)
+        cpu = processor_seconds(process.pid)
         # The files that it makes at its start are no part of its end.
         time.sleep(1)
         stopping = time.monotonic()
@@ -42,24 +44,13 @@ def _start_and_stop(whence, *server):
     }
 
 
-def _cpu_seconds(pid):
-    with open(f"/proc/{pid}/stat", encoding="ascii") as file:
-        # The name before it may hold anything.
-        fields = file.read().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def _wait_for_checkpoint(url):
-    limit = time.monotonic() + CHECKPOINT_SECONDS_MAX
-    while time.monotonic() < limit:
-        if _replayed_bytes(url) <= REPLAYED_BYTES_MAX:
-            return
-        time.sleep(0.1)
-    raise NotThere(f"there is no checkpoint after {CHECKPOINT_SECONDS_MAX} s")
+    try:
+        eventually("a checkpoint", CHECKPOINT_SECONDS_MAX, lambda: _has_checkpoint(url), pause=0.1)
+    except AssertionError as error:
+        raise NotThere(f"there is no checkpoint after {CHECKPOINT_SECONDS_MAX} s") from error
 
 
-def _replayed_bytes(url):
+def _has_checkpoint(url):
     with urllib.request.urlopen(f"{url}/-/metrics", timeout=10) as answer:
-        lines = answer.read().decode().splitlines()
-    told = [line.split()[1] for line in lines if line.startswith("headwater_replay_bytes ")]
-    return float(told[0])
+        return Metrics(answer.read())["headwater_replay_bytes"] <= REPLAYED_BYTES_MAX

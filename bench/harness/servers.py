@@ -15,7 +15,6 @@ from . import credentials, nginx
 
 ROOT = Path(__file__).resolve().parents[2]
 DS_RUST_VERSION = "0.1.5"
-NODE_VERSION = "0.3.7"
 #: Headwater has this bucket, for the works that need one.
 BUCKET = "bench"
 #: Each write is synced before its reply. Redis has no other work: no dumps, no rewrites of its log.
@@ -60,12 +59,8 @@ SERVERS = {
             "the same behind the installed nginx, which has a worker for each core, compresses at "
             "its default level and checks no token. Processor time and memory are those of both",
         ),
-        Server("node", f"npm's `@durable-streams/server` {NODE_VERSION}, with files (100 open)"),
         Server("redis", "the installed Redis, `appendfsync always`, no dumps or log rewrites"),
         Server("nginx", "a ceiling, not a rival: one nginx process sends the response as a file"),
-        Server("ceiling", "hyper that answers 204 and keeps nothing"),
-        Server("ceiling-fsync", "hyper that group-commits bodies by `fdatasync`, then answers 204"),
-        Server("ceiling-cores", "the same with a runtime for each core and a prepared file"),
     ]
 }
 
@@ -98,10 +93,6 @@ class Installation:
             self._install_ds_rust()
         elif name == "headwater-release":
             _run(["cargo", "build", "--release", "--locked", "--bin", "headwater"], cwd=ROOT)
-        elif name == "node":
-            self._install_node()
-        elif name.startswith("ceiling"):
-            _build("headwater-ceiling")
 
     def build(self, kind):
         """Headwater, which is also the client of every measurement."""
@@ -118,7 +109,6 @@ class Installation:
     def command(self, name, port, data):
         """The command line that serves `127.0.0.1:port` and keeps its data in `data`."""
         listen = f"127.0.0.1:{port}"
-        ceiling = [self.target / "dist" / "headwater-ceiling", "--listen", listen]
         serve = ["serve", "--listen", listen, "--data-dir", data, "--bucket", BUCKET]
         match name:
             case "headwater":
@@ -134,15 +124,6 @@ class Installation:
                 return nginx.command(port, data)
             case "ds-rust":
                 return [self._ds_rust, "--port", str(port), "--data-dir", data]
-            case "node":
-                script = ROOT / "bench" / "node-server.mjs"
-                return ["node", script, self.cache / "node", str(port), data]
-            case "ceiling":
-                return ceiling
-            case "ceiling-fsync":
-                return [*ceiling, "--fsync", data / "log"]
-            case "ceiling-cores":
-                return [*ceiling, "--fsync", data / "log", "--per-core"]
         raise NotThere(f"no server is named {name}")
 
     @property
@@ -153,16 +134,6 @@ class Installation:
         if not self._ds_rust.exists():
             crate = f"durable-streams@{DS_RUST_VERSION}"
             _run(["cargo", "install", crate, "--locked", "--root", self.cache])
-
-    def _install_node(self):
-        folder = self.cache / "node"
-        manifest = folder / "node_modules" / "@durable-streams" / "server" / "package.json"
-        if manifest.exists() and f'"version": "{NODE_VERSION}"' in manifest.read_text():
-            return
-        folder.mkdir(parents=True, exist_ok=True)
-        (folder / "package.json").write_text('{"name": "headwater-bench-cache", "private": true}\n')
-        package = f"@durable-streams/server@{NODE_VERSION}"
-        _run(["npm", "install", "--no-audit", "--no-fund", package], cwd=folder)
 
 
 @contextmanager

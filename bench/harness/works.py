@@ -47,7 +47,6 @@ class Work:
 RIVAL = ("ds-rust",)
 #: The rival has neither TLS nor compression.
 PROXIED_RIVAL = ("ds-rust+nginx",)
-CEILINGS = ("ceiling", "ceiling-fsync", "ceiling-cores")
 RATE = ("appends_per_s",)
 
 
@@ -131,7 +130,7 @@ WORKS = {
             "Append 256 B to 64 streams, 64 connections",
             "append --connections 64 --streams 64 --size 256",
             RATE,
-            (*RIVAL, "headwater-release", "node", "redis", *CEILINGS),
+            (*RIVAL, "headwater-release", "redis"),
             {"redis": "append-many --connections 64 --streams 64 --size 256 --batch 1"},
             takes_warm_up=True,
             leading_rivals=(*RIVAL, "redis"),
@@ -183,7 +182,7 @@ WORKS = {
             "Create streams",
             "create --connections 64 --streams 100000",
             ("creates_per_s",),
-            (*RIVAL, "node"),
+            RIVAL,
             leading_rivals=RIVAL,
         ),
         Work(

@@ -9,8 +9,9 @@ from functools import partial
 from statistics import mean, median
 from typing import TypeVar
 
+from tests.support.relay import Relay
+
 from .node import Node, serve, wait_until
-from .relay import Relay
 from .store import Store
 from .table import heading, row, verdict
 

@@ -11,8 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from http.client import HTTPException
 
+from tests.support.relay import Relay
+
 from .node import Node, serve, wait_until
-from .relay import Relay
 from .store import Store
 from .table import heading, row, verdict
 

@@ -2,19 +2,15 @@
 
 import json
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from contextlib import AbstractContextManager, closing
 from http.client import HTTPConnection, HTTPMessage
-from pathlib import Path
 from typing import Any
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "tests/support"))
-
-from server import BINARY, Server
-
-from .relay import Relay
+from tests.support.measurements import Metrics
+from tests.support.relay import Relay
+from tests.support.server import BINARY, Server, eventually
 
 WAIT_SECONDS_MAX = 120
 
@@ -65,8 +61,7 @@ class Node(Server):
             query = f"?after={page['next_cursor']}"
 
     def metric(self, name: str) -> float:
-        lines = self.call("GET", "/-/metrics")[1].decode().splitlines()
-        return next(float(it.split()[1]) for it in lines if it.startswith(f"headwater_{name} "))
+        return Metrics(self.call("GET", "/-/metrics")[1])[f"headwater_{name}"]
 
     def bench(self, work: str, **options: float) -> dict[str, float]:
         """The figures of `headwater bench`. Its streams are kept."""
@@ -87,7 +82,5 @@ def headwater(*arguments: str) -> dict[str, Any]:
 def wait_until(is_done: Callable[[], bool]) -> float:
     """Returns the seconds that it has waited."""
     began = time.monotonic()
-    while not is_done():
-        assert time.monotonic() < began + WAIT_SECONDS_MAX, "the wait has timed out"
-        time.sleep(0.02)
+    eventually("the awaited state", WAIT_SECONDS_MAX, is_done, pause=0.02)
     return time.monotonic() - began

@@ -4,6 +4,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from statistics import median
 
+from tests.support.measurements import processor_seconds
+
 from .node import Node, serve, wait_until
 from .store import Store
 from .table import heading, row
@@ -40,7 +42,8 @@ def _costs(
     command, options, operations_an_append = work
 
     def counters() -> tuple[float, float, float]:
-        return owner.metric("appended_messages_total"), _cpu(owner), _cpu(standby)
+        appended = owner.metric("appended_messages_total")
+        return appended, processor_seconds(owner.pid), processor_seconds(standby.pid)
 
     with ThreadPoolExecutor() as pool:
         first = counters()[0]
@@ -53,8 +56,3 @@ def _costs(
         load.result()
     operations = appends * operations_an_append
     return spent[0] / operations, spent[1] / operations
-
-
-def _cpu(node: Node) -> float:
-    """The processor time of a process, from its clock on Linux."""
-    return time.clock_gettime((~node.process.pid << 3) | 2)

@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 
+from tests.support.relay import Relay
+
 from .node import Node, headwater, serve, wait_until
-from .relay import Relay
 from .store import Store
 from .table import heading, row
 

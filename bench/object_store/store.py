@@ -11,7 +11,7 @@ from http.client import HTTPConnection
 from statistics import median
 from urllib.parse import urlsplit
 
-from .relay import Relay
+from tests.support.relay import Relay
 
 #: About the size of a slot with one append.
 OBJECT = bytes(400)

@@ -12,7 +12,7 @@ import pathlib
 import subprocess
 import threading
 
-import faketime
+from tests.support import faketime
 
 NAME = "streams.example.test"
 ERRORS = "urn:ietf:params:acme:error:"

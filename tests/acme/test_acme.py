@@ -13,14 +13,19 @@ import signal
 import socket
 import ssl
 import subprocess
-import sys
 import threading
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-from server import ANSWER_SECONDS, Server, eventually, free_port, missing, temporary_folder
+from tests.support.certificates import RSA, make_certificate
+from tests.support.measurements import Metrics
+from tests.support.server import (
+    ANSWER_SECONDS,
+    Server,
+    eventually,
+    free_port,
+    missing,
+    temporary_folder,
+)
 
 NAMES = ["streams.example.test", "second.example.test"]
 PROGRAMS = ["pebble", "pebble-challtestsrv", "openssl"]
@@ -43,13 +48,7 @@ class Pebble:
         self.folder, self.ports = pathlib.Path(folder), [free_port() for _ in range(4)]
         self.certificate = self.folder / "pebble.pem"
         if not self.certificate.exists():
-            names = "subjectAltName=IP:127.0.0.1"
-            subprocess.run(
-                ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2",
-                 "-subj", "/CN=pebble", "-addext", names,
-                 "-addext", "basicConstraints=critical,CA:FALSE",
-                 "-keyout", self.folder / "pebble.key", "-out", self.certificate],
-                check=True, capture_output=True)
+            make_certificate(self.folder, "pebble", "127.0.0.1", is_leaf=True, key_type=RSA)
         directory, management, resolver, resolver_management = self.ports
         config = self.folder / "pebble.json"
         config.write_text(json.dumps({"pebble": {
@@ -136,9 +135,8 @@ class Certificates(unittest.TestCase):
             return shown, answer.read().decode()
 
     def orders(self, trust, outcome):
-        name = f'headwater_certificate_orders_total{{outcome="{outcome}"}} '
-        lines = self.ask(trust, path="/-/metrics")[1].splitlines()
-        return next(int(line.removeprefix(name)) for line in lines if line.startswith(name))
+        metrics = Metrics(self.ask(trust, path="/-/metrics")[1].encode())
+        return metrics[f'headwater_certificate_orders_total{{outcome="{outcome}"}}']
 
     def test_it_is_got_once_for_all_names_and_kept_where_nobody_else_looks(self):
         pebble = self.pebble(LONG_LIFE_SECONDS)

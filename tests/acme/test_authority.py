@@ -8,16 +8,11 @@ import pathlib
 import signal
 import socket
 import ssl
-import sys
 import time
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-sys.path.insert(0, str(HERE))
-
-from authority import NAME, Authority
-from server import Server, eventually, free_port, missing, temporary_folder
+from tests.acme.authority import NAME, Authority
+from tests.support.server import Server, eventually, free_port, missing, temporary_folder
 
 GUARD_SECONDS = 60
 # Longer than it takes to make another order.

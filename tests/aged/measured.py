@@ -1,18 +1,14 @@
-"""What the tests of the aged store share. Importing it makes the benchmark importable."""
+"""What the tests of the aged store share."""
 
 import os
-import sys
 import tempfile
 import unittest
 from contextlib import closing
 from pathlib import Path
 from unittest import mock
 
-ROOT = Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / folder) for folder in ("bench", "tests/support", "tests/stores")]
-
-import stores  # noqa: E402
-from aged_store.meter import CountingRelay  # noqa: E402
+from bench.aged_store.meter import CountingRelay
+from tests.stores import stores
 
 
 class Measured(unittest.TestCase):

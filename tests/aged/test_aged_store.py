@@ -6,13 +6,11 @@ independent of its size.
 
 from contextlib import closing
 
-from measured import Measured
-
-# isort: split
-from aged_store.generate import generate
-from aged_store.operations import READS, Operations
-from aged_store.plan import Plan
-from aged_store.reads import SAMPLE
+from bench.aged_store.generate import generate
+from bench.aged_store.operations import READS, Operations
+from bench.aged_store.plan import Plan
+from bench.aged_store.reads import SAMPLE
+from tests.aged.measured import Measured
 
 PLAN = Plan(streams=2400, seed=1)
 SNAPSHOTS = PLAN.streams // 10

@@ -2,12 +2,10 @@
 
 from contextlib import closing
 
-from measured import Measured
-
-# isort: split
-from aged_store.full_segments import FullSegments
-from aged_store.memory_store import MemoryStore
-from server import Server, eventually
+from bench.aged_store.full_segments import FullSegments
+from bench.aged_store.memory_store import MemoryStore
+from tests.aged.measured import Measured
+from tests.support.server import Server, eventually
 
 SEGMENTS = 4_200
 #: A list has at least this much for a segment of the full size.

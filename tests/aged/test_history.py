@@ -5,11 +5,9 @@ These tests add bounds on counts. Each bound is below the number of segments.
 
 from contextlib import closing
 
-from measured import Measured
-
-# isort: split
-from aged_store.history import History
-from aged_store.maintenance import Maintenance
+from bench.aged_store.history import History
+from bench.aged_store.maintenance import Maintenance
+from tests.aged.measured import Measured
 
 HISTORY = History(segments=200, buckets=20)
 COMPACTED_BYTES = 1 << 20

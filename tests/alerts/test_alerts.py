@@ -8,14 +8,10 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT))
-
-from tests.support.server import BINARY, Server  # noqa: E402
+from tests.support.server import BINARY, Server
 
 GIB = 1 << 30
 MB = 10**6

@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 import urllib.request
 
-from server import eventually, listens
+from tests.support.server import eventually, listens
 
 FOREIGN = "foreign.test"
 START_SECONDS = 300

@@ -5,17 +5,13 @@
 
 import http.server
 import json
-import pathlib
-import sys
 import threading
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-import network
-from browsers import FOREIGN, Chromium, Firefox, WebKit
-from server import ANSWER_SECONDS, Server, eventually, missing, temporary_folder
+from tests.browsers.browsers import FOREIGN, Chromium, Firefox, WebKit
+from tests.support import network
+from tests.support.measurements import Metrics
+from tests.support.server import ANSWER_SECONDS, Server, eventually, missing, temporary_folder
 
 TEXT = {"Content-Type": "text/plain"}
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
@@ -28,9 +24,8 @@ def setUpModule():
 
 
 def answered_appends(server):
-    lines = server.ask("GET", "/-/metrics").body.decode().splitlines()
-    name = 'headwater_http_requests_total{route="append"'
-    return sum(int(line.split()[-1]) for line in lines if line.startswith(name))
+    metrics = Metrics(server.ask("GET", "/-/metrics").body)
+    return metrics.total('headwater_http_requests_total{route="append"')
 
 
 class Site(http.server.ThreadingHTTPServer):

@@ -1,20 +1,15 @@
 """A page of another origin uses its user's streams with the token of an identity provider."""
 
 import json
-import pathlib
-import sys
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path += [str(HERE.parent / name) for name in ("support", "stores", "cluster")]
-
-import network  # noqa: E402
-import stores  # noqa: E402
-from browsers import FOREIGN, Chromium  # noqa: E402
-from issuer import Issuer  # noqa: E402
-from server import Server, missing, temporary_folder  # noqa: E402
-from test_browsers import Site  # noqa: E402
-from uplinks import PATIENT, served, wait_for_uplinks  # noqa: E402
+from tests.browsers.browsers import FOREIGN, Chromium
+from tests.browsers.test_browsers import Site
+from tests.cluster.uplinks import PATIENT, served, wait_for_uplinks
+from tests.stores import stores
+from tests.support import network
+from tests.support.issuer import Issuer
+from tests.support.server import Server, missing, temporary_folder
 
 ISSUER = "https://login.example/"
 SCRIPT = """

@@ -9,16 +9,13 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import threading
 import unittest
 
+from tests.support.server import Server, eventually, free_port, listens, missing
+
 HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-from server import Server, eventually, free_port, listens, missing
-
 TEXT = {"Content-Type": "text/plain"}
 JSON = {"Content-Type": "application/json"}
 TENANTS = {"alice": "Bearer alice-token", "robert": "Basic cm9iZXJ0OnBhc3M="}

@@ -2,8 +2,8 @@
 
 import subprocess
 
-from nodes import ROOT
-from uplinks import ClusterTest, proxied, served, wait_for_uplinks
+from tests.cluster.nodes import ROOT
+from tests.cluster.uplinks import ClusterTest, proxied, served, wait_for_uplinks
 
 #: conformance/run.mjs explains the timeout.
 FLAGS = ("--long-poll-timeout", "500ms", "--store-window", "0")

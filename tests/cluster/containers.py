@@ -13,15 +13,11 @@ import pathlib
 import random
 import re
 import subprocess
-import sys
 import tempfile
 
-from nodes import GUARD_SECONDS, ROOT, wait_until
-from server import BINARY, Answer, assert_no_panic
-
-sys.path.append(str(ROOT / "tests/deploy"))
-
-import rendering
+from tests.cluster.nodes import GUARD_SECONDS, wait_until
+from tests.deploy import rendering
+from tests.support.server import BINARY, Answer, assert_no_panic
 
 PORT = 4437
 

@@ -7,7 +7,7 @@ import random
 import re
 from dataclasses import dataclass, field
 
-from nodes import wait_until
+from tests.cluster.nodes import wait_until
 
 MARK = re.compile(rb"mark-[a-z]+-\d{5}")
 ZSTD_FRAME = re.compile(rb"\x28\xb5\x2f\xfd")

@@ -13,18 +13,16 @@ import pathlib
 import re
 import signal
 import subprocess
-import sys
 import unittest
 import urllib.parse
 import uuid
 
+from tests.cluster.gateway import MISSING, Gateway
+from tests.stores import stores
+from tests.support.measurements import Metrics
+from tests.support.server import BINARY, Server, eventually, temporary_folder
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "tests/support"), str(ROOT / "tests/stores")]
-
-import stores  # noqa: E402
-from gateway import MISSING, Gateway  # noqa: E402
-from server import BINARY, Server, eventually, temporary_folder  # noqa: E402
-
 GUARD_SECONDS = 120
 #: With the default of 10 s, a request on a busy machine could get 503.
 STORE_TIMEOUT = {"HEADWATER_STORE_TIMEOUT": "1m"}
@@ -101,8 +99,7 @@ def paused(node):
 
 
 def metric(node, name):
-    lines = node.ask("GET", "/-/metrics").body.decode().splitlines()
-    return next(float(line.split()[-1]) for line in lines if line.startswith(name + " "))
+    return Metrics(node.ask("GET", "/-/metrics").body)[name]
 
 
 def catch_up(node):

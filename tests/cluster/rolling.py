@@ -6,8 +6,8 @@ import itertools
 import json
 import threading
 
-from nodes import is_ready, read_all, wait_until
-from uplinks import JSON, STREAM, ClusterTest, events, wait_for_uplinks
+from tests.cluster.nodes import is_ready, read_all, wait_until
+from tests.cluster.uplinks import JSON, STREAM, ClusterTest, events, wait_for_uplinks
 
 
 class Balancer:

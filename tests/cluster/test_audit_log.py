@@ -2,8 +2,8 @@
 
 import json
 
-from nodes import is_ready, wait_until
-from uplinks import ClusterTest
+from tests.cluster.nodes import is_ready, wait_until
+from tests.cluster.uplinks import ClusterTest
 
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
 AUTH = ("--auth", "--root-key", ROOT_KEY, "--public-metrics")

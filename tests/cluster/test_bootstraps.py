@@ -5,10 +5,10 @@ import http.client
 import json
 import os
 
-from nodes import is_ready, metric, wait_until
-from relay import Relay
-from uplinks import JSON, STREAM, ClusterTest, proxied, served, wait_for_uplinks
-from workload import AUTH, ROOT_KEY
+from tests.cluster.nodes import is_ready, metric, wait_until
+from tests.cluster.relay import RecordingRelay
+from tests.cluster.uplinks import JSON, STREAM, ClusterTest, proxied, served, wait_for_uplinks
+from tests.cluster.workload import AUTH, ROOT_KEY
 
 BOOTSTRAP = f"{STREAM}/bootstrap"
 #: Only this surface replaces a snapshot at the same offset.
@@ -93,7 +93,7 @@ class Bootstraps(ClusterTest):
         self.assertEqual(read_bytes(), expected)
 
     def test_an_owner_of_version_2_sends_the_snapshot_itself(self):
-        relay = Relay(self, replace=(b"headwater-uplink/[34]", b"headwater-uplink/0"))
+        relay = RecordingRelay(self, replace=(b"headwater-uplink/[34]", b"headwater-uplink/0"))
         owner = self.node("owner", *relay.flags, port=relay.target)
         standby = self.node("standby", "--insecure-peers")
         wait_for_uplinks(standby)

@@ -4,8 +4,8 @@ import itertools
 import json
 import time
 
-from nodes import wait_until
-from uplinks import JSON, STREAM, TEXT, ClusterTest, data, proxied, wait_for_uplinks
+from tests.cluster.nodes import wait_until
+from tests.cluster.uplinks import JSON, STREAM, TEXT, ClusterTest, data, proxied, wait_for_uplinks
 
 
 class BucketLimits(ClusterTest):

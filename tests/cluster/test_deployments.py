@@ -7,12 +7,19 @@ import json
 import secrets
 import signal
 import ssl
-import subprocess
 import threading
 
-from containers import PORT, ask, from_chart, from_compose, rendering
-from nodes import GUARD_SECONDS, STORE_TIMEOUT, StoreTest, find_owner, store, wait_until
-from server import Answer
+from tests.cluster.containers import PORT, ask, from_chart, from_compose, rendering
+from tests.cluster.nodes import (
+    GUARD_SECONDS,
+    STORE_TIMEOUT,
+    StoreTest,
+    find_owner,
+    store,
+    wait_until,
+)
+from tests.support.certificates import make_certificate
+from tests.support.server import Answer
 
 KEY = secrets.token_hex(32)
 AUTH = {"Authorization": f"Bearer {KEY}"}
@@ -224,11 +231,9 @@ class Deployments(StoreTest):
 
     def test_chart_with_its_own_secrets_and_tls(self):
         """The certificate has only the name that clients use, none of a pod."""
-        command = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=streams"
-        command += " -addext subjectAltName=DNS:streams.test -keyout tls.key -out tls.crt"
-        openssl = [rendering.need("openssl"), *command.split()]
-        subprocess.run(openssl, cwd=self.folder, capture_output=True, check=True)
-        files = {name: (self.folder / name).read_text() for name in ("tls.crt", "tls.key")}
+        rendering.need("openssl")
+        certificate, key = make_certificate(self.folder, "streams", "streams.test")
+        files = {"tls.crt": certificate.read_text(), "tls.key": key.read_text()}
         two, _balancer = self.chart(
             {"certificate": files},
             rootKey={"value": KEY},

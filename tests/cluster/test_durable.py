@@ -9,8 +9,8 @@ import subprocess
 import threading
 import time
 
-from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
-from nodes import (
+from tests.cluster.gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
+from tests.cluster.nodes import (
     GUARD_SECONDS,
     REACHABLE_TIMEOUT,
     is_ready,
@@ -20,7 +20,7 @@ from nodes import (
     readiness,
     wait_until,
 )
-from uplinks import ClusterTest
+from tests.cluster.uplinks import ClusterTest
 
 BINARY_TYPE = {"Content-Type": "application/octet-stream"}
 

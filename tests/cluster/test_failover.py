@@ -2,16 +2,16 @@
 
 import http.client
 
-from nodes import is_ready, metric, paused, readiness, wait_for_log, wait_until
-from relay import Relay
-from uplinks import STREAM, ClusterTest, data, wait_for_uplinks, workers
+from tests.cluster.nodes import is_ready, metric, paused, readiness, wait_for_log, wait_until
+from tests.cluster.relay import RecordingRelay
+from tests.cluster.uplinks import STREAM, ClusterTest, data, wait_for_uplinks, workers
 
 FAST = ("--takeover-after", "2s")
 
 
 class Failover(ClusterTest):
     def test_a_cut_off_standby_turns_unready_and_an_owner_that_nobody_reaches_gives_up(self):
-        relay = Relay(self)
+        relay = RecordingRelay(self)
         # Its settings differ, so the standby has no uplink, and proxies.
         owner = self.node("owner", *FAST, *relay.flags, port=relay.target)
         standby = self.node("standby", "--max-request-rate", "1000000")
@@ -38,7 +38,7 @@ class Failover(ClusterTest):
         self.assertEqual(self.expect(200, owner, "GET", STREAM).body, b"kept")
 
     def test_an_owner_whose_responses_are_lost_gives_up(self):
-        relay = Relay(self)
+        relay = RecordingRelay(self)
         owner = self.node("owner", *FAST, *relay.flags, port=relay.target)
         standby = self.node("standby", "--max-request-rate", "1000000")
         self.expect(201, standby, "PUT", STREAM, b"kept")

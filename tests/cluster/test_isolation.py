@@ -3,9 +3,9 @@
 import contextlib
 import json
 
-from nodes import wait_until
-from uplinks import JSON, STREAM, TEXT, ClusterTest, proxied, total, wait_for_uplinks
-from workload import AUTH, ROOT_KEY
+from tests.cluster.nodes import wait_until
+from tests.cluster.uplinks import JSON, STREAM, TEXT, ClusterTest, proxied, total, wait_for_uplinks
+from tests.cluster.workload import AUTH, ROOT_KEY
 
 ROOT = {"Authorization": f"Bearer {ROOT_KEY}"}
 QUIET = "/quiet/s"

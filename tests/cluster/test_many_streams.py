@@ -5,9 +5,9 @@ import random
 import subprocess
 import threading
 
-from nodes import GUARD_SECONDS, REACHABLE_TIMEOUT, is_ready, wait_until
-from server import BINARY
-from uplinks import ClusterTest
+from tests.cluster.nodes import GUARD_SECONDS, REACHABLE_TIMEOUT, is_ready, wait_until
+from tests.cluster.uplinks import ClusterTest
+from tests.support.server import BINARY
 
 JSON = {"Content-Type": "application/json"}
 #: Long enough for the requests of a busy machine to meet in one commit.

@@ -4,8 +4,8 @@ import concurrent.futures
 import contextlib
 import shutil
 
-from gateway import CUT, DENY
-from nodes import (
+from tests.cluster.gateway import CUT, DENY
+from tests.cluster.nodes import (
     GUARD_SECONDS,
     HEARTBEAT,
     UNAVAILABLE,
@@ -19,7 +19,7 @@ from nodes import (
     wait_for_log,
     wait_until,
 )
-from server import free_port
+from tests.support.server import free_port
 
 SERVE = ("serve", "--listen", "127.0.0.1:0", "--data-dir")
 SHORT_TIMEOUT = ("--store-timeout", "1s")

@@ -6,7 +6,7 @@
 import concurrent.futures
 import os
 
-from nodes import StoreTest, catch_up, fields, is_ready, wait_until
+from tests.cluster.nodes import StoreTest, catch_up, fields, is_ready, wait_until
 
 OPEN_FILES = 256
 DOCUMENTS = int(os.environ.get("BACKUP_DOCUMENTS", "300"))

@@ -8,9 +8,17 @@ import re
 import threading
 import time
 
-from gateway import DENY
-from nodes import SMALL_FILES, USAGE, StoreTest, catch_up, find_owner, read_all, wait_until
-from workload import AUTH, Writer, ask, now_ms
+from tests.cluster.gateway import DENY
+from tests.cluster.nodes import (
+    SMALL_FILES,
+    USAGE,
+    StoreTest,
+    catch_up,
+    find_owner,
+    read_all,
+    wait_until,
+)
+from tests.cluster.workload import AUTH, Writer, ask, now_ms
 
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
 MILLISECOND = datetime.timedelta(milliseconds=1)

@@ -5,8 +5,16 @@ import os
 import select
 import threading
 
-from nodes import GUARD_SECONDS, SMALL_FILES, is_ready, metric, readiness, wait_for_log, wait_until
-from uplinks import JSON, ClusterTest, finish, wait_for_uplinks
+from tests.cluster.nodes import (
+    GUARD_SECONDS,
+    SMALL_FILES,
+    is_ready,
+    metric,
+    readiness,
+    wait_for_log,
+    wait_until,
+)
+from tests.cluster.uplinks import JSON, ClusterTest, finish, wait_for_uplinks
 
 PREPARED = "headwater_standby_prepared"
 COLD = "headwater_standby_cold"

@@ -2,9 +2,9 @@
 
 import json
 
-from nodes import is_ready, metric, read_all, wait_for_log, wait_until
-from relay import Relay
-from uplinks import (
+from tests.cluster.nodes import is_ready, metric, read_all, wait_for_log, wait_until
+from tests.cluster.relay import RecordingRelay
+from tests.cluster.uplinks import (
     JSON,
     STREAM,
     ClusterTest,
@@ -14,7 +14,7 @@ from uplinks import (
     wait_for_uplinks,
     workers,
 )
-from workload import AUTH, ROOT_KEY
+from tests.cluster.workload import AUTH, ROOT_KEY
 
 ROOT = {"Authorization": f"Bearer {ROOT_KEY}"}
 
@@ -24,7 +24,7 @@ class Links(ClusterTest):
         return self.node("owner", *relay.flags, *flags, port=relay.target)
 
     def test_the_network_shows_no_message_or_key_and_a_recording_does_nothing(self):
-        relay = Relay(self)
+        relay = RecordingRelay(self)
         owner, standby = self.behind(relay, *AUTH), self.node("standby", *AUTH)
         wait_for_uplinks(standby)
         self.expect(201, standby, "PUT", STREAM, b"proxied;", ROOT)
@@ -39,7 +39,7 @@ class Links(ClusterTest):
         self.assertEqual(clear_text_links(owner, standby), 0)
 
     def test_a_proxy_without_upgrades_gets_clear_text_only_from_an_insecure_node(self):
-        relay = Relay(self, replace=(b"upgrade:", b"dropped:"))
+        relay = RecordingRelay(self, replace=(b"upgrade:", b"dropped:"))
         self.behind(relay)
         standby = self.node("standby", "--store-timeout", "3s")
         wait_for_log(standby, "--insecure-peers")
@@ -53,7 +53,7 @@ class Links(ClusterTest):
         wait_until("the metric", lambda: clear_text_links(insecure) == workers(insecure))
 
     def test_an_uplink_of_version_1_works_and_its_recording_ends_with_its_node(self):
-        relay = Relay(self, replace=(rb"headwater-uplink/[2-4]", b"headwater-uplink/0"))
+        relay = RecordingRelay(self, replace=(rb"headwater-uplink/[2-4]", b"headwater-uplink/0"))
         owner, standby = self.behind(relay), self.node("standby", "--insecure-peers")
         wait_for_uplinks(standby)
         self.expect(201, owner, "PUT", STREAM, b"")

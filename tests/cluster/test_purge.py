@@ -8,8 +8,8 @@ import os
 import shutil
 import time
 
-from marks import Workload, search
-from nodes import (
+from tests.cluster.marks import Workload, search
+from tests.cluster.nodes import (
     DAMAGED,
     StoreTest,
     catch_up,
@@ -23,7 +23,7 @@ from nodes import (
     wait_for_log,
     wait_until,
 )
-from server import files
+from tests.support.server import files
 
 SEED = int(os.environ.get("PURGE_SEED", "1"))
 ROUNDS, STEPS = 3, 60

@@ -8,9 +8,9 @@ import socket
 import subprocess
 import time
 
-from gateway import DENY
-from nodes import is_ready, metric, readiness, wait_for_log, wait_until
-from uplinks import STREAM, TEXT, ClusterTest, wait_for_uplinks
+from tests.cluster.gateway import DENY
+from tests.cluster.nodes import is_ready, metric, readiness, wait_for_log, wait_until
+from tests.cluster.uplinks import STREAM, TEXT, ClusterTest, wait_for_uplinks
 
 MIB = 1 << 20
 #: No disk has more than this reserve.

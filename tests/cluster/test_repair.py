@@ -3,8 +3,8 @@
 import random
 import time
 
-from gateway import CUT
-from nodes import (
+from tests.cluster.gateway import CUT
+from tests.cluster.nodes import (
     DAMAGED,
     REACHABLE_TIMEOUT,
     SMALL_FILES,
@@ -17,7 +17,7 @@ from nodes import (
     store,
     wait_until,
 )
-from server import files
+from tests.support.server import files
 
 FAST_HEARTBEAT = ("--takeover-after", "1s")
 APPEND_PAUSE_SECONDS = 0.25

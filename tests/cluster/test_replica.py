@@ -4,8 +4,8 @@ import json
 import os
 import shutil
 
-from gateway import CUT, IGNORE_CONDITION
-from nodes import ROOT, StoreTest, catch_up, metric, read_all, wait_until
+from tests.cluster.gateway import CUT, IGNORE_CONDITION
+from tests.cluster.nodes import ROOT, StoreTest, catch_up, metric, read_all, wait_until
 
 GOLDEN = ROOT / "crates/cli/tests/golden/9068ca9"
 INDEX = json.loads((GOLDEN / "index.json").read_text())

@@ -2,7 +2,7 @@
 
 import json
 
-from nodes import StoreTest, catch_up, is_ready, metric, read_all, wait_until
+from tests.cluster.nodes import StoreTest, catch_up, is_ready, metric, read_all, wait_until
 
 #: The tail cache has 2 MiB, and a batch 4 MiB. So no batch is due before 6 MiB.
 SMALL = ["--memory", "32MiB", "--replay-max", "3MiB", "--store-window", "1ms"]

@@ -15,8 +15,8 @@ import subprocess
 import threading
 import unittest.mock
 
-from gateway import CUT
-from nodes import (
+from tests.cluster.gateway import CUT
+from tests.cluster.nodes import (
     GUARD_SECONDS,
     StoreTest,
     find_owner,
@@ -28,8 +28,9 @@ from nodes import (
     readiness,
     wait_until,
 )
-from server import BINARY, Answer, free_port
-from uplinks import live_readers, wait_for_uplinks
+from tests.cluster.uplinks import live_readers, wait_for_uplinks
+from tests.support.certificates import make_certificate
+from tests.support.server import BINARY, Answer, free_port
 
 MIB = 1 << 20
 STREAM = "/demo/s"
@@ -499,7 +500,7 @@ class Restart(StandbyTest):
     def test_a_replaced_owner_becomes_a_standby_after_an_upgrade_of_its_file(self):
         program = self.folder / "headwater"
         shutil.copy(BINARY, program)
-        with unittest.mock.patch("server.BINARY", str(program)):
+        with unittest.mock.patch("tests.support.server.BINARY", str(program)):
             owner = self.node("a", *LONG_HOLD)
         program.unlink()
         early = owner.connect()
@@ -692,14 +693,10 @@ class StartAndStop(StandbyTest):
 class Tls(StandbyTest):
     def certificate(self, name, host="public.test", issuer=None):
         """The flags for a new certificate. Its file ends with that of its issuer."""
-        command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-        command += f" -subj /CN={name} -keyout {name}.key -addext subjectAltName=DNS:{host}"
-        chain = b""
+        chain, key = make_certificate(self.folder, name, host, issuer=issuer)
         if issuer:
-            command += f" -CA {issuer}.pem -CAkey {issuer}.key -addext basicConstraints=CA:FALSE"
-            chain = (self.folder / f"{issuer}.pem").read_bytes()
-        (self.folder / f"{name}.pem").write_bytes(self.run_tool(command) + chain)
-        return "--tls-cert", self.folder / f"{name}.pem", "--tls-key", self.folder / f"{name}.key"
+            chain.write_bytes(chain.read_bytes() + (self.folder / f"{issuer}.pem").read_bytes())
+        return "--tls-cert", chain, "--tls-key", key
 
     def through_standby(self, name, certificate, *flags):
         """The response of a new standby to a client with the same certificate."""

@@ -5,8 +5,8 @@ import hashlib
 import json
 import zlib
 
-from nodes import metric
-from uplinks import JSON, STREAM, ClusterTest, data, events
+from tests.cluster.nodes import metric
+from tests.cluster.uplinks import JSON, STREAM, ClusterTest, data, events
 
 SYNC_FLUSH = b"\0\0\xff\xff"
 

@@ -6,10 +6,10 @@ import signal
 import threading
 import time
 
-from nodes import GUARD_SECONDS, is_ready, metric, wait_for_log, wait_until
-from server import MemoryGroup, ready_url
-from service_manager import NotifySocket
-from uplinks import JSON, PATIENT, ClusterTest, wait_for_uplinks
+from tests.cluster.nodes import GUARD_SECONDS, is_ready, metric, wait_for_log, wait_until
+from tests.cluster.uplinks import JSON, PATIENT, ClusterTest, wait_for_uplinks
+from tests.support.server import MemoryGroup, ready_url
+from tests.support.service_manager import NotifySocket
 
 MIB = 1 << 20
 #: What `create` stores.

@@ -7,8 +7,8 @@ import re
 import threading
 import time
 
-from gateway import CUT
-from nodes import (
+from tests.cluster.gateway import CUT
+from tests.cluster.nodes import (
     DAMAGED,
     EXCEPT_DAMAGED,
     GUARD_SECONDS,

@@ -8,8 +8,8 @@ import ssl
 import subprocess
 import time
 
-from nodes import GUARD_SECONDS, metric, paused, wait_for_log, wait_until
-from uplinks import (
+from tests.cluster.nodes import GUARD_SECONDS, metric, paused, wait_for_log, wait_until
+from tests.cluster.uplinks import (
     JSON,
     STREAM,
     ClusterTest,
@@ -23,7 +23,8 @@ from uplinks import (
     watches,
     workers,
 )
-from workload import AUTH, ROOT_KEY
+from tests.cluster.workload import AUTH, ROOT_KEY
+from tests.support.certificates import make_certificate
 
 
 def bearer(token):
@@ -244,13 +245,8 @@ class Joining(AccessTest):
         self.assertEqual(metric(owner, "headwater_uplinks"), 0)
 
     def test_uplinks_use_tls_and_client_certificates(self):
-        request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-        self.openssl(f"{request} -subj /CN=ca -keyout ca.key -out ca.pem")
-        self.openssl(
-            f"{request} -subj /CN=node -keyout node.key -out node.pem -CA ca.pem -CAkey ca.key"
-            " -addext subjectAltName=DNS:public.test -addext basicConstraints=CA:FALSE"
-        )
-        authority, chain, key = (self.folder / it for it in ("ca.pem", "node.pem", "node.key"))
+        authority = make_certificate(self.folder, "ca").path
+        chain, key = make_certificate(self.folder, "node", "public.test", issuer="ca")
         chain.write_bytes(chain.read_bytes() + authority.read_bytes())
         context = ssl.create_default_context(cafile=authority)
         context.check_hostname = False

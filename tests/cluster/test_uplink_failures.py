@@ -3,10 +3,18 @@
 import json
 import threading
 
-from nodes import GUARD_SECONDS, find_owner, is_ready, metric, pause, paused, read_all, wait_until
-from rolling import RollingTest
-from server import listens
-from uplinks import (
+from tests.cluster.nodes import (
+    GUARD_SECONDS,
+    find_owner,
+    is_ready,
+    metric,
+    pause,
+    paused,
+    read_all,
+    wait_until,
+)
+from tests.cluster.rolling import RollingTest
+from tests.cluster.uplinks import (
     STREAM,
     ClusterTest,
     data,
@@ -17,6 +25,7 @@ from uplinks import (
     watches,
     workers,
 )
+from tests.support.server import listens
 
 
 class Failures(ClusterTest):

@@ -6,8 +6,8 @@ import random
 import re
 import time
 
-from nodes import metric, read_all, wait_until
-from uplinks import (
+from tests.cluster.nodes import metric, read_all, wait_until
+from tests.cluster.uplinks import (
     JSON,
     STREAM,
     ClusterTest,

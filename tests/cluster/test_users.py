@@ -1,17 +1,13 @@
 """Signed-in users who share a bucket, on the owner and through a standby."""
 
 import json
-import pathlib
 import re
-import sys
 import time
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from issuer import Issuer
-from nodes import wait_for_log, wait_until
-from uplinks import JSON, ClusterTest, proxied, served
-from workload import AUTH, ROOT_KEY
+from tests.cluster.nodes import wait_for_log, wait_until
+from tests.cluster.uplinks import JSON, ClusterTest, proxied, served
+from tests.cluster.workload import AUTH, ROOT_KEY
+from tests.support.issuer import Issuer
 
 ROOT = {"Authorization": f"Bearer {ROOT_KEY}"}
 TEMPLATE = ("--jwt-scope-claim", "none", "--jwt-scope", "demo/{sub}.*:read,create,append")

@@ -4,10 +4,17 @@ import contextlib
 import os
 import subprocess
 
-from nodes import find_owner, read_all, store, wait_for_log, wait_until
-from relay import Relay
-from rolling import RollingTest
-from uplinks import STREAM, clear_text_links, proxied, served, wait_for_uplinks, workers
+from tests.cluster.nodes import find_owner, read_all, store, wait_for_log, wait_until
+from tests.cluster.relay import RecordingRelay
+from tests.cluster.rolling import RollingTest
+from tests.cluster.uplinks import (
+    STREAM,
+    clear_text_links,
+    proxied,
+    served,
+    wait_for_uplinks,
+    workers,
+)
 
 OLD = os.path.abspath(os.environ["HEADWATER_OLD_BINARY"])
 OLD_VERSION = subprocess.check_output([OLD, "--version"], text=True).split()[1]
@@ -53,7 +60,7 @@ class Upgrade(RollingTest):
         store().send("DELETE", path)
 
     def test_a_rolling_upgrade_loses_nothing_and_ends_with_private_links(self):
-        relays = [Relay(self) for _ in range(3)]
+        relays = [RecordingRelay(self) for _ in range(3)]
         nodes = [self.behind(relay, f"node{no}", OLD) for no, relay in enumerate(relays)]
 
         def upgrades():
@@ -110,7 +117,7 @@ class Upgrade(RollingTest):
         self.assertEqual(read_all(owner, STREAM), b"first, second, third")
 
     def test_an_old_standby_has_an_uplink_whose_recording_ends_with_it(self):
-        relay = Relay(self)
+        relay = RecordingRelay(self)
         owner, standby = self.behind(relay, "owner"), self.node("standby", binary=OLD)
         wait_for_uplinks(standby)
         self.expect(201, standby, "PUT", STREAM, b"")

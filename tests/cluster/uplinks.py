@@ -5,8 +5,9 @@ import json
 import pathlib
 import time
 
-from nodes import StoreTest, metric, wait_until
-from server import Answer
+from tests.cluster.nodes import StoreTest, metric, wait_until
+from tests.support.measurements import Metrics
+from tests.support.server import Answer
 
 STREAM = "/demo/s"
 TEXT = {"Content-Type": "text/plain"}
@@ -24,8 +25,7 @@ PATIENT = {
 
 def total(node, name):
     """The sum of a metric over its labels."""
-    lines = node.ask("GET", "/-/metrics").body.decode().splitlines()
-    return sum(float(line.split()[-1]) for line in lines if line.startswith(name + "{"))
+    return Metrics(node.ask("GET", "/-/metrics").body).total(name + "{")
 
 
 def live_readers(*nodes):

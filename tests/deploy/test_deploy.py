@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import unittest
 
-from rendering import ROOT, image
+from tests.deploy.rendering import ROOT, image
 
 DOCKERFILE = ROOT / "deploy/Dockerfile"
 UNIT = ROOT / "deploy/headwater.service"

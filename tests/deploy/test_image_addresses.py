@@ -10,16 +10,12 @@ import pathlib
 import re
 import signal
 import subprocess
-import sys
 import tempfile
 import unittest
 
-from rendering import GUARD_SECONDS, ROOT, image, need
-
-sys.path.insert(0, str(ROOT / "tests/support"))
-
-import network
-from server import BINARY, end_process, ready_url
+from tests.deploy.rendering import GUARD_SECONDS, ROOT, image, need
+from tests.support import network
+from tests.support.server import BINARY, end_process, ready_url
 
 SETTINGS = pathlib.Path("/proc/sys/net/ipv6")
 

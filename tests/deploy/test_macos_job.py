@@ -3,7 +3,7 @@
 import re
 import unittest
 
-from rendering import ROOT
+from tests.deploy.rendering import ROOT
 
 #: A second loopback address, /dev/full, and /proc: directly, by `bench --pid`, or by the methods
 #: in crates/server/tests/raw/child.rs.

@@ -8,7 +8,7 @@ import shutil
 import tempfile
 import unittest
 
-from rendering import (
+from tests.deploy.rendering import (
     CHART,
     COMPOSE,
     HELM,

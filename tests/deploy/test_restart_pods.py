@@ -6,7 +6,7 @@ import subprocess
 import tempfile
 import unittest
 
-from rendering import GUARD_SECONDS, ROOT
+from tests.deploy.rendering import GUARD_SECONDS, ROOT
 
 # A pod's name is its role. A deleted pod is absent for one `get`.
 KUBECTL = """#!/bin/sh

@@ -9,16 +9,13 @@ import pathlib
 import re
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 
+from tests.support import network
+from tests.support.server import BINARY, Server, end_process, ready_url
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
-
-import network  # noqa: E402
-from server import BINARY, Server, end_process, ready_url  # noqa: E402
-
 UNIT, DROP_IN = ROOT / "deploy/headwater.service", ROOT / "deploy/headwater-tls.conf"
 SYSUSERS = ROOT / "deploy/headwater.sysusers"
 USER = 61_234

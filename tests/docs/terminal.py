@@ -9,16 +9,13 @@ import pathlib
 import re
 import signal
 import subprocess
-import sys
 import tempfile
 import unittest
 
+from tests.support import network
+from tests.support.server import end_process
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
-
-import network  # noqa: E402
-from server import end_process  # noqa: E402
-
 BINARY = pathlib.Path(os.environ.get("HEADWATER_BINARY", ROOT / "target/release/headwater"))
 PATIENCE_SECONDS = 60
 #: Node takes four times as long to start if it parses further certificates.

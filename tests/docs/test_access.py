@@ -2,7 +2,7 @@
 
 import unittest
 
-from terminal import Terminal, block, code_blocks, set_up
+from tests.docs.terminal import Terminal, block, code_blocks, set_up
 
 (LINK,) = code_blocks("docs/access.md", "python")
 (JWT,) = code_blocks("docs/users.md", "python")

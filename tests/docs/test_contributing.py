@@ -9,7 +9,7 @@ import re
 import subprocess
 import unittest
 
-from terminal import BINARY, ROOT, Terminal, block, set_up
+from tests.docs.terminal import BINARY, ROOT, Terminal, block, set_up
 
 DEBUG = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
 PROGRAMS = os.environ.get("TEST_PROGRAMS", DEBUG)

@@ -3,10 +3,8 @@
 import json
 import secrets
 
-from terminal import Terminal, blocks, set_up
-
-# isort: split
-from server import files
+from tests.docs.terminal import Terminal, blocks, set_up
+from tests.support.server import files
 
 MESSAGE = '{"text":"I live in Elm Street"}'
 

@@ -4,7 +4,7 @@ import re
 import shlex
 import unittest
 
-from terminal import ROOT, Terminal, code_blocks, set_up
+from tests.docs.terminal import ROOT, Terminal, code_blocks, set_up
 
 PAGES = [ROOT / "README.md", ROOT / "SECURITY.md", *ROOT.glob("docs/*.md"),
          *ROOT.glob("docs/guides/*.md"), *ROOT.glob("docs/reference/*.md")]

@@ -9,7 +9,7 @@ import textwrap
 import unittest
 import urllib.request
 
-from terminal import ROOT, Terminal, block, blocks, code_blocks, set_up
+from tests.docs.terminal import ROOT, Terminal, block, blocks, code_blocks, set_up
 
 PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events")]
 EXCERPTS = ("ts", "python")

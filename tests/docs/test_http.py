@@ -1,6 +1,6 @@
 """The examples of docs/http.md: what `curl`, TypeScript and Python print is what the page shows.
 
-    HEADWATER_BINARY=target/release/headwater python3 tests/docs/test_http.py
+    HEADWATER_BINARY=target/release/headwater tests/support/run tests/docs test_http.
 
 Each language has a server of its own and runs its examples in the order of the page. TypeScript is
 run as the JavaScript that it also is.
@@ -9,7 +9,7 @@ run as the JavaScript that it also is.
 import re
 import unittest
 
-from terminal import ROOT, Terminal, code_blocks, commands, set_up
+from tests.docs.terminal import ROOT, Terminal, code_blocks, commands, set_up
 
 PAGE = ROOT / "docs/http.md"
 

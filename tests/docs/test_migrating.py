@@ -1,13 +1,9 @@
 """The commands of docs/migrating.md, with the mock of Ursula as the old server."""
 
-import sys
 import unittest
 
-from terminal import ROOT, Terminal, block, set_up
-
-sys.path.insert(0, str(ROOT / "tests/import"))
-
-import ursula_mock
+from tests.docs.terminal import Terminal, block, set_up
+from tests.support import ursula_mock
 
 PAGE = "docs/migrating.md"
 OLD_SERVER = "https://old.example.com"

@@ -9,7 +9,7 @@ import shlex
 import signal
 import unittest
 
-from terminal import PATIENCE_SECONDS, Terminal, block, set_up
+from tests.docs.terminal import PATIENCE_SECONDS, Terminal, block, set_up
 
 
 def setUpModule():

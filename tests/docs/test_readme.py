@@ -10,7 +10,7 @@ import sys
 import time
 import unittest
 
-from terminal import ROOT, Terminal, block, blocks, code_blocks, set_up
+from tests.docs.terminal import ROOT, Terminal, block, blocks, code_blocks, set_up
 
 README = (ROOT / "README.md").read_text()
 GREETINGS = "curl -X PUT http://127.0.0.1:4437/demo/greetings"

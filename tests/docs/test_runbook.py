@@ -3,7 +3,7 @@
 import re
 import unittest
 
-from terminal import ROOT, Terminal
+from tests.docs.terminal import ROOT, Terminal
 
 RUNBOOK = "docs/runbook.md"
 ALERTS = "crates/cli/assets/alerts.yml"

@@ -8,16 +8,12 @@ import json
 import re
 import secrets
 import shutil
-import sys
 import threading
 import unittest
 
-from terminal import PATIENCE_SECONDS, ROOT, Terminal, code_blocks, commands, set_up
-
-sys.path.insert(0, str(ROOT / "tests/stores"))
-
-import stores
-from server import Answer, end_process, eventually
+from tests.docs.terminal import PATIENCE_SECONDS, ROOT, Terminal, code_blocks, commands, set_up
+from tests.stores import stores
+from tests.support.server import Answer, end_process, eventually
 
 GUIDE = "docs/guides/several-clusters.md"
 MOVE_GUIDE = "docs/guides/move-a-bucket.md"

@@ -8,7 +8,7 @@ import sys
 import tempfile
 import unittest
 
-from terminal import ROOT
+from tests.docs.terminal import ROOT
 
 SCRIPT = ROOT / "scripts/site"
 SITE = ROOT / "target/site"

@@ -2,13 +2,9 @@
 
 import re
 import secrets
-import sys
 
-from terminal import ROOT, Terminal, commands, set_up
-
-sys.path.insert(0, str(ROOT / "tests/stores"))
-
-import stores
+from tests.docs.terminal import ROOT, Terminal, commands, set_up
+from tests.stores import stores
 
 
 def setUpModule():

@@ -7,10 +7,8 @@ import re
 import unittest
 from contextlib import closing
 
-from terminal import PATIENCE_SECONDS, ROOT, Terminal, block, code_blocks, set_up
-
-# isort: split
-from server import eventually, listens
+from tests.docs.terminal import PATIENCE_SECONDS, ROOT, Terminal, block, code_blocks, set_up
+from tests.support.server import eventually, listens
 
 GUIDE = "docs/guides/webhooks.md"
 RECEIVER = ("127.0.0.1", 8080)

@@ -5,7 +5,7 @@ import json
 import subprocess
 from dataclasses import dataclass
 
-from machine import Machine
+from tests.engines.machine import Machine
 
 CONTROL_ADDRESS = "10.200.0.1"
 

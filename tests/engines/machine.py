@@ -9,7 +9,8 @@ import json
 import os
 import pathlib
 import subprocess
-import time
+
+from tests.support import server
 
 HERE = pathlib.Path(__file__).resolve().parent
 FOLDER = pathlib.Path(os.environ["ENGINES_FOLDER"])
@@ -22,11 +23,7 @@ IDLE = ("bash", "-c", "sleep infinity & wait")
 
 def eventually(what, find):
     """The first result of `find` that is true."""
-    deadline = time.monotonic() + GUARD_SECONDS
-    while not (found := find()):
-        assert time.monotonic() < deadline, f"never happened: {what}"
-        time.sleep(0.5)
-    return found
+    return server.eventually(what, GUARD_SECONDS, find, pause=0.5)
 
 
 class Machine:

@@ -1,14 +1,11 @@
 """The commands of the manual, as they stand there."""
 
 import pathlib
-import sys
+
+from tests.docs import terminal
+from tests.packages import production
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path[1:1] = [str(ROOT / "tests/docs"), str(ROOT / "tests/packages")]
-
-import production  # noqa: E402
-import terminal  # noqa: E402
-
 INSTALL = "docs/install.md"
 GUIDE = "docs/guides/three-nodes.md"
 SPLIT_GUIDE = "docs/guides/several-clusters.md"

@@ -1,4 +1,4 @@
-"""usage: pack_release.py BINARY FOLDER
+"""usage: python3 -m tests.engines.pack_release BINARY FOLDER
 
 Writes the last release's deploy/ to FOLDER, with its Debian package and image context in dist/.
 Its own script packs them. The other packages are left out, since a debug binary is too large.
@@ -11,10 +11,9 @@ import tempfile
 from importlib.machinery import SourceFileLoader
 from types import ModuleType
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/released"))
+from tests.released.releases import RELEASES
 
-from releases import RELEASES  # noqa: E402
+ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 
 def pack(checkout, program):

@@ -1,18 +1,14 @@
 """The Helm chart in Kubernetes, at the security level `restricted`, used as the guide says."""
 
 import json
-import sys
 import time
 import unittest
 import uuid
 
-import manual
-from kubernetes import CONTROL_ADDRESS, Kubernetes
-from machine import CURL, ROOT_KEY, eventually
-
-sys.path.append(str(manual.ROOT / "tests/deploy"))
-
-import test_manifests
+from tests.deploy import test_manifests
+from tests.engines import manual
+from tests.engines.kubernetes import CONTROL_ADDRESS, Kubernetes
+from tests.engines.machine import CURL, ROOT_KEY, eventually
 
 FORGED_ADDRESS = "203.0.113.9"
 

@@ -2,8 +2,8 @@
 
 import unittest
 
-import manual
-from machine import CURL, ROOT_KEY, Machine
+from tests.engines import manual
+from tests.engines.machine import CURL, ROOT_KEY, Machine
 
 URL = "http://127.0.0.1:4437"
 STORE_ADDRESS = "10.201.0.1"

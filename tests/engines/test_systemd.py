@@ -2,8 +2,8 @@
 
 import unittest
 
-import manual
-from machine import ROOT_KEY, Machine, eventually
+from tests.engines import manual
+from tests.engines.machine import ROOT_KEY, Machine, eventually
 
 URL = "http://127.0.0.1:4437"
 CONFIG = "/etc/headwater/config.toml"

@@ -10,20 +10,18 @@ import re
 import shlex
 import ssl
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 import unittest
 import urllib.parse
 
+from tests.identity.providers import PROVIDERS
+from tests.support.certificates import make_certificate
+from tests.support.issuer import Issuer, base64url
+from tests.support.server import BINARY, Server, eventually, missing, temporary_folder
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
-
-from issuer import Issuer, base64url, openssl  # noqa: E402
-from providers import PROVIDERS  # noqa: E402
-from server import BINARY, Server, eventually, missing, temporary_folder  # noqa: E402
-
 GUARD_SECONDS = 60
 #: What a user might ask a provider for.
 WIDE_SCOPES = "openid demo:read demo:append demo:delete *:admin"
@@ -68,14 +66,10 @@ class KeyHost(http.server.ThreadingHTTPServer):
     def __init__(self, folder, shows_ca=False):
         super().__init__(("127.0.0.1", 0), self.Handler)
         self.sets, self.ca = {}, f"{folder}/ca.pem"
-        ca_key, leaf, key = (f"{folder}/{name}" for name in ("ca.key", "leaf.pem", "leaf.key"))
-        new = shlex.split("req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:prime256v1")
-        openssl(*new, "-subj", "/CN=CA", "-keyout", ca_key, "-out", self.ca)
-        new += ["-CA", self.ca, "-CAkey", ca_key, "-addext", "basicConstraints=CA:FALSE"]
-        new += ["-addext", "subjectAltName=IP:127.0.0.1"]
-        openssl(*new, "-subj", "/CN=keys", "-keyout", key, "-out", leaf)
+        authority = make_certificate(pathlib.Path(folder), "ca")
+        leaf = make_certificate(pathlib.Path(folder), "keys", "127.0.0.1", issuer="ca")
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        tls.load_cert_chain(*((self.ca, ca_key) if shows_ca else (leaf, key)))
+        tls.load_cert_chain(*(authority if shows_ca else leaf))
         self.socket = tls.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 

@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/env -S PYTHONPATH=. python3
 """Imports from real Ursula servers that flush to MinIO, and compares the mock with them.
 
 The first run builds both versions into URSULA_ROOT, by default `.cache/ursula`. The servers run in
@@ -11,7 +11,6 @@ import os
 import pathlib
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 from collections.abc import Iterator
@@ -19,17 +18,14 @@ from dataclasses import dataclass
 from typing import Any
 
 import test_ursula
-import ursula_mock
 from test_ursula import ask, succeed
-from ursula_mock import NEW, OLD
+
+from tests.stores import stores
+from tests.support import network, ursula_mock
+from tests.support.server import READY_SECONDS, eventually, free_port, listens
+from tests.support.ursula_mock import NEW, OLD
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "tests/support"), str(ROOT / "tests/stores")]
-
-import network  # noqa: E402
-import stores  # noqa: E402
-from server import READY_SECONDS, eventually, free_port, listens  # noqa: E402
-
 INSTALLED = pathlib.Path(os.environ.get("URSULA_ROOT", ROOT / ".cache/ursula"))
 #: A flush moves at most 8 MiB.
 FLUSHES_MAX = 20

@@ -3,18 +3,13 @@
 import http.client
 import itertools
 import json
-import pathlib
 import subprocess
-import sys
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-import ursula_mock
-from ursula_mock import BYTES, JSON, NEW, OLD, offset
-
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from server import ANSWER_SECONDS, BINARY, Answer, Server
+from tests.support import ursula_mock
+from tests.support.server import ANSWER_SECONDS, BINARY, Answer, Server
+from tests.support.ursula_mock import BYTES, JSON, NEW, OLD, offset
 
 TEXT = "text/plain"
 FRAMES = "application/vnd.headwater.frames"

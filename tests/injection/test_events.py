@@ -10,16 +10,14 @@ import pathlib
 import re
 import socket
 import subprocess
-import sys
 import tempfile
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
 from httpx_sse._decoders import SSEDecoder, SSELineDecoder
-from server import Server
 
+from tests.support.server import Server
+
+HERE = pathlib.Path(__file__).resolve().parent
 CASES = json.loads((HERE / "cases.json").read_text())
 CASES_MIN = 60
 

@@ -4,16 +4,11 @@ import email
 import email.message
 import email.policy
 import os
-import pathlib
 import random
-import sys
 import tempfile
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-from server import Server
+from tests.support.server import Server
 
 BODIES = int(os.environ.get("MULTIPART_BODIES", "1000"))
 SEED = int(os.environ.get("MULTIPART_SEED", "1"))

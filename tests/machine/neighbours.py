@@ -1,17 +1,14 @@
 """The processor time of a request does not grow with the buckets, keys and readers of others."""
 
 import json
-import pathlib
 import socket
 import statistics
-import sys
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from server import Server
+from tests.support.measurements import processor_ns
+from tests.support.server import Server
 
 ROOT_KEY = "r" * 32
 HEADERS = {"Authorization": f"Bearer {ROOT_KEY}", "Content-Type": "application/json"}
@@ -46,16 +43,12 @@ class Node(Server):
         assert reader.recv(4096).startswith(b"HTTP/1.1 200")
         return reader
 
-    def processor_ns(self):
-        threads = pathlib.Path(f"/proc/{self.pid}/task").glob("*/schedstat")
-        return sum(int(thread.read_text().split()[0]) for thread in threads)
-
     def cost(self, method, path):
-        before = self.processor_ns()
+        before = processor_ns(self.pid)
         self.call(method, path)
         # Readers that the request has woken run after its response.
         time.sleep(0.02)
-        return self.processor_ns() - before
+        return processor_ns(self.pid) - before
 
 
 class Neighbours(unittest.TestCase):

@@ -1,13 +1,9 @@
 """The tail cache grows only into spare memory, and returns it."""
 
 import json
-import pathlib
-import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from server import MemoryGroup, Server, eventually
+from tests.support.server import MemoryGroup, Server, eventually
 
 MIB = 1 << 20
 GUARD_SECONDS = 120

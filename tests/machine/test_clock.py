@@ -6,17 +6,12 @@ the wall clock jumps: that of durations is monotonic by what the kernel promises
 
 import json
 import os
-import pathlib
 import subprocess
-import sys
 import time
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-import faketime
-from server import Server, missing, temporary_folder
+from tests.support import faketime
+from tests.support.server import Server, missing, temporary_folder
 
 JUMPS = [
     "+0", "+1h", "-1h", "+1d", "-1d", "+0",

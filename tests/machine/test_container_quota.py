@@ -1,13 +1,10 @@
 """The limit of a container refuses no streams for which the server has the memory."""
 
 import json
-import pathlib
-import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from server import MemoryGroup, Server, eventually
+from tests.support.measurements import Metrics
+from tests.support.server import MemoryGroup, Server, eventually
 
 MIB = 1 << 20
 GUARD_SECONDS = 120
@@ -22,8 +19,7 @@ def create(server, batch, members, count=50):
 
 
 def metric(server, name):
-    metrics = server.ask("GET", "/-/metrics").body.decode()
-    return int(metrics.split(f"\nheadwater_{name} ")[1].split()[0])
+    return int(Metrics(server.ask("GET", "/-/metrics").body)[f"headwater_{name}"])
 
 
 def share(server):

@@ -8,14 +8,10 @@ import os
 import pathlib
 import shutil
 import subprocess
-import sys
 import tempfile
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-from server import BINARY, Server, eventually
+from tests.support.server import BINARY, Server, eventually
 
 MIB = 1 << 20
 DISK = 16 * MIB

@@ -6,14 +6,11 @@ A line of the log is never worth a request: all of them are answered, and the en
 import os
 import pathlib
 import subprocess
-import sys
 import tempfile
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-from server import Server, eventually
+from tests.support.measurements import Metrics
+from tests.support.server import Server, eventually
 
 #: More lines than a pipe takes (64 KiB).
 APPENDS = 1000
@@ -59,10 +56,7 @@ class Log(unittest.TestCase):
         self.assertEqual(server.ask("GET", "/-/healthz").status, 200)
 
     def dropped(self, server):
-        for line in server.ask("GET", "/-/metrics").body.decode().splitlines():
-            if line.startswith(DROPPED + " "):
-                return int(line.split()[1])
-        self.fail(f"no {DROPPED}")
+        return int(Metrics(server.ask("GET", "/-/metrics").body)[DROPPED])
 
     def test_a_reader_that_is_gone(self):
         for number, flags in enumerate([[], ["--access-log"]]):

@@ -2,18 +2,13 @@
 
 import http.client
 import json
-import pathlib
 import resource
 import selectors
 import socket
-import sys
 import tempfile
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-from server import MemoryGroup, Server, eventually
+from tests.support.server import MemoryGroup, Server, eventually
 
 MIB = 1 << 20
 LIMIT = 192 * MIB

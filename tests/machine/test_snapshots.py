@@ -1,13 +1,9 @@
 """Snapshots on a disk that has room for their bodies and none to make them visible."""
 
-import pathlib
-import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent))
-
-import test_disk
-from test_disk import MIB, SOON_SECONDS, Server, eventually
+from tests.machine import test_disk
+from tests.machine.test_disk import MIB, SOON_SECONDS, Server, eventually
 
 SNAPSHOTS = 6
 BODY_BYTES = 20_000

@@ -1,17 +1,21 @@
 """The start under systemd, and in a container with another user id."""
 
 import os
-import pathlib
 import shutil
 import subprocess
 import sys
 import unittest
 import uuid
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from server import BINARY, END_SECONDS, Server, end_process, ready_url, temporary_folder
-from service_manager import NotifySocket
+from tests.support.server import (
+    BINARY,
+    END_SECONDS,
+    Server,
+    end_process,
+    ready_url,
+    temporary_folder,
+)
+from tests.support.service_manager import NotifySocket
 
 USER = 12345
 SERVE = ("serve", "--listen", "127.0.0.1:0")

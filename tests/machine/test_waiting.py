@@ -1,13 +1,9 @@
 """More clients than `--max-connections` and the queue behind it take."""
 
-import pathlib
 import selectors
-import sys
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from server import Server, eventually
+from tests.support.server import Server, eventually
 
 GUARD_SECONDS = 120
 #: The queue is shorter than this.

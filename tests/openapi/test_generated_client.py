@@ -13,10 +13,7 @@ import sys
 import tempfile
 import unittest
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
-
-from server import Server  # noqa: E402
+from tests.support.server import Server
 
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
 TOOLS = pathlib.Path(sys.executable).parent

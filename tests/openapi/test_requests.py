@@ -5,16 +5,11 @@ null, to a wrong type or beyond its bounds, or adds an unknown one.
 """
 
 import json
-import pathlib
-import sys
 import unittest
 
 import jsonschema_rs
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
-
-from server import Server  # noqa: E402
+from tests.support.server import Server
 
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
 SUBSCRIPTION = "/-/subscriptions/{bucket}/{id}"

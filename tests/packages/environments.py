@@ -8,15 +8,12 @@ import re
 import shutil
 import signal
 import subprocess
-import sys
 import tempfile
 import time
 
+from tests.docs import terminal
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/docs"))
-
-import terminal  # noqa: E402
-
 PAGE = "docs/install.md"
 #: What the pages expect beyond a minimal Debian.
 DEBIAN_PACKAGES = ("systemd", "openssl")

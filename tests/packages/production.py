@@ -5,14 +5,10 @@ Only what a reader has to fill in is replaced: the key, addresses, credentials a
 
 import re
 import shlex
-import sys
 import textwrap
 
-from environments import ROOT
-
-sys.path.insert(0, str(ROOT / "tests/stores"))
-
-import stores
+from tests.packages.environments import ROOT
+from tests.stores import stores
 
 #: A block of commands, or a command in a sentence.
 COMMANDS = re.compile(r"^ *```sh\n(.*?)^ *```$|`((?:headwater|systemctl) [^`]+)`", re.M | re.S)

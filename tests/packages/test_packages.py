@@ -19,8 +19,8 @@ import sys
 import tempfile
 import unittest
 
-import production
-from environments import PAGE, ROOT, Debian, Empty, Home, debian_archive, terminal
+from tests.packages import production
+from tests.packages.environments import PAGE, ROOT, Debian, Empty, Home, debian_archive, terminal
 
 PACKAGE = ROOT / "scripts/package"
 

@@ -14,19 +14,16 @@ import pathlib
 import socket
 import ssl
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 import unittest
 
+from tests.support import network
+from tests.support.proxy import HOST, UPSTREAM, Proxy, install_certificate
+from tests.support.server import Answer, Server, eventually, missing
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
-
-import network
-from proxy import HOST, UPSTREAM, Proxy, make_certificate
-from server import Answer, Server, eventually, missing
-
 TAILS = 50
 WRITERS = 4
 APPENDS = 500
@@ -143,7 +140,7 @@ class Behind:
         cls.addClassCleanup(folder.cleanup)
         cls.folder = pathlib.Path(folder.name)
         cls.folder.chmod(0o755)
-        make_certificate(cls.folder)
+        install_certificate(cls.folder)
         cls.proxy = Proxy(cls.name, cls.folder)
         cls.addClassCleanup(cls.proxy.stop)
 

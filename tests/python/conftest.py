@@ -1,7 +1,6 @@
 """Where the server is: HEADWATER_URL names a running one, HEADWATER_BINARY one to start here."""
 
 import os
-import pathlib
 import sys
 import tempfile
 import uuid
@@ -9,9 +8,7 @@ import uuid
 import httpx
 import pytest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from server import Server
+from tests.support.server import Server
 
 BUCKET = "python-client"
 

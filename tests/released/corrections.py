@@ -3,7 +3,7 @@
 import dataclasses
 import re
 
-from releases import RELEASES
+from tests.released.releases import RELEASES
 
 
 @dataclasses.dataclass(frozen=True)

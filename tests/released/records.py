@@ -5,9 +5,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from generic_clients import CLIENTS
-from results import Result
-from session import Record
+from tests.released.generic_clients import CLIENTS
+from tests.released.results import Result
+from tests.released.session import Record
 
 #: Their values are lists, to which a later version may add.
 LISTS = ("access-control-", "allow", "vary", "members", "metric ", "stream-extensions")

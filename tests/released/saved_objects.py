@@ -1,10 +1,8 @@
 """Copies the objects below a URL of the tests' store to a folder, and back."""
 
-import sys
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "cluster"))
-from nodes import store
+from tests.cluster.nodes import store
 
 
 def download(url: str, folder: Path) -> None:

@@ -24,7 +24,7 @@ import string
 from collections.abc import Iterator
 from pathlib import Path
 
-from releases import RELEASES
+from tests.released.releases import RELEASES
 
 SCRIPTS = sorted((Path(__file__).parent / "scripts").glob("*.txt"))
 

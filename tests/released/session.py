@@ -10,21 +10,17 @@ import shutil
 import signal
 import string
 import subprocess
-import sys
 import tarfile
 import tempfile
 import threading
 import uuid
 from pathlib import Path
 
-import results
-import saved_objects
-from generic_clients import CLIENTS, METHOD, Client, Request
-from results import Result
-
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
-from issuer import Issuer
-from server import ANSWER_SECONDS, Answer, Server
+from tests.released import results, saved_objects
+from tests.released.generic_clients import CLIENTS, METHOD, Client, Request
+from tests.released.results import Result
+from tests.support.issuer import Issuer
+from tests.support.server import ANSWER_SECONDS, Answer, Server
 
 GOLDEN = Path(__file__).resolve().parents[2] / "crates/cli/tests/golden"
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"

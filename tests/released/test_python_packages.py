@@ -2,16 +2,14 @@
 
 import os
 import subprocess
-import sys
 import tempfile
 import unittest
 from pathlib import Path
 
-from releases import RELEASES
+from tests.released.releases import RELEASES
+from tests.support.server import Server
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path.insert(0, str(ROOT / "tests/support"))
-from server import Server  # noqa: E402
 
 
 def run_program(mode: str, package: Path, url: str) -> None:

@@ -7,12 +7,12 @@ import subprocess
 import unittest
 from pathlib import Path
 
-import records
-from corrections import CORRECTIONS
-from generic_clients import METHOD, Request
-from releases import RELEASES
-from script import SCRIPTS, steps_of
-from session import UPGRADE, Record, compared, record_after_upgrade, record_of
+from tests.released import records
+from tests.released.corrections import CORRECTIONS
+from tests.released.generic_clients import METHOD, Request
+from tests.released.releases import RELEASES
+from tests.released.script import SCRIPTS, steps_of
+from tests.released.session import UPGRADE, Record, compared, record_after_upgrade, record_of
 
 BINARY = os.environ.get("HEADWATER_BINARY", "target/release/headwater")
 ROOT = Path(__file__).resolve().parents[2]

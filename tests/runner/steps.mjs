@@ -212,8 +212,8 @@ const GROUPS = {
     bench: {
       purpose: "the benchmark harness works; measures nothing",
       seconds: 1,
-      run: "unittest bench/tests -t bench",
-      paths: [/^bench\/(?!README)/],
+      run: "unittest tests/bench",
+      paths: [/^bench\/(?!README)/, "tests/bench/"],
     },
   },
 
@@ -629,7 +629,7 @@ const GROUPS = {
       seconds: 8,
       run: ["node --test tests/import/reference.test.mjs", "unittest tests/import"],
       needs: ["debug", "reference_server"],
-      paths: ["tests/import/"],
+      paths: ["tests/import/", "tests/support/ursula_mock.py"],
     },
     injection: {
       purpose: "stored content forges no events or parts",
@@ -688,7 +688,7 @@ const GROUPS = {
       ],
       needs: ["debug", "suite", "minio", "python_libraries"],
       paths: [
-        "tests/import/ursula_mock.py",
+        "tests/support/ursula_mock.py",
         /^tests\/docs\/(?!test_contributing|test_guides|test_site|search)/,
         /^(README|SECURITY|docs\/.*)\.md$/,
         "deploy/clusters/",
@@ -933,7 +933,7 @@ const GROUPS = {
       run: "tests/import/real_ursula.py",
       needs: ["debug", "minio"],
       programs: [MINIO],
-      paths: [/^tests\/import\/.*ursula/],
+      paths: [/^tests\/(import|support)\/.*ursula/],
     },
   },
 }

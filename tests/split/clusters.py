@@ -1,13 +1,9 @@
 """The two clusters of a split, on the store of `tests/stores/run`."""
 
 import json
-import pathlib
 import secrets
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
-
-from nodes import StoreTest, store, wait_until
+from tests.cluster.nodes import StoreTest, store, wait_until
 
 ROOT_KEY = secrets.token_hex(32)
 FAST = {

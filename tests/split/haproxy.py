@@ -4,9 +4,9 @@ import re
 import socket
 import subprocess
 
-from clusters import SplitTest
-from nodes import ROOT, wait_until
-from server import end_process, free_port, listens
+from tests.cluster.nodes import ROOT, wait_until
+from tests.split.clusters import SplitTest
+from tests.support.server import end_process, free_port, listens
 
 
 class HaproxyTest(SplitTest):

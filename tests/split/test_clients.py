@@ -3,8 +3,8 @@
 import subprocess
 import threading
 
-from haproxy import HaproxyTest
-from nodes import GUARD_SECONDS, ROOT
+from tests.cluster.nodes import GUARD_SECONDS, ROOT
+from tests.split.haproxy import HaproxyTest
 
 #: The first is routed before the split, the second only after it, and the third stays.
 BUCKETS = ["early", "late", "stay"]

@@ -2,9 +2,9 @@
 
 import random
 
-from clusters import ROOT_KEY, SplitTest
-from gateway import DENY
-from nodes import read_all, store, wait_for_log, wait_until
+from tests.cluster.gateway import DENY
+from tests.cluster.nodes import read_all, store, wait_for_log, wait_until
+from tests.split.clusters import ROOT_KEY, SplitTest
 
 SNAPSHOT = f"/acme/orders/snapshot/{0:020}"
 LONG_BODY = random.Random(0).randbytes(3 << 20).hex().encode()

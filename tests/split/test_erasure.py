@@ -2,10 +2,10 @@
 
 import itertools
 
-from clusters import SplitTest
-from marks import search
-from nodes import store
-from server import files
+from tests.cluster.marks import search
+from tests.cluster.nodes import store
+from tests.split.clusters import SplitTest
+from tests.support.server import files
 
 KINDS = ["name", "message", "attribute", "snapshot", "producer", "subscription", "scope"]
 

@@ -5,15 +5,15 @@ import http.client
 import json
 import random
 import ssl
-import subprocess
 import threading
 import time
 
-from clusters import FAST, ROOT_KEY, SplitTest, ask, headers_with, wait_until_it_serves
-from gateway import DENY
-from nodes import GUARD_SECONDS, is_ready, metric, pause, wait_until
-from relay import Relay
-from uplinks import events, finish, live_readers, served, total, wait_for_uplinks
+from tests.cluster.gateway import DENY
+from tests.cluster.nodes import GUARD_SECONDS, is_ready, metric, pause, wait_until
+from tests.cluster.relay import RecordingRelay
+from tests.cluster.uplinks import events, finish, live_readers, served, total, wait_for_uplinks
+from tests.split.clusters import FAST, ROOT_KEY, SplitTest, ask, headers_with, wait_until_it_serves
+from tests.support.certificates import make_certificate
 
 #: No owner is replaced unless it stops.
 FLAGS = ("--forward-moved", "--public-metrics", "--takeover-after=1h", "--long-poll-timeout=5m")
@@ -207,7 +207,7 @@ class DuringASplit(ForwardingTest):
 
 class AfterASplit(ForwardingTest):
     def relayed_node(self, name):
-        relay = Relay(self)
+        relay = RecordingRelay(self)
         self.relays.append(relay)
         return self.new_node(name, *FLAGS, *relay.flags, port=relay.target)
 
@@ -342,7 +342,7 @@ class Failures(ForwardingTest):
     def test_the_other_cluster_cannot_hurt_the_buckets_that_stay(self):
         self.owner = self.old_node("a1", "--public-metrics", "--takeover-after=1h")
         self.create(self.owner, "/acme", "/globex", "/acme/news", "/globex/news")
-        self.relay = Relay(self)
+        self.relay = RecordingRelay(self)
         self.new = self.new_node("b1", *FLAGS, *self.relay.flags, port=self.relay.target)
         self.split(self.owner, "--bucket=acme")
 
@@ -401,19 +401,9 @@ class Failures(ForwardingTest):
 
 
 class ClientCertificates(ForwardingTest):
-    def make_certificates(self):
-        request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
-        for options in [
-            "-subj /CN=ca -keyout ca.key -out ca.pem",
-            "-subj /CN=node -keyout node.key -out node.pem -CA ca.pem -CAkey ca.key"
-            " -addext subjectAltName=DNS:public.test -addext basicConstraints=CA:FALSE",
-        ]:
-            command = f"{request} {options}".split()
-            subprocess.run(command, cwd=self.folder, check=True, capture_output=True)
-        return [self.folder / name for name in ("ca.pem", "node.pem", "node.key")]
-
     def test_nodes_show_each_other_their_certificates(self):
-        authority, chain, key = self.make_certificates()
+        authority = make_certificate(self.folder, "ca").path
+        chain, key = make_certificate(self.folder, "node", "public.test", issuer="ca")
         context = ssl.create_default_context(cafile=authority)
         context.check_hostname = False
         context.load_cert_chain(chain, key)

@@ -3,9 +3,9 @@
 import threading
 import time
 
-from clusters import CONFLICT, DATA, SplitTest
-from gateway import DENY
-from nodes import GUARD_SECONDS, UNAVAILABLE, store, wait_until
+from tests.cluster.gateway import DENY
+from tests.cluster.nodes import GUARD_SECONDS, UNAVAILABLE, store, wait_until
+from tests.split.clusters import CONFLICT, DATA, SplitTest
 
 
 class Interruptions(SplitTest):

@@ -5,10 +5,10 @@ import os
 import subprocess
 import urllib.request
 
-from clusters import CONFLICT, ROOT_KEY, ask
-from haproxy import HaproxyTest
-from nodes import GUARD_SECONDS, ROOT
-from server import BINARY
+from tests.cluster.nodes import GUARD_SECONDS, ROOT
+from tests.split.clusters import CONFLICT, ROOT_KEY, ask
+from tests.split.haproxy import HaproxyTest
+from tests.support.server import BINARY
 
 PROGRAMS = os.environ.get("TEST_PROGRAMS", ROOT / "target/debug")
 DRIVERS = [

@@ -3,8 +3,8 @@
 import datetime
 import json
 
-from clusters import FAST, HISTORY, SplitTest, wait_until_it_serves
-from nodes import USAGE, store, wait_until
+from tests.cluster.nodes import USAGE, store, wait_until
+from tests.split.clusters import FAST, HISTORY, SplitTest, wait_until_it_serves
 
 
 class Restores(SplitTest):

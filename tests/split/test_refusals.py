@@ -1,7 +1,7 @@
 """An operator's mistake in a split, or after one, is refused before anything changes."""
 
-from clusters import CONFLICT, HISTORY, SplitTest
-from nodes import USAGE
+from tests.cluster.nodes import USAGE
+from tests.split.clusters import CONFLICT, HISTORY, SplitTest
 
 
 class Refusals(SplitTest):

@@ -1,7 +1,7 @@
 """New nodes whose settings differ from those of the old ones."""
 
-from clusters import CONFLICT, FAST, SplitTest, wait_until_it_serves
-from nodes import wait_for_log, wait_until
+from tests.cluster.nodes import wait_for_log, wait_until
+from tests.split.clusters import CONFLICT, FAST, SplitTest, wait_until_it_serves
 
 
 class Settings(SplitTest):

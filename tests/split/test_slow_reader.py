@@ -4,8 +4,8 @@ import http.client
 import json
 import socket
 
-from clusters import ROOT_KEY, SplitTest
-from nodes import GUARD_SECONDS
+from tests.cluster.nodes import GUARD_SECONDS
+from tests.split.clusters import ROOT_KEY, SplitTest
 
 #: Together more than the buffers of a connection take.
 APPENDS = 12

@@ -6,9 +6,9 @@ import socket
 import threading
 import time
 
-from clusters import SplitTest
-from nodes import GUARD_SECONDS, wait_until
-from uplinks import finish, total
+from tests.cluster.nodes import GUARD_SECONDS, wait_until
+from tests.cluster.uplinks import finish, total
+from tests.split.clusters import SplitTest
 
 TIMEOUT_SECONDS = 4
 FLAGS = ("--forward-moved", "--public-metrics", "--takeover-after=1h")

@@ -3,8 +3,8 @@
 import json
 import shutil
 
-from clusters import HISTORY, SplitTest, ask, wait_until, wait_until_it_serves
-from nodes import wait_for_log
+from tests.cluster.nodes import wait_for_log
+from tests.split.clusters import HISTORY, SplitTest, ask, wait_until, wait_until_it_serves
 
 SUBSCRIPTION = "/-/subscriptions/acme/billing"
 READS = [

@@ -17,20 +17,17 @@ import pathlib
 import signal
 import ssl
 import subprocess
-import sys
 import threading
 import time
 import unittest
 import urllib.request
 
+from tests.support import network
+from tests.support.proxy import UPSTREAM, Proxy, install_certificate, is_installed
+from tests.support.server import Server, eventually, temporary_folder
+
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
-sys.path.insert(0, str(ROOT / "tests/support"))
-
-import network  # noqa: E402
-from proxy import UPSTREAM, Proxy, is_installed, make_certificate  # noqa: E402
-from server import Server, eventually, temporary_folder  # noqa: E402
-
 PROXY_PORTS = {"nginx": 8441, "caddy": 8442, "traefik": 8443, "haproxy": 8444}
 STREAM = "/demo/history"
 JSON = {"Content-Type": "application/json"}
@@ -122,7 +119,7 @@ class StockClients(unittest.TestCase):
         self.edits = [{"patches": edit["patches"]} for edit in self.history["txns"]]
         self.written = 0
         self.readers = []
-        make_certificate(self.folder, "localhost")
+        install_certificate(self.folder, "localhost")
         # The end of a response would release the events that a client or a proxy holds back.
         flags = ["--sse-max-duration", "1h", "--shutdown-delay", "1ms"]
         self.server = Server(str(self.folder / "data"), *flags, port=UPSTREAM)

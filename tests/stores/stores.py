@@ -4,19 +4,15 @@ with stores.moto() as store:
     subprocess.run([program, store.url], env=store.environ())
 """
 
-import atexit
 import base64
 import hmac
 import json
 import os
 import re
 import shutil
-import socket
 import subprocess
-import sys
 import tempfile
 import threading
-import time
 import uuid
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
@@ -25,7 +21,8 @@ from email.utils import formatdate
 from http.client import HTTPConnection
 from pathlib import Path
 
-import google_xml
+from tests.stores import google_xml
+from tests.support.server import eventually, free_port, listens
 
 HERE = Path(__file__).resolve().parent
 VENV = HERE.parents[1] / ".venv"
@@ -81,7 +78,7 @@ def moto() -> Iterator[Store]:
     """An S3 emulator. It does not check signatures."""
     _require(VENV / "bin/moto_server")
     with _processes() as processes:
-        port = _free_port()
+        port = free_port()
         processes.start(VENV / "bin/python", HERE / "serve_moto.py", str(port))
         processes.wait_for(port)
         yield _create_bucket(port)
@@ -94,7 +91,7 @@ def azurite() -> Iterator[Store]:
     _require("node", program)
     key = base64.b64encode(SECRET.encode()).decode()
     with _processes(AZURITE_ACCOUNTS=f"{ACCOUNT}:{key}") as processes:
-        port = _free_port()
+        port = free_port()
         flags = ["--disableTelemetry", "--inMemoryPersistence", "--silent", "--skipApiVersionCheck"]
         processes.start(program, "--blobHost", HOST, "--blobPort", str(port), *flags)
         processes.wait_for(port)
@@ -125,7 +122,7 @@ def ceph() -> Iterator[Store]:
     _require("ceph", "ceph-mon", "ceph-osd", "monmaptool", "radosgw", "radosgw-admin")
     with _processes(CEPH_CONF="ceph.conf") as processes:
         folder, fsid, osd = processes.folder, str(uuid.uuid4()), str(uuid.uuid4())
-        monitor = f"[v2:{HOST}:{_free_port()}]"
+        monitor = f"[v2:{HOST}:{free_port()}]"
         template = (HERE / "ceph.conf").read_text()
         (folder / "ceph.conf").write_text(template.format(folder=folder, fsid=fsid, mon=monitor))
         (folder / "osd").mkdir()
@@ -137,7 +134,7 @@ def ceph() -> Iterator[Store]:
         processes.start("ceph-osd", "-i", "0", "-d")
         user = [f"--{flag}={ACCOUNT}" for flag in ("uid", "display-name", "access-key")]
         processes.run("radosgw-admin", "user", "create", *user, f"--secret-key={SECRET}")
-        port = _free_port()
+        port = free_port()
         frontend = f"beast endpoint={HOST}:{port} tcp_nodelay=1"
         processes.start("radosgw", "-d", "--rgw-frontends", frontend)
         processes.wait_for(port)
@@ -152,7 +149,7 @@ def minio() -> Iterator[Store]:
     switches = {f"MINIO_{name}": "off" for name in ("BROWSER", "CALLHOME_ENABLE", "UPDATE")}
     account = {"MINIO_ROOT_USER": ACCOUNT, "MINIO_ROOT_PASSWORD": SECRET}
     with _processes(_memory_folder(), **account, **switches) as processes:
-        port = _free_port()
+        port = free_port()
         flags = ["--quiet", "--address", f"{HOST}:{port}", "--certs-dir", "certs"]
         processes.start(program, "server", *flags, "data")
         processes.wait_for(port)
@@ -175,7 +172,7 @@ def seaweedfs() -> Iterator[Store]:
         (processes.folder / "s3.json").write_text(json.dumps({"identities": identities}))
         servers = ("master", "volume", "filer", "s3")
         names = [f"{server}.{port}" for server in servers for port in ("port", "port.grpc")]
-        ports = {name: _free_port() for name in names}
+        ports = {name: free_port() for name in names}
         for server in servers:
             # No flag moves these sockets.
             left = Path(f"/tmp/seaweedfs-{server}-grpc-{ports[f'{server}.port.grpc']}.sock")
@@ -232,15 +229,18 @@ class _Processes:
         self.wait_until(lambda: self.started[-1].poll() == 0)
 
     def wait_for(self, port: int) -> None:
-        self.wait_until(lambda: _is_listening(port))
+        self.wait_until(lambda: listens(port))
 
     def wait_until(self, is_done: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + START_SECONDS_MAX
-        while not is_done():
-            if time.monotonic() > deadline or any(process.poll() for process in self.started):
-                log = self.log.read_text(errors="replace")
-                raise RuntimeError(f"the store did not start:\n{log[-4000:]}")
-            time.sleep(0.05)
+        def check() -> bool:
+            assert not any(process.poll() for process in self.started), "a process has failed"
+            return is_done()
+
+        try:
+            eventually("the start", START_SECONDS_MAX, check)
+        except AssertionError as error:
+            log = self.log.read_text(errors="replace")
+            raise RuntimeError(f"the store did not start:\n{log[-4000:]}") from error
 
 
 @contextmanager
@@ -273,24 +273,6 @@ def _require(*programs: str | Path) -> None:
     for program in programs:
         if not shutil.which(program):
             raise NotInstalled(f"{program} is missing: run scripts/setup-tests.sh")
-
-
-def _free_port() -> int:
-    """A port for a listener with SO_REUSEADDR. Linux assigns it to no other socket meanwhile."""
-    reservation = socket.socket()
-    atexit.register(reservation.close)
-    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    reservation.bind((HOST, 0))
-    port: int = reservation.getsockname()[1]
-    if sys.platform != "linux":
-        # Other systems would refuse the store too.
-        reservation.close()
-    return port
-
-
-def _is_listening(port: int) -> bool:
-    with socket.socket() as client:
-        return client.connect_ex((HOST, port)) == 0
 
 
 def _create_bucket(port: int, creator: str = ACCOUNT) -> Store:

@@ -1,13 +1,9 @@
 """A replica on a real store: `tests/stores/run minio python3 -m unittest discover tests/stores`"""
 
-import pathlib
 import random
 import shutil
-import sys
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
-
-from nodes import StoreTest, metric, read_all, wait_until
+from tests.cluster.nodes import StoreTest, metric, read_all, wait_until
 
 BINARY_TYPE = {"Content-Type": "application/octet-stream"}
 # SeaweedFS derives an object's Content-Type from its content.

@@ -3,16 +3,20 @@
 import base64
 import json
 import pathlib
-import subprocess
 import time
 
+from tests.support.certificates import openssl
 
-def base64url(data):
+
+def base64url(data: bytes) -> str:
     return base64.urlsafe_b64encode(data).decode().rstrip("=")
 
 
-def openssl(*words, data=b""):
-    return subprocess.run(["openssl", *words], input=data, capture_output=True, check=True).stdout
+def plain_signature(der: bytes) -> bytes:
+    """OpenSSL writes a DER sequence of two integers. A JWT has them in 32 bytes each."""
+    first_end = 4 + der[3]
+    numbers = der[4:first_end], der[first_end + 2 :]
+    return b"".join(int.from_bytes(it, "big").to_bytes(32, "big") for it in numbers)
 
 
 class Issuer:
@@ -39,8 +43,5 @@ class Issuer:
         message = ".".join(base64url(json.dumps(part).encode()) for part in parts)
         signature = openssl("dgst", "-sha256", "-sign", self.key, data=message.encode())
         if self.algorithm == "ES256":
-            # OpenSSL writes a DER sequence of two integers. A JWT has them in 32 bytes each.
-            length = signature[3]
-            numbers = signature[4 : 4 + length], signature[6 + length :]
-            signature = b"".join(int.from_bytes(it, "big").to_bytes(32, "big") for it in numbers)
+            signature = plain_signature(signature)
         return f"{message}.{base64url(signature)}"

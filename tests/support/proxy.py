@@ -6,7 +6,8 @@ import re
 import shutil
 import subprocess
 
-from server import eventually, listens
+from tests.support.certificates import RSA, make_certificate
+from tests.support.server import eventually, listens
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 PAGE = (ROOT / "docs/proxies.md").read_text()
@@ -29,13 +30,11 @@ def is_installed(name):
     return shutil.which(name, path=PATH) is not None
 
 
-def make_certificate(folder, host=HOST):
+def install_certificate(folder, host=HOST):
     """Writes the files that the blocks name, with a self-signed certificate."""
-    certificate, key, both = [folder / f"{name}.pem" for name in ["cert", "key", "both"]]
-    command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30"]
-    command += ["-subj", f"/CN={host}", "-addext", f"subjectAltName=DNS:{host}"]
-    subprocess.run([*command, "-keyout", key, "-out", certificate], check=True, capture_output=True)
-    both.write_bytes(certificate.read_bytes() + key.read_bytes())
+    certificate, key = make_certificate(folder, "cert", host, key_type=RSA, common_name=host)
+    (folder / "both.pem").write_bytes(certificate.read_bytes() + key.read_bytes())
+    key.rename(folder / "key.pem")
 
 
 class Proxy:

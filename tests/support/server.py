@@ -31,6 +31,7 @@ END_SECONDS = 120
 NOT_INHERITED = ("HEADWATER_", "SSL_CERT_")
 
 AnyServer = TypeVar("AnyServer", bound="Server")
+Found = TypeVar("Found")
 
 
 def ready_url(process: subprocess.Popen[str], log: Callable[[], str] = lambda: "") -> str:
@@ -284,15 +285,16 @@ def files(folder):
                 yield str(path), path.read_bytes()
 
 
-def eventually(what, within, done):
-    """Waits until `done()` is true."""
+def eventually(what: str, within: float, find: Callable[[], Found], pause: float = 0.05) -> Found:
+    """Waits for the first result of `find` that is true."""
     deadline = time.monotonic() + within
-    while not done():
+    while not (found := find()):
         assert time.monotonic() < deadline, f"never happened: {what}"
-        time.sleep(0.05)
+        time.sleep(pause)
+    return found
 
 
-def free_port():
+def free_port() -> int:
     """A port for a listener with SO_REUSEADDR. Until the tests end, Linux assigns it to no other."""
     reservation = socket.socket()
     atexit.register(reservation.close)
@@ -301,7 +303,7 @@ def free_port():
     return reservation.getsockname()[1]
 
 
-def listens(port):
+def listens(port: int) -> bool:
     """Whether somebody listens on a port of this machine."""
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0

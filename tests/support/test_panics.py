@@ -4,7 +4,7 @@ import pathlib
 import subprocess
 import unittest
 
-from server import Server, end_process, ready_url, temporary_folder
+from tests.support.server import Server, end_process, ready_url, temporary_folder
 
 SERVER = """#!/bin/sh
 trap 'exit 0' TERM

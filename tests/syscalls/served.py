@@ -6,13 +6,10 @@ import pathlib
 import re
 import signal
 import subprocess
-import sys
 import tempfile
 import threading
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-from server import END_SECONDS, READY_SECONDS, Server
+from tests.support.server import END_SECONDS, READY_SECONDS, Server
 
 
 class FailingServer(Server):

@@ -10,10 +10,8 @@ import tempfile
 import threading
 import unittest
 
-from served import FailingServer, Strace, injecting
-
-# isort: split
-from server import ANSWER_SECONDS, BINARY, BUCKET, eventually, temporary_folder
+from tests.support.server import ANSWER_SECONDS, BINARY, BUCKET, eventually, temporary_folder
+from tests.syscalls.served import FailingServer, Strace, injecting
 
 STREAM = f"/{BUCKET}/stream"
 WRITERS = 6

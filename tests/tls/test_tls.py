@@ -3,20 +3,16 @@
 import contextlib
 import json
 import os
-import pathlib
 import resource
 import signal
 import socket
 import ssl
 import subprocess
-import sys
 import threading
 import unittest
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "support"))
-
-from server import Server, eventually, missing, temporary_folder
+from tests.support.certificates import RSA, make_certificate
+from tests.support.server import Server, eventually, missing, temporary_folder
 
 # Protocols, kinds of ciphers, forward secrecy, order, vulnerabilities.
 CHECKS = ["-p", "-s", "-f", "-P", "-U"]
@@ -62,14 +58,8 @@ class Outside(unittest.TestCase):
 
     def sign(self, name):
         """The files of a new certificate and its key."""
-        certificate = self.folder / f"{name}-cert.pem"
-        key = self.folder / f"{name}-key.pem"
-        subprocess.run(
-            ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30",
-             "-subj", "/CN=localhost", "-addext", "subjectAltName=DNS:localhost",
-             "-keyout", key, "-out", certificate],
-            check=True, capture_output=True)
-        return certificate, key
+        return make_certificate(
+            self.folder, name, "localhost", key_type=RSA, common_name="localhost")
 
     def install(self, certificate, key):
         """Moves the files to where the server looks."""

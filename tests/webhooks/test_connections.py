@@ -11,16 +11,13 @@ import pathlib
 import shutil
 import ssl
 import subprocess
-import sys
 import tempfile
 import threading
 import unittest
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
-
-import network
-from proxy import PATH, is_installed, make_certificate
-from server import BINARY, Server, eventually, free_port, listens, temporary_folder
+from tests.support import network
+from tests.support.proxy import PATH, install_certificate, is_installed
+from tests.support.server import BINARY, Server, eventually, free_port, listens, temporary_folder
 
 GUARD_SECONDS = 60
 SUBSCRIPTION = "/-/subscriptions/demo/hook"
@@ -32,7 +29,7 @@ CERTIFICATE = str(FOLDER / "cert.pem")
 
 def setUpModule():
     network.leave()
-    make_certificate(FOLDER, "localhost")
+    install_certificate(FOLDER, "localhost")
 
 
 class Handler(http.server.BaseHTTPRequestHandler):

@@ -1,12 +1,8 @@
 """The table of `bench/bucket-limits` follows from its runs, and invalid runs are refused."""
 
-import sys
 import unittest
-from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-
-from harness.isolation import FLOOD, LOADS, Run, check, ratio, table
+from bench.harness.isolation import FLOOD, LOADS, Run, check, ratio, table
 
 
 def round_of(baseline_ms, flood_ms):

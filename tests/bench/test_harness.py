@@ -1,6 +1,5 @@
 """What the page says follows from what was measured."""
 
-import sys
 import tempfile
 import unittest
 from dataclasses import replace
@@ -8,16 +7,14 @@ from pathlib import Path
 from types import SimpleNamespace
 from xml.etree import ElementTree
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
-
-from harness import busy_replay, readme
-from harness.credentials import plain_signature
-from harness.measure import turns
-from harness.pages import details_page, leading_chart, leading_page, with_works
-from harness.results import Measured, Setup, load
-from harness.servers import BUILD_NAMES, ROOT, SERVERS
-from harness.table import comparison
-from harness.works import PARTS, WORKS
+from bench.harness import busy_replay, readme
+from bench.harness.measure import turns
+from bench.harness.pages import details_page, leading_chart, leading_page, with_works
+from bench.harness.results import Measured, Setup, load
+from bench.harness.servers import BUILD_NAMES, ROOT, SERVERS
+from bench.harness.table import comparison
+from bench.harness.works import PARTS, WORKS
+from tests.support.issuer import plain_signature
 
 SETUP = Setup("bench/run", "today", "Headwater abc", "a machine", 2.0)
 
@@ -51,10 +48,10 @@ class ResultsTest(unittest.TestCase):
         self.assertEqual(create.figure("headwater", "creates_per_s"), 20)
 
     def test_what_was_not_told_is_no_figure(self):
-        create = measured("create", {"headwater": None, "node": None}, error="no")
-        self.assertIsNone(create.figure("node", "creates_per_s"))
-        self.assertEqual(create.leads("node", "creates_per_s"), [])
-        self.assertEqual(create.error("node"), "no")
+        create = measured("create", {"headwater": None, "redis": None}, error="no")
+        self.assertIsNone(create.figure("redis", "creates_per_s"))
+        self.assertEqual(create.leads("redis", "creates_per_s"), [])
+        self.assertEqual(create.error("redis"), "no")
 
     def test_parts_add_up_and_a_repeated_work_replaces_its_results(self):
         later = replace(SETUP, command="bench/run --works create", date="tomorrow")
@@ -119,14 +116,14 @@ class PageTest(unittest.TestCase):
         self.assertIn("No figure here is of", first_page(other))
 
     def test_the_chart_has_proportional_bars(self):
-        image = leading_chart([measured("create", {"headwater": 40, "ds-rust": 10, "node": 5})])
+        image = leading_chart([measured("create", {"headwater": 40, "ds-rust": 10, "redis": 5})])
         _, ours, theirs = ElementTree.fromstring(image).findall("{*}rect")
         self.assertEqual(int(ours.get("width")), 4 * int(theirs.get("width")))
 
     def test_failures_and_other_work_on_the_machine_are_told(self):
-        create = measured("create", {"node": None}, error="it fell over", others_cores=1.5)
+        create = measured("create", {"redis": None}, error="it fell over", others_cores=1.5)
         for told in (first_page(create), second_page(create)):
-            self.assertIn("- node failed in create: it fell over", told)
+            self.assertIn("- redis failed in create: it fell over", told)
             self.assertIn('other processes used up to 1.5 cores during "Create streams"', told)
 
     def test_every_work_has_the_command_that_repeats_it(self):
