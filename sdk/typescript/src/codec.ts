@@ -1,4 +1,4 @@
-import type { Bytes } from "./frames.js"
+import { type Bytes, byteLength } from "./frames.js"
 import { missingPolyfill } from "./runtime.js"
 
 export const JSON_TYPE = "application/json"
@@ -53,6 +53,11 @@ export class Codec<T> {
   decode(bytes: Bytes): T {
     if (this.isJson) return parseJson(bytes)
     return (this.#isText ? decoder.decode(bytes) : bytes) as T
+  }
+
+  /** How far these messages move the offset. JSON has a separator behind each. */
+  lengthOf(encoded: Bytes[]): number {
+    return byteLength(encoded) + (this.isJson ? encoded.length : 0)
   }
 
   /** A message that `encode` turns into the same bytes. A text can end inside a character. */

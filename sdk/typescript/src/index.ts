@@ -14,6 +14,10 @@ export { signLink } from "./link.js"
 export type { Position } from "./read/positions.js"
 export type { Batch, FollowOptions, ReadOptions } from "./read/reader.js"
 export type { Gap } from "./read/retention.js"
+export type { Decide, Updated, UpdateOptions } from "./state/command.js"
+export type { StateDefinition } from "./state/definition.js"
+export type { Loaded } from "./state/fold.js"
+export type { StateHandle, StateOptions } from "./state/handle.js"
 export type {
   AppendOptions,
   CloseOptions,
@@ -30,5 +34,5 @@ export type {
 } from "./subscriptions/subscription.js"
 export type { Cursor, Wake } from "./subscriptions/wake.js"
 export type { Handler, ProcessOptions, WorkOptions } from "./subscriptions/worker.js"
-export type { Update } from "./write/update.js"
+export type { Update } from "./state/update.js"
 export type { Writer, WriterOptions } from "./write/writer.js"

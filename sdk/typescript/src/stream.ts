@@ -10,9 +10,12 @@ import { live } from "./read/live.js"
 import { type Batch, batches, type FollowOptions, type ReadOptions, read } from "./read/reader.js"
 import { hasPlaceholder } from "./read/retention.js"
 import type { Session } from "./session.js"
+import type { StateDefinition } from "./state/definition.js"
+import { StateHandle, type StateOptions } from "./state/handle.js"
 import { append } from "./write/append.js"
 import { keyed } from "./write/producer.js"
-import { type Update, update } from "./write/update.js"
+import { snapshotBody } from "./state/snapshot-body.js"
+import { type Update, update } from "./state/update.js"
 import { Writer, type WriterOptions } from "./write/writer.js"
 
 export interface StreamOptions {
@@ -166,7 +169,10 @@ export class Stream<T = unknown> {
     await this.#send("PUT", "/attrs", { ...jsonBody(attrs), signal })
   }
 
-  /** Stores the messages once, also through retries. Returns an offset behind them. */
+  /**
+   * Stores the messages once, also through retries. Returns an offset behind them. Calls that are
+   * not awaited can be stored in any order: `writer` keeps the order.
+   */
   async append(messages: readonly T[], options: AppendOptions = {}): Promise<string> {
     if (!Array.isArray(messages)) throw new TypeError("append takes an array of messages")
     const { expectOffset, expectRecord, key, signal } = options
@@ -181,6 +187,11 @@ export class Stream<T = unknown> {
    */
   update<S>(options: Update<T, S>): Promise<T[]> {
     return update(pinned(this.#endpoint), options)
+  }
+
+  /** A handle that loads, updates and follows the state to which the messages add up. */
+  state<S>(definition: StateDefinition<T, S>, options: StateOptions = {}): StateHandle<T, S> {
+    return new StateHandle(this.#endpoint, definition, options)
   }
 
   writer(options: WriterOptions = {}): Writer<T> {
@@ -205,13 +216,16 @@ export class Stream<T = unknown> {
     return live(options, (request) => batches(this.#endpoint, options, request))
   }
 
-  /** Publishes the state before `offset`: a `Uint8Array` as it is, any other value as JSON. */
+  /**
+   * Publishes the state before `offset`: a `Uint8Array` or `ArrayBuffer` as it is, any other value
+   * as JSON. Throws for a value whose content JSON drops, such as a map or a set.
+   */
   async publishSnapshot(
     offset: string,
     state: unknown,
     { signal }: CallOptions = {},
   ): Promise<void> {
-    const request = state instanceof Uint8Array ? { body: new Uint8Array(state) } : jsonBody(state)
+    const request = snapshotBody(state)
     await this.#send("PUT", `/snapshot/${encodeSegment(offset)}`, { ...request, signal })
   }
 

@@ -8,6 +8,7 @@ import { type Codec, utf8 } from "../codec.js"
 import { hasStatus, ignore } from "../errors.js"
 import { isTemporary } from "../http/retry.js"
 import type { Batch } from "../read/reader.js"
+import { snapshotThreshold } from "../snapshot-rule.js"
 import type { Stream } from "../stream.js"
 import type { Range } from "./ranges.js"
 import type { Binding, SharedLog, SharedLogOptions } from "./shared-log.js"
@@ -164,9 +165,10 @@ export class Snapshots<T> {
   }
 
   readonly #isWorthUploading = (leftOutBytes: number) => {
-    const bySize = this.#options.snapshotEvery === undefined ? this.#size / MAX_SIZE_RATIO : 0
+    const maxSizeRatio = this.#options.snapshotEvery === undefined ? MAX_SIZE_RATIO : Infinity
+    const threshold = snapshotThreshold(this.#size, { minBytes: this.#every, maxSizeRatio })
     // Updates that are appended again must not make the next snapshot due by themselves.
-    const needed = Math.max(this.#every, bySize) + 2 * leftOutBytes
+    const needed = threshold + 2 * leftOutBytes
     this.#notBefore = Number(this.#previous) + needed
     return this.#uncovered >= needed
   }

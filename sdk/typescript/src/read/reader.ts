@@ -57,6 +57,8 @@ export interface ReadOptions {
    */
   skipGaps?: boolean
   signal?: AbortSignal
+  /** @internal Called before the first batch of each bootstrap. */
+  onBootstrap?: (headers: Headers, snapshotBytes: number) => void
 }
 
 export interface FollowOptions extends ReadOptions, LiveOptions {
@@ -91,7 +93,7 @@ export async function* batches<T>(endpoint: Endpoint<T>, options: FollowOptions,
     try {
       const source =
         options.bootstrap && isBehind
-          ? bootstrapAndPages(endpoint, offset, request)
+          ? bootstrapAndPages(endpoint, { ...options, offset }, request)
           : pages(endpoint, isBehind ? { offset: "oldest" } : start, offset, request)
       for await (const batch of source) {
         if (batch.gap && !skipGaps) throw historyLost(batch.gap)
@@ -132,11 +134,11 @@ async function* untilCreated<T>({ connection, path }: Endpoint<T>, request: Requ
 
 async function* bootstrapAndPages<T>(
   endpoint: Endpoint<T>,
-  wanted: string | undefined,
+  options: ReadOptions,
   request: Request,
 ) {
   let offset = "-1"
-  for await (const batch of bootstrap(endpoint, wanted, request)) {
+  for await (const batch of bootstrap(endpoint, options, request)) {
     offset = batch.offset
     yield batch
     if (batch.closed) return
@@ -193,7 +195,7 @@ function toBatch<T>({ codec }: Endpoint<T>, entry: Entry): Batch<T> {
 /** Yields a batch for each chunk. Ends early if the connection breaks behind the snapshot. */
 async function* bootstrap<T>(
   endpoint: Endpoint<T>,
-  wanted: string | undefined,
+  { offset: wanted, onBootstrap }: ReadOptions,
   request: Request,
 ): AsyncGenerator<Batch<T>, void> {
   const { connection, path, codec } = endpoint
@@ -214,6 +216,7 @@ async function* bootstrap<T>(
     return { messages, offset, incarnation: incarnationOf(headers), upToDate, closed }
   }
   try {
+    onBootstrap?.(headers, start.snapshot.length)
     yield { ...batch(start.frames), snapshot, ...(gap && { gap }) }
     for await (const chunk of chunks) yield batch(unframer.push(chunk))
   } catch (error) {

@@ -1,0 +1,67 @@
+/** The newest state that a handle has seen. Its states are never changed, so calls share them. */
+
+import type { Endpoint } from "../endpoint.js"
+import { hasCode } from "../errors.js"
+import type { Request } from "../http/connection.js"
+import { Pin } from "../pin.js"
+import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
+
+export class StateCache<T, S> {
+  #newest?: Loaded<S>
+
+  constructor(
+    readonly endpoint: Endpoint<T>,
+    readonly reducer: Reducer<T, S>,
+  ) {}
+
+  get newest(): Loaded<S> | undefined {
+    return this.#newest
+  }
+
+  keep(loaded: Loaded<S>): Loaded<S> {
+    const { incarnation, offset = "" } = this.#newest ?? {}
+    const isNewer = loaded.incarnation !== incarnation || loaded.offset > offset
+    // Without an incarnation, a later call could not tell that the stream is another one.
+    if (isNewer && loaded.incarnation) this.#newest = loaded
+    return loaded
+  }
+
+  /** For requests that hold only on the stream of this state. */
+  endpointOf({ incarnation }: Loaded<S>): Endpoint<T> {
+    return { ...this.endpoint, pin: this.endpoint.pin ?? new Pin(incarnation) }
+  }
+
+  /** The state at the tail of the stream that has the name now. */
+  load(signal?: AbortSignal): Promise<Loaded<S>> {
+    return firstOf(this.follow({ signal }))
+  }
+
+  /** The state at the tail of the same stream. */
+  catchUp(from: Loaded<S>, signal?: AbortSignal): Promise<Loaded<S>> {
+    return firstOf(this.#statesAfter(from, { signal }))
+  }
+
+  /** Begins like `load`, and then stays on that stream. */
+  async *follow(request: Request): AsyncGenerator<Loaded<S>, void> {
+    let mayStartAnew = !this.endpoint.pin
+    try {
+      for await (const loaded of this.#statesAfter(this.#newest, request)) {
+        mayStartAnew = false
+        yield loaded
+      }
+    } catch (error) {
+      if (!mayStartAnew || !hasCode(error, "STREAM_REPLACED")) throw error
+      this.#newest = undefined
+      yield* this.#statesAfter(undefined, request)
+    }
+  }
+
+  async *#statesAfter(
+    from: Loaded<S> | undefined,
+    request: Request,
+  ): AsyncGenerator<Loaded<S>, void> {
+    const endpoint = from ? this.endpointOf(from) : this.endpoint
+    for await (const loaded of states(endpoint, this.reducer, from, request))
+      yield this.keep(loaded)
+  }
+}

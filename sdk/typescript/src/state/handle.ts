@@ -1,0 +1,61 @@
+import type { Endpoint } from "../endpoint.js"
+import type { CallOptions } from "../http/connection.js"
+import { type LiveOptions, live } from "../read/live.js"
+import { StateCache } from "./cache.js"
+import { Command, type Decide, type Updated, type UpdateOptions } from "./command.js"
+import { reducerOf, type StateDefinition } from "./definition.js"
+import type { Loaded } from "./fold.js"
+import { Publisher } from "./publisher.js"
+import { Turns } from "./turns.js"
+import { clone } from "./values.js"
+
+export interface StateOptions {
+  /** Publishes a snapshot whenever the events behind the last one outweigh it. */
+  snapshots?: boolean
+  /** Gets the reason why a snapshot was not published. Default: `console.warn`. */
+  onError?: (error: unknown) => void
+}
+
+/** The state of one stream. The handle remembers it between calls, and hands out copies. */
+export class StateHandle<T, S> {
+  readonly #cache: StateCache<T, S>
+  readonly #publisher?: Publisher<T, S>
+  readonly #turns = new Turns()
+
+  /** @internal */
+  constructor(endpoint: Endpoint<T>, definition: StateDefinition<T, S>, options: StateOptions) {
+    if (options.snapshots) this.#publisher = new Publisher(endpoint, definition, options.onError)
+    const reducer = { ...reducerOf(definition), onBootstrap: this.#publisher?.onBootstrap }
+    this.#cache = new StateCache(endpoint, reducer)
+  }
+
+  /** Returns the current state. */
+  async load({ signal }: CallOptions = {}): Promise<Loaded<S>> {
+    return this.#finish(await this.#cache.load(signal), signal)
+  }
+
+  /**
+   * Appends the events of `decide`, and returns the new state. If another writer came first,
+   * `decide` runs again, up to 1,000 times. Concurrent updates take turns.
+   */
+  async update(decide: Decide<T, S>, options: UpdateOptions = {}): Promise<Updated<T, S>> {
+    const { signal } = options
+    const command = new Command(this.#cache, decide, options)
+    return this.#finish(await this.#turns.take(() => command.run(), signal), signal)
+  }
+
+  /** Yields the current state and each new one, until the stream is closed. Reconnects by itself. */
+  async *follow(options: LiveOptions = {}): AsyncGenerator<Loaded<S>, void> {
+    let offset: string | undefined
+    for await (const loaded of live(options, (request) => this.#cache.follow(request))) {
+      if (loaded.offset !== offset) yield this.#finish(loaded, options.signal)
+      offset = loaded.offset
+    }
+  }
+
+  /** Waits for a snapshot that is due, so that a job can exit after any call. */
+  async #finish<R extends Loaded<S>>(result: R, signal?: AbortSignal): Promise<R> {
+    await this.#publisher?.publishIfDue(result, signal)
+    return { ...result, state: clone(result.state) }
+  }
+}

@@ -1,0 +1,136 @@
+/** Publishes the snapshots of a state handle. It replaces only a snapshot whose version it knows. */
+
+import type { Endpoint } from "../endpoint.js"
+import { hasCode } from "../errors.js"
+import type { Request } from "../http/connection.js"
+import { readJson } from "../http/exchange.js"
+import { Pin } from "../pin.js"
+import { hasPlaceholder } from "../read/retention.js"
+import { withDeadline } from "../signals.js"
+import { type SnapshotRule, snapshotThreshold } from "../snapshot-rule.js"
+import {
+  encodeSnapshot,
+  SNAPSHOT_TYPE_HEADER,
+  type StateDefinition,
+  snapshotType,
+  versionOf,
+} from "./definition.js"
+import type { Loaded } from "./fold.js"
+
+const RULE: SnapshotRule = { minBytes: 8 << 10, maxSizeRatio: 1 }
+/** A call waits so long for a request, plus the time of an upload at `UPLOAD_BYTES_PER_MS`. */
+const DEADLINE_MS = 5000
+const UPLOAD_BYTES_PER_MS = 1000
+const DIGEST_HEADER = "stream-snapshot-digest"
+const LOST_RACE = ["PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT"]
+
+/** A stream's snapshot, as in `GET {stream}/info`. */
+interface Visible {
+  offset: number
+  bytes: number
+  content_type: string
+  digest: string
+  placeholder?: boolean
+}
+
+export class Publisher<T, S> {
+  readonly #endpoint: Endpoint<T>
+  readonly #definition: StateDefinition<T, S>
+  readonly #onError: (error: unknown) => void
+  /** As last seen. Null if there is none, and undefined if a proxy hides the headers. */
+  #visible?: Visible | null
+  /** During an attempt and after a failure, no snapshot is due before this offset. */
+  #notBefore = 0
+
+  constructor(
+    endpoint: Endpoint<T>,
+    definition: StateDefinition<T, S>,
+    onError = (error: unknown) =>
+      console.warn(`headwater: the snapshot of ${endpoint.path.name} is not published: ${error}`),
+  ) {
+    this.#endpoint = endpoint
+    this.#definition = definition
+    this.#onError = onError
+  }
+
+  readonly onBootstrap = (headers: Headers, bytes: number): void => {
+    this.#visible = visibleIn(headers, headers.get(SNAPSHOT_TYPE_HEADER), bytes)
+    this.#notBefore = 0
+  }
+
+  /** Never rejects. */
+  async publishIfDue(loaded: Loaded<S>, signal?: AbortSignal): Promise<void> {
+    const offset = Number(loaded.offset)
+    if (offset < this.#notBefore || !this.#isDue(offset)) return
+    this.#notBefore = offset + this.#threshold
+    const request = { pin: new Pin(loaded.incarnation), retryForMs: 0, signal }
+    try {
+      if (this.#visible === undefined) await this.#fetchVisible(request)
+      if (this.#isDue(offset)) await this.#publish(loaded, request)
+      this.#notBefore = 0
+    } catch (error) {
+      if (!signal?.aborted) this.#report(error).catch(console.error)
+    }
+  }
+
+  get #threshold(): number {
+    return snapshotThreshold(this.#visible?.bytes ?? 0, RULE)
+  }
+
+  #isDue(offset: number): boolean {
+    const visible = this.#visible
+    if (!visible) return offset >= this.#threshold
+    // A rule has discarded events, so no other reader can load the state.
+    if (visible.placeholder) return offset >= visible.offset
+    const version = versionOf(visible.content_type)
+    if (version > this.#definition.version) return false
+    const isOutdated = version < this.#definition.version && visible.bytes > 0
+    return offset - visible.offset >= (isOutdated ? 1 : this.#threshold)
+  }
+
+  async #publish({ state, offset }: Loaded<S>, request: Request): Promise<void> {
+    const { connection, path } = this.#endpoint
+    const body = encodeSnapshot(this.#definition, state)
+    const type = snapshotType(this.#definition.version)
+    const digest = this.#visible?.digest
+    const condition = digest ? { "if-match": `"${digest}"` } : { "if-none-match": "*" }
+    const put = { ...request, method: "PUT", headers: { "content-type": type, ...condition }, body }
+    const deadlineMs = DEADLINE_MS + body.length / UPLOAD_BYTES_PER_MS
+    try {
+      const { headers } = await withDeadline(deadlineMs, request.signal, (signal) =>
+        connection.send(`${path.resources}/snapshot/${offset}`, { ...put, signal }),
+      )
+      this.#visible = visibleIn(headers, type, body.length)
+    } catch (error) {
+      if (!hasCode(error, ...LOST_RACE)) throw error
+      await this.#fetchVisible(request)
+    }
+  }
+
+  async #fetchVisible(request: Request): Promise<void> {
+    const { connection, path } = this.#endpoint
+    const readInfo = readJson<{ snapshot: Visible | null }>
+    const { snapshot } = await withDeadline(DEADLINE_MS, request.signal, (signal) =>
+      connection.open(`${path.resources}/info`, { ...request, signal }, readInfo),
+    )
+    this.#visible = snapshot
+  }
+
+  /** Rejects if the application's function throws or rejects. */
+  async #report(error: unknown): Promise<void> {
+    await this.#onError(error)
+  }
+}
+
+function visibleIn(
+  headers: Headers,
+  type: string | null,
+  bytes: number,
+): Visible | null | undefined {
+  const offset = headers.get("stream-snapshot-offset")
+  const digest = headers.get(DIGEST_HEADER)
+  if (offset === "-1") return null
+  if (!offset || !digest || !type) return undefined
+  const placeholder = hasPlaceholder(headers)
+  return { offset: Number(offset), bytes, content_type: type, digest, placeholder }
+}

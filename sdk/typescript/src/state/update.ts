@@ -1,0 +1,95 @@
+/** Read, decide and append on a condition. */
+
+import { parseJson } from "../codec.js"
+import { copy } from "../copy.js"
+import type { Endpoint } from "../endpoint.js"
+import { Conflict, HeadwaterError, hasCode } from "../errors.js"
+import type { Bytes } from "../frames.js"
+import { throwIfAborted, withDeadline } from "../signals.js"
+import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
+import { append } from "../write/append.js"
+import { keyed } from "../write/producer.js"
+import type { Appended } from "../write/shared-append.js"
+import { findKey, storedMessages, take } from "./stored-key.js"
+
+export const MAX_ATTEMPTS = 1000
+/** A route that was written for `update` may fail or hang when it is asked for a key. */
+const LOOKUP_RETRY_MS = 500
+const LOOKUP_DEADLINE_MS = 3000
+
+export interface Update<T, S> {
+  /**
+   * The state of an empty stream. `fold` gets a copy of its objects, arrays, maps and sets, but not
+   * of instances of other classes.
+   */
+  initial: S
+  /**
+   * Returns the state in a snapshot. Default: the snapshot, parsed as JSON. If it returns
+   * `undefined`, such as for an older shape, `update` folds the stream from its beginning.
+   */
+  restore?: (snapshot: Uint8Array) => S | undefined | Promise<S | undefined>
+  fold: (state: S, message: T) => S
+  /** Returns the messages to append. Runs again after a conflict, up to 1,000 times. */
+  decide: (state: S) => T[] | Promise<T[]>
+  /** Idempotency key: a later update with the same key stores nothing. */
+  key?: string
+  signal?: AbortSignal
+}
+
+export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>): Promise<T[]> {
+  const { initial, restore = parseState<S>, fold, decide, key, signal } = options
+  const reducer: Reducer<T, S> = {
+    initial: () => copy(initial),
+    restore: (snapshot) => restore(snapshot),
+    fold,
+    copy: (state) => state,
+  }
+  const throwUnlessStored = async (error: unknown) =>
+    (await messagesOfKey(endpoint, options)) ?? Promise.reject(error)
+  let loaded: Loaded<S> | undefined
+  for (let attempt = 1; ; attempt++) {
+    loaded = await firstOf(states(endpoint, reducer, loaded, { signal }))
+    const { state, offset } = loaded
+    let messages: T[]
+    try {
+      messages = await decide(state)
+    } catch (error) {
+      return throwUnlessStored(error)
+    }
+    if (!Array.isArray(messages)) throw new TypeError("decide returns an array of messages")
+    if (messages.length === 0) return (await messagesOfKey(endpoint, options)) ?? messages
+    const encoded = messages.map((message) => endpoint.codec.encode(message))
+    let appended: Appended
+    try {
+      appended = await append(endpoint, encoded, { expectOffset: offset, signal }, keyed(key))
+    } catch (error) {
+      if (error instanceof Conflict && attempt < MAX_ATTEMPTS) continue
+      if (hasCode(error, "STREAM_CLOSED")) return throwUnlessStored(error)
+      throw error
+    }
+    if (key === undefined || appended.isDuplicate === false) return messages
+    if (endpoint.codec.isJson) return storedMessages(endpoint, appended, signal)
+    // Other streams do not show where the first append went, only whether it was this one.
+    const found = await take(endpoint, { offset, signal }, messages.length)
+    const isSame = (bytes: Bytes, index: number) =>
+      index < found.length && `${endpoint.codec.encode(found[index] as T)}` === `${bytes}`
+    return encoded.every(isSame) ? messages : []
+  }
+}
+
+/** Undefined unless the server says promptly that the key is stored. */
+async function messagesOfKey<T, S>(
+  endpoint: Endpoint<T>,
+  { key, signal }: Update<T, S>,
+): Promise<T[] | undefined> {
+  if (key === undefined) return undefined
+  const stored = await withDeadline(LOOKUP_DEADLINE_MS, signal, (deadline) =>
+    findKey(endpoint, key, { signal: deadline, retryForMs: LOOKUP_RETRY_MS }),
+  ).catch(() => throwIfAborted(signal))
+  return stored ? storedMessages(endpoint, stored, signal) : undefined
+}
+
+function parseState<S>(snapshot: Uint8Array): S {
+  if (snapshot.length > 0) return parseJson(snapshot)
+  throw new HeadwaterError(410, "OFFSET_TRIMMED", "history is discarded, and the snapshot is empty")
+}

@@ -1,0 +1,127 @@
+/** Copies and compares the values of an application's state. */
+
+type Members = Record<string, unknown>
+type Copies = Map<object, unknown>
+
+export const isObject = (value: unknown): value is object =>
+  typeof value === "object" && value !== null
+
+/** Such as `Map`, or `Object` for an application's class. Unlike `instanceof`, it suits jsdom. */
+export const tagOf = (value: unknown): string => Object.prototype.toString.call(value).slice(8, -1)
+
+/** Unlike `copy`, it also copies dates, bytes, and instances of the application's classes. */
+export function clone<V>(value: V, copies?: Copies): V {
+  if (!isObject(value)) return value
+  return (copies?.get(value) ?? cloneObject(value, copies ?? new Map())) as V
+}
+
+function cloneObject(value: object, copies: Copies): object {
+  const prototype = Object.getPrototypeOf(value)
+  const remember = <C>(copy: C): C => {
+    copies.set(value, copy)
+    return copy
+  }
+  if (prototype === Object.prototype) return cloneMembers(remember({ ...value }), copies)
+  if ("clone" in value && typeof value.clone === "function") return remember(value.clone())
+  if (Array.isArray(value)) {
+    const items = remember(value.slice())
+    for (let index = 0; index < items.length; index++) items[index] = clone(items[index], copies)
+    return items
+  }
+  if (value instanceof ArrayBuffer) return remember(value.slice(0))
+  // The `slice` of a `Buffer` would share its memory.
+  if (isTypedArray(value)) return remember(Uint8Array.prototype.slice.call(value))
+  const instance = emptyLike(value)
+  if (!instance) return value
+  requireUnbound(value)
+  cloneEntries(value, remember(instance), copies)
+  cloneMembers(Object.assign(instance, value as Members), copies)
+  return Object.setPrototypeOf(instance, prototype)
+}
+
+const isTypedArray = (value: object): boolean => ArrayBuffer.isView(value) && "length" in value
+
+/** Other built-in objects, such as those of `Temporal`, cannot be copied and are shared. */
+function emptyLike(value: object): object | undefined {
+  switch (tagOf(value)) {
+    case "Object":
+      return Object.create(null)
+    case "Map":
+      return new Map()
+    case "Set":
+      return new Set()
+    case "Date":
+      return new Date(Number(value))
+    default:
+      return undefined
+  }
+}
+
+/** An arrow function of the copy would change the original. */
+function requireUnbound(instance: object): void {
+  if (Object.values(instance).some((member) => typeof member === "function" && !member.prototype)) {
+    throw new TypeError(`${classOf(instance)} has bound functions, so it needs a method clone()`)
+  }
+}
+
+function cloneEntries(source: object, target: object, copies: Copies): void {
+  if (target instanceof Set) {
+    for (const item of source as Set<unknown>) target.add(clone(item, copies))
+  } else if (target instanceof Map) {
+    for (const [key, item] of source as Map<unknown, unknown>) {
+      target.set(clone(key, copies), clone(item, copies))
+    }
+  }
+}
+
+function cloneMembers(shallowCopy: Members, copies: Copies): object {
+  for (const name of Object.keys(shallowCopy)) {
+    const member = shallowCopy[name]
+    if (isObject(member)) shallowCopy[name] = clone(member, copies)
+  }
+  return shallowCopy
+}
+
+/** The path to the first difference, such as `.items.0`. Undefined for equal values. */
+export function findDifference(
+  a: unknown,
+  b: unknown,
+  seen: Copies = new Map(),
+): string | undefined {
+  if (a === b || Object.is(a, b)) return undefined
+  if (!isObject(a) || !isObject(b) || classOf(a) !== classOf(b)) return ""
+  if (seen.get(a) === b) return undefined
+  seen.set(a, b)
+  const left = contentOf(a) as Members
+  const right = contentOf(b) as Members
+  const names = Object.keys(left)
+  for (const name of names) {
+    const path = Object.hasOwn(right, name) ? findDifference(left[name], right[name], seen) : ""
+    if (path !== undefined) return `.${name}${path}`
+  }
+  return names.length === Object.keys(right).length ? undefined : ""
+}
+
+const classOf = (value: object): string | undefined =>
+  Object.getPrototypeOf(value)?.constructor?.name
+
+/** An object whose members show all of the value. The order in maps and sets does not count. */
+function contentOf(value: object): object {
+  switch (tagOf(value)) {
+    case "Object":
+    case "Array":
+      return value
+    case "Map":
+      return [...(value as Map<unknown, unknown>)].sort(([a], [b]) => byText(a, b))
+    case "Set":
+      return [...(value as Set<unknown>)].sort(byText)
+    case "Date":
+      return { time: Number(value) }
+    case "ArrayBuffer":
+      return new Uint8Array(value as ArrayBuffer)
+    default:
+      return { text: String(value) }
+  }
+}
+
+const byText = (a: unknown, b: unknown): number => Number(`${a}` > `${b}`) - Number(`${a}` < `${b}`)
