@@ -1,12 +1,17 @@
 "use client"
 
-/** Hooks for React. They send no request on the server, and none after their component is gone. */
+/** Hooks for React. They send no request on the server, and read nothing after an unmount. */
 
-import { useEffect, useRef, useState } from "react"
+import { useEffect, useRef, useState, useSyncExternalStore } from "react"
 import type { ConnectionState } from "./http/connection.js"
 import type { Batch, FollowOptions } from "./read/reader.js"
 import type { Gap } from "./read/retention.js"
+import type { StateDefinition } from "./state/definition.js"
+import { type LiveState, OptimisticState } from "./state/optimistic.js"
+import { clone } from "./state/values.js"
 import type { Stream } from "./stream.js"
+
+export type { LiveState }
 
 export interface UseStreamOptions
   extends Pick<FollowOptions, "offset" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"> {
@@ -16,6 +21,10 @@ export interface UseStreamOptions
 
 export interface StreamState<T> {
   messages: T[]
+  /** The offset behind `messages`, once a batch has arrived. */
+  offset?: string
+  /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
+  incarnation?: string
   /** With `bootstrap`: it stands for everything before `messages`. */
   snapshot?: Uint8Array
   /** The latest gap, with `skipGaps`. */
@@ -78,12 +87,48 @@ async function follow<T>(
 }
 
 function afterBatch<T>(state: StreamState<T>, batch: Batch<T>, maxMessages: number) {
-  const { snapshot = state.snapshot, gap = state.gap, upToDate, closed } = batch
+  const {
+    snapshot = state.snapshot,
+    gap = state.gap,
+    offset,
+    incarnation,
+    upToDate,
+    closed,
+  } = batch
   const earlier = batch.snapshot ? [] : state.messages
   const all = batch.messages.length > 0 ? earlier.concat(batch.messages) : earlier
   const messages = all.length > maxMessages ? all.slice(all.length - maxMessages) : all
   const status = closed ? "closed" : upToDate ? "live" : state.status
-  return { messages, snapshot, gap, status } as const
+  return { messages, offset, incarnation, snapshot, gap, status } as const
+}
+
+/**
+ * Follows the state of a stream while the component is mounted. Both arguments may be created on
+ * each render: the hook starts again only if the URL, the incarnation or the version changes.
+ */
+export function useStreamState<T, S>(
+  stream: Stream<T> | null | undefined,
+  definition: StateDefinition<T, S>,
+): LiveState<T, S> {
+  const key = JSON.stringify([stream?.url, Boolean(stream?.endpoint.pin), definition.version])
+  const open = () => ({
+    key,
+    stream,
+    store: stream ? new OptimisticState(stream.endpoint, definition) : idleStore(definition),
+  })
+  const [current, setCurrent] = useState(open)
+  // A handle from `withIncarnation()` learns its incarnation with the first response.
+  const isOther = stream?.incarnation && stream.incarnation !== current.stream?.incarnation
+  const next = current.key !== key || isOther ? open() : current
+  if (next !== current) setCurrent(next)
+  const { subscribe, view } = next.store
+  return useSyncExternalStore(subscribe, view, view)
+}
+
+function idleStore<T, S>({ initial }: StateDefinition<T, S>) {
+  const append = () => Promise.reject(new TypeError("append needs a stream"))
+  const idle: LiveState<T, S> = { state: clone(initial), status: "idle", unsent: 0, append }
+  return { subscribe: () => () => {}, view: () => idle }
 }
 
 type ChatSyncStatus = { isLoaded: boolean; error?: unknown }

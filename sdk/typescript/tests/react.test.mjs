@@ -4,11 +4,12 @@ import { useChat } from "@ai-sdk/react"
 import { Window } from "happy-dom"
 import { Headwater } from "headwater-client"
 import { HeadwaterChatTransport } from "headwater-client/ai"
-import { useChatSync, useStream } from "headwater-client/react"
+import { useChatSync, useStream, useStreamState } from "headwater-client/react"
 import { createElement, StrictMode } from "react"
 import { renderToString } from "react-dom/server"
 import { shown, startBackend } from "./chat-backend.mjs"
-import { newPath, openProxy, setUp, until } from "./support.mjs"
+import { answerWith, LIST, loseNextAnswer, openStream, recreate } from "./state-support.mjs"
+import { messagesOf, newPath, openProxy, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
 globalThis.window = new Window()
@@ -156,4 +157,90 @@ test("useChatSync stores a tool result and a removal, but not the messages of an
   page.chat.setMessages((messages) => messages.slice(0, 1))
   page.unmount()
   await stores("Pay")
+})
+
+function Position({ stream }) {
+  const { offset, incarnation } = useStream(stream)
+  return `${offset} ${incarnation}`
+}
+
+test("useStream has the offset and the incarnation of its messages", async (t) => {
+  const { stream } = await openStream(server)
+  await stream.append([1])
+  const { offset, incarnation } = await stream.head()
+  await mount(t, Position, { stream }).shows(`${offset} ${incarnation}`)
+})
+
+function List({ stream, hook, record }) {
+  const { state, status, error } = Object.assign(hook, useStreamState(stream, { ...LIST }))
+  return record(`${status} ${state.join("")} ${error?.code ?? error?.message ?? ""}`.trim())
+}
+
+async function mountList(t) {
+  const opened = await openStream(server)
+  const hook = {}
+  const page = mount(t, List, { stream: opened.stream, hook })
+  await page.shows("live")
+  return { ...opened, hook, page }
+}
+
+test("useStreamState shows own events at once, and keeps their order through kill -9", async (t) => {
+  const { other, hook, page } = await mountList(t)
+  await server.crash(async () => {
+    for (const text of ["a", "ab", "abb", "abbc"]) {
+      hook.append([text.at(-1)])
+      await page.shows(`retrying ${text}`)
+    }
+    assert.equal(hook.unsent, 4)
+    page.renders.length = 0
+  })
+  await until(() => hook.unsent === 0)
+  await other.close("d")
+  await page.shows("closed abbcd")
+  assert.deepEqual(await messagesOf(other.read()), [..."abbcd"])
+  for (const text of page.renders) assert.match(text, / abbcd?$/)
+})
+
+test("useStreamState counts an event once that arrives before its answer", async (t) => {
+  const fold = t.mock.method(LIST, "fold")
+  const { other, network, hook, page } = await mountList(t)
+  await other.append(["a"])
+  await page.shows("live a")
+  loseNextAnswer(network, async () => {
+    await other.append(["c"])
+    await until(() => fold.mock.calls.some((call) => call.arguments[1] === "c"))
+  })
+  page.renders.length = 0
+  await hook.append(["b"])
+  await page.shows("live abc")
+  for (const text of page.renders) assert.match(text, / abc?$/)
+})
+
+test("useStreamState shows others while it retries, and takes refused events back", async (t) => {
+  const { other, network, hook, page } = await mountList(t)
+  answerWith(network, "POST", 503)
+  hook.append(["x"])
+  await other.append(["a"])
+  await page.shows("retrying ax")
+  answerWith(network, "POST", 403)
+  await page.shows("live a HTTP_403")
+  network.intercept = (_request, send) => send()
+  await assert.rejects(hook.append(["poison"]), /cannot fold/)
+  await hook.append(["b"])
+  await page.shows("live ab")
+  assert.deepEqual(await messagesOf(other.read()), ["a", "b"])
+})
+
+test("useStreamState sends events to their own stream, also after it has left that", async (t) => {
+  const { other, hook, page } = await mountList(t)
+  const next = await openStream(server)
+  const stored = [hook.append(["a"]), hook.append(["b"])]
+  page.render({ stream: null })
+  await page.shows("idle")
+  page.render({ stream: next.stream })
+  await Promise.all([...stored, page.shows("live")])
+  assert.deepEqual(await messagesOf(other.read()), ["a", "b"])
+  await recreate(next.other, ["c"])
+  await until(() => hook.status === "gone")
+  await assert.rejects(hook.append(["d"]), { code: "STREAM_REPLACED" })
 })

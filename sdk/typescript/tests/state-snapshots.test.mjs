@@ -101,6 +101,17 @@ test("events that a rule has discarded give an error, until a kept state is publ
   assert.equal((await other.state(COUNT).load()).state, 4)
 })
 
+test("an empty snapshot at offset 0 makes a rule wait for the first state", async () => {
+  const { stream } = await openStream(server)
+  await stream.publishSnapshot("0", new Uint8Array())
+  await stream.setRetentionRule("max-messages=1")
+  await stream.state(COUNT, ON).update(() => [1, 2, 3])
+  const head = () => fetch(stream.url, { method: "HEAD" })
+  await until(async () => (await head()).headers.get("stream-retention-waits-for") === "snapshot")
+  await stream.state(COUNT, ON).update(large)
+  assert.equal(await snapshotOf(stream), "v1 4")
+})
+
 test("a snapshot whose version a proxy hides is neither used nor replaced blindly", async () => {
   const { stream, other, network } = await openStream(server)
   await other.state({ ...COUNT, version: 2, initial: 100 }, ON).update(large)

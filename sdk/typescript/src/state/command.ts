@@ -6,10 +6,10 @@ import type { CallOptions } from "../http/connection.js"
 import { append } from "../write/append.js"
 import { keyed } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
-import { findKey, type StoredKey, storedMessages } from "./stored-key.js"
-import { MAX_ATTEMPTS } from "./update.js"
 import type { StateCache } from "./cache.js"
 import { foldEncoded, type Loaded } from "./fold.js"
+import { findKey, type StoredKey, storedMessages } from "./stored-key.js"
+import { MAX_ATTEMPTS } from "./update.js"
 
 /** Returns the events to append. It refuses the command with no events, or by throwing. */
 export type Decide<T, S> = (state: S) => readonly T[] | Promise<readonly T[]>

@@ -6,10 +6,10 @@ import type { Endpoint } from "../endpoint.js"
 import { Conflict, HeadwaterError, hasCode } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { throwIfAborted, withDeadline } from "../signals.js"
-import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
 import { append } from "../write/append.js"
 import { keyed } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
+import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
 import { findKey, storedMessages, take } from "./stored-key.js"
 
 export const MAX_ATTEMPTS = 1000
