@@ -317,6 +317,17 @@ const GROUPS = {
       except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
+    mocks: {
+      purpose: "the TypeScript package works with stubs of msw and nock",
+      seconds: 5,
+      run: [
+        "npm ci --prefix tests/mocks --ignore-scripts --prefer-offline --no-audit --no-fund",
+        '"$PACKAGE_NODE" --test tests/mocks/*.test.mjs',
+      ],
+      needs: ["typescript_package"],
+      paths: ["tests/mocks/", "sdk/typescript/src/"],
+      reads: ["sdk/typescript"],
+    },
     sdk_python: {
       purpose: "the tests of the Python package",
       seconds: 66,

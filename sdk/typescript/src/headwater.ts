@@ -64,7 +64,7 @@ export class Headwater {
   request(path: string, options: RequestOptions = {}): Promise<Response> {
     if (!/^\/[^?#]*$/.test(path)) throw new TypeError("expected a path like /-/me, without a query")
     const isRead = /^(GET|HEAD)$/i.test(options.method ?? "GET")
-    const request = { retryForMs: isRead ? undefined : 0, ...options }
+    const request = { retryForMs: isRead ? undefined : 0, ...options, isRaw: true }
     return this.#connection.open(path, request, async (incoming) => toResponse(incoming))
   }
 }

@@ -1,7 +1,9 @@
 // What only this package has, behind redirects and sign-in pages. sdk/scenarios has the rest.
 
 import assert from "node:assert/strict"
+import { execFile } from "node:child_process"
 import { test } from "node:test"
+import { promisify } from "node:util"
 import { Headwater, writeAnswer } from "headwater-client"
 import { listen, openProxy, refuse } from "../../scenarios/tests/proxy.mjs"
 import { Backend } from "../dist/ai/backend.js"
@@ -126,17 +128,17 @@ test("a chat does not load the JSON of a catch-all application", async (t) => {
   assert.deepEqual([chat.syncError.code, chat.isLoaded], ["FOREIGN_RESPONSE", undefined])
 })
 
-test("a chat's route may answer a stop in its own way, but a catch-all may not", async () => {
-  const stop = (toDelete, toGet = () => Response.json({ chat: {} })) => {
-    const route = async (_, { method }) => (method === "DELETE" ? toDelete() : toGet())
+test("a chat's route may answer a stop in its own way, but not with a web page", async () => {
+  const methods = []
+  const stop = (response) => {
+    const route = async (_, { method }) => methods.push(method) && response
     return new Backend(`${server.url}/api/chat`, "a", route).stop({ id: "1" })
   }
-  const json = () => Response.json({ ok: true })
-  const page = () => new Response("<h1>Sign in", { headers: { "content-type": "text/html" } })
-  await stop(json)
-  await stop(() => new Response("stopped", { status: 202 }))
-  await assert.rejects(stop(json, json), { code: "FOREIGN_RESPONSE" })
+  const page = new Response("<h1>Sign in", { headers: { "content-type": "text/html" } })
+  await stop(Response.json({ ok: true }))
+  await stop(new Response("stopped", { status: 202 }))
   await assert.rejects(stop(page), { code: "FOREIGN_RESPONSE" })
+  assert.deepEqual(methods, ["DELETE", "DELETE", "DELETE"])
 })
 
 test("a mock may answer writes with a bare status, or with its own JSON", async () => {
@@ -151,18 +153,25 @@ test("a mock may answer writes with a bare status, or with its own JSON", async 
   }
 })
 
-test("a route that hides the refusals of writes causes one warning", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
-  const path = newPath()
-  const direct = await client.stream(path).create()
-  const proxy = await openProxy(t, server.url)
-  proxy.always(/^(POST|PUT) /, async ({ response, forward }) => {
-    await forward().then((upstream) => upstream.resume())
-    response.writeHead(200, { "content-type": "application/json" }).end("{}")
-  })
-  const stream = new Headwater(proxy.url).stream(path)
-  await stream.setAttrs({ a: 1 })
-  await stream.setAttrs({ a: 2 })
-  assert.deepEqual([await direct.attrs(), warn.mock.callCount()], [{ a: 2 }, 1])
-  assert.match(warn.mock.calls[0].arguments[0], /writes may be lost/)
+/** How often a new process warns. `own` is a bucket behind a route with its own response. */
+async function warningsOf(code) {
+  const program = `
+    import { Headwater, silenceWriteWarning } from "headwater-client"
+    const fetch = async () => Response.json({ paused: false, lease_ttl_ms: 1 })
+    const own = new Headwater("${server.url}", null, { fetch }).bucket("demo")
+    ${code}`
+  const args = ["--input-type=module", "--eval", program]
+  const { stderr } = await promisify(execFile)(process.execPath, args, { cwd: import.meta.dirname })
+  return stderr.split("writes may be lost").length - 1
+}
+
+test("doubtful writes cause one warning in a process, unless it is turned off", async () => {
+  const writes = 'await own.stream("a").create(); await own.stream("a").delete()'
+  assert.equal(await warningsOf(writes), 1)
+  assert.equal(await warningsOf(`silenceWriteWarning(); ${writes}`), 0)
+})
+
+test("a result causes the warning only if it contradicts the write", async () => {
+  assert.equal(await warningsOf('await own.subscription("a").pause()'), 1)
+  assert.equal(await warningsOf('await own.subscription("a").resume()'), 0)
 })

@@ -134,6 +134,21 @@ const DIFFERENCES = [
       ],
     ],
   },
+  {
+    releases: ["0fbbb513"],
+    file: "intermediaries.test.mjs",
+    step: "The same holds for the stop of a chat's answer that a catch-all has answered",
+    edits: [
+      [
+        'await assert.rejects(stop(json, json), { code: "FOREIGN_RESPONSE" })',
+        "await stop(json, json)",
+      ],
+      // That stop causes the one warning of the process, so the count has to begin earlier.
+      ['  const warn = t.mock.method(console, "warn", () => {})\n', ""],
+      ['import { test } from "node:test"', 'import { mock, test } from "node:test"'],
+      ["const FAULTS", 'const warn = mock.method(console, "warn", () => {})\nconst FAULTS'],
+    ],
+  },
 ]
 
 /** Each entry gives a released test the timing that today's test has. The assertions stay. */
@@ -183,6 +198,8 @@ function extract(release) {
   execFileSync("tar", ["-x"], { cwd: folder, input })
   // A test of chats starts a backend with today's Python package.
   symlinkSync(join(ROOT, "sdk/python"), join(folder, "sdk/python"))
+  // The tests of intermediaries use its proxy.
+  symlinkSync(join(ROOT, "sdk/scenarios"), join(folder, "sdk/scenarios"))
   // Some tests import a module that the package does not export.
   symlinkSync(join(PACKAGE, "dist"), join(folder, "sdk/typescript/dist"))
   // It builds the released packages, which needs the repository.

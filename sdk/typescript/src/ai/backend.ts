@@ -6,7 +6,6 @@ import { ForeignResponse, HeadwaterError } from "../errors.js"
 import { Headwater } from "../headwater.js"
 import { Connection, type Fields, type Request } from "../http/connection.js"
 import { type Incoming, readAll, readJson } from "../http/exchange.js"
-import { isPage } from "../http/probe.js"
 import { unlessAborted } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES } from "../write/page-exit.js"
@@ -142,18 +141,13 @@ export class Backend {
     return open(answer, async () => (await this.locate({ retryForMs: 0 }, which)).answer)
   }
 
-  /** The route can have a response of its own. A GET then shows that it is not a catch-all. */
   #delete(parameters: Fields, request: Request) {
     const query = { ...this.#query, ...parameters }
-    const deletion: Request = { ...request, method: "DELETE", query, form: "any" }
+    const deletion: Request = { ...request, method: "DELETE", query, form: "no content" }
     return this.#connection.open(this.#path, deletion, async (incoming) => {
       const { body } = await readAll(incoming)
-      if (incoming.status === 204) return
       const isOfGet = incoming.isRedirected && new TextDecoder().decode(body).includes('"chat":')
-      if (isOfGet || isPage(incoming)) throw notOfChatStore()
-      await this.locate({ signal: request.signal, retryForMs: 0 }).catch((error) => {
-        if (error instanceof ForeignResponse) throw error
-      })
+      if (isOfGet) throw notOfChatStore()
     })
   }
 }

@@ -29,7 +29,7 @@ export interface ClientOptions {
   headers?: Fields
   /** With false, streams share no requests, and only their own URLs are used. */
   multiplex?: boolean
-  /** Fails writes, instead of warning, behind a route that answers invalid ones with a success. */
+  /** If the response to a write is not the server's, sends a probe, and fails unless that is refused. */
   strictWrites?: boolean
   /** Called with each failure that is retried. */
   onRetry?: (error: unknown) => void
@@ -55,8 +55,10 @@ export interface Request extends CallOptions {
   firstChunkMs?: number
   /** Older servers and proxies may lack this route, so its 404 is not an outage. */
   isOptional?: boolean
-  /** For a route that is not the server's. */
+  /** Replaces the form of the route. */
   form?: Form
+  /** The application gets the response as it is. */
+  isRaw?: boolean
   /** The user sees that it waits, so even a permanent redirect counts as an outage. */
   showsRetries?: boolean
 }
@@ -166,9 +168,10 @@ export class Connection {
     }
     const openRequests = query.live && !request.token ? this.#liveRequests : undefined
     const route = routeOf(method ?? "GET", path)
-    const { form = formOf(route) } = request
+    const { form = formOf(route), isRaw } = request
     const { timeoutMs } = this
-    const checks = { route, form, pin, strictWrites }
+    const retryForMs = Math.min(request.retryForMs ?? Infinity, this.retryForMs)
+    const checks = { route, form, isRaw, pin, strictWrites, retryForMs }
     const options = { ...checks, fetch, timeoutMs, firstChunkMs, onBody, openRequests }
     return {
       ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),

@@ -1,13 +1,15 @@
 /** One HTTP request and its response, with a timeout on every wait for the network. */
 
+import { STREAM_OFFSET_HEADER } from "@durable-streams/client"
 import { parseJson } from "../codec.js"
 import { ForeignResponse, refusal, Timeout, unreachable } from "../errors.js"
 import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
 import { childController, onAbort, unlessAborted } from "../signals.js"
-import { type Form, headFits, isAnsweredLikeGet } from "./forms.js"
-import { errorCodeIn, hasArrivedAsRead, isRewritten, type Sent } from "./probe.js"
-import { answerToGet, type Init, Redirects } from "./redirects.js"
+import { errorCodeIn, isPage, isProblem, warnOnce } from "./foreign.js"
+import { type Form, headFits, isAnsweredLikeGet, needsNoJson, showsNoEffect } from "./forms.js"
+import { probeConfirms, type Sent } from "./probe.js"
+import { type Init, Redirects } from "./redirects.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
@@ -29,7 +31,15 @@ export interface Incoming {
   token?: string | null
 }
 
-interface ExchangeOptions extends Omit<Sent, "url" | "init"> {
+interface Call extends Sent {
+  route: string
+  form: Form
+  /** The application gets the response as it is. */
+  isRaw?: boolean
+  strictWrites?: boolean
+}
+
+interface ExchangeOptions extends Omit<Call, "url" | "init"> {
   firstChunkMs?: number
   pin?: Pin
   /** Called if the response shows whether `fetch` streams bodies. */
@@ -90,8 +100,8 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
 
   async function refusalOf(response: Response) {
     const { status, headers, statusText } = response
-    const isProblem = headers.get("content-type")?.includes("problem+json")
-    const problem = isProblem && init.method !== "HEAD" ? await timed(response.json()) : {}
+    const problem =
+      isProblem(response) && init.method !== "HEAD" ? await timed(response.json()) : {}
     redirects.requireOwnRefusal(response, problem.code)
     return refusal(status, problem.code ?? `HTTP_${status}`, problem.detail ?? statusText, headers)
   }
@@ -110,13 +120,7 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
         ? { ...common, chunks: chunks(body.getReader()) }
         : { ...common, chunks: wholeBody(response), buffered: response }
     // The end of the body aborts `controller`.
-    const sent = { ...options, url, init: { ...uncached, signal: init.signal } }
-    const mismatch = await findMismatch(options.form, incoming)
-    if (mismatch) {
-      if (await isRewritten(response, () => keepBody(incoming), sent)) return incoming
-      throw await foreign(mismatch, incoming)
-    }
-    if (await hasArrivedAsRead(response, incoming.whole?.json, sent)) throw answerToGet()
+    await judge(response, incoming, { ...options, url, init: { ...uncached, signal: init.signal } })
     return incoming
   } catch (error) {
     controller.abort()
@@ -124,24 +128,61 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
   }
 }
 
+/** Throws if a success is foreign, and warns if it leaves a write in doubt (docs/clients.md). */
+async function judge(response: Response, incoming: Incoming, call: Call): Promise<void> {
+  const { route, form, init } = call
+  let mismatch = await findMismatch(form, incoming, needsNoJson(route, form))
+  if (!mismatch && showsNoEffect(route, init.body, response, incoming.whole?.json)) {
+    mismatch = "is that to a GET, not to the write"
+  }
+  if (!mismatch) return
+  if (isPage(response) || lacksResult(call)) throw await foreign(mismatch, incoming)
+  const body = form === "content" && !isJson(incoming) ? undefined : await keepBody(incoming)
+  if (isProblem(response, body)) {
+    // A new stream can have the content type of refusals.
+    if (route === "PUT stream" && !body?.length && response.headers.has(STREAM_OFFSET_HEADER))
+      return
+    throw await foreign(mismatch, incoming)
+  }
+  if (/^(GET|HEAD) /.test(route)) return
+  if (!call.strictWrites) warnOnce()
+  else if (!(await probeConfirms(response, call))) throw await foreign(mismatch, incoming)
+}
+
+/** Whether a call needs the form. Those that return an offset check that themselves. */
+function lacksResult({ route, form, isRaw, strictWrites }: Call): boolean {
+  if (form === "content") return !isRaw && !route.startsWith("HEAD ")
+  return !needsNoJson(route, form) && (!isRaw || strictWrites === true)
+}
+
+const isJson = ({ headers }: Incoming) => headers.get("content-type")?.includes("json")
+
 /** How a success differs from the server's, if it does. Content stays unread. */
-async function findMismatch(form: Form, incoming: Incoming): Promise<string | undefined> {
+async function findMismatch(
+  form: Form,
+  incoming: Incoming,
+  canBeEmpty: boolean,
+): Promise<string | undefined> {
   const { status, headers } = incoming
   if (typeof form === "object" && form.or && headFits(form.or, incoming)) {
-    return findMismatch(form.or, incoming)
+    return findMismatch(form.or, incoming, canBeEmpty)
   }
-  if (!headFits(form, incoming)) {
-    return `is a ${status} with ${headers.get("content-type") ?? "no content type"}`
-  }
+  const otherHead = `is a ${status} with ${headers.get("content-type") ?? "no content type"}`
+  if (!headFits(form, incoming)) return otherHead
   if (form === "receipt" && status === 200) {
     const bytes = await keepBody(incoming)
     return bytes.length === 0 ? undefined : "has content, like that to a read"
   }
   if (typeof form !== "object") return undefined
   const bytes = await keepBody(incoming)
-  const json = parseComplete<object>(bytes)
-  incoming.whole = { bytes, json }
-  const fits = form.member ? form.member in Object(json) : !Array.isArray(json)
+  try {
+    incoming.whole = { bytes, json: parseComplete(bytes) }
+  } catch (error) {
+    if (!isJson(incoming) || (canBeEmpty && bytes.length === 0)) return otherHead
+    throw error
+  }
+  const { json } = incoming.whole
+  const fits = form.members?.some((member) => member in Object(json)) ?? !Array.isArray(json)
   return fits ? undefined : "has other JSON than this route"
 }
 

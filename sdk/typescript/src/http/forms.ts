@@ -1,6 +1,7 @@
 /** The form of each route's success, which tells the server's response from a foreign one. */
 
 import { STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "@durable-streams/client"
+import { parseJson } from "../codec.js"
 
 export type Form =
   /** The status 202. */
@@ -15,43 +16,48 @@ export type Form =
   | "content"
   | "not a page"
   | "any"
-  /** JSON with this member. `or` is another form that the route can have. */
-  | { member?: string; or?: Form }
+  /** JSON with one of these members. `or` is another form that the route can have. */
+  | { members?: string[]; or?: Form }
 
-/** The first match counts. sdk/python has the same table. */
+const ZERO_OFFSET = /^[0_]{20,}$/
+/** The writes whose JSON no method needs. */
+const OPTIONAL_RESULT =
+  /^((PUT|PATCH) (bucket$|subscription$|\/-\/limits\/)|POST subscription\/(ack|callback)$)/
+
+/** The first match counts. sdk/python has the same routes. */
 const FORMS: [RegExp, Form][] = [
   [/^(PUT|POST) stream$/, "receipt"],
   [/^(GET|HEAD) stream(\/bootstrap|\/snapshot(\/.+)?)?$/, "content"],
-  [/^POST \/-\/append(\/|$)/, { member: "results" }],
-  [/^POST stream\/append-batch$/, { member: "0", or: "no content" }],
-  [/^(POST \/-\/read|GET \/-\/changes)(\/|$)/, { member: "streams", or: "content" }],
+  [/^POST \/-\/append(\/|$)/, { members: ["results"] }],
+  [/^POST stream\/append-batch$/, { members: ["0"], or: "no content" }],
+  [/^(POST \/-\/read|GET \/-\/changes)(\/|$)/, { members: ["streams"], or: "content" }],
   [/^DELETE (stream|bucket|subscription|\/-\/(keys|limits)\/)/, "no content"],
   [/^PUT (stream\/(attrs|snapshot|retention)|\/-\/retention-rule\/)/, "no content"],
   [/^POST subscription\/(seek|streams|release)$/, "no content"],
-  [/^POST subscription\/claim$/, { member: "wake_id" }],
-  [/^POST subscription\/(ack|callback)$/, { member: "next_wake" }],
-  [/^(GET|PUT|PATCH) subscription$/, { member: "lease_ttl_ms" }],
-  [/^GET subscriptions$/, { member: "subscriptions" }],
+  [/^POST subscription\/claim$/, { members: ["wake_id", "streams"] }],
+  [/^POST subscription\/(ack|callback)$/, { members: ["next_wake"] }],
+  [/^(GET|PUT|PATCH) subscription$/, { members: ["lease_ttl_ms", "wake_stream", "streams"] }],
+  [/^GET subscriptions$/, { members: ["subscriptions"] }],
   [/^GET stream\/attrs$/, {}],
-  [/^GET stream\/info$/, { member: "tail_offset" }],
-  [/^PUT bucket$/, { member: "bucket_id", or: "new bucket" }],
-  [/^GET (bucket|\/-)\/streams$/, { member: "streams" }],
-  [/^GET \/-\/buckets$/, { member: "buckets" }],
-  [/^(GET|PUT|PATCH) \/-\/limits\//, { member: "bucket_id" }],
-  [/^(GET \/-\/keys|POST \/-\/webhook-keys)$/, { member: "keys" }],
-  [/^POST \/-\/keys$/, { member: "key_id" }],
-  [/^POST \/-\/links$/, { member: "expires_at_ms" }],
-  [/^POST \/-\/purge$/, { member: "requested_at_ms", or: "accepted" }],
-  [/^GET \/-\/purge$/, { member: "requested" }],
-  [/^GET \/-\/me$/, { member: "scopes" }],
-  [/^GET \/-\/stats$/, { member: "started_at_ms" }],
-  [/^GET \/-\/refusals$/, { member: "refusals" }],
-  [/^GET \/-\/audit-log$/, { member: "records" }],
-  [/^GET \/-\/usage\//, { member: "stored_bytes" }],
-  [/^GET \/-\/(top|purge\/forks)$/, { member: "streams" }],
-  [/^GET stream\/forks$/, { member: "forks" }],
-  [/^GET stream\/producers$/, { member: "producers" }],
-  [/^GET stream\/boundary$/, { member: "offset" }],
+  [/^GET stream\/info$/, { members: ["tail_offset"] }],
+  [/^PUT bucket$/, { members: ["bucket_id"], or: "new bucket" }],
+  [/^GET (bucket|\/-)\/streams$/, { members: ["streams"] }],
+  [/^GET \/-\/buckets$/, { members: ["buckets"] }],
+  [/^(GET|PUT|PATCH) \/-\/limits\//, { members: ["bucket_id"] }],
+  [/^(GET \/-\/keys|POST \/-\/webhook-keys)$/, { members: ["keys"] }],
+  [/^POST \/-\/keys$/, { members: ["key_id", "token"] }],
+  [/^POST \/-\/links$/, { members: ["url", "token", "expires_at_ms"] }],
+  [/^POST \/-\/purge$/, { members: ["requested_at_ms"], or: "accepted" }],
+  [/^GET \/-\/purge$/, { members: ["requested"] }],
+  [/^GET \/-\/me$/, { members: ["scopes"] }],
+  [/^GET \/-\/stats$/, { members: ["started_at_ms"] }],
+  [/^GET \/-\/refusals$/, { members: ["refusals"] }],
+  [/^GET \/-\/audit-log$/, { members: ["records"] }],
+  [/^GET \/-\/usage\//, { members: ["stored_bytes"] }],
+  [/^GET \/-\/(top|purge\/forks)$/, { members: ["streams"] }],
+  [/^GET stream\/forks$/, { members: ["forks"] }],
+  [/^GET stream\/producers$/, { members: ["producers"] }],
+  [/^GET stream\/boundary$/, { members: ["offset"] }],
   [/^(GET|HEAD) \/($|-\/(console|app)(\/|$))/, "any"],
 ]
 
@@ -80,17 +86,35 @@ export function isAnsweredLikeGet(route: string): boolean {
 }
 
 /** Whether the result of this write repeats the values of its JSON. */
-export function changesSettings(route: string): boolean {
+function changesSettings(route: string): boolean {
   return /^(PUT|PATCH) (subscription$|\/-\/limits\/)/.test(route)
 }
 
-/** The server answers a POST with 200 only for a producer. A read has an offset too. */
-export function isReceiptLikeRead(route: string, { status, headers }: Response): boolean {
-  return route === "POST stream" && status === 200 && !headers.has("producer-seq")
+/** Whether a write is of use without JSON. Other routes could also act on a probe. */
+export function needsNoJson(route: string, form: Form): boolean {
+  return form === "receipt" || form === "no content" || OPTIONAL_RESULT.test(route)
+}
+
+/** Whether a success has the form of a write, but shows that `sent` has had no effect. */
+export function showsNoEffect(
+  route: string,
+  sent: Uint8Array | undefined,
+  { status, headers, redirected }: Response,
+  result: unknown,
+): boolean {
+  if (status !== 200 || headers.has("producer-seq")) return false
+  if (route === "POST stream") return ZERO_OFFSET.test(headers.get(STREAM_OFFSET_HEADER) ?? "")
+  // `Redirects` has checked the method after a redirect.
+  if (redirected || !sent || !changesSettings(route)) return false
+  try {
+    return contradicts(parseJson(sent), result)
+  } catch {
+    return true
+  }
 }
 
 /** Whether a result has another value than the write has set. Lists have another form there. */
-export function contradicts(sent: unknown, result: unknown): boolean {
+function contradicts(sent: unknown, result: unknown): boolean {
   if (result === undefined || Array.isArray(sent)) return false
   if (!isObject(sent) || !isObject(result)) return sent !== result
   return Object.entries(sent).some(([name, value]) => contradicts(value, result[name]))
@@ -124,6 +148,6 @@ export function headFits(
     case "any":
       return true
     default:
-      return type.includes("json") && !type.includes("problem+json")
+      return !type.startsWith("text/html") && !type.includes("problem+json")
   }
 }

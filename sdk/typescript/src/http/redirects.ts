@@ -121,7 +121,7 @@ function shown(location: string, base: URL): string {
   }
 }
 
-export const answerToGet = () => new ForeignResponse("is that to a GET, not to the write")
+const answerToGet = () => new ForeignResponse("is that to a GET, not to the write")
 
 function discard({ body }: Response) {
   body?.cancel?.().catch(() => {})

@@ -76,7 +76,7 @@ export class Subscription {
   }
 
   async info({ signal }: CallOptions = {}): Promise<SubscriptionInfo> {
-    const request = { query: { limit: 1 }, signal }
+    const request = { query: { limit: 1 }, signal, form: { members: INFO_MEMBERS } }
     return toInfo(await this.#connection.open(this.#path, request, readJson<WireSubscription>))
   }
 
@@ -144,6 +144,18 @@ export async function* listSubscriptions(
     yield* page.subscriptions.map(toInfo)
   }
 }
+
+/** A response with none of these has nothing for `toInfo`. */
+const INFO_MEMBERS = [
+  "id",
+  "pattern",
+  "wake_stream",
+  "webhook",
+  "lease_ttl_ms",
+  "status",
+  "last_error",
+  "pending_streams",
+]
 
 function toInfo(wire: WireSubscription): SubscriptionInfo {
   return {
