@@ -40,7 +40,8 @@ class AsyncHeadwater:
     A single request is repeated for `retry_for` seconds while the server is unavailable.
     An attempt fails after `timeout` seconds of silence. `headers` are added to each request.
     Without `multiplex`, each reader and each append has its own request.
-    With `strict_writes`, writes fail behind a route that also answers invalid ones with a success.
+    With `strict_writes`, a write whose response is not the server's fails unless a probe
+    confirms it.
     `http` is the application's HTTP client, which `close` leaves open.
     """
 

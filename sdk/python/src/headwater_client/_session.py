@@ -11,8 +11,9 @@ from urllib.parse import urlencode
 from ._credentials import Credentials
 from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
+from ._http.foreign import judge
 from ._http.forms import foreign_error, has_form
-from ._http.probe import confirm, is_doubtful
+from ._http.probe import probe_confirms
 from ._http.redirects import Redirects
 from ._messages import JSON
 from ._pin import INCARNATION, Pin
@@ -206,10 +207,10 @@ class Session:
             response = await state.scheduler.run(redirects.send())
             self.writes += request.method not in ("GET", "HEAD")
             self._require_success(request, response, token_number)
-            is_strict = self._strict_writes
-            if is_doubtful(request, response, is_strict=is_strict):
-                probing = confirm(state.transport, request, prepared, response, is_strict=is_strict)
-                await state.scheduler.run(probing)
+            if judge(request, response, is_strict=self._strict_writes):
+                probe = probe_confirms(state.transport, prepared, response, self.single.seconds)
+                if not await state.scheduler.run(probe):
+                    raise foreign_error(response)
         self._has_answered = True
         if pin:
             pin.check(response.headers.get(INCARNATION))

@@ -17,28 +17,32 @@ OPTIONAL_RESULT = re.compile(
 # The result of these writes repeats the values of their JSON.
 CHANGES_SETTINGS = re.compile(r"(PUT|PATCH) (subscription$|/-/limits/)")
 ZERO_OFFSET = re.compile(r"[0_]{20,}")
-HAS_METHOD_PROBE = re.compile(r"(PUT|PATCH) (stream$|stream/attrs$|subscription$|/-/limits/)")
 
 
 def has_form(request: Request, response: Response) -> bool:
     """Whether a success is as the server sends it. Content is judged without its body."""
     route = _route_of(request)
-    if request.is_raw and route == "POST stream" and _is_json(response):
-        # The caller gets the JSON, and judges it.
-        return True
+    if route == "PUT stream" and _type_of(response) == PROBLEM:
+        # A new stream can have the content type of refusals.
+        return not response.body and "Stream-Next-Offset" in response.headers
+    if not response.body and _is_json(response) and OPTIONAL_RESULT.match(route):
+        # Other empty JSON has broken off, and is retried.
+        return route == "PUT bucket" and _is_receipt(response)
     return any(fits(response) for fits in _forms_of(route))
 
 
-def can_be_of_read(request: Request, response: Response, *, is_strict: bool) -> bool:
-    """Whether a success that has the form of a write can be the answer to a read instead."""
+def is_raw_json_of_append(request: Request, response: Response) -> bool:
+    """The caller gets that JSON, and judges it."""
+    return request.is_raw and _route_of(request) == "POST stream" and _is_json(response)
+
+
+def shows_no_effect(request: Request, response: Response) -> bool:
+    """Whether a success has the form of a write, but shows that this has had no effect."""
     if response.status != 200 or request.method == "GET" or "Producer-Seq" in response.headers:
         return False
     route = _route_of(request)
     if route == "POST stream":
-        # The server sends that status only for a producer. A route that drops `Producer-Seq` sends
-        # it too, but without the offset of an empty stream.
-        offset = response.headers.get("Stream-Next-Offset")
-        return offset is not None and (is_strict or ZERO_OFFSET.fullmatch(offset) is not None)
+        return ZERO_OFFSET.fullmatch(response.headers.get("Stream-Next-Offset", "")) is not None
     if not CHANGES_SETTINGS.match(route):
         return False
     try:
@@ -54,16 +58,16 @@ def _contradicts(sent: object, result: object) -> bool:
     return not isinstance(sent, list) and sent != result
 
 
-def has_probe(request: Request) -> bool:
-    """Other routes can act on an empty POST, or are useless without their JSON."""
+def lacks_result(request: Request, *, is_strict: bool) -> bool:
+    """Whether a call needs the form. Those that return an offset check that themselves."""
     route = _route_of(request)
-    has_no_json = {_is_content, _is_receipt, _is_no_content}.issuperset(_forms_of(route))
-    return has_no_json or OPTIONAL_RESULT.match(route) is not None
-
-
-def has_method_probe(request: Request) -> bool:
-    """Whether the server refuses a probe with this method. A snapshot can have any body."""
-    return HAS_METHOD_PROBE.match(_route_of(request)) is not None
+    forms = _forms_of(route)
+    if forms == (_is_content,):
+        return not request.is_raw and request.method != "HEAD"
+    if forms in ((_is_receipt,), (_is_no_content,)) or OPTIONAL_RESULT.match(route):
+        return False
+    # These routes could act on a probe.
+    return not request.is_raw or is_strict
 
 
 def foreign_error(response: Response) -> HeadwaterError:
@@ -150,7 +154,7 @@ def _route(pattern: str, *forms: Form) -> tuple[re.Pattern[str], tuple[Form, ...
     return re.compile(pattern), forms
 
 
-# The first match counts. sdk/typescript has the same table.
+# The first match counts. sdk/typescript has the same routes.
 FORMS = [
     _route(r"(PUT|POST) stream$", _is_receipt),
     _route(r"(GET|HEAD) stream(/bootstrap|/snapshot(/.+)?)?$", _is_content),
@@ -162,7 +166,7 @@ FORMS = [
     _route(r"POST subscription/(seek|streams|release)$", _is_no_content),
     _route(r"POST subscription/claim$", _has("wake_id")),
     _route(r"POST subscription/(ack|callback)$", _has("next_wake")),
-    _route(r"(GET|PUT|PATCH) subscription$", _has("lease_ttl_ms")),
+    _route(r"(GET|PUT|PATCH) subscription$", _has("lease_ttl_ms"), _has("wake_stream")),
     _route(r"GET subscriptions$", _has("subscriptions")),
     _route(r"GET stream/attrs$", _is_object),
     _route(r"GET stream/info$", _has("tail_offset")),

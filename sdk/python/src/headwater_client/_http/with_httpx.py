@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import httpx
 
 from .._errors import incomplete
-from . import MockResponse, Prepared, Response
+from . import Prepared, Response
 
 MAX_CONNECT_SECONDS = 10
 
@@ -53,8 +53,7 @@ class _OpenResponse:
 
 
 def complete(response: httpx.Response, body: bytes) -> Response:
-    kind = Response if "http_version" in response.extensions else MockResponse
-    return kind(response.status_code, response.headers, body)
+    return Response(response.status_code, response.headers, body)
 
 
 def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:
