@@ -13,9 +13,7 @@ const EXPOSED = { "access-control-expose-headers": "*" }
 /** A browser would apply a permanent redirect to a later proxy with the same port. */
 const UNCACHED = { ...CORS, "cache-control": "no-store" }
 const ANY_WRITE = /^(POST|PUT|PATCH|DELETE) /
-const INVALID_READ = /^GET .*offset=(,|%2C)/
 const FOREIGN = "something else has answered"
-const ANY_CAUSE = ""
 /** For responses that a route can also send after it has stored the write. */
 const STRICT = { strict_writes: true }
 
@@ -40,8 +38,8 @@ const IMPOSTORS = {
   "an empty 200": [respond("text/plain", ""), FOREIGN, STRICT],
 }
 
-/** Applies `fault` to the requests that match, and to probes. The server is also below `/moved`. */
-function intercept(proxy, requests, fault, ofInvalidRead = fault) {
+/** Applies `fault` to the requests that match. The server is also below `/moved`. */
+function intercept(proxy, requests, fault) {
   proxy.rule = ({ line }) => {
     const [method, url] = line.split(" ")
     if (url.startsWith("/moved/")) {
@@ -50,19 +48,18 @@ function intercept(proxy, requests, fault, ofInvalidRead = fault) {
     }
     if (method === "OPTIONS") return pass
     if (url === "/sign-in") return signInPage
-    if (INVALID_READ.test(line)) return ofInvalidRead
     return requests.test(line) ? fault : pass
   }
 }
 
 /** Each write is stored and succeeds, or is not and names `cause`. Without one, none may fail. */
-async function tryEachWrite(context, call, { fault, ofInvalidRead, cause, except = [] }) {
+async function tryEachWrite(context, call, { fault, cause, except = [] }) {
   const wrong = []
   for (const [name, write] of Object.entries(WRITES)) {
     if (write.clients && !write.clients.includes(CLIENT)) continue
     if (except.includes(name)) continue
     const { run, isStored } = await write.prepare(context)
-    if (fault) intercept(context.proxy, write.requests ?? ANY_WRITE, fault, ofInvalidRead)
+    if (fault) intercept(context.proxy, write.requests ?? ANY_WRITE, fault)
     const failure = await run(call).then(
       () => undefined,
       ({ message }) => message,
@@ -118,6 +115,8 @@ for (const [name, [fault, cause, options]] of Object.entries(IMPOSTORS)) {
     const call = await context.client()
     intercept(context.proxy, ANY_READ, fault)
     for (const [op, members] of await prepareReads(context)) {
+      // `headwater snapshot get` needs only a body, and warns.
+      if (CLIENT === "cli" && op === "bootstrap" && options === STRICT) continue
       await assert.rejects(call(op, members), new RegExp(cause), op)
     }
     await tryEachWrite(context, options ? await context.client(options) : call, { fault, cause })
@@ -144,9 +143,9 @@ const withOwnJson = rewriting((headers) => ({
 }))
 
 const busy =
-  (status) =>
+  (status, seconds = 0) =>
   ({ response }) =>
-    response.writeHead(status, { ...CORS, ...EXPOSED, "retry-after": 0 }).end()
+    response.writeHead(status, { ...CORS, ...EXPOSED, "retry-after": seconds }).end()
 
 /** A route that passes on the server's headers, but turns each refusal into `status`. */
 const refusingWith =
@@ -209,7 +208,7 @@ const withOffsetAs200 =
     response.writeHead(statusCode < 300 ? 200 : statusCode, sent).end(body)
   }
 
-/** The first probe of each write. */
+/** The probes among the requests. */
 async function emptyPosts(proxy) {
   const posts = proxy.matching(/^POST /).filter(({ headers }) => !headers["stream-closed"])
   // A worker that is cancelled can break off its request.
@@ -231,8 +230,9 @@ if (PROGRAMS.includes(CLIENT)) {
   const withoutResult = ["close", "snapshot", "new bucket", "deletion of a subscription"]
 
   scenarios["writes work behind a route that hides their refusals"] = async (context) => {
-    const setUp = () => intercept(context.proxy, ANY_WRITE, hidingRefusals, pass)
-    await storesEach(context, await context.client(), ["append", ...withoutResult], setUp)
+    const setUp = () => intercept(context.proxy, ANY_WRITE, hidingRefusals)
+    const names = ["append", "attributes", "deletion of a stream", ...withoutResult]
+    await storesEach(context, await context.client(), names, setUp)
   }
 
   scenarios["writes work if that route is behind a 307"] = async (context) => {
@@ -248,16 +248,6 @@ if (PROGRAMS.includes(CLIENT)) {
     await storesEach(context, await context.client(), ["append", ...withoutResult], setUp)
   }
 
-  scenarios["appends work if that route also hides the refusals of reads"] = async (context) => {
-    const setUp = () => intercept(context.proxy, ANY_WRITE, hidingRefusals)
-    await storesEach(
-      context,
-      await context.client(),
-      ["append", "close", "attributes", "deletion of a stream"],
-      setUp,
-    )
-  }
-
   scenarios["behind a gateway that passes on only bodies, a refusal fails"] = async (context) => {
     const call = await context.client(STRICT)
     const setUp = () => intercept(context.proxy, ANY_WRITE, passingBodies)
@@ -269,16 +259,21 @@ if (PROGRAMS.includes(CLIENT)) {
   }
 
   scenarios["a hidden refusal fails, also if the route rejects the probe"] = async (context) => {
-    const call = await context.client()
+    const call = await context.client(STRICT)
     const first = [passingBodies]
     intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy(500))(exchange))
     const refused = call("set_attrs", { path: `/${context.bucket}/missing`, attrs: {} })
     await assert.rejects(refused, new RegExp(FOREIGN))
   }
 
-  scenarios["a stream can have the content type of refusals"] = async ({ client, bucket }) => {
-    const stream = { path: `/${bucket}/problems`, content_type: "application/problem+json" }
-    await (await client())("create", stream)
+  scenarios["a stream can have the content type of refusals"] = async (context) => {
+    const stream = { path: `/${context.bucket}/problems`, content_type: "application/problem+json" }
+    const call = await context.client(STRICT)
+    await call("create", stream)
+    await call("create", stream)
+    await call("append", { ...stream, messages: [base64("1")] })
+    await call("close", stream)
+    assert.deepEqual(await emptyPosts(context.proxy), [])
   }
 
   scenarios["writes work behind a route that looks like a catch-all"] = async (context) => {
@@ -287,37 +282,54 @@ if (PROGRAMS.includes(CLIENT)) {
     await storesEach(context, await context.client(), names, setUp)
   }
 
-  scenarios["only a POST fails if a route turns that into a read"] = async (context) => {
+  scenarios["a route that hides a read in place of a write fails only a strict one"] = async (
+    context,
+  ) => {
     const call = await context.client()
-    const setUp = () => intercept(context.proxy, ANY_WRITE, withPostAsRead)
-    const names = ["new stream", "attributes", "snapshot", "rule", "new bucket", "pause"]
-    await storesEach(context, call, [...names, "deletion of a stream"], setUp)
-    const { run } = await WRITES.close.prepare(context)
-    await assert.rejects(run(call), new RegExp(FOREIGN))
+    const strict = await context.client(STRICT)
+    const path = await context.stream(undefined, { "content-type": BINARY.content_type })
+    for (const fault of [withPostAsRead, withOnlyOffset("GET", "[0]"), asRead]) {
+      intercept(context.proxy, /^POST /, fault)
+      await call("close", { path })
+      await assert.rejects(strict("close", { path }), new RegExp(FOREIGN))
+    }
   }
 
-  scenarios["messages in chunks are no receipt"] = async (context) => {
+  scenarios["messages are no answer to a write"] = async (context) => {
     const call = await context.client()
-    intercept(context.proxy, /^POST /, withOnlyOffset("GET", "[0]"))
-    for (const name of ["append", "close"]) {
+    intercept(context.proxy, ANY_WRITE, ({ response, forward }) =>
+      pass({ response, forward: () => forward(undefined, "GET") }),
+    )
+    for (const name of ["append", "close", "deletion of a stream"]) {
       const { run } = await WRITES[name].prepare(context)
       await assert.rejects(run(call), new RegExp(FOREIGN), name)
     }
   }
 
-  scenarios["the read of an empty stream is no receipt"] = async ({ client, proxy, stream }) => {
+  scenarios["a route with its own response gets each write once"] = async ({
+    client,
+    proxy,
+    stream,
+  }) => {
     const call = await client()
-    const path = await stream(undefined, { "content-type": BINARY.content_type })
-    const first = [asRead, busy(429), drop]
-    intercept(proxy, ANY_WRITE, (exchange) => (first.shift() ?? asRead)(exchange))
-    const written = call("append", { path, ...BINARY, messages: [base64("a")] })
-    await assert.rejects(written, new RegExp(FOREIGN))
-    await assert.rejects(call("close", { path }), new RegExp(FOREIGN))
+    for (const fault of [withOwnJson, hidingRefusals]) {
+      const path = await stream()
+      intercept(proxy, ANY_WRITE, fault)
+      await call("set_attrs", { path, attrs: {} })
+      await call("append", { path, messages: [1] })
+      await call("close", { path })
+      await call("delete", { path })
+      const sent = proxy.matching(new RegExp(`^(?!HEAD|OPTIONS).*${path}`))
+      assert.deepEqual(
+        sent.map(({ line }) => line.split(" ")[0]),
+        ["PUT", "POST", "POST", "DELETE"],
+      )
+    }
   }
 
   scenarios["a 200 with only an offset causes no probe"] = async (context) => {
     const setUp = () => intercept(context.proxy, /^POST /, withOffsetAs200(""))
-    await storesEach(context, await context.client(), ["append", "close"], setUp)
+    await storesEach(context, await context.client(STRICT), ["append", "close"], setUp)
     assert.deepEqual(await emptyPosts(context.proxy), [])
   }
 
@@ -327,31 +339,13 @@ if (PROGRAMS.includes(CLIENT)) {
   }
 
   scenarios["the server's own responses cause no probe"] = async (context) => {
-    const call = await context.client()
+    const call = await context.client(STRICT)
     await tryEachWrite(context, call, {})
     const { run } = await WRITES["new subscription"].prepare(context)
     await context.direct("DELETE", `/-/subscriptions/${context.bucket}/new`)
     await run(call)
     await run(call)
     assert.deepEqual(await emptyPosts(context.proxy), [])
-  }
-
-  scenarios["strict writes tell the offset of a read from a receipt"] = async (context) => {
-    const call = await context.client(STRICT)
-    const names = ["append", "close"]
-    await storesEach(context, call, names, () =>
-      intercept(context.proxy, /^POST /, withOnlyOffset()),
-    )
-    intercept(context.proxy, /^POST /, withOnlyOffset("GET"))
-    for (const name of names) {
-      const { run } = await WRITES[name].prepare(context)
-      await assert.rejects(run(call), new RegExp(FOREIGN), name)
-    }
-  }
-
-  scenarios["strict writes fail behind a catch-all that passes on reads"] = async (context) => {
-    const [fault, cause] = IMPOSTORS["a catch-all application"]
-    await tryEachWrite(context, await context.client(STRICT), { fault, cause, ofInvalidRead: pass })
   }
 
   scenarios["a proxy's fixed 200 without a date confirms no strict write"] = async (context) => {
@@ -364,21 +358,25 @@ if (PROGRAMS.includes(CLIENT)) {
     await assert.rejects(run(call), new RegExp(FOREIGN))
   }
 
-  scenarios["a catch-all with 204 for all but GET confirms no strict write"] = async (context) => {
+  scenarios["a catch-all with 204 confirms no strict write"] = async (context) => {
     const call = await context.client(STRICT)
     const { run } = await WRITES.close.prepare(context)
     const empty = ({ response }) => response.writeHead(204, CORS).end()
-    intercept(context.proxy, /./, empty, respond("application/json", "{}"))
+    intercept(context.proxy, /./, empty)
     await assert.rejects(run(call), new RegExp(FOREIGN))
   }
 
-  scenarios["a route that turns a write into a read confirms no write"] = async (context) => {
-    const call = await context.client()
-    await tryEachWrite(context, call, { fault: asRead, cause: ANY_CAUSE })
+  scenarios["a probe does not wait beyond the time for retries"] = async (context) => {
+    const call = await context.client(STRICT)
+    const { run } = await WRITES.close.prepare(context)
+    const first = [withOwnJson]
+    intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy(429, 900))(exchange))
+    await assert.rejects(run(call), new RegExp(FOREIGN))
+    assert.equal((await emptyPosts(context.proxy)).length, 1)
   }
 
   scenarios["a gateway's refusal of a probe confirms no write"] = async (context) => {
-    const call = await context.client()
+    const call = await context.client(STRICT)
     for (const status of [429, 503]) {
       const { run } = await WRITES.close.prepare(context)
       const first = [respond("application/json", '{"ok":true}')]
@@ -388,16 +386,16 @@ if (PROGRAMS.includes(CLIENT)) {
   }
 
   scenarios["a probe is repeated after a gateway's refusal"] = async (context) => {
-    const call = await context.client()
+    const call = await context.client(STRICT)
     const { run, isStored } = await WRITES.attributes.prepare(context)
-    const faults = [withOwnJson, busy(429), busy(503)]
+    const faults = [withOwnJson, drop, busy(429), busy(503)]
     intercept(context.proxy, ANY_WRITE, (exchange) => (faults.shift() ?? withOwnJson)(exchange))
     await run(call)
     assert.deepEqual([faults, await isStored()], [[], true])
   }
 
   scenarios["an append works if a route changes the status of refusals"] = async (context) => {
-    const call = await context.client()
+    const call = await context.client(STRICT)
     for (const status of [200, 502]) {
       const { run, isStored } = await WRITES.append.prepare(context)
       intercept(context.proxy, ANY_WRITE, refusingWith(status))
@@ -416,6 +414,7 @@ if (PROGRAMS.includes(CLIENT)) {
 
   scenarios["each write works if a proxy rewrites its status and body"] = async (context) => {
     await tryEachWrite(context, await context.client(), { fault: withOwnJson })
+    assert.deepEqual(await emptyPosts(context.proxy), [])
   }
 
   scenarios["a write without a result works if a proxy drops its headers"] = async (context) => {
@@ -477,7 +476,11 @@ if (PACKAGES.includes(CLIENT)) {
       const offset = { "stream-next-offset": upstream.headers.get("stream-next-offset") ?? [] }
       response.writeHead(upstream.status, { ...CORS, ...EXPOSED, ...offset }).end("stored")
     })
-    await (await context.client())("append", { path, messages: [1] })
+    proxy.always(/^PUT /, withOwnJson)
+    const call = await context.client(STRICT)
+    await call("create", { path })
+    await call("append", { path, messages: [1] })
+    assert.equal((await emptyPosts(proxy)).length, 2)
     assert.deepEqual(await context.stored(path), [{ text: "[1]" }])
   }
 
@@ -503,7 +506,7 @@ if (PACKAGES.includes(CLIENT)) {
 
   scenarios["a worker reports that its reads lack their headers"] = async (context) => {
     const { run } = await WRITES.acknowledgement.prepare(context)
-    intercept(context.proxy, /^GET \/(?!-\/)/, passingBodies, pass)
+    intercept(context.proxy, /^GET \/(?!-\/)/, passingBodies)
     await assert.rejects(run(await context.client()), new RegExp(FOREIGN))
   }
 
