@@ -79,6 +79,10 @@ class Terminal(unittest.TestCase):
         """From now on, `python3` has the packages of tests/python/requirements.txt."""
         self.environment["PATH"] = f"{ROOT / '.venv/bin'}:{self.environment['PATH']}"
 
+    def use_typescript_package(self):
+        (self.work / "node_modules").mkdir()
+        (self.work / "node_modules/headwater-client").symlink_to(ROOT / "sdk/typescript")
+
     def popen(self, command):
         self.typed += 1
         # Nothing is written outside of the test's own directory.

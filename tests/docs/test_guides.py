@@ -59,7 +59,7 @@ class Guides(Terminal):
         (self.work / "node_modules").symlink_to(ROOT / "examples/node_modules")
         sentence = r"Save this as `(.*?)`, and run `(.*?)`. It prints `(.*?)`"
         file, run, shown = re.search(sentence, (ROOT / "README.md").read_text()).groups()
-        code, _ = code_blocks("README.md", "js")
+        code, *_ = code_blocks("README.md", "js")
         (self.work / file).write_text(code)
 
         self.leave_open("headwater dev", "listening on")

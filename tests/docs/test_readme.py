@@ -8,6 +8,7 @@ How long a newcomer waits is measured and printed; no time is demanded.
 import re
 import sys
 import time
+import tomllib
 import unittest
 
 from tests.docs.terminal import ROOT, Terminal, block, blocks, code_blocks, set_up
@@ -27,18 +28,18 @@ class Readme(Terminal):
         everything = "./test"  # These tests are a part of it.
         package = "npm install"  # test_guides.py
         self.assert_all_blocks_are("README.md", [
-            "cargo run --release -- dev", GREETINGS, "curl -X POST", everything, package, BUCKET,
-            PUBLISH])
+            "cargo run --profile trial -- dev", GREETINGS, "curl -X POST", everything, package,
+            BUCKET, PUBLISH])
 
     def test_the_quick_start_shows_what_it_says(self):
-        (start,) = block("README.md", "cargo run --release -- dev")
+        (start,) = block("README.md", "cargo run --profile trial -- dev")
         create, follow = block("README.md", GREETINGS)
         (append,) = block("README.md", "curl -X POST")
         shown, _ = code_blocks("README.md", "text")
         (ready,) = re.findall(r"`(listening on [^`]*)`", README)
 
         began = time.monotonic()
-        self.leave_open(start.replace("cargo run --release --", "headwater"), f"{ready}\n")
+        self.leave_open(start.replace("cargo run --profile trial --", "headwater"), f"{ready}\n")
         started = time.monotonic()
         self.assertEqual(self.type(create), "")
         live = self.leave_open(follow, '"upToDate":true}\n\n')
@@ -73,6 +74,20 @@ class Readme(Terminal):
                 self.type(command.replace("/ds/shop/cart", f"{prefix}cart-{status}"))
             read = f"curl -i 'http://127.0.0.1:4437/shop/cart-{status}?offset=-1'"
             self.assertEqual(self.ask(read)[0], status)
+
+    def test_the_first_build_optimises_no_crate(self):
+        profiles = tomllib.loads((ROOT / "Cargo.toml").read_text())["profile"]
+        trial = profiles["trial"]
+        packages = profiles[trial["inherits"]]["package"] | trial["package"]
+        self.assertEqual({it["opt-level"] for it in [trial, *packages.values()]}, {0})
+
+    def test_the_state_handle_stores_its_event_once(self):
+        *_, code = code_blocks("README.md", "js")
+        (shown,) = re.findall(r"This program prints `(.*?)`", README)
+        (self.work / "cart.mjs").write_text(code)
+        self.use_typescript_package()
+        self.leave_open("headwater dev", "listening on")
+        self.assertEqual([self.type("node cart.mjs").strip() for _ in range(2)], [shown] * 2)
 
     def test_its_figures_are_those_of_the_benchmarks(self):
         page = "".join(path.read_text() for path in ROOT.glob("docs/**/benchmarks.md"))

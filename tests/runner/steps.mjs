@@ -697,7 +697,7 @@ const GROUPS = {
         "tests/support/run --skip test_contributing. --skip test_guides. --skip test_site. \\",
         '  tests/docs "$@"',
       ],
-      needs: ["debug", "suite", "minio", "python_libraries"],
+      needs: ["debug", "suite", "minio", "python_libraries", "typescript_package"],
       paths: [
         "tests/support/ursula_mock.py",
         /^tests\/docs\/(?!test_contributing|test_guides|test_site|search)/,
@@ -717,6 +717,19 @@ const GROUPS = {
       paths: ["scripts/check-macos", "crates/os/", "crates/cli/src/platform"],
       load: "background",
       reads: ["sdk/rust"],
+    },
+    trial: {
+      purpose: "the README's first build passes the suite, and says that it is not optimised",
+      seconds: 420,
+      run: [
+        "cargo build --profile trial --locked",
+        "export HEADWATER_BINARY=$TEST_TARGET/trial/headwater",
+        "unittest tests/docs -p trial.py",
+        CONFORMANCE,
+      ],
+      needs: ["suite"],
+      paths: ["crates/cli/build.rs", "tests/docs/trial.py"],
+      load: "quiet",
     },
     portable: {
       purpose: "the suite and the crash test pass without the calls that only Linux has",

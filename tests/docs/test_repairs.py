@@ -1,0 +1,101 @@
+"""The guide "Repairs", in its order, and what it says that programs notice."""
+
+import json
+import re
+import shlex
+
+from tests.docs.terminal import Terminal, blocks, code_blocks, set_up
+from tests.support.server import files
+
+PAGE = "docs/guides/repairs.md"
+URL = "http://127.0.0.1:4437/demo/account"
+(START, PUBLISH_BAD, PUBLISH_RIGHT, DISCARD, FOLD_BACKUP, DELETE, RESTORE, STORE_KEYS,
+ REMOVE_SECRET, QUERY) = blocks(PAGE)  # fmt: skip
+RAISE_VERSION, MIGRATE = code_blocks(PAGE, "js")
+PAY = START[1]
+
+
+def setUpModule():
+    set_up()
+
+
+class Repairs(Terminal):
+    def setUp(self):
+        super().setUp()
+        self.use_python_packages()
+        self.use_typescript_package()
+        self.leave_open("headwater dev", "listening on")
+        self.follow(START)
+
+    def follow(self, *steps):
+        script = "\n".join(command for step in steps for command in step)
+        return self.type(f"bash -eo pipefail -c {shlex.quote(script)}")
+
+    def assert_prints_its_comment(self, code):
+        (self.work / "repair.mjs").write_text(code)
+        self.assertEqual(self.type("node repair.mjs"), re.search(r"\) // (.*\n)", code)[1])
+
+    def head(self):
+        return json.loads(self.type("headwater head demo/account --json"))
+
+    def snapshot(self):
+        return json.loads(self.type("headwater snapshot get demo/account"))
+
+    def is_retry_stored(self):
+        before = self.head()["record_next"]
+        self.type(PAY)
+        return self.head()["record_next"] > before
+
+    def status_at(self, head):
+        query = f"offset={head['next_offset']}&incarnation={head['incarnation']}"
+        return self.ask(f"curl -i '{URL}?{query}'")[0]
+
+    def has_secret(self):
+        return any(b"hunter2" in content for _, content in files(self.work))
+
+    def test_the_recipes_work_in_their_order(self):
+        saved = self.head()
+        self.follow(PUBLISH_BAD)
+        self.assert_prints_its_comment(RAISE_VERSION)
+        self.follow(PUBLISH_RIGHT)
+        self.assertEqual((self.snapshot(), self.status_at(saved)), (20, 200))
+
+        self.follow(DISCARD)
+        self.assertEqual(self.snapshot(), 999)
+        self.assertRegex(self.follow(FOLD_BACKUP), r'(?s)"record_next":4.*"record_first":4.*-80')
+        self.assert_prints_its_comment(RAISE_VERSION)
+        self.assertFalse(self.is_retry_stored())
+
+        self.follow(DELETE, RESTORE, STORE_KEYS)
+        self.assertEqual(self.status_at(saved), 409)
+        self.assertFalse(self.is_retry_stored())
+
+        events = self.type("headwater read demo/account")
+        self.assertTrue(self.has_secret())
+        self.follow(REMOVE_SECRET)
+        self.assertFalse(self.has_secret())
+        cleaned = self.type("headwater read demo/account")
+        self.assertEqual(cleaned, events.replace("hunter2", "removed"))
+
+        self.assert_prints_its_comment(MIGRATE)
+        (row,) = re.findall(r"account\W+(\d+)\W+\d{4}-\d\d-\d\d .*(-80)", self.follow(QUERY))
+        self.assertEqual(row, ("1", "-80"))
+
+    def test_a_restore_keeps_offsets_and_loses_keys(self):
+        before = self.head()
+        self.follow(DELETE, RESTORE)
+        self.assertEqual(self.head()["next_offset"], before["next_offset"])
+        self.assertTrue(self.is_retry_stored())
+
+    def test_a_higher_version_replaces_the_snapshot_after_the_next_event(self):
+        self.follow(PUBLISH_BAD, PUBLISH_RIGHT[:1])
+        self.assert_prints_its_comment(RAISE_VERSION)
+        self.assertEqual(self.snapshot(), 20)
+
+    def test_without_history_migrate_converts_and_a_purge_removes_the_secret(self):
+        self.follow(PUBLISH_RIGHT, DISCARD, FOLD_BACKUP, ["rm -r backup", "headwater purge"])
+        self.assertFalse(self.has_secret())
+        self.assert_prints_its_comment(MIGRATE)
+        self.assertEqual(self.snapshot(), {"EUR": 20, "USD": 5})
+        with self.assertRaisesRegex(AssertionError, "OFFSET_TRIMMED"):
+            self.assert_prints_its_comment(RAISE_VERSION)
