@@ -5,6 +5,7 @@ from collections import deque
 from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import fields, is_dataclass
+from inspect import getattr_static
 from typing import Any, cast
 
 from .definition import State
@@ -25,7 +26,7 @@ def copy_of(state: State) -> State:
 
 def is_same(one: Any, other: Any) -> bool:
     """Stricter than `==`, for which a `Counter` equals a `dict`, and an `IntEnum` its number."""
-    kind: Any = type(one)
+    kind = type(one)
     if one is other:
         return True
     if kind is not type(other):
@@ -38,7 +39,7 @@ def is_same(one: Any, other: Any) -> bool:
         return _typed(one) == _typed(other) and all(is_same(one[key], other[key]) for key in one)
     if isinstance(one, list | tuple | deque):
         return len(one) == len(other) and all(map(is_same, one, other))
-    if is_dataclass(one) or kind.__eq__ is object.__eq__:
+    if is_dataclass(one) or getattr_static(kind, "__eq__") is object.__eq__:
         return is_same(_attributes(one), _attributes(other))
     return bool(one == other)
 
