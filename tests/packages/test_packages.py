@@ -87,6 +87,55 @@ class Development(Home):
         self.first_read("tarball", "mkdir")
 
 
+class ApplicationTests(Home):
+    """The code of the guide. Without a network, the clients and test runners are this clone's."""
+
+    GUIDE = "docs/guides/testing.md"
+
+    def setUp(self):
+        super().setUp()
+        for name in ("headwater", "project", "tmp"):
+            (self.home / name).mkdir()
+        (self.home / "dist").rename(self.home / "headwater/dist")
+        self.project = self.home / "project"
+        self.environment |= {"TMPDIR": str(self.home / "tmp"), "NO_COLOR": "1"}
+        self.provide("rm")
+
+    def in_project(self, command):
+        return self.type(f"cd project; {command}")
+
+    def assert_tests_pass(self, language, command):
+        for code in terminal.code_blocks(self.GUIDE, language):
+            # The first line is a comment with the name of the file.
+            (self.project / code.split()[1]).write_text(code)
+        self.assertIn("3 passed", self.in_project(command))
+        self.assertEqual(list(self.home.glob("tmp/headwater-*")), [])
+
+    def test_vitest(self):
+        self.provide("node", "npm", "npx")
+        (self.project / "package.json").write_text('{"type": "module"}')
+        self.in_project(terminal.block(self.GUIDE, "npm install")[-1])
+        modules = self.project / "node_modules"
+        client = ROOT / "sdk/typescript"
+        shutil.copytree(client / "dist", modules / "headwater-client/dist")
+        for name in ("package.json", "node_modules"):
+            (modules / "headwater-client" / name).symlink_to(client / name)
+        for name in ("vitest", ".bin/vitest"):
+            (modules / name).symlink_to(ROOT / "conformance/node_modules" / name)
+        (run,) = terminal.block(self.GUIDE, "npx")
+        self.assert_tests_pass("ts", f"{run} --testTimeout {1000 * terminal.PATIENCE_SECONDS}")
+        tsc = shlex.quote(str(client / "node_modules/.bin/tsc"))
+        self.in_project(f"{tsc} --noEmit --strict --skipLibCheck --module nodenext *.ts")
+
+    def test_pytest(self):
+        self.provide("python3")
+        create, _clients, install = terminal.block(self.GUIDE, "python3")
+        self.in_project(f"{create}; {install}")
+        (libraries,) = ROOT.glob("sdk/python/.venv/lib/*/site-packages")
+        self.environment["PYTHONPATH"] = str(libraries)
+        self.assert_tests_pass("python", *terminal.block(self.GUIDE, ".venv"))
+
+
 class Service(Debian):
     def first_read(self, name, first):
         with self.timed(name):

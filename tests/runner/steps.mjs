@@ -769,7 +769,14 @@ const GROUPS = {
         "  --exclude headwater-fuzz --exclude headwater-model --exclude headwater-sim",
         "unittest tests/packages",
       ],
-      needs: ["build", "minio", "python_libraries"],
+      needs: [
+        "build",
+        "minio",
+        "python_libraries",
+        "suite",
+        "typescript_package",
+        "python_package",
+      ],
       programs: [MINIO],
       paths: [
         "deploy/headwater",
@@ -780,8 +787,9 @@ const GROUPS = {
         "scripts/package",
         "deploy/debian/",
         "deploy/npm/",
+        "docs/guides/testing.md",
       ],
-      reads: CARGO,
+      reads: [...CARGO, "sdk/typescript", "sdk/python"],
     },
     engines: {
       purpose: "the deployment files work in Docker, Podman, Compose, systemd and Kubernetes",

@@ -82,12 +82,14 @@ type WirePage = { streams: WireEntry[] }
 type WireChanges = { streams: WireEntry[]; complete: boolean; next: string }
 
 export class Bucket {
+  readonly id: string
   readonly #connection: Session
   readonly #path: string
 
   /** @internal */
   constructor(connection: Session, id: string) {
     this.#connection = connection
+    this.id = id
     this.#path = `/${encodeSegment(id)}`
   }
 

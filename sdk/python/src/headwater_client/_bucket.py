@@ -24,7 +24,7 @@ class AsyncBucket:
         if not re.fullmatch(BUCKET_ID, bucket_id):
             raise ValueError(f"a bucket id has 4 to 64 of a-z 0-9 _ -, unlike {bucket_id!r}")
         self._session = session
-        self._id = bucket_id
+        self.id = self._id = bucket_id
 
     async def create(self) -> None:
         """Creates the bucket, unless it exists."""

@@ -14,6 +14,7 @@ class Bucket:
     """A named group of streams, from `Headwater.bucket`."""
 
     def __init__(self, bucket: AsyncBucket) -> None:
+        self.id = bucket.id
         self._bucket = bucket
 
     def create(self) -> None:
