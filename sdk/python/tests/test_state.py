@@ -60,7 +60,7 @@ def test_neither_an_old_state_nor_a_stored_key_is_refused(stream, decide):
     assert not handle.update(decide, key="für 10").duplicate
     for each in (handle, stream.state(SUM)):
         repeated = each.update(decide, key="für 10")
-        assert (repeated.state, repeated.duplicate) == (20, True)
+        assert (repeated.state, repeated.events, repeated.duplicate) == (20, [-80], True)
     with pytest.raises(LookupError):
         handle.update(withdraw, key="für 1")
     assert messages(stream.read()) == [100, -80]
@@ -78,6 +78,9 @@ def test_a_stored_key_has_the_events_of_the_first_time(stream):
     assert handle.update(lambda _: [9], key="a").duplicate
     with refused("STREAM_CLOSED"):
         handle.update(lambda _: [9], key="b")
+    stream.publish_snapshot(repeated.offset, b"10", "application/json; state-version=1")
+    stream.retain(repeated.offset)
+    assert handle.update(withdraw, key="a") == replace(repeated, events=[])
 
 
 def test_a_lost_answer_hides_no_event_of_another_writer(stream, route):
