@@ -100,6 +100,7 @@ class ApplicationTests(Home):
         self.project = self.home / "project"
         self.environment |= {"TMPDIR": str(self.home / "tmp"), "NO_COLOR": "1"}
         self.provide("rm")
+        self.npm_install, self.pip_install = terminal.block(self.GUIDE, "npm install --save-dev")
 
     def in_project(self, command):
         return self.type(f"cd project; {command}")
@@ -114,7 +115,7 @@ class ApplicationTests(Home):
     def test_vitest(self):
         self.provide("node", "npm", "npx")
         (self.project / "package.json").write_text('{"type": "module"}')
-        self.in_project(terminal.block(self.GUIDE, "npm install")[-1])
+        self.in_project(self.npm_install)
         modules = self.project / "node_modules"
         client = ROOT / "sdk/typescript"
         shutil.copytree(client / "dist", modules / "headwater-client/dist")
@@ -129,8 +130,8 @@ class ApplicationTests(Home):
 
     def test_pytest(self):
         self.provide("python3")
-        create, _clients, install = terminal.block(self.GUIDE, "python3")
-        self.in_project(f"{create}; {install}")
+        create, _clients = terminal.block(self.GUIDE, "python3")
+        self.in_project(f"{create}; {self.pip_install}")
         (libraries,) = ROOT.glob("sdk/python/.venv/lib/*/site-packages")
         self.environment["PYTHONPATH"] = str(libraries)
         self.assert_tests_pass("python", *terminal.block(self.GUIDE, ".venv"))
