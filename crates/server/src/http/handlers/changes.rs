@@ -10,9 +10,10 @@ use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
 use headwater_core::access::{Action, Subject};
 use headwater_core::ids::BucketId;
+use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery, FeedId, Selection};
-use headwater_core::wire::query::Live;
+use headwater_core::wire::query::{self, Live};
 use headwater_core::wire::resume::last_event_id;
 use headwater_core::wire::sse::RETRY;
 use headwater_engine::{FeedItem, FeedScan, FeedWatch};
@@ -51,6 +52,7 @@ pub(crate) async fn get(
         None => {
             let scan =
                 owner.engine.poll_feed(&bucket, &query.selection, query.after).wait().await??;
+            check_listing(owner, &scan, max_listing(head)?).await?;
             let changes =
                 Changes::begin(owner, &app.budgets, principal(head).cloned(), &bucket, scan);
             Ok(changes.await?.into_reply(owner, &app.telemetry))
@@ -69,6 +71,38 @@ pub(crate) async fn get(
                 .await
         }
     }
+}
+
+fn max_listing(head: &Parts) -> Result<Option<u64>, Invalid> {
+    let number = query::first(head.uri.query(), "max_listing").map(|text| text.parse());
+    let invalid = |_| Invalid::new(code::INVALID_QUERY, "max_listing must be a number of streams");
+    number.transpose().map_err(invalid)
+}
+
+/// Refuses a whole listing with more streams than the client accepts in one answer.
+async fn check_listing(owner: &Owner, scan: &FeedScan, max: Option<u64>) -> Result<(), Failure> {
+    let Some(max) = max.filter(|_| scan.is_whole_listing()) else { return Ok(()) };
+    let mut scan = scan.clone();
+    let mut count = 0;
+    while !scan.is_finished() {
+        // No step waits for its commit, since the client gets none of these streams.
+        let (Ok(items), _) = owner.engine.feeds.scan(&mut scan).into_parts() else { break };
+        count += items.len() as u64;
+        if count > max {
+            let status = StatusCode::PAYLOAD_TOO_LARGE;
+            let detail = "The listing exceeds max_listing. Get a token with after=now, and then \
+                          list the streams in pages.";
+            return Err(Failure::limit(
+                status,
+                "TOO_MANY_STREAMS",
+                "Too many streams",
+                detail,
+                max,
+            ));
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
 }
 
 /// The JSON object of one response or event. It is encoded in pieces, since it may have all streams
@@ -170,6 +204,7 @@ struct Follower {
     principal: Option<Principal>,
     watch: FeedWatch,
     after: After,
+    max_listing: Option<u64>,
     /// The feed of the first poll, and the time of the last one.
     polled: Option<(FeedId, Instant)>,
     credential_watch: Option<Box<CredentialWatch>>,
@@ -194,6 +229,7 @@ impl Follower {
             watch: owner.engine.feeds.watch(bucket, query.selection),
             principal: principal(head).cloned(),
             after: query.after,
+            max_listing: max_listing(head)?,
             polled: None,
             credential_watch: app.access.credential_watch(head),
             owner: owner.clone(),
@@ -209,6 +245,7 @@ impl Follower {
         if self.polled.is_some_and(|(feed, _)| feed != scan.next.feed) {
             return Err(Refusal::BucketNotFound.into());
         }
+        check_listing(&self.owner, &scan, self.max_listing).await?;
         self.polled = Some((scan.next.feed, Instant::now()));
         self.after = After::Token(scan.next);
         Changes::begin(&self.owner, &self.app.budgets, self.principal.clone(), bucket, scan).await

@@ -23,6 +23,7 @@ pub(super) const ROUTES: &[Route] = &[
             ("after", "next of the previous response, or now. Default: the whole listing."),
             PREFIX,
             ("stream", "Only this stream. Can be repeated, and excludes prefix."),
+            ("max_listing", "Answer 413 instead of a whole listing with more streams."),
             ("live", "long-poll or sse: wait for changes."),
             LAST_EVENT_ID,
             TIMEOUT,

@@ -29,6 +29,21 @@ fn a_token_can_be_used_again_and_after_a_restart() {
 }
 
 #[test]
+fn max_listing_refuses_only_a_whole_listing_with_more_selected_streams() {
+    let server = Headwater::start();
+    let mut follower = Follower::from_now(&server, "max_listing=2");
+    for id in ["a1", "a2", "b"] {
+        server.write(id, "x");
+    }
+    follower.gets(&server, &["a1", "a2", "b"]);
+    server.send(feed("max_listing=2&prefix=a")).expect(200);
+    for live in ["", "&live=long-poll", "&live=sse"] {
+        server.send(feed(&format!("max_listing=2{live}"))).problem(413, "TOO_MANY_STREAMS");
+        server.send(feed(&format!("max_listing=x{live}"))).problem(400, "INVALID_QUERY");
+    }
+}
+
+#[test]
 fn a_purge_gives_the_whole_listing_only_to_buckets_in_which_a_stream_has_ended() {
     let server = Headwater::start();
     server.write("a1", "x");
