@@ -1,6 +1,6 @@
 // The write side: one stream for each order. Runs in browsers and in Node.js.
 
-import type { Stream } from "headwater-client"
+import type { StateDefinition, Stream } from "headwater-client"
 
 export type Step = "paid" | "shipped" | "cancelled"
 export type Status = "placed" | Step
@@ -18,12 +18,16 @@ export async function place(order: Stream<OrderEvent>, item: string, cents: numb
   await order.append([{ type: "placed", item, cents }], { expectRecord: 0, key: "placed" })
 }
 
+const orderStatus: StateDefinition<OrderEvent, Status | null> = {
+  version: 1,
+  initial: null,
+  fold: (_status, event) => event.type,
+}
+
 /** Returns false if the order's status does not allow the step. */
 export async function advance(order: Stream<OrderEvent>, step: Step) {
-  const stored = await order.update<Status | null>({
-    initial: null,
-    fold: (_status, event) => event.type,
-    decide: (status) => (status && NEXT_STEPS[status].includes(step) ? [{ type: step }] : []),
-  })
-  return stored.length > 0
+  const { events } = await order
+    .state(orderStatus)
+    .update((status) => (status && NEXT_STEPS[status].includes(step) ? [{ type: step }] : []))
+  return events.length > 0
 }
