@@ -36,7 +36,7 @@ export function throwIfAborted(signal?: AbortSignal | null): void {
   if (signal?.aborted) throw reasonOf(signal)
 }
 
-function standardController(): AbortController {
+export function standardController(): AbortController {
   const controller = new AbortController()
   const { signal } = controller
   if (typeof signal.throwIfAborted === "function") return controller

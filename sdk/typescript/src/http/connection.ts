@@ -172,10 +172,11 @@ export class Connection {
     const { timeoutMs } = this
     const retryForMs = Math.min(request.retryForMs ?? Infinity, this.retryForMs)
     const checks = { route, form, isRaw, pin, strictWrites, retryForMs }
-    const options = { ...checks, fetch, timeoutMs, firstChunkMs, onBody, openRequests }
+    // In Node.js 20, new members behind a leading spread are slow.
+    const options = { fetch, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
     return {
-      ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),
       token,
+      ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),
     }
   }
 }

@@ -2,14 +2,14 @@
 
 import { STREAM_OFFSET_HEADER } from "@durable-streams/client"
 import { parseJson } from "../codec.js"
-import { ForeignResponse, refusal, Timeout, unreachable } from "../errors.js"
+import { ForeignResponse, refusal, unreachable } from "../errors.js"
 import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
-import { childController, onAbort, unlessAborted } from "../signals.js"
 import { errorCodeIn, isPage, isProblem, warnOnce } from "./foreign.js"
 import { type Form, headFits, isAnsweredLikeGet, needsNoJson, showsNoEffect } from "./forms.js"
 import { probeConfirms, type Sent } from "./probe.js"
 import { type Init, Redirects } from "./redirects.js"
+import { Transfer, type TransferOptions } from "./transfer.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
@@ -39,61 +39,17 @@ interface Call extends Sent {
   strictWrites?: boolean
 }
 
-interface ExchangeOptions extends Omit<Call, "url" | "init"> {
-  firstChunkMs?: number
+interface ExchangeOptions extends Omit<Call, "url" | "init">, TransferOptions {
   pin?: Pin
-  /** Called if the response shows whether `fetch` streams bodies. */
-  onBody: (isStreamed: boolean) => void
-  /** Has a function that breaks the connection, for as long as that is open. */
-  openRequests?: Set<() => void>
 }
 
 export async function exchange(url: URL, init: Init, options: ExchangeOptions): Promise<Incoming> {
-  const { fetch, timeoutMs, firstChunkMs = timeoutMs, pin, onBody, openRequests } = options
-  const controller = childController(init.signal)
-  const cancel = () => controller.abort()
-  openRequests?.add(cancel)
-  onAbort(controller.signal, () => openRequests?.delete(cancel))
-  let limitMs = Math.min(firstChunkMs, timeoutMs)
-
-  async function timed<T>(step: Promise<T>, extraMs = 0): Promise<T> {
-    const timer = setTimeout(() => controller.abort(new Timeout()), limitMs + extraMs)
-    try {
-      return await unlessAborted(step, controller.signal)
-    } catch (cause) {
-      controller.abort()
-      throw cause instanceof ForeignResponse ? cause : unreachable(cause)
-    } finally {
-      clearTimeout(timer)
-    }
-  }
-
-  async function* chunks(reader: ReadableStreamDefaultReader<Uint8Array>) {
-    try {
-      for (;;) {
-        const { done, value } = await timed(reader.read())
-        if (done) return
-        limitMs = timeoutMs
-        yield value
-      }
-    } finally {
-      controller.abort()
-    }
-  }
-
-  async function* wholeBody(response: Response) {
-    try {
-      const bytes = new Uint8Array(await timed(response.arrayBuffer()))
-      if (bytes.length === 0) return
-      onBody(false)
-      yield bytes
-    } finally {
-      controller.abort()
-    }
-  }
+  const { fetch, pin, onBody } = options
+  const transfer = new Transfer(init.signal, options)
+  const { cancel, timed } = transfer
 
   // With their cache, browsers make a second reader of the same URL wait for the first.
-  const uncached: Init = { ...init, cache: "no-store", signal: controller.signal }
+  const uncached: Init = { cache: "no-store", ...init, signal: transfer.signal }
   const redirects = new Redirects(fetch, url, uncached)
   const send = () => redirects.send()
   const uploadMs = (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS
@@ -117,13 +73,13 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     const common = { status, headers, cancel, isRedirected: response.redirected }
     const incoming: Incoming =
       body && isStreamed
-        ? { ...common, chunks: chunks(body.getReader()) }
-        : { ...common, chunks: wholeBody(response), buffered: response }
-    // The end of the body aborts `controller`.
-    await judge(response, incoming, { ...options, url, init: { ...uncached, signal: init.signal } })
+        ? { chunks: transfer.chunks(body.getReader(), headers), ...common }
+        : { chunks: transfer.wholeBody(response), buffered: response, ...common }
+    // The end of the body ends `transfer`.
+    await judge(response, incoming, { url, init: { ...uncached, signal: init.signal }, ...options })
     return incoming
   } catch (error) {
-    controller.abort()
+    cancel()
     throw redirects.explain(error)
   }
 }

@@ -1,0 +1,99 @@
+/**
+ * The timeouts and the cancellation of one request. It adds no listener to its own signal, and does
+ * not abort a complete response: both are slow in Node.js.
+ */
+
+import { ForeignResponse, Timeout, unreachable } from "../errors.js"
+import { isolatesRequests } from "../runtime.js"
+import { onAbort, standardController } from "../signals.js"
+
+export interface TransferOptions {
+  timeoutMs: number
+  firstChunkMs?: number
+  /** Called if the response shows whether `fetch` streams bodies. */
+  onBody: (isStreamed: boolean) => void
+  /** Has a function that breaks the connection, for as long as that is open. */
+  openRequests?: Set<() => void>
+}
+
+export class Transfer {
+  readonly #controller = standardController()
+  readonly signal = this.#controller.signal
+  readonly #options: TransferOptions
+  readonly #stopListening?: () => void
+  #limitMs: number
+  /** Ends the current wait. There is one at a time. */
+  #interrupt?: (reason: unknown) => void
+
+  constructor(parent: AbortSignal | null | undefined, options: TransferOptions) {
+    this.#options = options
+    this.#limitMs = Math.min(options.firstChunkMs ?? Infinity, options.timeoutMs)
+    options.openRequests?.add(this.cancel)
+    this.#stopListening = onAbort(parent, () => this.#abort(parent?.reason))
+  }
+
+  readonly cancel = (): void => this.#abort()
+
+  /** Fails at the timeout or a cancellation, also if `step` ignores the signal. */
+  readonly timed = async <T>(step: Promise<T>, extraMs = 0): Promise<T> => {
+    const timer = setTimeout(() => this.#abort(new Timeout()), this.#limitMs + extraMs)
+    try {
+      return await new Promise<T>((resolve, reject) => {
+        this.#interrupt = reject
+        step.then(resolve, reject)
+        this.signal.throwIfAborted()
+      })
+    } catch (cause) {
+      this.cancel()
+      throw cause instanceof ForeignResponse ? cause : unreachable(cause)
+    } finally {
+      this.#interrupt = undefined
+      clearTimeout(timer)
+    }
+  }
+
+  async *chunks(
+    reader: ReadableStreamDefaultReader<Uint8Array>,
+    headers: Headers,
+  ): AsyncGenerator<Uint8Array, void> {
+    let missingBytes = bodyLength(headers)
+    try {
+      for (;;) {
+        const { done, value } = await this.timed(reader.read())
+        missingBytes = done ? 0 : missingBytes - value.length
+        if (done) return
+        this.#limitMs = this.#options.timeoutMs
+        yield value
+      }
+    } finally {
+      // Workers may count a connection as open until its body is read to the end, or cancelled.
+      if (missingBytes === 0 && !isolatesRequests) this.#release()
+      else this.cancel()
+    }
+  }
+
+  /** For a response whose body is not a stream. */
+  async *wholeBody(response: Response): AsyncGenerator<Uint8Array, void> {
+    const bytes = new Uint8Array(await this.timed(response.arrayBuffer()))
+    this.#release()
+    if (bytes.length === 0) return
+    this.#options.onBody(false)
+    yield bytes
+  }
+
+  #abort(reason?: unknown): void {
+    this.#release()
+    this.#controller.abort(reason)
+    this.#interrupt?.(this.signal.reason)
+  }
+
+  #release(): void {
+    this.#stopListening?.()
+    this.#options.openRequests?.delete(this.cancel)
+  }
+}
+
+/** NaN if the headers do not show it. */
+function bodyLength(headers: Headers): number {
+  return headers.has("content-encoding") ? NaN : Number(headers.get("content-length") ?? NaN)
+}
