@@ -91,6 +91,7 @@ export class Publisher<T, S> {
   async #publish({ state, offset }: Loaded<S>, request: Request): Promise<void> {
     const { connection, path } = this.#endpoint
     const body = encodeSnapshot(this.#definition, state)
+    this.#notBefore = Number(offset) + snapshotThreshold(body.length, RULE)
     const type = snapshotType(this.#definition.version)
     const digest = this.#visible?.digest
     const condition = digest ? { "if-match": `"${digest}"` } : { "if-none-match": "*" }
