@@ -18,8 +18,12 @@ from test_stream import messages, refused
 
 ROOT = Path(__file__).parents[3]
 GUIDE = (ROOT / "docs/guides/agents.md").read_text()
-AGENT, WATCH, WITHOUT_READING = re.findall(r"^```python\n(.*?)^```$", GUIDE, re.M | re.S)
+AGENT, WATCH = re.findall(r"^```python\n(.*?)^```$", GUIDE, re.M | re.S)
 RUN, FOLLOW, STOP = re.findall(r"^python (.*)", GUIDE, re.M)
+
+# So much text makes a snapshot due.
+LONG = 8 << 10
+STEPS = ["a" * LONG, "b" * 2 * LONG]
 
 # The model prints the number of its step, and then waits for the result on its input.
 GATED_AGENT = """
@@ -58,14 +62,13 @@ def agent(monkeypatch):
     module = ModuleType("agent")
     monkeypatch.setitem(sys.modules, "agent", module)
     exec(AGENT, vars(module))
-    module.STEPS_PER_SNAPSHOT = 1
-    module.take_step = lambda steps: str(len(steps)) if len(steps) < 2 else None
+    module.take_step = lambda steps: STEPS[len(steps)] if len(steps) < 2 else None
     return module
 
 
-def finish_step(process, number):
+def finish_step(process, number, padding=""):
     assert process.stdout.readline() == f"{number}\n"
-    process.stdin.write(f"result-{number}\n")
+    process.stdin.write(f"result-{number}{padding}\n")
 
 
 def output_of(process, given=None):
@@ -87,15 +90,15 @@ def test_the_agent_runs_to_its_end_and_a_second_start_takes_no_step(start, clien
     session = client.bucket("demo").stream(name)
     session.set_attrs({"title": "Renamed"})
     assert output_of(start(*RUN.split())) == ["done"]
-    assert len(steps_in(messages(session.read()))) == 6
-    snapshot, end = output_of(start(*FOLLOW.split()))
-    assert len(json.loads(snapshot.removeprefix("snapshot"))["steps"]) == 6
-    assert end == "ended done"
+    steps = steps_in(messages(session.read()))
+    assert len(steps) == 6
+    assert output_of(start(*FOLLOW.split())) == [f"done {steps}"]
 
 
 def test_the_agent_is_killed_resumed_fenced_and_stopped(start, client, name):
     first = start("-c", GATED_AGENT)
-    for number in range(4):
+    finish_step(first, 0, "x" * LONG)
+    for number in range(1, 4):
         finish_step(first, number)
     assert first.stdout.readline() == "4\n"
     first.kill()
@@ -110,11 +113,10 @@ def test_the_agent_is_killed_resumed_fenced_and_stopped(start, client, name):
     assert output_of(second, "too late\n") == ["a newer copy of the agent has taken over"]
 
     watcher = start(*STOP.split())
-    assert watcher.stdout.readline().startswith("snapshot")
-    seen = [watcher.stdout.readline().strip() for _ in range(5)]
-    assert seen == ["step result-3", "started", "step result-4", "started", "stop"]
+    steps = ["result-0" + "x" * LONG, *(f"result-{number}" for number in range(1, 6))]
+    assert watcher.stdout.readline() == f"running {steps[:5]}\n"
     assert output_of(third, "result-5\n") == ["stopped"]
-    assert output_of(watcher) == ["step result-5", "ended stopped"]
+    assert output_of(watcher)[-1] == f"stopped {steps}"
 
 
 class Faults(httpx.BaseTransport):
@@ -151,13 +153,13 @@ def test_no_snapshot_hides_a_stop_wherever_it_lands_and_the_agent_dies(server, c
 
     with httpx.HTTPTransport() as transport:
         _, requests = run_with(transport, None, sys.maxsize)
-        assert requests > 10
+        assert requests >= 7
         for stop_at, dies_at in itertools.combinations_with_replacement(range(1, requests + 1), 2):
             session, _ = run_with(transport, stop_at, dies_at)
             before = steps_in(messages(session.read()))
             state = agent.run(session)
             assert state.must_stop, (stop_at, dies_at)
-            assert state.steps == before == ["0", "1"][: len(before)]
+            assert state.steps == before == STEPS[: len(before)]
 
 
 def test_the_agent_does_not_continue_in_a_stream_that_was_created_again(server, name, agent):
@@ -175,16 +177,11 @@ def test_the_agent_does_not_continue_in_a_stream_that_was_created_again(server, 
         assert messages(session.read()) == []
 
 
-def test_a_snapshot_at_the_offset_of_a_writer_leaves_a_later_stop_visible(stream, monkeypatch):
-    exec(WITHOUT_READING, names := {"json": json})
-    with_incarnation = stream.with_incarnation
-
-    def stop_before_the_snapshot(incarnation):
-        stream.append("stop")
-        return with_incarnation(incarnation)
-
-    monkeypatch.setattr(stream, "with_incarnation", stop_before_the_snapshot)
-    names["log_steps"](stream, [])
-    names["log_steps"](stream, ["plan", "edit"])
+def test_a_snapshot_at_the_offset_of_a_writer_leaves_a_later_stop_visible(stream):
+    with stream.writer() as writer:
+        writer.append("plan")
+        writer.append("edit")
+    stream.append("stop")
+    stream.with_incarnation(writer.incarnation).publish_snapshot(writer.offset, b'["plan","edit"]')
     with stream.bootstrap() as start:
         assert (json.loads(start.snapshot), list(start.messages)) == (["plan", "edit"], ["stop"])
