@@ -116,13 +116,18 @@ inBothModes(
   "snapshot, rule, attributes and forks can be changed",
   async ({ page, open, send }) => {
     await send("PUT", "/demo/a", range(10, Number))
+    const type = "application/json; state-version=2"
+    await send("PUT", "/demo/a/snapshot/2", "0", { "content-type": type })
     await open("/demo/a")
     await press(page, "Publish a snapshot…")
+    assert.equal(await page.getByLabel("It covers everything before").inputValue(), "")
+    assert.equal(await page.getByLabel("Content type").inputValue(), type)
     await page
       .getByLabel("File")
       .setInputFiles({ name: "s.txt", mimeType: "text/plain", buffer: Buffer.from("state") })
     await page.getByLabel("It covers everything before").fill("4")
     await press(page, "Publish snapshot")
+    await sees(panel(page, "Snapshot"), "Discard the 4 messages")
     assert.equal(await downloaded(page, () => press(panel(page, "Snapshot"), "Download")), "state")
     await submit(page, "Discard the 4 messages that it covers…", {}, "Discard them")
     await shows(page.locator(".range em"), "4", "6 messages")

@@ -93,17 +93,22 @@ function Discard({ info, extent, source }: StreamProps) {
   )
 }
 
-function Publish({ extent, source }: StreamProps) {
+function Publish({ info, extent, source }: StreamProps) {
   async function publish(field: Fields) {
     const file = field.data.get("file") as File
     const body = new Uint8Array(await file.arrayBuffer())
-    const headers = { "content-type": file.type || "application/octet-stream" }
-    const position = Number(field("position"))
+    const headers = { "content-type": field("type") || file.type || "application/octet-stream" }
+    const position = Number(field("position").trim() || NaN)
+    if (!Number.isInteger(position)) throw new Error("The position must be a whole number.")
     const query = extent.isJson ? { record: position } : {}
     const resource = extent.isJson ? "snapshot" : resourceOf(position)
     await source.request(resource, { method: "PUT", query, headers, body })
   }
   const label = `It covers everything before this ${extent.isJson ? "message number" : "byte"}`
+  const hint = "Newcomers skip all messages before it, also those that the file lacks."
+  // State handles would ignore a corrected copy that has lost its version.
+  const type = info.snapshot?.content_type ?? ""
+  const versionedType = /state-version/i.test(type) ? type : ""
   return (
     <Dialog
       opener="Publish a snapshot…"
@@ -117,7 +122,8 @@ function Publish({ extent, source }: StreamProps) {
         File
         <input type="file" name="file" required />
       </label>
-      <TextField label={label} name="position" initial={String(extent.next)} />
+      <TextField label={label} name="position" hint={hint} />
+      <TextField label="Content type" name="type" initial={versionedType} isOptional />
     </Dialog>
   )
 }

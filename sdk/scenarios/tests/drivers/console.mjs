@@ -70,6 +70,7 @@ function operations(request) {
     mimeType: "text/plain",
     buffer: Buffer.from(request.snapshot ?? ""),
   }
+  const snapshot = { File: file, "It covers everything before": "1" }
   const attrs = { "One JSON object": JSON.stringify(request.attrs) }
   const limits = { Streams: `${request.max_streams}` }
 
@@ -99,7 +100,7 @@ function operations(request) {
     close: dialog(path, "Close…", {}, "Close stream"),
     delete: dialog(path, "Delete…", {}, "Delete stream"),
     set_attrs: dialog(path, "Change attributes…", attrs, "Save attributes"),
-    publish_snapshot: dialog(path, "Publish a snapshot…", { File: file }, "Publish snapshot"),
+    publish_snapshot: dialog(path, "Publish a snapshot…", snapshot, "Publish snapshot"),
     retain: dialog(path, /^Discard the /, {}, "Discard them"),
     set_rule: dialog(path, "Change the rule…", { Rule: request.rule }, "Set rule"),
     create_bucket: dialog("/-/buckets", "New bucket", { Name: bucket }, "Create bucket"),
