@@ -8,8 +8,9 @@ How long a newcomer waits is measured and printed; no time is demanded.
 import re
 import sys
 import time
-import tomllib
 import unittest
+
+import tomllib
 
 from tests.docs.terminal import ROOT, Terminal, block, blocks, code_blocks, set_up
 

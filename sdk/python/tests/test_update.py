@@ -100,6 +100,18 @@ def test_a_state_can_be_none(stream, snapshot, restore):
     assert last_event(stream, restore) is None
 
 
+def test_functions_without_results_can_fill_an_object(stream):
+    stream.publish_snapshot(stream.append(1, 2).offset, b"[1,2]")
+    stream.append(3)
+    seen = []
+
+    def restore(snapshot):
+        seen[:] = json.loads(snapshot)
+
+    stream.update(None, lambda _, it: seen.append(it), lambda _: [sum(seen)], restore=restore)
+    assert seen == [1, 2, 3, 6]
+
+
 async def test_a_state_that_is_not_encoded_is_not_published(async_client, stream, path):
     offset = stream.append(1).offset
     for state in ({"items": ["tea"]}, {}, [], [["tea", 2]], {"tea"}):

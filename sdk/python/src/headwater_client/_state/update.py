@@ -28,6 +28,8 @@ class Update(Loader[State]):
         self._session = stream._session
         self._initial = initial
         self._restore: Callable[[bytes], Any] | None = restore
+        self._has_declined = False
+        self._has_fold_result = False
 
     async def run(self, decide: Decide[State], key: str | None) -> State:
         await self.load()
@@ -48,7 +50,23 @@ class Update(Loader[State]):
             await self.catch_up()
 
     async def load(self) -> None:
-        await (super().load() if self._restore else self._fold_history("-1"))
+        if not self._restore:
+            return await self._fold_history("-1")
+        await super().load()
+        if self._is_always_none():
+            # The functions may fill an object of their own, which `restore` has to reset.
+            await super().load()
+
+    def state_after(self, events: list[Any]) -> State:
+        state = self.state
+        for event in events:
+            state = self._fold(state, event)
+            self._has_fold_result |= state is not None
+        return state
+
+    def _is_always_none(self) -> bool:
+        """Whether the history has shown that `restore` did not mean to decline."""
+        return self._has_declined and not self._has_fold_result and self.state is None
 
     async def _append(self, events: list[object], key: str | None) -> State:
         try:
@@ -77,10 +95,12 @@ class Update(Loader[State]):
         if start.snapshot is None or not self._restore:
             self.state = await self.call(self._initial_state)
             return True
+        is_always_none = self._is_always_none()
         self.state = await self.call(self._restore, start.snapshot)
-        if self.state is not None or start.snapshot.strip() in (b"", b"null"):
+        if self.state is not None or is_always_none or start.snapshot.strip() in (b"", b"null"):
             return True
         if not start.is_trimmed:
+            self._has_declined = True
             return False
         cause = "restore has returned None, and the events before the snapshot are discarded"
         if _is_json_without_null(start.snapshot):
