@@ -22,7 +22,7 @@ pub(crate) mod upload;
 use std::fmt::Display;
 use std::sync::OnceLock;
 
-use headwater_client::{Headwater, escape};
+use headwater_client::{Headwater, escape, silence_write_warning};
 use http::Method;
 
 pub(crate) use self::call::Call;
@@ -57,6 +57,9 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(args: &ServerArgs) -> Result<Self, Failure> {
+        if args.no_write_warning {
+            silence_write_warning();
+        }
         let connections = Connections::default();
         let agent = connections.agent(args.config()?);
         let mut server = Headwater::new(&args.url.to_string(), None)

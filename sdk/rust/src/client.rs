@@ -40,7 +40,7 @@ impl AsyncHeadwater {
         self.with(|it| it.credentials = Credentials::renewed(move || Box::pin(function())))
     }
 
-    /// Whether a write fails behind a route that also answers invalid writes with a success.
+    /// Whether a write whose response is not the server's fails unless a probe confirms it.
     /// Default: `false`, which warns once on stderr.
     #[must_use]
     pub fn strict_writes(self, is_strict: bool) -> Self {

@@ -10,8 +10,8 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 use crate::error::{HeadwaterError, Result};
+use crate::foreign::{BODY_BYTES, error_code_in, has_messages};
 use crate::message::{FRAMES, JSON};
-use crate::probe::{error_code_in, has_messages};
 use crate::response::{PROBLEM, broken_off, has_protocol_header, has_type, header};
 
 const OFFSET_DIGITS: usize = 20;
@@ -61,15 +61,13 @@ impl ResponseForm {
         }
     }
 
-    /// Whether a success that has this form can be the answer to a read, which a route has sent in
-    /// place of the write with the body `sent`.
-    pub(crate) fn can_be_of_read<B>(
+    /// Whether a success has this form, but shows that the write of `sent` has had no effect.
+    pub(crate) fn shows_no_effect<B>(
         self,
         method: &Method,
         sent: &[u8],
         success: &Response<B>,
         body: &[u8],
-        is_strict: bool,
     ) -> bool {
         if method.is_safe() || success.status() != StatusCode::OK {
             return false;
@@ -77,7 +75,7 @@ impl ResponseForm {
         match self.0 {
             // A route that drops `Producer-Seq` sends neither messages nor the offset 0.
             Form::Receipt if method == Method::POST && is_like_read(success) => {
-                is_strict || !body.is_empty() || has_zero_offset(success.headers())
+                !body.is_empty() || has_zero_offset(success.headers())
             }
             Form::Object("lease_ttl_ms" | "bucket_id") => {
                 let parse = |json| serde_json::from_slice::<Value>(json).ok();
@@ -89,14 +87,17 @@ impl ResponseForm {
         }
     }
 
-    /// Whether [`ResponseForm::check`] or a probe needs the body of this response.
+    /// Whether [`ResponseForm::check`] or [`RawRequest::confirm`](crate::RawRequest::confirm)
+    /// needs the body of this response.
     pub fn needs_body<B>(self, response: &Response<B>) -> bool {
         if matches!(self.0, Form::Receipt) && is_like_read(response) {
             return true;
         }
         let is_of_write = matches!(self.0, Form::Receipt | Form::Bucket | Form::NoContent);
+        let length = header::<usize>(response.headers(), CONTENT_LENGTH.as_str());
+        let can_be_refusal = is_of_write || length.is_some_and(|length| length <= BODY_BYTES);
         self.fits_head(response.status(), response.headers())
-            .is_none_or(|fits| !fits && is_of_write)
+            .is_none_or(|fits| !fits && can_be_refusal)
     }
 
     /// Fails with [`HeadwaterError::Invalid`] unless a success has this form, and with
@@ -114,12 +115,12 @@ impl ResponseForm {
         }
     }
 
-    /// Other routes can act on an empty `POST`, or are useless without their JSON.
-    pub(crate) fn has_probe(self, method: &Method) -> bool {
+    /// Whether the request is useless without its JSON. Such routes could also act on a probe.
+    pub(crate) fn needs_json(self, method: &Method) -> bool {
         match self.0 {
-            Form::Content | Form::Receipt | Form::Bucket | Form::NoContent => true,
-            Form::Object("next_wake" | "lease_ttl_ms" | "bucket_id") => !method.is_safe(),
-            _ => false,
+            Form::Content | Form::Receipt | Form::Bucket | Form::NoContent => false,
+            Form::Object("next_wake" | "lease_ttl_ms" | "bucket_id") => method.is_safe(),
+            _ => true,
         }
     }
 
@@ -157,18 +158,13 @@ impl ResponseForm {
                 Ok(results.first().is_some_and(|first| first.contains_key("status")))
             }
             Form::Bucket => Ok(members()?.contains_key("bucket_id")),
+            // The listing of a subscription's streams needs only those.
+            Form::Object(member @ "lease_ttl_ms") => {
+                Ok(members()?.keys().any(|name| name == member || name == "streams"))
+            }
             Form::Object(member) => Ok(members()?.contains_key(member)),
             _ => members().map(|_| true),
         }
-    }
-}
-
-/// Whether a `PUT` or `PATCH` is that of a stream, of attributes, of a subscription or of limits.
-/// A snapshot can have any body.
-pub(crate) fn has_method_probe(method: &Method, path: &str) -> bool {
-    match ResponseForm::of(method, path).0 {
-        Form::Receipt | Form::Object(_) => true,
-        _ => matches!(ResponseForm::of(&Method::GET, path).0, Form::Attributes),
     }
 }
 
@@ -284,7 +280,7 @@ fn of_server(method: &str, route: &[&str]) -> Form {
         | ("GET", ["changes", _] | ["streams" | "top"] | ["purge", "forks"]) => "streams",
         ("GET", ["keys" | "jwks.json"]) | ("POST", ["webhook-keys"]) => "keys",
         ("POST", ["keys"]) => "key_id",
-        ("POST", ["links"]) => "expires_at_ms",
+        ("POST", ["links"]) => "url",
         ("GET" | "PUT" | "PATCH", ["limits" | "usage", _]) => "bucket_id",
         ("GET", ["purge"]) => "requested",
         ("POST", ["purge"]) => "requested_at_ms",

@@ -96,14 +96,6 @@ impl Redirect {
         self.url.path()
     }
 
-    /// The same target with `suffix` after its path, and with another query.
-    pub(crate) fn with_ending(&self, suffix: &str, query: &str) -> Self {
-        let mut changed = self.clone();
-        changed.url.set_path(&format!("{}{suffix}", self.path()));
-        changed.url.set_query(Some(query));
-        changed
-    }
-
     pub(crate) fn keeps_header(&self, name: &HeaderName) -> bool {
         self.keeps_credential
             || PROTOCOL_HEADERS.iter().any(|known| name.as_str().starts_with(known))

@@ -19,7 +19,6 @@ use crate::form::ResponseForm;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
-use crate::probe;
 use crate::redirect::{self, Redirect, Trust};
 use crate::response::{self, Body, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
@@ -94,10 +93,6 @@ impl Request {
         body: impl Into<Bytes>,
     ) -> Self {
         Self { body: body.into(), ..self }.header("content-type", content_type)
-    }
-
-    pub(crate) fn has_body(&self) -> bool {
-        !self.body.is_empty()
     }
 
     pub(crate) fn json_body(self, value: &Value) -> Self {
@@ -255,9 +250,10 @@ impl Request {
         } else {
             Bytes::new()
         };
-        if let Some(probe) = self.check_form(form, &self.body, &response, &body)?
-            && !probe::is_from_mock(&self.method, response.headers())
-        {
+        if self.method == Method::GET {
+            // Unlike a raw request, each method needs the offset or the JSON of its read.
+            form.check(&response, &body)?;
+        } else if let Some(probe) = self.check_form(form, &self.body, &response, &body)? {
             self.confirm(probe, token).await?;
         }
         self.session.has_answered.store(true, Ordering::Relaxed);

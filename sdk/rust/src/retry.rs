@@ -8,7 +8,7 @@ use crate::error::{HeadwaterError, Result};
 
 pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
 pub(crate) const MAX_DELAY: Duration = Duration::from_secs(2);
-pub(crate) const MAX_RETRY_AFTER: Duration = Duration::from_mins(1);
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(1);
 /// An operation without a limit on retries fails at this refused token in a row.
 const MAX_REFUSED_TOKENS: u32 = 3;
 

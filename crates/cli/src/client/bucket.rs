@@ -40,7 +40,8 @@ pub(crate) fn create_if_missing(
 fn serves_streams(client: &Client, bucket: &str) -> bool {
     let path = format!("/{}/hw-probe", escape(bucket));
     let read = client.call(Method::GET, &path, format_args!("find {bucket}")).send_with_retries();
-    read.err()
+    read.and_then(|response| response.check_stream_headers())
+        .err()
         .is_none_or(|failure| matches!(failure.code(), Some("STREAM_NOT_FOUND" | "FORBIDDEN")))
 }
 

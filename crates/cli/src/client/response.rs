@@ -67,6 +67,12 @@ impl Response {
         Ok(())
     }
 
+    /// Fails if the response to a read of a stream has none of the protocol's headers.
+    pub(crate) fn check_stream_headers(&self) -> Result<(), Failure> {
+        let checked = ResponseForm::CONTENT.check(&self.received, &[]);
+        checked.map_err(|error| Failure::foreign(&self.what, &error))
+    }
+
     pub(crate) fn status(&self) -> StatusCode {
         self.received.status()
     }
@@ -97,8 +103,11 @@ impl Response {
 
     /// A header that the protocol requires in this response.
     pub(crate) fn promised(&self, name: &str) -> Result<&str, Failure> {
-        self.header(name)
-            .ok_or_else(|| self.protocol_error(format_args!("the response has no {name} header")))
+        let Some(value) = self.header(name) else {
+            self.check_stream_headers()?;
+            return Err(self.protocol_error(format_args!("the response has no {name} header")));
+        };
+        Ok(value)
     }
 
     /// Fails if the response ends before `offset`, which the stream had already reached.

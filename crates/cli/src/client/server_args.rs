@@ -47,9 +47,13 @@ pub(crate) struct ServerArgs {
     #[arg(long, value_name = "DURATION", default_value_t = DurationArg(Duration::from_mins(1)))]
     pub(crate) timeout: DurationArg,
 
-    /// Fail instead of warning if a proxy also answers invalid writes with a success.
+    /// Fail if the response to a write is not the server's, unless an empty POST is refused.
     #[arg(long, env = "STREAM_STRICT_WRITES", value_parser = FalseyValueParser::new())]
     pub(super) strict_writes: bool,
+
+    /// Do not warn if the response to a write is not the server's.
+    #[arg(long, env = "STREAM_NO_WRITE_WARNING", value_parser = FalseyValueParser::new())]
+    pub(super) no_write_warning: bool,
 }
 
 /// The last arguments of a client command that prints one result.

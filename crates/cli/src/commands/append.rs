@@ -6,7 +6,6 @@ mod retry;
 use std::borrow::Cow;
 use std::fs::File;
 
-use headwater_client::ResponseForm;
 use http::{Method, StatusCode};
 use serde_json::Value;
 
@@ -201,14 +200,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
 }
 
 fn content_type_of_stream(client: &Client, args: &Args, what: &str) -> Result<String, Failure> {
-    let head = match client.head(&args.stream, None, &args.pin, what) {
-        // A route that hides all responses can still store the append, which has its own check.
-        Err(failure) if failure.is_foreign() => {
-            let call = client.stream_call(Method::HEAD, &args.stream, None, what);
-            call.expecting(ResponseForm::UNKNOWN).send().or(Err(failure))?
-        }
-        head => head?,
-    };
+    let head = client.head(&args.stream, None, &args.pin, what)?;
     head.promised("content-type").map(str::to_owned)
 }
 

@@ -56,6 +56,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
         position: None,
     };
     let response = download.call(Some("bootstrap")).send()?;
+    response.check_stream_headers()?;
     snapshot::report_placeholder(&response);
 
     let head: [Field; 8] = [

@@ -52,7 +52,7 @@ const READS: [&str; 19] = [
     "ls demo",
     "producers demo/a",
     "read demo/a",
-    "snapshot get demo/a",
+    "snapshot show demo/a",
     "stats",
     "subscription ls demo",
     "tail demo/a --bootstrap",
@@ -250,6 +250,20 @@ fn a_route_that_hides_refusals_causes_a_warning_and_fails_strict_writes() {
     let ran = run_at(&url, "close demo/a");
     assert!(ran.code == Some(0) && ran.stderr.contains("writes may be lost"), "{ran:?}");
     assert!(run_at(&url, "--strict-writes close demo/a").fails_with(1).contains(FOREIGN));
+    let ran = run_at(&url, "--no-write-warning close demo/a");
+    assert!(ran.code == Some(0) && !ran.stderr.contains("may be lost"), "{ran:?}");
+}
+
+#[test]
+fn a_snapshot_without_its_headers_is_printed_with_a_warning_unless_it_is_foreign() {
+    let get = |content_type, body| run_at(&catch_all(content_type, body), "snapshot get demo/a");
+    let ran = get("application/json", "{}");
+    assert!(ran.stderr.contains("may not be the snapshot"), "{ran:?}");
+    assert_eq!(ran.ok(), "{}");
+    let refusal = r#"{"type":"urn:headwater:error:STREAM_NOT_FOUND"}"#;
+    for ran in [get("text/html", "Sign in"), get("application/json", refusal)] {
+        assert!(ran.fails_with(1).contains(FOREIGN));
+    }
 }
 
 #[test]

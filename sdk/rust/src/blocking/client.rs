@@ -60,7 +60,7 @@ impl Headwater {
         self.map(|inner| inner.with(|settings| settings.credentials = credentials))
     }
 
-    /// Whether a write fails behind a route that also answers invalid writes with a success.
+    /// Whether a write whose response is not the server's fails unless a probe confirms it.
     /// Default: `false`, which warns once on stderr.
     #[must_use]
     pub fn strict_writes(self, is_strict: bool) -> Self {

@@ -11,9 +11,9 @@ use ureq::config::RedirectAuthHeaders;
 use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 
 use crate::error::HeadwaterError;
+use crate::foreign::BODY_BYTES;
 use crate::form::ResponseForm;
 use crate::pin::IncarnationPin;
-use crate::probe::{self, Verdict};
 use crate::redirect::{MAX_BODY_BYTES, Redirect, Trust};
 use crate::request::Request;
 use crate::runtime::block_on;
@@ -65,9 +65,9 @@ impl RawRequest {
         Ok(Some(Self { inner, agent: self.agent.clone() }))
     }
 
-    /// Like [`ResponseForm::check`], but it accepts a success that a proxy has rewritten, and
-    /// refuses that of a write which has become a read. To find out, it can send requests that
-    /// change nothing, and repeat them while a gateway is busy. `sent` is the request's JSON, if any.
+    /// Like [`ResponseForm::check`], but it accepts a success that a proxy may have rewritten. For
+    /// such a write, it warns once, or sends a probe under strict writes. Such a read of a stream
+    /// lacks its headers. `sent` is the request's JSON, if any.
     pub fn confirm<B>(
         &self,
         form: ResponseForm,
@@ -78,26 +78,17 @@ impl RawRequest {
         let Some(mut probe) = self.inner.check_form(form, sent, success, body)? else {
             return Ok(());
         };
-        loop {
-            let inner = self.inner.probe_request(&probe);
-            let request = Self { inner, agent: self.agent.clone() };
-            match probe.judge(request.send_probe().ok()) {
-                Verdict::Success => return Ok(()),
-                Verdict::Foreign => return Err(probe.error),
-                Verdict::SendAfter(delay) => thread::sleep(delay),
-            }
+        let request = Self { inner: self.inner.probe_request(&probe), agent: self.agent.clone() };
+        while let Some(delay) = probe.judge(request.send_probe().ok())? {
+            thread::sleep(delay);
         }
+        Ok(())
     }
 
     fn send_probe(&self) -> io::Result<Response<Vec<u8>>> {
-        let response = if self.inner.has_body() {
-            self.exchange(|request| request.map(Vec::from))
-        } else {
-            self.send()
-        };
-        let (head, body) = response?.into_parts();
+        let (head, body) = self.send()?.into_parts();
         let mut start = Vec::new();
-        body.into_reader().take(probe::BODY_BYTES as u64).read_to_end(&mut start)?;
+        body.into_reader().take(BODY_BYTES as u64).read_to_end(&mut start)?;
         Ok(Response::from_parts(head, start))
     }
 

@@ -1,20 +1,18 @@
-//! Decides whether a success needs probes, and makes their requests.
+//! Judges a success, and sends the probe of a doubtful write.
 
 use bytes::Bytes;
-use http::{Method, Response, StatusCode};
+use http::{Method, Response};
 use tokio::time::sleep;
 
 use super::Request;
 use crate::error::{HeadwaterError, Result};
-use crate::form::{ResponseForm, foreign_error, has_method_probe};
-use crate::message::JSON;
-use crate::probe::{self, Probe, Question, Verdict};
-
-const INVALID_QUERY: &str = "offset=,&incarnation=,&bytes=,";
+use crate::foreign::{BODY_BYTES, is_page, is_problem, warn_once};
+use crate::form::{ResponseForm, foreign_error};
+use crate::probe::Probe;
 
 impl Request {
-    /// Fails if a success is certainly foreign, and returns the probes for a doubtful one. `sent`
-    /// is the body of the request.
+    /// Fails if a success is foreign. For a doubtful write, it warns or returns the probe of strict
+    /// writes. `sent` is the body of the request.
     pub(crate) fn check_form<B>(
         &self,
         form: ResponseForm,
@@ -22,75 +20,55 @@ impl Request {
         success: &Response<B>,
         body: &[u8],
     ) -> Result<Option<Probe>> {
-        let Err(error) = form.check(success, body) else {
-            let is_strict = self.session.settings.strict_writes;
-            let is_doubtful = form.can_be_of_read(&self.method, sent, success, body, is_strict);
-            let probe = || self.probe(success, foreign_error(success.status(), "as for a GET"));
-            return Ok(is_doubtful.then(probe));
+        let status = success.status();
+        let headers = success.headers();
+        let is_create = self.method == Method::PUT
+            && body.is_empty()
+            && headers.contains_key("stream-next-offset");
+        let error = match form.check(success, body) {
+            Ok(()) if form.shows_no_effect(&self.method, sent, success, body) => {
+                foreign_error(status, "as for a GET")
+            }
+            Ok(()) => return Ok(None),
+            // A new stream can have the content type of refusals.
+            Err(_) if is_create && is_problem(headers, body) => return Ok(None),
+            Err(error) => error,
         };
-        let is_complete = matches!(error, HeadwaterError::Invalid(_));
-        let is_refusal =
-            !self.method.is_safe() && probe::is_hidden_refusal(success.headers(), body);
-        let is_page = probe::is_page(success.status(), success.headers());
-        if !is_complete || !form.has_probe(&self.method) || is_page || is_refusal {
+        let is_cut = matches!(error, HeadwaterError::Network(_)) && !body.is_empty();
+        let is_foreign = is_page(status, headers) || is_problem(headers, body);
+        if is_cut || is_foreign || form.needs_json(&self.method) {
             return Err(error);
         }
-        Ok(Some(self.probe(success, error)))
-    }
-
-    fn probe<B>(&self, success: &Response<B>, error: HeadwaterError) -> Probe {
-        let has_method_probe = has_method_probe(&self.method, &self.path);
-        let strict_writes = self.session.settings.strict_writes;
-        Probe::new(&self.method, has_method_probe, success, strict_writes, error)
+        if self.method.is_safe() {
+            return Ok(None);
+        }
+        let settings = &self.session.settings;
+        if settings.strict_writes {
+            return Ok(Some(Probe::new(success, error, settings.retry_for)));
+        }
+        warn_once();
+        Ok(None)
     }
 
     pub(super) async fn confirm(&self, mut probe: Probe, token: &str) -> Result<()> {
-        loop {
-            let answer = self.probe_request(&probe).transmit_probe(token).await.ok();
-            match probe.judge(answer) {
-                Verdict::Success => return Ok(()),
-                Verdict::Foreign => return Err(probe.error),
-                Verdict::SendAfter(delay) => sleep(delay).await,
-            }
+        let request = self.probe_request(&probe);
+        while let Some(delay) = probe.judge(request.transmit_probe(token).await.ok())? {
+            sleep(delay).await;
         }
+        Ok(())
     }
 
     async fn transmit_probe(&self, token: &str) -> Result<Response<Vec<u8>>> {
         let (head, mut body) = self.transmit(token).await?.into_parts();
-        Ok(Response::from_parts(head, body.collect_up_to(probe::BODY_BYTES).await?))
+        Ok(Response::from_parts(head, body.collect_up_to(BODY_BYTES).await?))
     }
 
-    /// The request that answers the question of `probe`.
+    /// An empty request to the same URL, with the same credential.
     pub(crate) fn probe_request(&self, probe: &Probe) -> Self {
-        match probe.question {
-            Question::PassesRefusals if self.method.is_safe() => self.invalid(Method::GET),
-            Question::PassesRefusals if probe.status == StatusCode::NO_CONTENT => {
-                self.emptied(Method::HEAD)
-            }
-            Question::PassesRefusals => self.emptied(Method::POST),
-            Question::ChangesPost => self.invalid(Method::POST),
-            // The `PUT` of an existing stream ignores its body, but not this header.
-            Question::KeepsMethod => {
-                self.emptied(self.method.clone()).header("stream-ttl", ",").body(JSON, "?")
-            }
-        }
-    }
-
-    /// A request to the same URL that has only the credential and `Producer-Id`. The server
-    /// refuses that alone, also if a route has given the probe a body.
-    fn emptied(&self, method: Method) -> Self {
+        let method = if probe.is_after_204 { Method::HEAD } else { Method::POST };
         let mut request = Self { method, body: Bytes::new(), pin: None, ..self.clone() };
-        let kept = ["authorization", "producer-id"];
-        request.headers.retain(|(name, _)| kept.iter().any(|it| name.eq_ignore_ascii_case(it)));
-        request
-    }
-
-    /// A request for the same resource that the server refuses, also as a read.
-    fn invalid(&self, method: Method) -> Self {
-        let ignores_query = ["/-/", "/v1/stream/__ds/"].iter().any(|it| self.path.starts_with(it));
-        let suffix = if ignores_query { "/hw-probe" } else { "" };
-        let path = format!("{}{suffix}?{INVALID_QUERY}", self.path());
-        let redirect = self.redirect().map(|target| target.with_ending(suffix, INVALID_QUERY));
-        Self { path, redirect: redirect.map(Box::new), ..self.emptied(method) }
+        request.headers.retain(|(name, _)| name.eq_ignore_ascii_case("authorization"));
+        // The server refuses this header alone, also if a route has given the probe a body.
+        request.header("producer-id", (!probe.is_after_204).then_some("hw-probe"))
     }
 }

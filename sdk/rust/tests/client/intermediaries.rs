@@ -3,6 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::thread;
+use std::time::Duration;
 
 use headwater_client::{Headwater, Result};
 use http::{Method, Response};
@@ -98,6 +99,17 @@ fn a_mock_may_answer_writes_with_a_bare_status() -> Result<()> {
     stream.close()?;
     stream.delete()?;
     assert_eq!(log.count("/demo/a"), 3);
+    Ok(())
+}
+
+#[test]
+fn a_mock_needs_only_the_members_of_the_result_and_may_set_any_header() -> Result<()> {
+    let log = Log::default();
+    let mock = log.mock(|_| Response::builder().header("etag", "1").body(br#"{"url":"a"}"#));
+    let stream = Headwater::new(MOCK, None).with_http_client(mock).stream("demo/a")?;
+    stream.create()?;
+    assert_eq!(log.count("/demo/a"), 1);
+    assert_eq!(stream.link(Duration::from_mins(1))?.url, "a");
     Ok(())
 }
 

@@ -65,7 +65,7 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         "wake_stream": args.wake_stream,
         "description": args.description,
     });
-    // The default in the result would contradict a null, and cause a probe.
+    // The default in the result would contradict a null, and cause a warning.
     if let Some(lease) = args.lease {
         body["lease_ttl_ms"] = json!(lease.0.as_millis());
     }
