@@ -247,6 +247,7 @@ impl Compaction {
             Ok(first) => first,
             Err(error) => return self.leave(begin, &parts, error),
         };
+        self.spent += first.as_ref().map_or(0, |chunk| chunk.bytes.len() as u64);
         let has_gap = begin.follows_gap() || self.is_before_gap();
         let long = end.since(start) >= self.long_run_bytes && !has_gap;
         if !self.is_check {
