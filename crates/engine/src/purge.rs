@@ -1,7 +1,9 @@
 //! Purges erase deleted data from all files, objects and caches. One purge covers all deletions
 //! before its start, and goes through the [phases](PurgePhase) in steps of the maintenance thread.
-//! A restart begins it again, since the manifest has the time of its oldest deletion until it ends.
+//! The manifest has the time of its oldest deletion until it ends, and its [`progress`]. A restart
+//! repeats all phases, but only for the segments that are left.
 
+mod progress;
 mod schedule;
 mod status;
 
@@ -9,10 +11,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use headwater_core::ids::{Lsn, NodeTime};
+use headwater_format::segment::SegmentNo;
 use headwater_replication::StorePurge;
 use headwater_storage::{Deletions, Error, LogFileEnd, RewriteProgress, StoredPurge, Use};
 use parking_lot::Mutex;
 
+use self::progress::Progress;
 use self::schedule::Schedule;
 pub use self::status::{PurgePhase, PurgeStatus};
 use super::clock::NodeClock;
@@ -45,7 +49,7 @@ struct Inner {
     is_requested: bool,
     /// The files that the last purge could not read or remove, and when it has ended.
     failed: Option<(Vec<String>, NodeTime)>,
-    /// Whether the manifest has deletions that are erased.
+    /// Whether the manifest has deletions that are erased, or lacks progress.
     is_unsaved: bool,
     /// How many purges this process has completed in the data directory.
     completed: u64,
@@ -60,6 +64,8 @@ struct Running {
     /// The last group with a deletion that it covers.
     through: Lsn,
     step: Step,
+    /// The segments that it had left when it last saved its progress, and the time of that.
+    saved: Option<([SegmentNo; 2], NodeTime)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,7 +97,7 @@ struct InStore {
 }
 
 impl Purges {
-    /// Continues with the purges of the manifest that wait for the object store.
+    /// Continues with the purges of the manifest. `waiting` has the deletions after its checkpoint.
     pub(super) fn new(
         shards: Arc<Shards>,
         clock: Arc<NodeClock>,
@@ -107,8 +113,11 @@ impl Purges {
             since,
             objects: StorePurge::inherited(epoch),
         };
-        let in_store = log.store.deletions().in_store.into_iter().map(inherit).collect();
-        let inner = Mutex::new(Inner { in_store, ..Inner::default() });
+        let stored = log.store.deletions();
+        let running = resume(&stored, &waiting, log.store.enqueued(), since);
+        let in_store = stored.in_store.into_iter().filter(|it| Progress::decode(*it).is_none());
+        let in_store = in_store.map(inherit).collect();
+        let inner = Mutex::new(Inner { running, in_store, ..Inner::default() });
         let schedule = Schedule::new(log.store.options(), remote.as_ref());
         Self { shards, clock, log, writer, blob_uses, remote, schedule, waiting, inner }
     }
@@ -118,9 +127,14 @@ impl Purges {
         let inner = self.inner.lock();
         let stored = |it: &InStore| StoredPurge { oldest: it.oldest, epoch: it.objects.epoch };
         let running = inner.running.filter(|it| !matches!(it.step, Step::Save { .. }));
+        let progress = running.and_then(|it| it.saved).and_then(|(segments, _)| {
+            // Read first, so that a deletion which is not noted yet is acknowledged after it.
+            let now = self.clock.now().node;
+            Progress { deleted_before: self.waiting.get().unwrap_or(now), segments }.encode()
+        });
         Deletions {
             oldest: earlier(self.waiting.get(), running.map(|it| it.oldest)),
-            in_store: inner.in_store.iter().map(stored).collect(),
+            in_store: inner.in_store.iter().map(stored).chain(progress).collect(),
         }
     }
 
@@ -164,9 +178,10 @@ impl Purges {
             Step::BeginRewrite => {
                 self.forget_deleted_names(running.through);
                 forget_names();
-                self.log.store.begin_rewrite();
+                self.log.store.begin_rewrite_of(running.saved.map(|(segments, _)| segments));
                 self.rewrite_step(0, now)
             }
+            Step::Rewrite(_) if self.note_progress(running, now) => return Ok(true),
             Step::Rewrite([bytes, _]) => self.rewrite_step(bytes, now),
             Step::Remove { mark, blobs, until } => {
                 let has_blobs = self.blob_uses.removed() < blobs;
@@ -196,7 +211,7 @@ impl Purges {
         let oldest = self.waiting.take();
         // Read after the swap, so that it includes each deletion that was noted.
         let through = self.log.store.enqueued();
-        inner.running = Some(Running { oldest, through, step: Step::EndLogFile });
+        inner.running = Some(Running { oldest, through, step: Step::EndLogFile, saved: None });
         inner.is_requested = false;
         true
     }
@@ -224,6 +239,20 @@ impl Purges {
             let announced: Vec<_> = shard.lock().state.announced_streams().collect();
             announced.into_iter().any(|id| self.shards.get(id.shard()).state.stream(id).is_none())
         })
+    }
+
+    /// Returns whether the next step saves new progress.
+    fn note_progress(&self, running: Running, now: NodeTime) -> bool {
+        let Some(left) = self.log.store.segments_to_purge() else { return false };
+        let interval = self.schedule.save_interval_ms();
+        let is_due =
+            running.saved.is_none_or(|(saved, at)| saved != left && at.plus(interval) <= now);
+        if is_due {
+            let mut inner = self.inner.lock();
+            inner.running = Some(Running { saved: Some((left, now)), ..running });
+            inner.is_unsaved = true;
+        }
+        is_due
     }
 
     fn rewrite_step(&self, bytes: u64, now: NodeTime) -> Step {
@@ -268,6 +297,28 @@ impl Purges {
     }
 }
 
+/// The purge that an earlier run has left unfinished. The `stored` deletions that it does not cover
+/// go into `waiting`.
+fn resume(
+    stored: &Deletions,
+    waiting: &OldestDeletion,
+    through: Lsn,
+    now: NodeTime,
+) -> Option<Running> {
+    let oldest = stored.oldest?;
+    let progress = stored.in_store.iter().copied().find_map(Progress::decode);
+    // An older program may have ended the purge, and kept the entry.
+    let progress = progress.filter(|it| oldest < it.deleted_before);
+    // It may also have deleted more, so the time of the progress counts as that of a deletion.
+    waiting.note(progress.map_or(oldest, |it| it.deleted_before.min(now)));
+    Some(Running {
+        oldest,
+        through,
+        step: Step::EndLogFile,
+        saved: Some((progress?.segments, now)),
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use headwater_core::command::Command;
@@ -275,6 +326,7 @@ mod tests {
 
     use super::*;
     use crate::clock::SystemClock;
+    use crate::test_node::Node;
     use crate::{Dependencies, Engine, Options};
 
     fn open(disk: Arc<MemDisk>) -> Arc<Engine> {
@@ -298,5 +350,94 @@ mod tests {
         assert!(has_ended);
         assert_eq!(engine.purges.status().completed, 1);
         assert_eq!(open(Arc::new(disk.copy())).purges.status().oldest_deletion, None);
+    }
+
+    const CHATS: usize = 200;
+    const CHAT_BYTES: usize = 10_000;
+    /// How long a rewrite of all chats takes at the rate.
+    const REWRITE_SECONDS: usize = 20;
+
+    /// A node with about ten chats in each segment, which begins to purge every fourth chat.
+    fn purging_chats() -> (Node, NodeTime) {
+        let options = Options {
+            log_file_bytes: 4 << 20,
+            segment_bytes: 10 * CHAT_BYTES as u64,
+            long_run_bytes: 1,
+            compact_step_bytes: CHAT_BYTES as u64,
+            purge_rate: (CHATS * CHAT_BYTES / REWRITE_SECONDS) as u64,
+            disk_reserve: Some(0),
+            ..Options::default()
+        };
+        let node = Node::open(MemDisk::new(), options);
+        node.append(1..=CHATS, CHAT_BYTES).unwrap();
+        node.purge();
+        (1..=CHATS).step_by(4).for_each(|no| node.delete(no));
+        let requested_at = node.engine.purges.request();
+        node.step();
+        (node, requested_at)
+    }
+
+    /// How many chats the files have, deleted or not.
+    fn stored_chats(node: &Node) -> usize {
+        let files = node.disk.contents();
+        let runs = files.iter().flat_map(|(_, bytes)| bytes.split(|byte| *byte != 7));
+        runs.map(|run| run.len() / CHAT_BYTES).sum()
+    }
+
+    fn has_erased(node: &Node, time: NodeTime) -> bool {
+        node.engine.purges.status().oldest_deletion.is_none_or(|oldest| oldest > time)
+    }
+
+    #[test]
+    fn a_purge_of_short_streams_keeps_to_its_rate() {
+        let (node, requested_at) = purging_chats();
+        node.run(REWRITE_SECONDS / 2);
+        assert!(!has_erased(&node, requested_at));
+        node.run(2 * REWRITE_SECONDS);
+        assert!(has_erased(&node, requested_at));
+    }
+
+    #[test]
+    fn a_purge_ends_despite_frequent_restarts_and_claims_no_later_deletion() {
+        let (mut node, requested_at) = purging_chats();
+        let mut later = Vec::new();
+        for no in (2..=CHATS).step_by(4) {
+            node.run(REWRITE_SECONDS / 4);
+            if has_erased(&node, requested_at) {
+                break;
+            }
+            later.push(node.engine.now().node);
+            node.delete(no);
+            node = node.restart();
+        }
+        assert!(later.len() > 1 && has_erased(&node, requested_at), "{} restarts", later.len());
+        assert!(stored_chats(&node) <= CHATS * 3 / 4);
+        assert!(!has_erased(&node, later[0]));
+        node.purge();
+        assert_eq!(stored_chats(&node), CHATS * 3 / 4 - later.len());
+    }
+
+    #[test]
+    fn progress_that_an_older_program_has_kept_covers_none_of_its_deletions() {
+        for has_ended_the_purge in [false, true] {
+            let (node, _) = purging_chats();
+            node.run(1);
+            let mut kept = node.engine.store().deletions();
+            assert!(Progress::decode(kept.in_store[0]).is_some());
+            node.purge();
+            let deleted_at = node.engine.now().node;
+            node.delete(2);
+            node.engine.checkpoints.request();
+            node.run(1);
+            if has_ended_the_purge {
+                kept.oldest = Some(deleted_at);
+            }
+            node.engine.store().save_deletions(kept).unwrap();
+
+            let node = node.restart();
+            node.run(REWRITE_SECONDS);
+            assert_eq!(node.engine.purges.status().completed, u64::from(!has_ended_the_purge));
+            assert!(!has_erased(&node, deleted_at));
+        }
     }
 }

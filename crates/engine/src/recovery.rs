@@ -21,7 +21,7 @@ use self::replay::{Ends, Replayed};
 pub use self::stored_shards::StoredShards;
 use super::changes::RecentChanges;
 use super::clock::NodeClock;
-use super::deletions::{OldestDeletion, earlier};
+use super::deletions::OldestDeletion;
 use super::disk_space::DiskSpace;
 use super::early_compaction::EarlyCompaction;
 use super::log::PostCommit;
@@ -111,7 +111,7 @@ pub(super) fn open(
     let owner = if let Some(Remote::Owner(owner)) = &remote { Some(owner) } else { None };
     let inherited = owner.filter(|_| !store.recovered().is_new).map(|it| it.inherited_time());
     clock.resume(store.newest_time(), steps.last().copied(), inherited);
-    let oldest_deletion = earlier(store.deletions().oldest, oldest_deletion);
+    let has_deletions = store.deletions().oldest.or(oldest_deletion).is_some();
     let deletion = Arc::new(OldestDeletion::new(oldest_deletion));
     let recent_changes = RecentChanges::new(store.durable());
     let (all_shards, node_clock) = (Arc::new(Shards::new(shards)), Arc::new(clock));
@@ -159,7 +159,7 @@ pub(super) fn open(
         orders: Mutex::default(),
         splitting: Splitting::default(),
         early_compaction: EarlyCompaction::new(&the_log),
-        disk_space: DiskSpace::new(node_clock.now().node, &the_log, oldest_deletion.is_some()),
+        disk_space: DiskSpace::new(node_clock.now().node, &the_log, has_deletions),
         was_prepared: matches!(derivation, Derivation::Prepared(_)),
         remote,
         recent_changes,

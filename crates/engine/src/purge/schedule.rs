@@ -15,6 +15,9 @@ const FIXED_WORK_MS: u64 = 1_000;
 /// The longest time that a purge waits for responses that read its replaced files, in milliseconds.
 const READERS_MS_MAX: u64 = 30_000;
 
+/// The longest time for which a restart makes a purge read tables again, in milliseconds.
+const SAVE_INTERVAL_MS_MAX: u64 = 60_000;
+
 /// The settings for purges, with times in milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Schedule {
@@ -51,6 +54,12 @@ impl Schedule {
     /// How long a purge waits for readers.
     pub(super) fn readers_ms(self) -> u64 {
         (self.within / 8).min(READERS_MS_MAX)
+    }
+
+    /// The pause between two manifests that only save progress. A rewrite needs none, since it
+    /// removes its segment from the manifest.
+    pub(super) fn save_interval_ms(self) -> u64 {
+        (self.within / 64).clamp(FIXED_WORK_MS, SAVE_INTERVAL_MS_MAX)
     }
 
     /// The pause after a purge that could not read or remove a file.

@@ -11,11 +11,11 @@ use headwater_format::error::{Error, Kind, Result};
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{Deletions, Manifest};
 use headwater_format::names::CUT;
-use headwater_format::segment::Segment;
+use headwater_format::segment::{Segment, SegmentNo};
 
 use super::compact::{logs, purged_segments, rewrite_of};
 use super::rewrite_batch::RewriteBatch;
-use super::state::{ManifestState, Rewrite};
+use super::state::{ManifestState, Rewrite, total_bytes};
 use super::{Store, Task};
 use crate::compaction::{NeededData, Plan};
 use crate::location::FileRef;
@@ -82,6 +82,12 @@ impl<T: Send> Store<T> {
 
     /// Lets [`Store::compact`] replace all files below the checkpoint that may have deleted data.
     pub fn begin_rewrite(&self) {
+        self.begin_rewrite_of(None);
+    }
+
+    /// Like [`Store::begin_rewrite`]. With the [`Store::segments_to_purge`] of an earlier run, it
+    /// checks no other segments.
+    pub fn begin_rewrite_of(&self, segments: Option<[SegmentNo; 2]>) {
         let mut state = self.manifest_state();
         let saved = state.manifest.saved();
         let covered = state.manifest.files.iter().take_while(|(_, file)| file.last_lsn <= saved);
@@ -90,9 +96,20 @@ impl<T: Send> Store<T> {
         // The damaged bytes may have been deleted since.
         state.compacting.unreadable.retain(|file| file.segment.is_some());
         state.compacting.shortfall = None;
-        let unchecked_bytes = state.compacting.segment_bytes;
-        let rewrite = Rewrite { last_log, unchecked_bytes, ..Rewrite::default() };
+        let mut rewrite = Rewrite { last_log, unchecked: segments, ..Rewrite::default() };
+        rewrite.unchecked_bytes = total_bytes(rewrite.unchecked_segments(&state.manifest));
         state.compacting.rewrite = Some(rewrite);
+    }
+
+    /// The first and the last number of the segments that may still have data which the running
+    /// rewrite has to erase. `None` until these are known, or if there was no segment.
+    pub fn segments_to_purge(&self) -> Option<[SegmentNo; 2]> {
+        let state = self.upkeep.lock();
+        let rewrite = state.compacting.rewrite.as_ref()?;
+        let [first_unchecked, last] = rewrite.unchecked.filter(|[_, last]| *last > 0)?;
+        let wasteful = rewrite.wasteful.iter().map(|segment| segment.no);
+        let unreadable = rewrite.skipped.iter().filter_map(|file| file.segment);
+        Some([wasteful.chain(unreadable).fold(first_unchecked, SegmentNo::min), last])
     }
 
     /// The progress since [`Store::begin_rewrite`].

@@ -62,7 +62,7 @@ fn segments_in(manifest: &Manifest, [first, last]: [SegmentNo; 2]) -> &[Segment]
     &rest[..rest.partition_point(|segment| segment.no <= last)]
 }
 
-fn total_bytes(segments: &[Segment]) -> u64 {
+pub(super) fn total_bytes(segments: &[Segment]) -> u64 {
     segments.iter().fold(0, |bytes, segment| bytes.saturating_add(segment.len))
 }
 

@@ -216,6 +216,8 @@ struct World {
     scripted: bool,
     /// Whether clients pause at times, for so long that the server counts as idle.
     has_pauses: bool,
+    /// Whether runs end in the middle of a purge.
+    interrupts_purges: bool,
     bug: Option<Bug>,
 }
 
@@ -277,6 +279,7 @@ impl World {
             retrying: false,
             scripted: false,
             has_pauses: seed % 7 == 6,
+            interrupts_purges: seed % 10 == 8 && config.planned_fault.is_none(),
             bug: config.bug,
         }
     }
@@ -306,7 +309,11 @@ impl World {
                 let waiting = self.disk.with(|medium| medium.faults.is_waiting());
                 self.happened = config.planned_fault.is_some() && !waiting;
             }
-            self.end_run()?;
+            if self.interrupts_purges {
+                self.end_run_in_purge()?;
+            } else {
+                self.end_run()?;
+            }
         }
         if self.features.is_some() {
             // A start rebuilds all timers, and would hide a lost one from the check of progress.

@@ -3,12 +3,14 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use headwater_core::command::Logged;
+use headwater_core::command::{Command, Logged};
+use headwater_engine::Engine;
 use headwater_storage::Disk as _;
 use parking_lot::Mutex;
 
 use super::World;
 use crate::bug::Bug;
+use crate::model::Action;
 use crate::oracle::{Check, violation};
 
 /// Long enough that random bytes are unique.
@@ -75,6 +77,72 @@ impl World {
             }
         }
         violation!("a purge does not end: {:?}", engine.purges.status())
+    }
+
+    /// Ends the run when a purge has saved its progress, and checks what the next run claims.
+    pub(super) fn end_run_in_purge(&mut self) -> Check {
+        if self.has_stopped() || self.tight || self.was_tight {
+            return self.end_run();
+        }
+        self.absorb()?;
+        let before = self.disk.contents();
+        let deleted = self.deleted_marks();
+        let began = self.engine().now().node;
+        self.pass(1);
+        let interrupted = self.purge_partly_and_delete();
+        // Results of a process that is killed during a call are ignored.
+        if self.has_stopped() {
+            self.down = true;
+            return self.end_run();
+        }
+        interrupted?;
+        self.end_run()?;
+        if self.has_stopped() || self.engine().purges.status().phase.is_none() {
+            return Ok(());
+        }
+        self.sometimes("purge resumed");
+        self.maintain_until(|engine| engine.purges.status().completed > 0)?;
+        if self.engine().purges.status().oldest_deletion.is_none_or(|oldest| oldest > began) {
+            self.search_disk(&before, &deleted)?;
+        }
+        self.purge_and_search()
+    }
+
+    /// The deletion comes too late for the segments that the purge has checked.
+    fn purge_partly_and_delete(&mut self) -> Check {
+        let completed = self.engine().purges.status().completed;
+        self.engine().purges.request();
+        self.maintain_until(|engine| {
+            let has_saved_progress = !engine.store().deletions().in_store.is_empty();
+            has_saved_progress || engine.purges.status().completed > completed
+        })?;
+        if self.has_stopped() {
+            return Ok(());
+        }
+        let name = self.rng.pick(&self.workload.names).clone();
+        self.submit(Action::plain(Command::Delete(name)))?;
+        self.commit_all()
+    }
+
+    /// Also ends with the process.
+    fn maintain_until(&mut self, is_reached: impl Fn(&Engine) -> bool) -> Check {
+        let engine = self.engine();
+        for _ in 0..STEPS_MAX {
+            self.commit_all()?;
+            if self.has_stopped() || is_reached(&engine) {
+                return Ok(());
+            }
+            let status = engine.purges.status();
+            self.maintain()?;
+            if !self.down && engine.purges.status() == status {
+                self.pass(STEP_MS);
+            }
+        }
+        violation!("a purge does not go on: {:?}", engine.purges.status())
+    }
+
+    fn has_stopped(&mut self) -> bool {
+        self.has_died() || self.has_disk_failed()
     }
 
     /// Whether a purge may have removed the bytes that a slow reader has yet to read.

@@ -1,7 +1,7 @@
 //! The rare events that simulations count.
 
 /// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 98] = [
+pub const SOMETIMES: [&str; 99] = [
     "ack inside a message",
     "ack skipped a stream",
     "answered after several in one frame",
@@ -47,6 +47,7 @@ pub const SOMETIMES: [&str; 98] = [
     "purge ended a read of deleted data",
     "purge erased data",
     "purge interrupted",
+    "purge resumed",
     "quota reached",
     "read across other work",
     "read before an uncommitted close",
