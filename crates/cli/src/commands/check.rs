@@ -14,7 +14,7 @@ use crate::output::screen::print;
 ///
 /// Prints `ready` and exits with 0 if it is. Exits with 6 if it is not ready or does not respond.
 /// Without --url, it checks the server on this machine at the address in the settings, with or
-/// without TLS.
+/// without TLS. A server at --max-connections passes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -45,6 +45,10 @@ pub(crate) fn run(mut args: Args, own: Option<SocketAddr>) -> Outcome {
         args.server.url = BaseUrl::at(own);
     }
     let client = Client::new(&args.server)?;
-    client.call(Method::GET, "/-/readyz", "use the server").query_if("role", args.role).send()?;
-    print(b"ready\n")
+    let call = client.call(Method::GET, "/-/readyz", "use the server").query_if("role", args.role);
+    match call.send() {
+        // A full node leaves its load balancer, but its container must not be restarted.
+        Err(failure) if failure.code() != Some("connections_full") => Err(failure),
+        _ => print(b"ready\n"),
+    }
 }

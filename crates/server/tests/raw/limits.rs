@@ -90,10 +90,12 @@ fn a_full_server_answers_monitoring_ahead_of_waiting_clients() {
     let silent = server.connect();
     let mut waiting = server.connect();
     waiting.send(&append);
-    for (method, path) in [("GET", "/-/readyz?role=any"), ("HEAD", "/-/healthz")] {
+    for (method, path, status) in
+        [("GET", "/-/readyz?role=any", 503), ("GET", "/-/readyz", 200), ("HEAD", "/-/healthz", 200)]
+    {
         let mut probe = server.connect();
         probe.send([request(method, path, "", b""), append.clone()].concat());
-        assert_eq!(probe.answer(method).expect(200).get("connection"), Some("close"));
+        assert_eq!(probe.answer(method).expect(status).get("connection"), Some("close"));
         probe.ended();
     }
     wait_for("two clients and the scrape wait", Duration::from_mins(1), || {
