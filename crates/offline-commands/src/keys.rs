@@ -17,6 +17,14 @@ use headwater_storage::{Disk, Error, OsDisk};
 
 use super::source::{refuse_cache, refuse_url};
 
+/// The result of [`create_key`].
+pub struct CreatedKey {
+    /// The token of the new key.
+    pub token: Token,
+    /// The valid keys that the directory had before.
+    pub earlier: Vec<Key>,
+}
+
 /// Creates an API key in the data directory at `dir`, which is created if it is missing.
 ///
 /// # Errors
@@ -28,13 +36,14 @@ pub fn create_key(
     label: &str,
     scopes: &Scopes,
     lives: Option<Duration>,
-) -> Result<Token, Error> {
+) -> Result<CreatedKey, Error> {
     refuse_url(dir)?;
     refuse_cache(dir, "use the URL of the running server (--url) instead of --data-dir")?;
     if label.len() > LABEL_BYTES_MAX {
         return Err(super::refused(dir, "the label of a key may have at most 100 bytes"));
     }
     let engine = open(dir)?;
+    let earlier = list(&engine);
     let now = engine.now();
     let token = loop {
         let token = Token::random();
@@ -58,7 +67,7 @@ pub fn create_key(
         }
     };
     engine.seal()?;
-    Ok(token)
+    Ok(CreatedKey { token, earlier })
 }
 
 /// The valid API keys.

@@ -37,7 +37,7 @@ use catalog::{Catalog, FINDINGS_MAX, Intact};
 use coverage::Coverage;
 pub use export::{Export, export};
 pub use headwater_core::stream::read::StreamMetadata;
-pub use keys::create_key;
+pub use keys::{CreatedKey, create_key};
 pub use restore::{Restored, restore};
 pub use source::{Source, StoreAddress, url_scheme};
 pub use split::MovedBucket;

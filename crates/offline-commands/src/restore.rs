@@ -20,6 +20,8 @@ pub struct Restored {
     pub activity: Activity,
     /// The buckets of an earlier state that now belong to another cluster.
     pub moved: Vec<MovedBucket>,
+    /// The store of the cluster whose split has made the restored one.
+    pub split_from: Option<String>,
 }
 
 /// Restores a backup or a store into the empty or missing directory `to`, which gets its own id.
@@ -50,7 +52,9 @@ pub fn restore(from: impl Into<Source>, to: &Path, with_keys: bool) -> Result<Re
         }
         _ => Vec::new(),
     };
-    Ok(Restored { copied, keys, activity, moved })
+    let split_from =
+        engine.placement().and_then(|it| Some(it.received.as_ref()?.source.to_string()));
+    Ok(Restored { copied, keys, activity, moved, split_from })
 }
 
 fn from_backup(from: &Path, to: &Path) -> Result<Copied, Error> {

@@ -195,7 +195,11 @@ impl Uploader {
             kept_from: if is_lost { client.clock().wall_time() } else { kept_from },
             kept_for_ms: millis(client.settings().delete_after),
         };
-        self.drop_replaced(before, self.create_version(before, next, history)?);
+        let version = self.create_version(before, next, history)?;
+        if version.has_segment_lists && !before.has_segment_lists {
+            tracing::warn!("this store now has segment lists, and version 0.5.0 cannot read it");
+        }
+        self.drop_replaced(before, version);
         let old_lists = std::mem::replace(&mut work.lists, next.full.lists.clone());
         let old_lists = old_lists.iter().map(|list| list.reference);
         for replaced in old_lists.clone().filter(|list| next.full.list(list).is_none()) {

@@ -137,7 +137,7 @@ fn name_other_clusters(streams: &offline::Streams) {
 
 pub(crate) fn restore(args: &RestoreArgs, screen: Screen) -> Outcome {
     let from = args.store.source(&args.backup)?;
-    let Restored { copied, keys, activity, moved } =
+    let Restored { copied, keys, activity, moved, split_from } =
         offline::restore(from, &args.dir, !args.without_keys)?;
     let mut fields = self::copied(&copied);
     let what = if args.without_keys { "keys_left_out" } else { "keys" };
@@ -166,6 +166,13 @@ pub(crate) fn restore(args: &RestoreArgs, screen: Screen) -> Outcome {
         say(
             "hint: before this directory replaces its cluster, remove these buckets and their keys",
         );
+    }
+    if let Some(store) = split_from {
+        say(format_args!(
+            "warning: these buckets come from a split of {}, whose forwarding does not find a new \
+             prefix: route them to the restored cluster first",
+            printable(&store)
+        ));
     }
     warn_of(&activity, &args.dir);
     Ok(())

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use headwater_client::escape;
-use headwater_offline_commands as offline;
+use headwater_offline_commands::{self as offline, CreatedKey, Key};
 use headwater_server::auth::{Scope, Scopes};
 use http::Method;
 use serde_json::{Value, json};
@@ -13,7 +13,7 @@ use crate::address::StreamAddress;
 use crate::client::Client;
 use crate::client::server_args::{RecordArgs, ServerArgs, TableArgs};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Screen, cell, print, say};
+use crate::output::screen::{Screen, cell, print, printable, say};
 use crate::output::table::{Column, Kind, Table};
 use crate::units::DurationArg;
 use crate::{confirm, input};
@@ -120,7 +120,8 @@ fn create(args: Create, screen: Screen) -> Outcome {
         let scopes = Scopes::new(args.scope)
             .map_err(|error| Failure::because(Exit::Usage, "cannot create the key", &error))?;
         let lives = args.expires.map(|span| span.0);
-        let token = offline::create_key(dir, &args.label, &scopes, lives)?;
+        let CreatedKey { token, earlier } = offline::create_key(dir, &args.label, &scopes, lives)?;
+        warn_of_earlier(&earlier);
         json!({ "key_id": token.id.to_string(), "token": token.reveal() })
     } else {
         let mut body = json!({
@@ -149,6 +150,24 @@ fn create(args: Create, screen: Screen) -> Outcome {
     let fields = [field("key_id"), ("scopes", scopes.join(" ").into()), field("token")];
     screen.record(&fields, args.common.json)
 }
+
+/// A server without `--auth` creates keys for anybody, and they stay valid with it.
+fn warn_of_earlier(keys: &[Key]) {
+    if keys.is_empty() {
+        return;
+    }
+    say("warning: this data directory already has keys:");
+    for Key { id, label, scopes, .. } in keys.iter().take(EARLIER_KEYS_SHOWN) {
+        say(format_args!("  {id} {}", printable(&format!("{scopes} {label}"))));
+    }
+    if keys.len() > EARLIER_KEYS_SHOWN {
+        let more = keys.len() - EARLIER_KEYS_SHOWN;
+        say(format_args!("  and {more} more, which `headwater key ls` lists"));
+    }
+    say("hint: without --auth, anybody could create one; `headwater key revoke` ends it");
+}
+
+const EARLIER_KEYS_SHOWN: usize = 100;
 
 const COLUMNS: &[Column] = &[
     Column::new("key_id", Kind::Text),
