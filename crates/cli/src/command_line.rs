@@ -3,7 +3,8 @@
 //!
 //! clap handles flags, environment and defaults. Settings of the file that neither flags nor the
 //! environment set are added to the command line as flags, which is then parsed again. So clap
-//! checks types, required and conflicting flags for the file, too.
+//! checks types, required and conflicting flags for the file, too. The values of `--defaults` are
+//! added in the same way.
 
 pub(crate) mod environment;
 mod flag_order;
@@ -24,6 +25,8 @@ use crate::config::{
 };
 use crate::failure::{Exit, Failure};
 use crate::output::screen::ColorChoice;
+use crate::settings::ServeArgs;
+use crate::settings::level::Change;
 
 /// The parsed command line, without the file.
 pub(crate) struct CommandLine {
@@ -86,13 +89,19 @@ impl CommandLine {
             Some(file) => file.entries()?,
             None => Vec::new(),
         };
-        let matches = self.matches_with(given, file.as_ref(), &entries)?;
-        let whole = settings_matches(&matches).expect("the verb is the same");
-        let layers = Layers {
-            settings: layered(given, whole, &entries),
-            file: file.map(|file| file.path().to_owned()),
+        let parse = |changes: &[Change]| {
+            let matches = self.matches_with(given, file.as_ref(), &entries, changes)?;
+            let whole = settings_matches(&matches).expect("the verb is the same");
+            let layers = Layers {
+                settings: layered(given, whole, &entries, changes),
+                file: file.as_ref().map(|file| file.path().to_owned()),
+            };
+            let args = ServeArgs::from_arg_matches(whole).map_err(|error| refused(&error))?;
+            Ok::<_, Failure>((Configured { cli: cli(&matches)?, layers }, args))
         };
-        Ok(Configured { cli: cli(&matches)?, layers })
+        let (explicit, args) = parse(&[])?;
+        let changes = args.into_changes(|key| explicit.layers.is_given(key));
+        if changes.is_empty() { Ok(explicit) } else { Ok(parse(&changes)?.0) }
     }
 
     fn matches_with(
@@ -100,6 +109,7 @@ impl CommandLine {
         given: &ArgMatches,
         file: Option<&File>,
         entries: &[Entry],
+        changes: &[Change],
     ) -> Result<ArgMatches, Failure> {
         let mut arguments = self.arguments.clone();
         // There are no flags after a lone `--`.
@@ -113,6 +123,7 @@ impl CommandLine {
             .iter()
             .filter(|entry| id_of(entry).is_some_and(|id| !is_explicit(given, id)))
             .flat_map(Entry::flags)
+            .chain(changes.iter().map(Change::to_string))
             .map(OsString::from);
         arguments.splice(end..end, flags.collect::<Vec<_>>());
         match (command().try_get_matches_from(&arguments), file) {
@@ -205,14 +216,21 @@ fn refused(error: &clap::Error) -> Failure {
 }
 
 /// Determines the origin of each setting. `given` has flags and environment, `whole` also has the
-/// file.
-fn layered(given: &ArgMatches, whole: &ArgMatches, entries: &[Entry]) -> Vec<Layered> {
+/// file and the `changes` of the level.
+fn layered(
+    given: &ArgMatches,
+    whole: &ArgMatches,
+    entries: &[Entry],
+    changes: &[Change],
+) -> Vec<Layered> {
     let layer = |setting: Setting| {
         let line = entries.iter().find(|entry| entry.key == setting.key()).map(|entry| entry.line);
+        let change = changes.iter().find(|change| change.key == setting.key());
+        let default = change.map_or(Origin::Default, |change| Origin::Level(change.level));
         let origin = match given.value_source(setting.id()) {
             Some(ValueSource::CommandLine) => Origin::Flag,
             Some(ValueSource::EnvVariable) => Origin::Environment,
-            _ => line.map_or(Origin::Default, Origin::File),
+            _ => line.map_or(default, Origin::File),
         };
         let values = whole.get_raw(setting.id()).into_iter().flatten();
         let values = values.map(|value| value.to_string_lossy().into_owned()).collect();

@@ -3,6 +3,7 @@
 mod access;
 mod audit_log;
 pub(crate) mod browsers;
+pub(crate) mod level;
 mod limits;
 pub(crate) mod logging;
 mod memory;
@@ -20,6 +21,7 @@ use headwater_server::forwarded::{Network, Proxies};
 use self::access::Access;
 use self::audit_log::AuditLogArgs;
 use self::browsers::{CorsArgs, HostArgs};
+use self::level::{Change, Level};
 use self::limits::{LIMITS, LimitArgs};
 use self::logging::LogArgs;
 use self::memory::{ContainerQuota, MemoryArgs};
@@ -42,6 +44,11 @@ pub(crate) struct ServeArgs {
     /// else /etc/headwater/config.toml, if present].
     #[arg(long, env = "HEADWATER_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
+
+    /// Use the safer defaults of this level. Explicit settings win. `headwater config check`
+    /// lists what would change.
+    #[arg(long, env = "HEADWATER_DEFAULTS", value_name = "LEVEL")]
+    pub(crate) defaults: Option<Level>,
 
     #[command(flatten)]
     place: LocationArgs,
@@ -345,6 +352,12 @@ const TIMES: &str = "Timeouts";
 const STORAGE: &str = "Storage";
 
 impl ServeArgs {
+    /// What `--defaults` adds to these settings.
+    pub(crate) fn into_changes(self, is_given: impl Fn(&str) -> bool) -> Vec<Change> {
+        let Some(level) = self.defaults else { return Vec::new() };
+        level.changes(&self.into_config(), is_given)
+    }
+
     /// The server's configuration. All fields are named, so that the compiler reports a missing
     /// one.
     pub(crate) fn into_config(self) -> Config {
@@ -387,6 +400,7 @@ impl ServeArgs {
             strict_memory: self.memory.is_strict,
             fixed_cache: self.memory.fixed_cache,
             enforces_container_quota: self.memory.container_quota == ContainerQuota::Refuse,
+            counts_all_memory_limits: self.defaults.is_some(),
             connections_max: self.max_connections,
             http2_connection_streams_max: self.http2_max_connection_streams,
             http2_streams_max: self.http2_max_streams,

@@ -132,6 +132,11 @@ pub trait Platform: Sync {
         None
     }
 
+    /// The memory in bytes above which the system throttles this process: `MemoryHigh=` of systemd.
+    fn memory_high(&self) -> Option<u64> {
+        None
+    }
+
     /// The memory of this process that is in swap.
     fn swapped_bytes(&self) -> Option<u64> {
         None

@@ -107,6 +107,9 @@ pub struct Config {
     pub fixed_cache: bool,
     /// Whether creates are refused near the limit of a container. Otherwise the log warns.
     pub enforces_container_quota: bool,
+    /// Whether `memory.high` counts like the limit of a container, and without `memory_limit` also
+    /// the memory of the machine.
+    pub counts_all_memory_limits: bool,
     /// The most connections at a time. Further ones wait. The limit is lower
     /// if the process may not open that many files.
     pub connections_max: usize,
@@ -429,6 +432,7 @@ impl Default for Config {
             strict_memory: false,
             fixed_cache: false,
             enforces_container_quota: false,
+            counts_all_memory_limits: false,
             connections_max: 16_384,
             http2_connection_streams_max: 1024,
             http2_streams_max: 16_384,

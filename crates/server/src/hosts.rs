@@ -60,7 +60,8 @@ impl Hosts {
         Self::new(more.into_iter().chain([Host(LOCALHOST.to_owned())]))
     }
 
-    pub(crate) fn names(&self) -> &BTreeSet<String> {
+    /// The names and addresses, in the form that [`Host::parse`] takes.
+    pub fn names(&self) -> &BTreeSet<String> {
         &self.0
     }
 

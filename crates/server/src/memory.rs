@@ -10,10 +10,12 @@
 
 pub(crate) mod cache_growth;
 pub(crate) mod container;
+mod system_limits;
 
 use headwater_engine::MemoryQuota;
 use headwater_os::platform;
 
+use self::system_limits::SystemLimits;
 use crate::config::{BufferSizes, Config};
 
 /// Request bodies, unread responses and the log files of one compaction each get at most the limit
@@ -97,7 +99,24 @@ pub struct MemoryPlan {
 impl MemoryPlan {
     /// The plan for a server with these settings in the container of this process.
     pub fn of_this_process(config: &Config) -> Self {
-        Self::new(config, platform::current().memory_limit())
+        Self::within(config, SystemLimits::read(platform::current().memory_limit()))
+    }
+
+    /// The sizes that refuse no request may follow a lower limit than the others.
+    fn within(config: &Config, limits: SystemLimits) -> Self {
+        let machine = limits.machine.filter(|_| config.memory_limit.is_none());
+        let limits = SystemLimits { machine, ..limits };
+        let refusing = Self::new(config, limits.for_refusals(config));
+        let lowest = Self::new(config, limits.for_warnings(config));
+        Self {
+            limit: refusing.limit,
+            // `container::update_quota` decides whether the second one is enforced.
+            stream_quota: refusing.stream_quota.or(lowest.stream_quota),
+            body_bytes: refusing.body_bytes,
+            response_bytes: refusing.response_bytes,
+            waiting_connections: refusing.waiting_connections,
+            ..lowest
+        }
     }
 
     fn new(config: &Config, container_limit: Option<u64>) -> Self {
@@ -304,5 +323,27 @@ mod tests {
         assert_eq!(MemoryPlan::new(&config, None).encoders, 16);
         config.is_encoders_max_given = true;
         assert_eq!(MemoryPlan::new(&config, None).encoders, Config::default().encoders_max);
+    }
+
+    #[test]
+    fn memory_high_lowers_buffers_but_no_size_that_refuses_requests() {
+        let limits = SystemLimits { container: None, high: Some(48 * MIB), machine: None };
+        let refusing = |plan: MemoryPlan| (plan.limit, plan.body_bytes, plan.response_bytes);
+        for config in [Config::default(), with_memory(512)] {
+            let plan = MemoryPlan::within(&config, limits);
+            assert_eq!(plan.buffers.tail_cache_bytes, 3 * MIB);
+            assert_eq!(refusing(plan), refusing(MemoryPlan::new(&config, None)));
+            assert_eq!(plan.stream_quota.map(|it| it.limit), config.memory_limit.or(limits.high));
+        }
+    }
+
+    #[test]
+    fn if_all_limits_count_the_lowest_is_like_that_of_a_container() {
+        let config = Config { counts_all_memory_limits: true, ..Config::default() };
+        let machine = Some(512 * MIB);
+        for high in [None, Some(48 * MIB)] {
+            let plan = MemoryPlan::within(&config, SystemLimits { container: None, high, machine });
+            assert_eq!(plan, MemoryPlan::new(&config, high.or(machine)));
+        }
     }
 }

@@ -117,9 +117,6 @@ pub(crate) fn run_until(
     if crate::is_portable_forced() {
         tracing::warn!("HEADWATER_TEST_PORTABLE is set: this is slower, and only for tests");
     }
-    if config.paused {
-        tracing::warn!("started with --paused: no webhook, wake, retention rule or expiry runs");
-    }
     let prepared = prepare(config.clone())?;
     let webhooks =
         WebhookSender::new(&config, prepared.shares.webhooks).map_err(RunError::Certificate)?;
@@ -153,12 +150,15 @@ pub(crate) fn join(thread: JoinHandle<Result<(), RunError>>) -> Result<(), RunEr
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Refuses settings with which the server does not start on any machine.
+/// Refuses settings with which the server does not start on any machine, and logs warnings.
 ///
 /// # Errors
 ///
 /// The rule that the settings break.
 pub fn check_settings(config: &Config) -> Result<(), String> {
+    if config.paused {
+        tracing::warn!("started with --paused: no webhook, wake, retention rule or expiry runs");
+    }
     if let Some(id) = &config.bucket {
         BucketId::parse(id).map_err(|bad| bad.rule)?;
     }

@@ -2,10 +2,13 @@
 
 use std::path::PathBuf;
 
+use headwater_server::config::Config;
+
+use crate::commands::serve::log_unmet_settings;
 use crate::config::{File, Layers, PLACES, lowered, schema, show, template};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{print, say};
-use crate::settings::ServeArgs;
+use crate::settings::{ServeArgs, level, logging};
 
 /// Show, check and describe the server's settings.
 #[derive(Debug, clap::Subcommand)]
@@ -19,8 +22,8 @@ pub(crate) enum Verb {
     Show(Box<Show>),
     /// Check a configuration file and print every mistake with its line.
     ///
-    /// Exits with 0 without mistakes, else with 2. Warns if the server would need further settings
-    /// to start. Starts no server and reads no data.
+    /// Exits with 0 without mistakes, else with 2. Prints the warnings of a start with this file
+    /// alone, and what `defaults` would change. Starts no server and reads no data.
     #[command(after_help = "Example:\n  headwater config check /etc/headwater/config.toml")]
     Check(Check),
     /// Print the JSON Schema of the configuration file, for editors.
@@ -59,8 +62,8 @@ Examples:
   headwater config show --origin";
 
 const SHOW_EXAMPLES: &str = "\
-Members with --json: setting, value, origin (default, file, environment or flag), file, line,
-variable, secret, and in_force if the server uses less than the value
+Members with --json: setting, value, origin (default, defaults, file, environment or flag), file,
+line, variable, secret, and in_force if the server uses less than the value
 
 Examples:
   headwater config show --origin
@@ -95,14 +98,23 @@ fn check(args: &Check) -> Outcome {
         );
     };
     let entries = file.entries()?;
-    let settings = file.check_together(&entries)?;
+    let is_given = |key: &str| entries.iter().any(|entry| entry.key == key);
+    let changes = file.check_together(&entries, &[])?.into_changes(is_given);
+    let settings = file.check_together(&entries, &changes)?;
     if let Some(warning) = settings.root_key_warning() {
         say(format_args!("warning: {warning}"));
     }
+    let config =
+        Config { is_encoders_max_given: is_given("max-encoders"), ..settings.into_config() };
+    logging::start_for_warnings();
+    log_unmet_settings(&config, is_given);
     // Flags or the environment can add what the file lacks.
-    if let Err(reason) = headwater_server::check_settings(&settings.into_config()) {
+    if let Err(reason) = headwater_server::check_settings(&config) {
         say(format_args!("warning: the server does not start with this file alone: {reason}"));
     }
     say(format_args!("{}: no mistakes, {} settings", file.path().display(), entries.len()));
+    if !is_given("defaults") {
+        say(format_args!("note: {}", level::advice(&config, is_given)));
+    }
     Ok(())
 }

@@ -13,7 +13,7 @@ use headwater_server::config::Config;
 use crate::config::{Layers, Lowered, lowered};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Screen, print};
-use crate::settings::{ServeArgs, logging};
+use crate::settings::{ServeArgs, level, logging};
 
 /// Run the server.
 ///
@@ -71,12 +71,11 @@ pub(crate) fn serve(
         "starting"
     );
     warn_of_trial_build();
-    for Lowered { key, in_force, reason } in lowered(config) {
-        if layers.is_given(key) {
-            tracing::warn!("--{key} is lowered to {in_force}, {reason}");
-        }
+    let is_given = |key: &str| layers.is_given(key);
+    if config.dev.is_none() && !is_given("defaults") {
+        tracing::info!("{}", level::advice(config, is_given));
     }
-    log_late_erasure(config, layers);
+    log_unmet_settings(config, is_given);
     crate::platform::return_free_pages(config.reader_memory_limit());
     let scheme = config.scheme();
     headwater_server::run(config.clone(), move |bound| {
@@ -107,14 +106,24 @@ fn warn_of_trial_build() {
     }
 }
 
+/// Logs the settings that the server cannot keep to.
+pub(super) fn log_unmet_settings(config: &Config, is_given: impl Fn(&str) -> bool) {
+    for Lowered { key, in_force, reason } in lowered(config) {
+        if is_given(key) {
+            tracing::warn!("--{key} is lowered to {in_force}, {reason}");
+        }
+    }
+    log_late_erasure(config, is_given("purge-within"));
+}
+
 /// It is a warning only if the operator has asked for a deadline, which the server then misses.
-fn log_late_erasure(config: &Config, layers: &Layers) {
+fn log_late_erasure(config: &Config, has_deadline: bool) {
     const LATE: &str = "the object store keeps deleted data for longer than --purge-within, \
                         because --store-delete-after is more than half of it";
     if config.store.url().is_none() || config.store.delete_after <= config.purge_within / 2 {
         return;
     }
-    if layers.is_given("purge-within") {
+    if has_deadline {
         tracing::warn!("{LATE}");
     } else {
         tracing::info!("{LATE}");

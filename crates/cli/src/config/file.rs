@@ -18,6 +18,7 @@ use super::setting::{Kind, Setting, declared, flags_alone, quoted, settings_of};
 use crate::failure::{Exit, Failure};
 use crate::output::screen::printable;
 use crate::settings::ServeArgs;
+use crate::settings::level::Change;
 use crate::settings::object_store::ObjectStoreArgs;
 
 /// Default paths. The first existing file is read.
@@ -105,8 +106,13 @@ impl File {
     }
 
     /// Checks for missing or conflicting settings, without flags and environment.
-    pub(crate) fn check_together(&self, entries: &[Entry]) -> Result<ServeArgs, Failure> {
-        let flags = entries.iter().flat_map(Entry::flags);
+    pub(crate) fn check_together(
+        &self,
+        entries: &[Entry],
+        changes: &[Change],
+    ) -> Result<ServeArgs, Failure> {
+        let flags =
+            entries.iter().flat_map(Entry::flags).chain(changes.iter().map(Change::to_string));
         let matches = flags_alone(declared()).try_get_matches_from(flags);
         let matches = matches.map_err(|error| self.clashes(&error))?;
         let store = ObjectStoreArgs::from_arg_matches(&matches);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use headwater_server::config::Config;
 
 use super::setting::Setting;
+use crate::settings::level::Level;
 
 /// The settings and their origins. Empty for commands without settings.
 #[derive(Debug, Default)]
@@ -17,8 +18,8 @@ pub(crate) struct Layers {
 impl Layers {
     /// Whether a flag, a variable or the file has set the setting `key`.
     pub(crate) fn is_given(&self, key: &str) -> bool {
-        let mut given = self.settings.iter().filter(|layered| layered.origin != Origin::Default);
-        given.any(|layered| layered.setting.key() == key)
+        let layered = self.settings.iter().find(|layered| layered.setting.key() == key);
+        layered.is_some_and(|it| !matches!(it.origin, Origin::Default | Origin::Level(_)))
     }
 
     /// `config` with what depends on the origins of its values.
@@ -39,6 +40,8 @@ pub(crate) struct Layered {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Default,
+    /// The default at this level of `--defaults`.
+    Level(Level),
     /// On this line of the file.
     File(usize),
     Environment,

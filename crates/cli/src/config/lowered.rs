@@ -18,10 +18,10 @@ pub(crate) struct Lowered {
 /// What a server with `config` would lower on this machine.
 pub(crate) fn lowered(config: &Config) -> Vec<Lowered> {
     let plan = MemoryPlan::of_this_process(config);
-    let to_fit_limit = if plan.limit == config.memory_limit {
+    let to_fit_limit = if plan.limit.is_some() && plan.limit == config.memory_limit {
         "to fit --memory"
     } else {
-        "to fit the memory limit of the container"
+        "to fit the memory limit of the container or machine"
     };
     let log_file_bytes = plan.log_file_bytes.min(config.store.log_file_bytes_max());
     let log_file_reason =

@@ -4,14 +4,14 @@ mod repeats;
 
 use derive_more::Display;
 use headwater_os::log;
-use tracing::Level;
 use tracing::level_filters::LevelFilter;
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use self::repeats::Repeats;
-use crate::output::screen::Screen;
+use self::repeats::{EventFields, Repeats};
+use crate::output::screen::{Screen, say};
 
 /// The earlier names of crates, which filters may still use, and their current names.
 const RENAMED: [(&str, &str); 6] = [
@@ -62,6 +62,21 @@ pub(crate) fn start(args: &LogArgs, screen: Screen) {
             let lines = lines.json().flatten_event(true).with_span_list(false);
             lines.finish().with(filter).with(Repeats::start()).init();
         }
+    }
+}
+
+/// Prints the server's warnings like those of a command, and nothing else of its log.
+pub(crate) fn start_for_warnings() {
+    tracing_subscriber::registry().with(LevelFilter::WARN).with(Warnings).init();
+}
+
+struct Warnings;
+
+impl<S: Subscriber> Layer<S> for Warnings {
+    fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
+        let mut fields = EventFields::default();
+        event.record(&mut fields);
+        say(format_args!("warning: {}", fields.message));
     }
 }
 

@@ -92,6 +92,7 @@ fn every_flag_reaches_its_own_setting() {
         strict_memory: true,
         fixed_cache: true,
         enforces_container_quota: true,
+        counts_all_memory_limits: true,
         connections_max: 14,
         http2_connection_streams_max: 18,
         http2_streams_max: 19,
@@ -156,7 +157,7 @@ fn every_flag_reaches_its_own_setting() {
         --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
         --max-answer-memory 26 --memory 99MiB --strict-memory --container-quota refuse \
         --webhook-loopback --webhook-timeout 29s --webhook-ca w --webhook-proxy http://p:36 \
-        --fixed-cache --split-from s3://bucket/q \
+        --defaults 0.7 --fixed-cache --split-from s3://bucket/q \
         --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
         --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \
         --advertise-url http://n --redirect --insecure-peers --cold-standby --forward-moved";

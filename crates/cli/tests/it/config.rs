@@ -18,13 +18,13 @@ const SAMPLES: [(&str, &str, [&str; 3]); 7] = [
 ];
 
 /// `headwater` in `directory`, where it may find a file; none is named.
-fn inside(directory: &Directory, args: &[&str]) -> Command {
+pub(crate) fn inside(directory: &Directory, args: &[&str]) -> Command {
     let mut command = headwater();
     command.env_remove("HEADWATER_CONFIG").current_dir(directory.path()).args(args);
     command
 }
 
-fn with_file(text: &str) -> Directory {
+pub(crate) fn with_file(text: &str) -> Directory {
     let directory = Directory::new();
     write(&directory, "headwater.toml", text);
     directory
@@ -199,6 +199,9 @@ fn check_warns_of_a_file_that_does_not_start_a_server_by_itself() {
         ("listen = \"0.0.0.0:80\"\n", Some("--auth")),
         ("listen = \"[::]:80\"\nauth = false\n", Some("--auth")),
         ("bucket = \"No Name\"\n", Some("does not start")),
+        ("paused = true\n", Some("no webhook")),
+        ("memory = \"64MiB\"\nlog-file-size = \"64MiB\"\n", Some("is lowered")),
+        ("replicate = \"s3://store\"\npurge-within = \"1m\"\n", Some("keeps deleted data")),
         (&commented, Some("like a comment")),
         ("listen = \"0.0.0.0:80\"\nauth = true\n", None),
         ("listen = \"0.0.0.0:80\"\ninsecure = true\n", None),
@@ -213,7 +216,7 @@ fn check_warns_of_a_file_that_does_not_start_a_server_by_itself() {
 
 #[test]
 fn check_of_a_file_without_mistakes_succeeds_and_without_a_file_does_not() {
-    let directory = with_file("bucket = \"demo\"\nmust-exist = true\n");
+    let directory = with_file("defaults = \"0.7\"\nmust-exist = true\n");
     let checked = finish(&mut inside(&directory, &["config", "check"]));
     assert_eq!(checked.stderr, "headwater.toml: no mistakes, 2 settings\n");
     checked.ok();

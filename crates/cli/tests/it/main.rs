@@ -9,6 +9,7 @@ mod changes;
 mod config;
 mod copies;
 mod dead_connections;
+mod defaults;
 mod details;
 mod environment;
 mod export;

@@ -120,6 +120,11 @@ impl Platform for Linux {
         Some(swap::with_swap(self.memory_limit()?, |file| fs::read_to_string(file).ok()))
     }
 
+    fn memory_high(&self) -> Option<u64> {
+        let files = limit_files(&fs::read_to_string("/proc/self/cgroup").ok()?);
+        files.iter().filter_map(|file| read_limit(&file.with_file_name("memory.high"))).min()
+    }
+
     fn swapped_bytes(&self) -> Option<u64> {
         parse_kib(&fs::read_to_string("/proc/self/status").ok()?, "VmSwap:")
     }

@@ -9,6 +9,7 @@ use headwater_engine::{Engine, MemoryQuota};
 use headwater_os::platform;
 
 use super::FIXED_BYTES;
+use super::system_limits::SystemLimits;
 use crate::config::Config;
 
 /// Like [`super::FIXED_BYTES_WITH_STORE`], without a margin for connections.
@@ -41,11 +42,15 @@ pub(crate) fn update_quota(engine: &Engine, config: &Config) {
         platform.anonymous_bytes().map(|bytes| bytes + platform.swapped_bytes().unwrap_or(0));
     // The state cannot take more than the whole process.
     let overestimate = real.map_or(0, |real| estimate.saturating_sub(real));
+    let limits = SystemLimits::read(platform.memory_and_swap_limit());
+    engine.usage.set_memory_quota(quota_within(limits, config, overestimate));
+}
+
+fn quota_within(limits: SystemLimits, config: &Config, overestimate: u64) -> Option<MemoryQuota> {
+    let enforced = limits.for_refusals(config).filter(|_| config.enforces_container_quota);
+    let limit = enforced.or(limits.for_warnings(config))?;
     let has_store = config.store.url().is_some();
-    let limit = platform.memory_and_swap_limit();
-    let is_enforced = config.enforces_container_quota;
-    let fitted = |limit| MemoryQuota { is_enforced, ..quota(limit, has_store, overestimate) };
-    engine.usage.set_memory_quota(limit.map(fitted));
+    Some(MemoryQuota { is_enforced: enforced.is_some(), ..quota(limit, has_store, overestimate) })
 }
 
 /// Repeats [`update_quota`], since an operator can resize a container while it runs.
@@ -58,4 +63,31 @@ pub(crate) async fn follow_limit(engine: &Engine, config: &Config) {
 
 fn has_quota(config: &Config) -> bool {
     config.limits.quotas.memory.is_some_and(|quota| quota.covers_all_state)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_high_and_the_machine_refuse_streams_only_if_all_limits_count() {
+        for (container, high, refuses, counts_all, expected) in [
+            (None, None, true, false, None),
+            (None, Some(1), true, false, Some((1, false))),
+            (Some(2), Some(1), false, false, Some((1, false))),
+            (Some(2), Some(1), true, false, Some((2, true))),
+            (Some(2), Some(1), true, true, Some((1, true))),
+            (None, None, true, true, Some((3, true))),
+            (None, None, false, true, Some((3, false))),
+        ] {
+            let limits = SystemLimits { container, high, machine: Some(3) };
+            let config = Config {
+                enforces_container_quota: refuses,
+                counts_all_memory_limits: counts_all,
+                ..Config::default()
+            };
+            let quota = quota_within(limits, &config, 0);
+            assert_eq!(quota.map(|it| (it.limit, it.is_enforced)), expected, "{limits:?}");
+        }
+    }
 }

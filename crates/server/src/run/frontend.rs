@@ -321,7 +321,13 @@ async fn watch_quotas(service: &Arc<Service>) {
         async { quota_warnings::watch_segments(service.engine().await, segments_max).await };
     let of_container =
         async { container::follow_limit(service.engine().await, &service.app.config).await };
-    tokio::join!(of_streams, of_segments, of_process, of_container);
+    tokio::join!(
+        of_streams,
+        of_segments,
+        of_process,
+        of_container,
+        quota_warnings::watch_memory_high()
+    );
 }
 
 /// Never returns.

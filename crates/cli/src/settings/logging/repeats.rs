@@ -105,9 +105,9 @@ impl<S: Subscriber> Layer<S> for Repeats {
 
 /// The error code and the message of a line.
 #[derive(Default)]
-struct EventFields {
+pub(super) struct EventFields {
     code: String,
-    message: String,
+    pub(super) message: String,
 }
 
 impl Visit for EventFields {

@@ -13,7 +13,9 @@ pub(super) fn available_memory(read: impl Fn(&Path) -> Option<String>) -> Option
     let machine = parse_meminfo(&read(Path::new("/proc/meminfo"))?)?;
     let files = limit_files(&read(Path::new("/proc/self/cgroup")).unwrap_or_default());
     let of_groups = files.iter().filter_map(|file| {
-        let limit = parse_line(&read(file)?, "").filter(|limit| *limit < UNLIMITED)?;
+        let texts = [read(file), read(&file.with_file_name("memory.high"))];
+        let limits = texts.iter().flatten().filter_map(|text| parse_line(text, ""));
+        let limit = limits.min().filter(|limit| *limit < UNLIMITED)?;
         let stat = read(&file.with_file_name("memory.stat"))?;
         let lines: &[&str] =
             if file.ends_with("memory.max") { &USED_IN_VERSION_2 } else { &USED_IN_VERSION_1 };
@@ -56,5 +58,12 @@ mod tests {
         ];
         assert_eq!(available("0::/a.slice/b.service\n", &files), Some(450));
         assert_eq!(available("0::/\n", &files), Some(4096));
+    }
+
+    #[test]
+    fn memory_high_counts_like_a_limit() {
+        let files =
+            [("memory.max", "max\n"), ("memory.high", "900\n"), ("memory.stat", "anon 100\n")];
+        assert_eq!(available("0::/\n", &files), Some(800));
     }
 }

@@ -29,7 +29,8 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
             let consequence = if engine.usage.is_memory_quota_enforced() {
                 "creates will get MEMORY_FULL at the limit"
             } else {
-                "without `--container-quota refuse` they can grow until no node can start"
+                "without `--container-quota refuse`, which `--defaults` sets, they \
+                 can grow until no node can start"
             };
             tracing::warn!(
                 bytes,
@@ -88,6 +89,24 @@ pub(super) async fn watch_process(quota: Option<MemoryQuota>, is_strict: bool) {
                 limit,
                 "the process takes more than --memory: raise that, or lower \
                  --max-connections{for_readers}"
+            );
+        }
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+/// Returns at once if the control group has no `memory.high`.
+pub(super) async fn watch_memory_high() {
+    let platform = platform::current();
+    let mut warning = Warning::at_percent(WARN_PERCENT);
+    while let Some(limit) = platform.memory_high() {
+        let bytes = platform.anonymous_bytes();
+        if bytes.is_some_and(|bytes| warning.is_due(bytes, limit)) {
+            tracing::warn!(
+                bytes,
+                limit,
+                "the process takes 80 % of memory.high, above which the kernel throttles it: raise \
+                 MemoryHigh= of its unit"
             );
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

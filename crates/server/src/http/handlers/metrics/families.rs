@@ -206,8 +206,10 @@ fn storage(owner: &Owner, metrics: &Metrics) -> [Family; 4] {
     [
         gauge("headwater_stream_memory_bytes", one(owner.engine.usage.memory_bytes()))
             .help("Estimated memory of all streams."),
-        gauge("headwater_stream_memory_limit_bytes", known(memory_max))
-            .help("With a memory limit, the estimate at which creates are refused."),
+        gauge("headwater_stream_memory_limit_bytes", known(memory_max)).help(
+            "With a memory limit, the estimate from which creates are refused, unless \
+                 --container-quota only warns.",
+        ),
         counter("headwater_disk_written_bytes", by("file", written))
             .help("Bytes written to files, by kind; compaction writes segments."),
         gauge("headwater_recovery_seconds", one(metrics.recovery.lock().as_secs_f64()))

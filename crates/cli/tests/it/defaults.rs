@@ -1,0 +1,99 @@
+//! `--defaults`: what a level sets, and what a server without one says.
+
+use serde_json::{Value, json};
+
+use crate::config::{inside, with_file};
+use crate::support::{Directory, Server, exchange, finish, lines, run};
+
+const LEVEL: &str = "defaults = '0.7'\n";
+const JWTS: &str = "auth = true\njwt-keys = 'keys.json'\njwt-scope = ['demo/{sub}.*:read']\n";
+
+/// The settings that come from the level.
+fn of_level(file: &str, flags: &str, variables: &[(&str, &str)]) -> Value {
+    let directory = with_file(file);
+    let mut command = inside(&directory, &["config", "show", "--json"]);
+    command.args(flags.split_whitespace()).envs(variables.iter().copied());
+    let shown = lines(&finish(&mut command).ok());
+    let changed = shown.iter().filter(|it| it["origin"] == "defaults");
+    changed.map(|it| (it["setting"].as_str().unwrap(), it["value"].clone())).collect()
+}
+
+#[test]
+fn each_row_applies_to_the_servers_that_it_suits() {
+    assert_eq!(
+        of_level(LEVEL, "--public-url https://streams.example:8443", &[]),
+        json!({ "container-quota": "refuse", "allowed-hosts": ["localhost", "streams.example"] })
+    );
+    assert_eq!(
+        of_level(JWTS, "--defaults 0.7 --memory 1GiB", &[]),
+        json!({ "strict-memory": true, "jwt-scope-claim": "none" })
+    );
+    let cluster = "--auth --jwt-keys keys.json --durable-in s3://store";
+    assert_eq!(
+        of_level("", cluster, &[("HEADWATER_DEFAULTS", "0.7")]),
+        json!({ "container-quota": "refuse", "forward-moved": true, "store-delete-after": "21h" })
+    );
+    assert_eq!(of_level(JWTS, "--durable-in s3://store", &[]), json!({}));
+}
+
+#[test]
+fn an_explicit_setting_wins_in_each_layer_also_with_the_former_default() {
+    let file = format!("{LEVEL}container-quota = 'warn'\nallowed-hosts = []");
+    let flags = "--durable-in s3://store --forward-moved=false";
+    assert_eq!(of_level(&file, flags, &[("HEADWATER_STORE_DELETE_AFTER", "10m")]), json!({}));
+}
+
+#[test]
+fn the_level_does_not_move_the_deadline_of_erasure() {
+    for (within, expected) in [("30d", json!("21h")), ("1d", json!("3h")), ("1h", Value::Null)] {
+        let flags = format!("--replicate s3://store --purge-within {within}");
+        assert_eq!(of_level(LEVEL, &flags, &[])["store-delete-after"], expected);
+    }
+}
+
+#[test]
+fn an_unknown_level_names_the_known_ones() {
+    assert!(run(&["config", "show", "--defaults", "latest"]).fails_with(2).contains("0.7"));
+    let directory = with_file("defaults = '0.6'");
+    assert!(finish(&mut inside(&directory, &["config", "check"])).fails_with(2).contains("0.7"));
+}
+
+#[test]
+fn check_prints_the_warning_of_a_start_and_what_the_level_would_change() {
+    let check = |text: &str| finish(&mut inside(&with_file(text), &["config", "check"])).stderr;
+    let said = check(JWTS);
+    assert!(said.starts_with("warning: the claims scope and scp"), "{said}");
+    assert!(said.contains("would set --container-quota=refuse --jwt-scope-claim=none;"), "{said}");
+    assert_eq!(check(&format!("{LEVEL}{JWTS}")), "headwater.toml: no mistakes, 4 settings\n");
+}
+
+fn create_key_from_a_web_page(server: &Server) -> String {
+    let body = r#"{"scopes":["*:admin"],"label":"planted"}"#;
+    let head = "POST /-/keys HTTP/1.1\r\nHost: localhost\r\nOrigin: https://other.example\r\n\
+                Content-Type: application/json\r\nConnection: close";
+    exchange(server, &format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
+}
+
+#[test]
+fn a_server_with_the_level_refuses_other_origins_and_has_a_limit_for_the_memory_alert() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &["--defaults", "0.7"]);
+    assert!(create_key_from_a_web_page(&server).starts_with("HTTP/1.1 403"));
+    if cfg!(target_os = "linux") && std::env::var_os("HEADWATER_TEST_PORTABLE").is_none() {
+        let scrape = "GET /-/metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+        assert!(exchange(&server, scrape).contains("\nheadwater_stream_memory_limit_bytes "));
+    }
+    assert!(!server.stop().stderr.contains("is recommended"));
+}
+
+#[test]
+fn without_the_level_the_log_recommends_it_and_the_first_key_names_earlier_ones() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &[]);
+    assert!(create_key_from_a_web_page(&server).starts_with("HTTP/1.1 201"));
+    assert_eq!(server.stop().stderr.matches("is recommended").count(), 1);
+    let created = run(&["key", "create", "--data-dir", directory.text(), "--scope", "demo:read"]);
+    assert!(created.stderr.contains("*:admin planted"), "{created:?}");
+    assert!(!created.stderr.contains("demo:read"), "{created:?}");
+    created.ok();
+}
