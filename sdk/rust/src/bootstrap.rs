@@ -23,6 +23,8 @@ use crate::stream::AsyncStream;
 pub struct AsyncBootstrap {
     /// `None` if the stream has none, or only the placeholder of a retention rule.
     pub snapshot: Option<Vec<u8>>,
+    /// The offset before the first message.
+    pub(crate) start: u64,
     /// The offset behind the last message.
     pub offset: String,
     /// Whether the stream is complete.
@@ -85,11 +87,13 @@ impl AsyncStream {
             end: offset.parse().unwrap_or_default(),
             separator: u64::from(headers.contains_key("stream-record-next")),
         };
+        let start = messages.position;
         let messages = Items::unfold(messages, |mut messages| async move {
             Ok(messages.next().await?.map(|message| (message, messages)))
         });
         Ok(AsyncBootstrap {
             snapshot: has_snapshot.then_some(snapshot),
+            start,
             offset,
             closed: headers.contains_key("stream-closed"),
             gap: Gap::before(&headers, "-1").filter(|_| !has_snapshot),

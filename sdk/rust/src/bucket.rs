@@ -51,6 +51,9 @@ pub struct StreamEntry {
     pub attrs: Option<Value>,
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
+    pub(crate) snapshot_offset: Option<u64>,
+    #[serde(default)]
+    pub(crate) retained_offset: u64,
 }
 
 impl AsyncBucket {

@@ -68,11 +68,22 @@ impl Changes {
 impl AsyncBucket {
     /// The changes since a token at once, or all streams without one. Then waits for more.
     pub fn changes(&self, after: Option<&str>, prefix: &str) -> Items<Changes> {
+        self.limited_changes(after, prefix, None)
+    }
+
+    /// Fails with 413 instead of yielding a whole listing of more than `max_listing` streams.
+    pub(crate) fn limited_changes(
+        &self,
+        after: Option<&str>,
+        prefix: &str,
+        max_listing: Option<&'static str>,
+    ) -> Items<Changes> {
         let feed = Feed {
             session: self.session.clone(),
             route: format!("/-/changes{}", self.path),
             prefix: prefix.to_owned(),
             after: after.map(str::to_owned),
+            max_listing,
             connection: None,
             has_answered: false,
             not_before: Instant::now(),
@@ -91,6 +102,7 @@ struct Feed {
     route: String,
     prefix: String,
     after: Option<String>,
+    max_listing: Option<&'static str>,
     /// The events that a task receives.
     connection: Option<(mpsc::Receiver<Vec<u8>>, CancelOnDrop)>,
     has_answered: bool,
@@ -143,7 +155,10 @@ impl Feed {
 
     fn request(&self) -> Request {
         let request = self.session.request(Method::GET, &self.route);
-        request.query("prefix", self.prefix.as_str()).query("after", self.after.as_deref())
+        request
+            .query("prefix", self.prefix.as_str())
+            .query("after", self.after.as_deref())
+            .query("max_listing", self.max_listing)
     }
 }
 

@@ -25,9 +25,13 @@ pub struct Gap {
 impl Gap {
     /// What is between the offset `wanted` and a response that begins at the retained offset.
     pub(crate) fn before(headers: &HeaderMap, wanted: &str) -> Option<Self> {
+        Self::between(wanted, header(headers, "stream-retained-offset")?)
+    }
+
+    pub(crate) fn between(wanted: &str, to: u64) -> Option<Self> {
         let from: u64 = wanted.parse().unwrap_or_default();
-        let to: u64 = header(headers, "stream-retained-offset").filter(|&to| from < to)?;
-        Some(Self { from_offset: format!("{from:020}"), to_offset: format!("{to:020}") })
+        (from < to)
+            .then(|| Self { from_offset: format!("{from:020}"), to_offset: format!("{to:020}") })
     }
 }
 

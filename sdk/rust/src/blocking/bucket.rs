@@ -5,6 +5,7 @@ use crate::bucket::{AsyncBucket, ListOptions, StreamEntry};
 use crate::cancellation::Cancellation;
 use crate::changes::Changes;
 use crate::error::Result;
+use crate::projection::{BucketBatch, BucketFollowOptions, Position};
 use crate::subscription::SubscriptionInfo;
 
 /// A named group of streams.
@@ -48,6 +49,15 @@ impl Bucket {
         prefix: &str,
     ) -> impl Iterator<Item = Result<Changes>> + use<> {
         self.runner.iterate(self.inner.changes(after, prefix))
+    }
+
+    /// The new messages of many streams: see [`AsyncBucket::follow`].
+    pub fn follow<P: IntoIterator<Item = (String, Position)>>(
+        &self,
+        positions: P,
+        options: BucketFollowOptions<'_>,
+    ) -> impl Iterator<Item = Result<BucketBatch>> + use<P> {
+        self.runner.iterate(self.inner.follow(positions, options))
     }
 
     /// A handle of a subscription. Sends no request.

@@ -205,7 +205,7 @@ impl Stream {
 
     /// The snapshot and all later messages.
     pub fn bootstrap(&self) -> Result<Bootstrap> {
-        let AsyncBootstrap { snapshot, offset, closed, gap, incarnation, messages } =
+        let AsyncBootstrap { snapshot, offset, closed, gap, incarnation, messages, .. } =
             self.runner.run(self.inner.bootstrap())?;
         let (messages, runner) = (Some(messages), self.runner.clone());
         Ok(Bootstrap { snapshot, offset, closed, gap, incarnation, messages, runner })

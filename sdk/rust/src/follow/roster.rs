@@ -15,7 +15,7 @@ use crate::message::Message;
 use crate::page::Batch;
 use crate::response;
 
-const MAX_STREAMS: usize = 1000;
+pub(crate) const MAX_STREAMS: usize = 1000;
 /// After so many entries for streams without a follower, the connection is opened again.
 const MAX_UNWANTED_ENTRIES: usize = 8;
 
@@ -45,10 +45,10 @@ pub(super) struct Member {
 }
 
 /// What a response or an event says about one stream.
-pub(super) struct Entry {
-    stream: String,
+pub(crate) struct Entry {
+    pub(crate) stream: String,
     /// `None` after a failure.
-    batch: Option<Batch>,
+    pub(crate) batch: Option<Batch>,
 }
 
 #[derive(Deserialize)]
@@ -73,7 +73,7 @@ struct RawEntry<'a> {
 }
 
 impl Entry {
-    pub(super) fn parse_all(json: &[u8]) -> Result<Vec<Self>> {
+    pub(crate) fn parse_all(json: &[u8]) -> Result<Vec<Self>> {
         response::json::<Answer<'_>>(json)?.streams.into_iter().map(Self::decode).collect()
     }
 

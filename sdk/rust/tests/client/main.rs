@@ -8,6 +8,7 @@ mod incarnation;
 mod intermediaries;
 mod methods;
 mod options;
+mod projection;
 mod raw;
 mod readme;
 mod readme_more;

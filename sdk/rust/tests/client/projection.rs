@@ -1,0 +1,132 @@
+//! Following all streams of a bucket.
+
+use headwater_client::{Bucket, BucketBatch, BucketFollowOptions, Position, Result};
+use http::Request;
+use serde_json::json;
+use ureq::middleware::MiddlewareNext;
+use ureq::{Agent, SendBody};
+
+use crate::server::{Server, code};
+use crate::support::Log;
+
+const DELETIONS: BucketFollowOptions<'_> =
+    BucketFollowOptions { prefix: "s", deletions: true, bootstrap: false, skip_gaps: false };
+
+/// Creates the streams `s0`, `s1` and so on, each with `messages` times its number.
+fn fill(server: &Server, count: usize, messages: usize) -> Result<Bucket> {
+    let append =
+        |n| json!({ "stream": format!("s{n}"), "create": true, "messages": vec![n; messages] });
+    let appends: Vec<_> = (0..count).map(append).collect();
+    let headers = [("Content-Type", "application/json")];
+    for part in appends.chunks(1000) {
+        let body = json!({ "appends": part }).to_string();
+        server.client().request("POST", "/-/append/demo", &headers, body.as_bytes())?;
+    }
+    server.client().bucket("demo")
+}
+
+fn summary(batch: Result<BucketBatch>) -> String {
+    let batch = batch.unwrap();
+    let mut words = vec![batch.stream_id];
+    words.extend(batch.deleted.then(|| "deleted".to_owned()));
+    words.extend(batch.replaced.then(|| "replaced".to_owned()));
+    words.extend(batch.gap.map(|_| "gap".to_owned()));
+    let texts = batch.snapshot.into_iter().chain(batch.messages.into_iter().map(|it| it.0));
+    words.extend(texts.map(|text| String::from_utf8(text).unwrap()));
+    words.join(" ")
+}
+
+fn take(batches: impl Iterator<Item = Result<BucketBatch>>, count: usize) -> Vec<String> {
+    batches.take(count).map(summary).collect()
+}
+
+fn at_offset_2(id: &str) -> (String, Position) {
+    (id.to_owned(), Position { offset: "2".to_owned(), incarnation: None })
+}
+
+/// A client for which three streams are a long listing, whose requests go to `listing`.
+fn with_short_listings(server: &Server, listing: &'static str) -> Result<Bucket> {
+    let rewrite = move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
+        let url = request.uri().to_string().replace("max_listing=10000", "max_listing=2");
+        *request.uri_mut() = url.replace("streams?", listing).parse().unwrap();
+        next.handle(request)
+    };
+    let agent: Agent = Agent::config_builder().middleware(rewrite).build().into();
+    server.client().with_agent(agent).bucket("demo")
+}
+
+#[test]
+fn streams_share_requests_and_come_whole_from_small_pages() -> Result<()> {
+    let server = Server::new();
+    fill(&server, 1002, 20)?;
+    let log = Log::default();
+    let bucket = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    let mut expected: Vec<_> =
+        (0..1002).map(|n| format!("s{n}{}", format!(" {n}").repeat(20))).collect();
+    expected.sort();
+    assert_eq!(take(bucket.follow([], DELETIONS), 1002), expected);
+    assert_eq!((log.count("/-/read"), log.count("/demo/s")), (3, 0));
+    Ok(())
+}
+
+#[test]
+fn snapshots_and_gaps_are_the_same_without_shared_requests() -> Result<()> {
+    let server = Server::new();
+    let bucket = fill(&server, 3, 2)?;
+    let client = server.client();
+    client.request("PUT", "/demo/s0/snapshot/2", &[], b"state")?;
+    bucket.stream("s0")?.retain("2")?;
+    client.request("PUT", "/demo/s3", &[("Content-Type", "text/plain")], b"text")?;
+    let unshared = client.with_agent(Log::default().agent(|line| line.contains("/-/read")));
+    for bucket in [bucket, unshared.bucket("demo")?] {
+        assert_eq!(code(bucket.follow([], DELETIONS).next().unwrap()), "OFFSET_TRIMMED");
+        let skipping = bucket.follow([], BucketFollowOptions { skip_gaps: true, ..DELETIONS });
+        assert_eq!(take(skipping, 4), ["s0 gap 0", "s1 1 1", "s2 2 2", "s3 text"]);
+        let discarded = ("s0".to_owned(), Position { offset: "0".to_owned(), incarnation: None });
+        for saved in [None, Some(discarded)] {
+            let options = BucketFollowOptions { bootstrap: true, ..DELETIONS };
+            assert_eq!(take(bucket.follow(saved, options), 3), ["s0 state", "s0 0", "s1 1 1"]);
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn deleted_and_replaced_streams_are_reported_after_a_restart_and_live() -> Result<()> {
+    let server = Server::new();
+    let bucket = server.async_client().bucket("demo")?;
+    let stream = bucket.stream("s0")?;
+    stream.create().await?;
+    stream.append("1").await?;
+    let first =
+        bucket.follow([at_offset_2("s9")], BucketFollowOptions::default()).next().await.unwrap()?;
+    assert_eq!(first.stream_id, "s0");
+    stream.delete().await?;
+    stream.create().await?;
+    stream.append("2").await?;
+    let saved = [("s0".to_owned(), first.position()), at_offset_2("s9"), at_offset_2("other")];
+    let mut batches = bucket.follow(saved, DELETIONS);
+    assert_eq!(summary(batches.next().await.unwrap()), "s9 deleted");
+    assert_eq!(summary(batches.next().await.unwrap()), "s0 replaced 2");
+    stream.delete().await?;
+    assert_eq!(summary(batches.next().await.unwrap()), "s0 deleted");
+    stream.create().await?;
+    assert_eq!(summary(batches.next().await.unwrap()), "s0 replaced");
+    Ok(())
+}
+
+#[test]
+fn a_long_listing_comes_in_pages_if_it_can_and_misses_no_change() -> Result<()> {
+    let mut server = Server::new();
+    let bucket = fill(&server, 4, 1)?;
+    let saved = [at_offset_2("s3"), at_offset_2("s9")];
+    let whole = with_short_listings(&server, "missing?")?.follow(saved.clone(), DELETIONS);
+    assert_eq!(take(whole, 4), ["s9 deleted", "s0 0", "s1 1", "s2 2"]);
+    let mut paged = with_short_listings(&server, "streams?limit=2&")?.follow(saved, DELETIONS);
+    assert_eq!(take(&mut paged, 2), ["s0 0", "s1 1"]);
+    bucket.stream("s0")?.delete()?;
+    bucket.stream("s1")?.append("9")?;
+    server.restart();
+    assert_eq!(take(paged, 4), ["s9 deleted", "s2 2", "s0 deleted", "s1 9"]);
+    Ok(())
+}
