@@ -7,6 +7,8 @@ from tests.engines.machine import ROOT_KEY, Machine, eventually
 
 URL = "http://127.0.0.1:4437"
 CONFIG = "/etc/headwater/config.toml"
+#: Asks about an edited file, whatever the dpkg.cfg of the host says.
+STOCK_DPKG = "dpkg --refuse-confold,confnew,confdef"
 #: These would change the kernel, which the machine shares with its host.
 MASKED = ("sysctl", "binfmt", "modules-load", "random-seed", "pstore")
 SYSTEMD = (
@@ -65,6 +67,7 @@ class Systemd(unittest.TestCase):
         self.type(manual.script(manual.INSTALL, package))
         self.assertEqual(self.type("headwater check"), "ready")
         self.assertIn("ready\nhello", self.type(f"cd\n{manual.operations()}"))
+        self.assertIn("strict-memory = true", self.type("headwater config show"))
 
     def test_the_manual_with_the_tarball(self):
         self.follow_the_manual("tar")
@@ -75,12 +78,16 @@ class Systemd(unittest.TestCase):
         self.assertEqual(self.property("ActiveState"), "inactive")
         self.type("test -e /var/lib/headwater/MANIFEST")
 
-    def test_an_upgrade_from_the_last_release_and_back_loses_no_append(self):
+    def test_an_upgrade_from_the_last_release_and_back_keeps_the_settings_and_each_append(self):
         self.type("dpkg -i /share/old/dist/*.deb; retry headwater bucket create demo")
+        self.type(f"echo 'auth = true' >> {CONFIG}")
+        self.type(f"echo HEADWATER_ROOT_KEY={ROOT_KEY} >> /etc/headwater/environment")
         with self.machine.load(URL):
             for version in ("new", "old"):
-                self.type(f"dpkg -i /share/{version}/dist/*_$(dpkg --print-architecture).deb")
+                package = f"/share/{version}/dist/*_$(dpkg --print-architecture).deb"
+                self.type(f"{STOCK_DPKG} -i {package}")
                 self.machine.wait_for("headwater check")
+                self.assertIn("401", self.machine.error_of(f"curl --fail {URL}/demo"))
                 self.type(f"cmp /proc/{self.property('MainPID')}/exe /usr/bin/headwater")
 
     def test_a_restart_with_a_broken_configuration_fails_and_is_not_repeated(self):
@@ -161,7 +168,7 @@ class Systemd(unittest.TestCase):
 
     def test_at_its_memory_limit_it_refuses_streams_and_starts_again(self):
         self.install()
-        self.override("MemoryMax=64M\nEnvironment=HEADWATER_CONTAINER_QUOTA=refuse")
+        self.override("MemoryMax=64M\nEnvironment=HEADWATER_DEFAULTS=0.7")
         self.type("systemctl restart headwater; headwater bucket create demo")
         self.type(f"fill {URL} {ROOT_KEY}")
         self.type("systemctl restart headwater")

@@ -23,6 +23,7 @@ from tests.packages import production
 from tests.packages.environments import PAGE, ROOT, Debian, Empty, Home, debian_archive, terminal
 
 PACKAGE = ROOT / "scripts/package"
+TARBALL_BYTES_MAX = 12_000_000
 
 
 def setUpModule():
@@ -161,6 +162,8 @@ class Service(Debian):
     def check_installed_files(self):
         self.type("systemd-analyze verify --man=no headwater.service headwater.socket")
         self.assertEqual(self.type("stat -c '%U %a' /etc/headwater/environment"), "root 600\n")
+        self.type("headwater config default | cmp - /etc/headwater/config.toml")
+        self.assertNotIn("config.toml", self.type("cat /var/lib/dpkg/info/headwater.conffiles"))
         self.type("grep '^====.* hyper (MIT)' /usr/share/doc/headwater/copyright")
         self.assertIn(".TH HEADWATER 1", self.type("zcat /usr/share/man/man1/headwater.1.gz"))
         self.type(". /usr/share/bash-completion/completions/headwater; complete -p headwater")
@@ -254,7 +257,8 @@ class Container(Debian):
         if int(re.search(r"manylinux_2_(\d+)", wheel.name)[1]) > self.GLIBC_MINOR:
             self.skipTest("the binary needs a newer glibc than the image has")
         build, export, run, _wait = terminal.block(PAGE, "docker build")
-        (name,) = re.findall(r"-e (\w+)", run)
+        (name,) = re.findall(r"-e (\w+) ", run)
+        self.environment.update(re.findall(r"-e (\w+)=(\S+)", run))
         self.environment[name] = self.on_host(f"{export}; printf %s ${name}")
         with self.timed("image context"):
             server = self.serve_as(self.NONROOT, self.build(build.split()[-1]))
@@ -273,6 +277,10 @@ class Contents(Home):
         known += ["mkdir", "docker build", "curl -H"]
         known += ["npx --yes", "npm install", "uvx", "pip install"]
         self.assert_all_blocks_are(PAGE, known)
+
+    def test_each_tarball_is_small(self):
+        sizes = [tarball.stat().st_size for tarball in self.dist.glob("*.tar.gz")]
+        self.assertLessEqual(max(sizes), TARBALL_BYTES_MAX)
 
     def test_checksums(self):
         self.provide("sha256sum")
