@@ -10,16 +10,16 @@ from tests.cluster.workload import AUTH, ROOT_KEY
 from tests.support.issuer import Issuer
 
 ROOT = {"Authorization": f"Bearer {ROOT_KEY}"}
-TEMPLATE = ("--jwt-scope-claim", "none", "--jwt-scope", "demo/{sub}.*:read,create,append")
+TEMPLATE = ("--jwt-scope", "demo/{sub}.*:read,create,append")
 
 
 class Users(ClusterTest):
-    def start(self, *flags):
+    def start(self, *flags, claim=("--jwt-scope-claim", "none")):
         """The owner and a standby, with the streams `ada.chat` and `bob.chat`."""
         self.issuer = Issuer(self.folder, "ES256")
         keys = self.folder / "jwks.json"
         keys.write_text(self.issuer.key_set)
-        flags = (*AUTH, "--jwt-keys", keys, *TEMPLATE, *flags)
+        flags = (*AUTH, "--jwt-keys", keys, *claim, *TEMPLATE, *flags)
         nodes = self.cluster(*flags, standbys=1, put_seconds=0)
         for user in ("ada", "bob"):
             self.expect(201, nodes[0], "PUT", f"/demo/{user}.chat", b"[]", {**JSON, **ROOT})
@@ -37,6 +37,22 @@ class Users(ClusterTest):
         body = json.dumps({"appends": appends})
         answer = self.expect(200, node, "POST", "/-/append/demo", body, self.signed_in(user))
         return [result["status"] for result in json.loads(answer.body)["results"]]
+
+    def test_a_running_cluster_adopts_the_recommended_defaults_node_by_node(self):
+        owner, standby = self.start(claim=())
+        intruder = self.signed_in("eve", scope="*:admin")
+        self.expect(200, standby, "GET", "/demo/ada.chat", None, intruder)
+        for restarted, other in [(standby, owner), (owner, standby)]:
+            self.assertEqual(restarted.stop(), 0)
+            self.assertEqual(self.append_many(other, "ada", 1), [204])
+            restarted.environment["HEADWATER_DEFAULTS"] = "0.7"
+            restarted.start()
+            wait_until(
+                "readiness", lambda it=restarted: it.ask("GET", "/-/readyz?role=any").status == 200
+            )
+            self.assertEqual(self.append_many(restarted, "ada", 1), [204])
+        for node in (owner, standby):
+            self.expect(403, node, "GET", "/demo/ada.chat", None, intruder)
 
     def test_a_user_has_one_rate_on_all_nodes_and_leaves_the_rest_to_others(self):
         owner, standby = self.start("--max-user-rate", "2", "--access-log")

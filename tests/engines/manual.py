@@ -25,5 +25,6 @@ def chart_values():
 
 
 def split_values():
-    """What a split adds to the values of both releases, and the values of the new one."""
-    return terminal.code_blocks(SPLIT_GUIDE, "yaml")
+    """What differs for the new release."""
+    (values,) = terminal.code_blocks(SPLIT_GUIDE, "yaml")
+    return values

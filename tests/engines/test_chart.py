@@ -80,6 +80,7 @@ class Chart(unittest.TestCase):
         self.control.run(f"{command} {flags}", json.dumps(test_manifests.MOST))
 
     def test_an_upgrade_from_the_last_release_and_back_fails_no_request(self):
+        # The guide's level is a variable, which a release without it ignores.
         self.install("old")
         with self.load() as report:
             self.install("new")
@@ -109,16 +110,13 @@ class Chart(unittest.TestCase):
         del self.values["store"]
         self.install(resources={"requests": {"cpu": "100m", "memory": "128Mi"}})
         self.control.run(f"{CURL} -X PUT {self.owner().url}/acme")
-        forwarding, of_new_release = manual.split_values()
-        self.control.run("cat >forwarding.yaml", forwarding)
-        self.control.run("cat >streams-b.yaml", of_new_release)
+        self.control.run("cat >streams-b.yaml", manual.split_values())
         *releases, port_forward, export, dry_run, split = manual.block(manual.SPLIT_GUIDE, "helm")
         shell = f"PATH+=:$(echo $PWD/dist/image/*/) HEADWATER_ROOT_KEY={ROOT_KEY}; {export}"
 
         with self.load(bucket="acme") as moving, self.load() as staying:
             for release in releases:
-                command = f"{release} --values forwarding.yaml --values -"
-                self.control.run(command, json.dumps(self.values))
+                self.control.run(f"{release} --values -", json.dumps(self.values))
             self.control.run(f"daemon {port_forward}")
             self.control.wait_for(f"{shell}; {CURL} $STREAM_URL/acme")
             self.assertNotRegex(self.control.run(f"{shell}; {dry_run} 2>&1"), "note|warning")
@@ -171,7 +169,7 @@ class Chart(unittest.TestCase):
             self.assertEqual(self.control.run(f"{CURL} {pod.url}/demo/chat-50000"), '["hello"]')
         self.assert_all_run("new")
 
-    def test_a_pod_with_too_many_clients_passes_its_liveness_probe(self):
+    def test_a_pod_with_too_many_clients_is_not_ready_but_passes_its_liveness_probe(self):
         self.values["env"]["HEADWATER_MAX_CONNECTIONS"] = 50
         self.install(replicas=1)
         pod = self.owner()
@@ -184,6 +182,7 @@ class Chart(unittest.TestCase):
             eventually("three more probes", lambda: probes("successful", "failed") >= wanted)
             self.assertEqual(probes("failed"), 0)
             self.control.run(f"{CURL} {pod.url}/-/metrics")
+            self.control.wait_for(f"kubectl wait pod {pod.name} --for condition=Ready=false")
         self.assertGreaterEqual(report["served_clients"], 50)
         self.assertEqual(self.cluster.pods(), [pod])
 

@@ -30,7 +30,7 @@ class Restores(SplitTest):
         status = json.loads(self.tool("cluster", "status", self.target, "--json").stdout)
         first = ("--at", status["restorable_from"])
         self.tool("restore", self.target, "first", *first, code=USAGE, says="a later time")
-        self.tool("restore", self.target, "of-new")
+        self.tool("restore", self.target, "of-new", says="route them")
 
     def test_both_sides_are_saved_from_the_source_if_the_target_never_takes_over(self):
         def refuse_claims(method, path):

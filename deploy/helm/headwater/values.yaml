@@ -87,8 +87,8 @@ networkPolicy:
     - podSelector: {}
 
 # The same for all nodes, since each can become the owner.
-# With `HEADWATER_CONTAINER_QUOTA: refuse` in `env`, the cluster refuses new streams with 507 near the
-# memory limit. Without it, the cluster only warns, and the kernel kills each pod at the limit.
+# With the recommended defaults of docs/configuration.md, the cluster refuses new streams with 507 near
+# the memory limit. Without them, it only warns, and the kernel kills each pod at the limit.
 resources:
   requests:
     cpu: "1"
