@@ -476,7 +476,7 @@ if (PACKAGES.includes(CLIENT)) {
       const offset = { "stream-next-offset": upstream.headers.get("stream-next-offset") ?? [] }
       response.writeHead(upstream.status, { ...CORS, ...EXPOSED, ...offset }).end("stored")
     })
-    proxy.always(/^PUT /, withOwnJson)
+    proxy.always(/^PUT /, refusingWith(502))
     const call = await context.client(STRICT)
     await call("create", { path })
     await call("append", { path, messages: [1] })
