@@ -129,3 +129,12 @@ test("a store that cannot be read is shown, and counts as no failed request", as
   await sees(panel(page, "State").getByRole("alert"), "manifest/")
   assert.match((await send("GET", "/-/metrics")).text, /refusals_total\{code="UNAVAILABLE"\} 0/)
 })
+
+test("a catch-all's answer to a read of messages is an error, not an empty page", async (t) => {
+  const { page, open, send } = await setUp(t)
+  await send("PUT", "/demo/a", "1")
+  const isRead = (url) => url.pathname === "/demo/a"
+  await page.route(isRead, (route) => route.fulfill({ json: {} }))
+  await open("/demo/a")
+  await sees(page, "something else has answered")
+})

@@ -1,6 +1,6 @@
 /** Reads messages of one incarnation of a stream, in bounded pages. */
 
-import { type RequestOptions, Unframer } from "headwater-client"
+import { HeadwaterError, type RequestOptions, Unframer } from "headwater-client"
 import { offsetText, resourcePath, type StreamName, streamPath } from "../../api/paths"
 import { LONG_POLL_SECONDS, request } from "../../api/session"
 import type { Boundary, Info } from "../../api/types"
@@ -130,6 +130,7 @@ export class Source {
     const query = { ...this.query(start, count), times: this.isJson, live: waits && "long-poll" }
     const headers = { accept: this.isJson ? RECORDS : FRAMES, prefer: `wait=${LONG_POLL_SECONDS}` }
     const response = await this.request("", { query, headers, signal })
+    await requirePage(response, headers.accept)
     const messages: Message[] = []
     const matchesIn = filter ? matcher(filter) : undefined
     let [end, seen, seenBytes] = [start, 0, 0]
@@ -157,6 +158,13 @@ export class Source {
     const [message] = (await this.page(position, { count: 1, isWhole: true })).messages
     return message?.bytes ?? new Uint8Array()
   }
+}
+
+/** The package leaves a raw read to its caller, and a catch-all would look like an empty page. */
+async function requirePage({ status, headers, body }: Response, type: string): Promise<void> {
+  if (headers.has("stream-next-offset") || headers.get("content-type")?.startsWith(type)) return
+  await body?.cancel()
+  throw new HeadwaterError(status, "FOREIGN_RESPONSE", "something else has answered: check the URL")
 }
 
 /** The chunks of a body. Its connection is closed if the caller stops early. */
