@@ -14,7 +14,7 @@ use self::queue::Turn;
 use self::shared::Outcome;
 use crate::error::Result;
 use crate::message::{self, Message};
-use crate::producer::Producer;
+use crate::producer::{Producer, Slot};
 use crate::retry::{Attempt, Patience};
 use crate::stream::AsyncStream;
 
@@ -42,6 +42,8 @@ pub struct Appended {
     pub duplicate: bool,
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
+    /// On a JSON stream, the number of its first record, unless it was sent as a batch.
+    pub(crate) first_record: Option<u64>,
     /// On a JSON stream, the number of the record behind its last one.
     pub(crate) next_record: Option<u64>,
 }
@@ -58,7 +60,16 @@ impl AsyncStream {
         messages: impl IntoIterator<Item = impl Into<Message>>,
         options: AppendOptions<'_>,
     ) -> Result<Appended> {
-        let messages: Vec<_> = messages.into_iter().map(Into::into).collect();
+        let messages = messages.into_iter().map(Into::into).collect();
+        let mut sender = self.prepare_append(messages, options)?;
+        sender.send(self.session.patience()).await
+    }
+
+    pub(crate) fn prepare_append(
+        &self,
+        messages: Vec<Message>,
+        options: AppendOptions<'_>,
+    ) -> Result<Sender> {
         message::check(&messages, &self.content_type)?;
         let content = Content {
             messages: messages.into(),
@@ -67,7 +78,7 @@ impl AsyncStream {
             close: options.close,
         };
         let producer = options.key.map(|key| Producer::new(key, 0));
-        self.store(content, producer, self.session.patience()).await
+        self.sender(content, producer)
     }
 
     /// Ends the stream for all writers and readers.
@@ -82,30 +93,27 @@ impl AsyncStream {
         producer: Option<Producer>,
         patience: Patience,
     ) -> Result<Appended> {
+        let mut sender = self.sender(content, producer)?;
+        sender.send(patience).await
+    }
+
+    fn sender(&self, content: Content, producer: Option<Producer>) -> Result<Sender> {
         let is_alone = (content.has_many_numbers() && producer.is_some())
             || content.messages.is_empty()
             || content.bytes() > MAX_SHARED_BYTES;
-        let (producer, _slot) = if let Some(producer) = producer {
+        let (producer, slot) = if let Some(producer) = producer {
             (producer, None)
         } else {
             let (producer, slot) = self.session.settings.producers.take(&self.path)?;
             (producer, Some(slot))
         };
-        let mut sender = Sender {
+        Ok(Sender {
             append: Arc::new(Append { stream: self.clone(), content, producer }),
             route: if is_alone { Route::Alone } else { Route::Any },
             was_shared: false,
             first_attempt: None,
-        };
-        let mut retry = self.session.retry(patience);
-        let began = Instant::now();
-        loop {
-            match Box::pin(sender.attempt()).await {
-                Ok(appended) => return Ok(appended),
-                Err(failure) => retry.wait(failure).await?,
-            }
-            sender.first_attempt = Some(began);
-        }
+            _slot: slot,
+        })
     }
 }
 
@@ -162,15 +170,32 @@ enum Route {
 }
 
 /// Chooses the route of each attempt.
-struct Sender {
+pub(crate) struct Sender {
     append: Arc<Append>,
     route: Route,
     /// Whether `/-/append` may have stored it with the next epoch.
     was_shared: bool,
     first_attempt: Option<Instant>,
+    _slot: Option<Slot>,
 }
 
 impl Sender {
+    pub(crate) async fn send(&mut self, patience: Patience) -> Result<Appended> {
+        let mut retry = self.append.stream.session.retry(patience);
+        let began = Instant::now();
+        loop {
+            match Box::pin(self.attempt()).await {
+                Ok(appended) => return Ok(appended),
+                Err(failure) => retry.wait(failure).await?,
+            }
+            self.first_attempt = Some(began);
+        }
+    }
+
+    pub(crate) fn has_retried(&self) -> bool {
+        self.first_attempt.is_some()
+    }
+
     async fn attempt(&mut self) -> Attempt<Appended> {
         let this = Try { append: self.append.clone(), first_attempt: self.first_attempt };
         let AsyncStream { session, path, .. } = &this.append.stream;
@@ -213,6 +238,7 @@ impl Sender {
                     offset: String::new(),
                     duplicate: true,
                     incarnation: None,
+                    first_record: None,
                     next_record: None,
                 })
             }

@@ -12,10 +12,9 @@ use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
 use crate::message::{FRAMES, Message, split_frame};
 use crate::page::{Batch, Gap};
-use crate::response::{
-    Body, broken_off, has_placeholder, has_type, header, incarnation, next_offset,
-};
+use crate::response::{Body, broken_off, has_type, header, incarnation, next_offset};
 use crate::retry::Attempt;
+use crate::state::SnapshotInfo;
 use crate::stream::AsyncStream;
 
 /// The snapshot, and a `futures::Stream` of the later messages as they arrive.
@@ -33,6 +32,7 @@ pub struct AsyncBootstrap {
     pub gap: Option<Gap>,
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
+    pub(crate) snapshot_info: SnapshotInfo,
     pub(crate) messages: Items<Message>,
 }
 
@@ -73,9 +73,9 @@ impl AsyncStream {
         }
         let mut frames = Frames { body, unread: BytesMut::new() };
         let Message(snapshot) = frames.next().await?.ok_or_else(broken_off)?;
-        // An empty snapshot at offset 0 only makes a retention rule wait.
-        let covered: u64 = header(&headers, "stream-snapshot-offset").unwrap_or_default();
-        let has_snapshot = (covered > 0 || !snapshot.is_empty()) && !has_placeholder(&headers);
+        let snapshot_info = SnapshotInfo::of_bootstrap(&headers, &snapshot);
+        let covered = snapshot_info.offset;
+        let has_snapshot = snapshot_info.has_state();
 
         let offset = next_offset(&headers)?;
         let incarnation = incarnation(&headers);
@@ -98,6 +98,7 @@ impl AsyncStream {
             closed: headers.contains_key("stream-closed"),
             gap: Gap::before(&headers, "-1").filter(|_| !has_snapshot),
             incarnation,
+            snapshot_info,
             messages,
         })
     }

@@ -6,8 +6,9 @@ use std::time::Duration;
 pub(crate) const CONFLICT_CODE: &str = "OFFSET_MISMATCH";
 pub(crate) const TRIMMED_CODE: &str = "OFFSET_TRIMMED";
 pub(crate) const CLOSED_CODE: &str = "STREAM_CLOSED";
+pub(crate) const REPLACED_CODE: &str = "STREAM_REPLACED";
 /// The stream of an operation does not exist any more.
-pub(crate) const GONE_CODES: [&str; 3] = ["STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLACED"];
+pub(crate) const GONE_CODES: [&str; 3] = ["STREAM_NOT_FOUND", "STREAM_DELETED", REPLACED_CODE];
 
 /// An error of the application's code, such as a token function or a handler.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -70,7 +71,7 @@ impl HeadwaterError {
     }
 
     pub(crate) fn replaced() -> Self {
-        Self::refused(409, "STREAM_REPLACED", "another stream has this name now".to_owned())
+        Self::refused(409, REPLACED_CODE, "another stream has this name now".to_owned())
     }
 
     pub(crate) fn history_lost(offset: &str) -> Self {
@@ -78,6 +79,12 @@ impl HeadwaterError {
             "the state cannot be loaded: retention has discarded the messages before {offset}, \
              and no snapshot covers them"
         );
+        Self::refused(410, TRIMMED_CODE, detail)
+    }
+
+    pub(crate) fn snapshot_declined(reason: &str) -> Self {
+        let detail =
+            format!("the state cannot be loaded: the first events are discarded, and {reason}");
         Self::refused(410, TRIMMED_CODE, detail)
     }
 

@@ -34,6 +34,7 @@ mod retry;
 mod runtime;
 mod session;
 mod sse;
+mod state;
 mod stream;
 mod subscription;
 mod transport;
@@ -43,7 +44,7 @@ mod writer;
 pub use answer::{AnswerDecoder, AnswerEvent, AsyncAnswer, EndReason};
 pub use append::{AppendOptions, Appended};
 pub use blocking::{
-    Answer, Bootstrap, Bucket, Headwater, RawRequest, Stream, Subscription, Writer,
+    Answer, Bootstrap, Bucket, Headwater, RawRequest, StateHandle, Stream, Subscription, Writer,
 };
 pub use bootstrap::AsyncBootstrap;
 pub use bucket::{AsyncBucket, ListOptions, StreamEntry};
@@ -63,6 +64,7 @@ pub use projection::{BucketBatch, BucketFollowOptions, Position};
 pub use read::{ReadOptions, Start};
 pub use redirect::Redirect;
 pub use retry::Backoff;
+pub use state::{AsyncStateHandle, Loaded, Updated, VersionedState};
 pub use stream::{AsyncStream, CreateOptions, Head, Link};
 pub use subscription::{
     AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo, Wake,

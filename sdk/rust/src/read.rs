@@ -51,6 +51,10 @@ impl Start {
         Self::new("since", time.to_string())
     }
 
+    pub(crate) fn record(number: u64) -> Self {
+        Self::new("record", number.to_string())
+    }
+
     fn new(parameter: &'static str, value: String) -> Self {
         Self { parameter, value, skips_gaps: false, has_times: false }
     }

@@ -7,13 +7,13 @@ use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use crate::append::AppendOptions;
-use crate::bootstrap::OnCut;
-use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
+use crate::error::{CLOSED_CODE, HeadwaterError, Result};
 use crate::message::Message;
-use crate::retry::{Attempt, Backoff, MAX_DELAY};
+use crate::retry::{Backoff, MAX_DELAY};
+use crate::state::{Folded, SnapshotInfo};
 use crate::stream::AsyncStream;
 
-const MAX_ATTEMPTS: usize = 100;
+pub(crate) const MAX_ATTEMPTS: usize = 100;
 const FIRST_CONFLICT_DELAY: Duration = Duration::from_millis(20);
 
 /// The state after the events of a JSON stream. `Default` is that of an empty stream.
@@ -34,75 +34,94 @@ impl AsyncStream {
     /// Loads the state and appends the events that `decide` returns for it.
     ///
     /// Decides again if another writer came first, up to 100 times. Returns the state after the
-    /// append. `key` is an [idempotency key](AppendOptions::key). Fails with `OFFSET_TRIMMED` if
-    /// messages are missing from the state.
+    /// append. Fails with `OFFSET_TRIMMED` if messages are missing from the state.
+    ///
+    /// `key` is an [idempotency key](AppendOptions::key). After an error of `decide`, the update
+    /// succeeds if the key is already stored, and otherwise decides once more.
     pub async fn update<S: State, E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<S, E> {
-        let stream = self.with_incarnation(None);
-        let (mut state, mut offset) = stream.load().await?;
-        let mut backoff = Backoff::new(FIRST_CONFLICT_DELAY, MAX_DELAY);
+        let mut update = Update::load(self, key).await?;
+        if key.is_some() {
+            // This future is `Send` even if `E` is not, so it cannot keep an `E` during a request.
+            let is_accepted = update.run(&mut decide).await?.is_ok();
+            if is_accepted || update.catch_up_if_stored().await? {
+                return Ok(update.folded.state);
+            }
+        }
+        update.run(&mut decide).await?.map(|()| update.folded.state)
+    }
+
+    /// For the blocking client, which does not need a future that is `Send`.
+    pub(crate) async fn update_on_one_thread<S: State, E: From<HeadwaterError>>(
+        &self,
+        key: Option<&str>,
+        mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
+    ) -> Result<S, E> {
+        let mut update = Update::load(self, key).await?;
+        match update.run(&mut decide).await? {
+            Err(refusal) if !update.catch_up_if_stored().await? => Err(refusal),
+            _ => Ok(update.folded.state),
+        }
+    }
+}
+
+pub(crate) fn conflict_backoff() -> Backoff {
+    Backoff::new(FIRST_CONFLICT_DELAY, MAX_DELAY)
+}
+
+struct Update<'a, S> {
+    folded: Folded<S>,
+    key: Option<&'a str>,
+}
+
+impl<'a, S: State> Update<'a, S> {
+    async fn load(stream: &AsyncStream, key: Option<&'a str>) -> Result<Self> {
+        Ok(Self { folded: Folded::load(stream, restore, stream.session.patience()).await?, key })
+    }
+
+    /// The inner error is that of `decide`.
+    async fn run<E>(
+        &mut self,
+        decide: &mut impl FnMut(&S) -> Result<Vec<S::Event>, E>,
+    ) -> Result<Result<(), E>> {
+        let mut backoff = conflict_backoff();
         for _ in 0..MAX_ATTEMPTS {
-            let events = decide(&state)?.iter().map(Message::json).collect::<Result<Vec<_>>>()?;
-            if events.is_empty() {
-                return Ok(state);
-            }
-            let options = AppendOptions { expect_offset: Some(&offset), key, close: false };
-            match stream.append_with(events, options).await {
+            let events = match decide(&self.folded.state) {
+                Ok(events) if events.is_empty() => return Ok(Ok(())),
+                Ok(events) => events.iter().map(Message::json).collect::<Result<Vec<_>>>()?,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            let expect_offset = Some(self.folded.offset.as_str());
+            let options = AppendOptions { expect_offset, key: self.key, close: false };
+            match self.folded.stream.append_with(events, options).await {
                 // With a repeated key, the stream has other events than those just decided.
-                Ok(_) => return Ok(stream.catch_up(state, offset).await?.0),
+                Ok(_) => return self.folded.catch_up().await.map(Ok),
                 Err(HeadwaterError::Conflict) => sleep(backoff.next_delay()).await,
-                Err(error) => return Err(error.into()),
+                // A closed stream also refuses a stored key.
+                Err(error) if error.code() == Some(CLOSED_CODE) => {
+                    return self.catch_up_if_stored().await?.then_some(Ok(())).ok_or(error);
+                }
+                Err(error) => return Err(error),
             }
-            (state, offset) = stream.catch_up(state, offset).await?;
+            self.folded.catch_up().await?;
         }
-        Err(HeadwaterError::Conflict.into())
+        Err(HeadwaterError::Conflict)
     }
 
-    async fn load<S: State>(&self) -> Result<(S, String)> {
-        let mut retry = self.session.retry(self.session.patience());
-        loop {
-            match self.fold_bootstrap().await {
-                Ok(Some(loaded)) => return Ok(loaded),
-                Ok(None) => return self.fold_from(S::default(), "-1".to_owned()).await,
-                Err(failure) => retry.wait(failure).await?,
-            }
+    /// Returns whether the key is stored. Its append can be newer than the state.
+    async fn catch_up_if_stored(&mut self) -> Result<bool> {
+        let is_stored = self.folded.stream.find_key(self.key).await?.is_some();
+        if is_stored {
+            self.folded.catch_up().await?;
         }
+        Ok(is_stored)
     }
+}
 
-    async fn catch_up<S: State>(&self, state: S, offset: String) -> Result<(S, String)> {
-        match self.fold_from(state, offset).await {
-            Err(error) if error.code() == Some(TRIMMED_CODE) => self.load().await,
-            result => result,
-        }
-    }
-
-    /// `None` if the snapshot cannot be restored.
-    async fn fold_bootstrap<S: State>(&self) -> Attempt<Option<(S, String)>> {
-        // A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
-        let mut bootstrap = self.open_bootstrap(OnCut::Fail).await?;
-        if let Some(gap) = &bootstrap.gap {
-            return Err(HeadwaterError::history_lost(&gap.to_offset).into());
-        }
-        let state = bootstrap.snapshot.as_deref().map_or_else(|| Some(S::default()), S::restore);
-        let Some(mut state) = state else { return Ok(None) };
-        while let Some(message) = bootstrap.next().await {
-            state.fold(message?.parse()?);
-        }
-        Ok(Some((state, bootstrap.offset)))
-    }
-
-    async fn fold_from<S: State>(&self, mut state: S, mut offset: String) -> Result<(S, String)> {
-        let mut batches = self.read(&offset);
-        while let Some(batch) = batches.next().await {
-            let batch = batch?;
-            for message in batch.messages {
-                state.fold(message.parse()?);
-            }
-            offset = batch.offset;
-        }
-        Ok((state, offset))
-    }
+fn restore<S: State>(_info: &SnapshotInfo, snapshot: &[u8]) -> Result<S> {
+    S::restore(snapshot)
+        .ok_or_else(|| HeadwaterError::snapshot_declined("`restore` does not accept the snapshot"))
 }

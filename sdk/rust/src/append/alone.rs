@@ -50,13 +50,19 @@ pub(super) async fn send(this: &Try) -> Attempt<Appended> {
         offset: next_offset(&head.headers)?,
         duplicate: head.status == StatusCode::NO_CONTENT,
         incarnation,
+        first_record: header(&head.headers, "stream-record-start"),
         next_record: header(&head.headers, "stream-record-next"),
     })
 }
 
 fn batch_result(frames: Vec<FrameResult>, incarnation: Option<String>) -> Attempt<Appended> {
-    let mut appended =
-        Appended { offset: String::new(), duplicate: true, incarnation, next_record: None };
+    let mut appended = Appended {
+        offset: String::new(),
+        duplicate: true,
+        incarnation,
+        first_record: None,
+        next_record: None,
+    };
     for frame in frames {
         if let Some(detail) = frame.error {
             return Err(refusal(frame.status, frame.code, detail, None).into());

@@ -69,6 +69,7 @@ struct EntryResult {
     retry_after: Option<u64>,
     next_offset: Option<String>,
     incarnation: Option<String>,
+    record_start: Option<u64>,
     record_next: Option<u64>,
     #[serde(default)]
     duplicate: bool,
@@ -158,6 +159,7 @@ impl EntryResult {
             offset,
             duplicate: self.duplicate,
             incarnation,
+            first_record: self.record_start,
             next_record: self.record_next,
         })
     }

@@ -212,13 +212,14 @@ impl Stream {
     }
 
     /// Loads the state and appends the events that `decide` returns for it: see
-    /// [`AsyncStream::update`].
+    /// [`AsyncStream::update`]. It does not decide again after an error of `decide`.
     pub fn update<S: State, E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<S, E> {
         let caller = CallersRuntime::current();
-        self.runner.run_on_this_thread(self.inner.update(key, |state| caller.run(|| decide(state))))
+        let update = self.inner.update_on_one_thread(key, |state| caller.run(|| decide(state)));
+        self.runner.run_on_this_thread(update)
     }
 }

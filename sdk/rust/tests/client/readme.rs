@@ -1,6 +1,7 @@
 //! The examples of the README.
 
-use headwater_client::{Bucket, Headwater, Result, State, Stream};
+use headwater_client::{Bucket, Headwater, Result, State, Stream, VersionedState};
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 fn append_and_read(url: &str) -> Result<()> {
@@ -15,7 +16,7 @@ fn append_and_read(url: &str) -> Result<()> {
     Ok(())
 }
 
-#[derive(Default)]
+#[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
 struct Due(i64);
 
 impl State for Due {
@@ -26,8 +27,14 @@ impl State for Due {
     }
 }
 
-fn pay(order: &Stream) -> Result<Due> {
-    order.update(None, |due: &Due| Ok(if due.0 > 0 { vec![-due.0] } else { vec![] }))
+impl VersionedState for Due {
+    const VERSION: u64 = 1;
+}
+
+fn pay(order: &Stream) -> Result<i64> {
+    let handle = order.state::<Due>().with_snapshots();
+    let decide = |due: &Due| Ok(if due.0 > 0 { vec![-due.0] } else { vec![] });
+    handle.update(Some("payment-3"), decide).map(|paid| paid.state.0)
 }
 
 fn compact(order: &Stream, offset: &str) -> Result<()> {
@@ -62,7 +69,7 @@ fn the_examples_run() -> Result<()> {
     let shop = Headwater::new(&server.url(), None).bucket("shop")?;
     let order = shop.stream("order-1")?;
     let offset = order.head()?.offset;
-    assert_eq!((pay(&order)?.0, pay(&order)?.0), (0, 0));
+    assert_eq!((pay(&order)?, pay(&order)?), (0, 0));
     compact(&order, &offset)?;
     write_and_follow(&shop)
 }

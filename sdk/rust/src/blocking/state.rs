@@ -1,0 +1,64 @@
+//! The blocking handle of a stream's state.
+
+use super::{Runner, Stream};
+use crate::cancellation::Cancellation;
+use crate::error::{HeadwaterError, Result};
+use crate::runtime::CallersRuntime;
+use crate::state::{AsyncStateHandle, Loaded, Updated, VersionedState};
+
+/// Loads, updates and follows the state of a JSON stream.
+///
+/// Clones share the kept state, and their loads and updates take turns. So `decide` and the
+/// function of `on_error` must not load or update through the same handle.
+#[derive(Debug, Clone)]
+pub struct StateHandle<S> {
+    inner: AsyncStateHandle<S>,
+    runner: Runner,
+}
+
+impl Stream {
+    /// A handle of this stream's state. Sends no request.
+    pub fn state<S: VersionedState>(&self) -> StateHandle<S> {
+        StateHandle { inner: self.inner.state(), runner: self.runner.clone() }
+    }
+}
+
+impl<S: VersionedState> StateHandle<S> {
+    /// Publishes snapshots: see [`AsyncStateHandle::with_snapshots`].
+    #[must_use]
+    pub fn with_snapshots(self) -> Self {
+        Self { inner: self.inner.with_snapshots(), ..self }
+    }
+
+    /// Gets the error of a failed publish, which fails no call. Default: a warning on stderr.
+    #[must_use]
+    pub fn on_error(self, report: impl Fn(HeadwaterError) + Send + Sync + 'static) -> Self {
+        Self { inner: self.inner.on_error(report), ..self }
+    }
+
+    /// A clone whose operations and iterators end with `cancellation`.
+    #[must_use]
+    pub fn with_cancellation(&self, cancellation: &Cancellation) -> Self {
+        Self { inner: self.inner.clone(), runner: Runner::new(cancellation) }
+    }
+
+    /// The present state. Fails with `OFFSET_TRIMMED` if discarded events are missing from it.
+    pub fn load(&self) -> Result<Loaded<S>> {
+        self.runner.run(self.inner.load())
+    }
+
+    /// Appends the events that `decide` returns for the state: see [`AsyncStateHandle::update`].
+    pub fn update<E: From<HeadwaterError>>(
+        &self,
+        key: Option<&str>,
+        mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
+    ) -> Result<Updated<S>, E> {
+        let caller = CallersRuntime::current();
+        self.runner.run_on_this_thread(self.inner.update(key, |state| caller.run(|| decide(state))))
+    }
+
+    /// The present state, then each new one: see [`AsyncStateHandle::follow`].
+    pub fn follow(&self) -> impl Iterator<Item = Result<Loaded<S>>> + use<S> {
+        self.runner.iterate(self.inner.follow())
+    }
+}

@@ -1,0 +1,69 @@
+//! Yields each new state of a stream.
+
+use super::handle::{AsyncStateHandle, Loaded};
+use super::loader::Folded;
+use super::version::{CopyOnWrite, VersionedState, restore};
+use crate::error::{Result, TRIMMED_CODE};
+use crate::items::Items;
+use crate::page::Batch;
+
+impl<S: VersionedState> AsyncStateHandle<S> {
+    /// The present state, then the state after each batch of events, until the stream is closed.
+    ///
+    /// It continues from the snapshot after a trim, and fails if the stream is deleted or replaced.
+    pub fn follow(&self) -> Items<Loaded<S>> {
+        let handle = self.clone();
+        Items::unfold(None, move |follower: Option<Follower<S>>| {
+            let handle = handle.clone();
+            async move {
+                let follower = match follower {
+                    None => Some(Follower::start(&handle).await?),
+                    Some(follower) => follower.advance().await?,
+                };
+                let Some(mut follower) = follower else { return Ok(None) };
+                if follower.is_up_to_date {
+                    handle.publish_if_due(&mut follower.folded).await;
+                }
+                Ok(Some((Loaded::of(&follower.folded), Some(follower))))
+            }
+        })
+    }
+}
+
+/// It has its own state, so that it never delays an update.
+struct Follower<S> {
+    folded: Folded<CopyOnWrite<S>>,
+    batches: Items<Batch>,
+    is_up_to_date: bool,
+}
+
+impl<S: VersionedState> Follower<S> {
+    async fn start(handle: &AsyncStateHandle<S>) -> Result<Self> {
+        let patience = handle.stream.session.settings.live_patience;
+        Folded::load(&handle.stream, restore, patience).await.map(Self::new)
+    }
+
+    fn new(folded: Folded<CopyOnWrite<S>>) -> Self {
+        Self { batches: folded.stream.follow(&folded.offset), folded, is_up_to_date: true }
+    }
+
+    /// Waits for the next state. `None` at the end of a closed stream.
+    async fn advance(mut self) -> Result<Option<Self>> {
+        while let Some(batch) = self.batches.next().await {
+            match batch {
+                Ok(batch) if batch.messages.is_empty() => {}
+                Ok(batch) => {
+                    self.is_up_to_date = batch.up_to_date;
+                    self.folded.apply(&batch.messages, batch.offset)?;
+                    return Ok(Some(self));
+                }
+                Err(error) if error.code() == Some(TRIMMED_CODE) => {
+                    self.folded.reload().await?;
+                    return Ok(Some(Self::new(self.folded)));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
+    }
+}

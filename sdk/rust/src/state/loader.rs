@@ -1,0 +1,133 @@
+//! Folds a stream into a state, from its snapshot or from its beginning.
+
+use super::snapshot::SnapshotInfo;
+use crate::bootstrap::OnCut;
+use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
+use crate::message::Message;
+use crate::read::Start;
+use crate::retry::{Attempt, Patience};
+use crate::stream::AsyncStream;
+use crate::update::State;
+
+const BEGINNING: &str = "-1";
+
+/// Returns the state in a snapshot. It declines one with `OFFSET_TRIMMED`, which becomes the error
+/// of the load if the beginning of the stream is discarded.
+type Restore<S> = fn(&SnapshotInfo, &[u8]) -> Result<S>;
+
+/// The state after the events before `offset`.
+///
+/// Drop it if a method fails or is cancelled: the state may then be ahead of the offset.
+pub(crate) struct Folded<S> {
+    pub(crate) state: S,
+    pub(crate) offset: String,
+    /// Pinned to the incarnation of the state.
+    pub(crate) stream: AsyncStream,
+    pub(super) snapshot: SnapshotInfo,
+    /// The offset of the last publish that has failed.
+    pub(super) failed_publish: Option<u64>,
+    restore: Restore<S>,
+    patience: Patience,
+}
+
+enum Bootstrapped {
+    Folded,
+    Declined(HeadwaterError),
+}
+
+impl<S: State> Folded<S> {
+    pub(crate) async fn load(
+        stream: &AsyncStream,
+        restore: Restore<S>,
+        patience: Patience,
+    ) -> Result<Self> {
+        let mut folded = Self {
+            state: S::default(),
+            offset: BEGINNING.to_owned(),
+            stream: stream.with_incarnation(None),
+            snapshot: SnapshotInfo::default(),
+            failed_publish: None,
+            restore,
+            patience,
+        };
+        folded.reload().await?;
+        Ok(folded)
+    }
+
+    /// Folds the events up to the present end.
+    pub(crate) async fn catch_up(&mut self) -> Result<()> {
+        match self.read_to_end().await {
+            Err(error) if error.code() == Some(TRIMMED_CODE) => self.reload().await,
+            result => result,
+        }
+    }
+
+    /// Folds the next events, which end at `offset`.
+    pub(super) fn apply(&mut self, messages: &[Message], offset: String) -> Result<()> {
+        for message in messages {
+            self.state.fold(message.parse()?);
+        }
+        self.offset = offset;
+        Ok(())
+    }
+
+    /// The offset as a count of bytes.
+    pub(super) fn position(&self) -> u64 {
+        self.offset.parse().unwrap_or_default()
+    }
+
+    pub(super) async fn reload(&mut self) -> Result<()> {
+        let Bootstrapped::Declined(_) = self.bootstrap().await? else { return Ok(()) };
+        self.state = S::default();
+        BEGINNING.clone_into(&mut self.offset);
+        match self.read_to_end().await {
+            Err(error) if error.code() == Some(TRIMMED_CODE) => {}
+            result => return result,
+        }
+        // The trim may have followed a new snapshot that can be restored.
+        match self.bootstrap().await? {
+            Bootstrapped::Folded => Ok(()),
+            Bootstrapped::Declined(error) => Err(error),
+        }
+    }
+
+    async fn bootstrap(&mut self) -> Result<Bootstrapped> {
+        let mut retry = self.stream.session.retry(self.patience);
+        loop {
+            match Box::pin(self.try_bootstrap()).await {
+                Ok(outcome) => return Ok(outcome),
+                Err(failure) => retry.wait(failure).await?,
+            }
+        }
+    }
+
+    async fn try_bootstrap(&mut self) -> Attempt<Bootstrapped> {
+        // A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
+        let mut bootstrap = self.stream.open_bootstrap(OnCut::Fail).await?;
+        if let Some(gap) = &bootstrap.gap {
+            return Err(HeadwaterError::history_lost(&gap.to_offset).into());
+        }
+        self.snapshot = bootstrap.snapshot_info;
+        self.state = match bootstrap.snapshot.map(|body| (self.restore)(&self.snapshot, &body)) {
+            None => S::default(),
+            Some(Err(error)) if error.code() == Some(TRIMMED_CODE) => {
+                return Ok(Bootstrapped::Declined(error));
+            }
+            Some(restored) => restored?,
+        };
+        while let Some(message) = bootstrap.messages.next().await {
+            self.state.fold(message?.parse()?);
+        }
+        self.offset = bootstrap.offset;
+        Ok(Bootstrapped::Folded)
+    }
+
+    async fn read_to_end(&mut self) -> Result<()> {
+        let start = Start::offset(&self.offset);
+        let mut batches = self.stream.batches(start, self.patience, |batch| batch.up_to_date);
+        while let Some(batch) = batches.next().await.transpose()? {
+            self.apply(&batch.messages, batch.offset)?;
+        }
+        Ok(())
+    }
+}

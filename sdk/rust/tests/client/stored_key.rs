@@ -1,0 +1,114 @@
+//! Updates whose idempotency key is already stored.
+
+use std::cell::Cell;
+use std::error::Error;
+use std::rc::Rc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use headwater_client::{AppendOptions, AsyncHeadwater, BoxError, HeadwaterError, Result, State};
+use http::Response;
+
+use crate::server::{Server, code, on_each_surface, texts};
+use crate::state::{Balance, book, create, no_funds};
+use crate::support::Log;
+
+const KEY: Option<&str> = Some("für 80%+&");
+
+#[test]
+fn a_repeated_command_succeeds_although_decide_now_refuses() -> Result<()> {
+    on_each_surface(|_, stream| {
+        stream.append("100")?;
+        stream.update(KEY, book(-80))?;
+        stream.update(Some("für 80%+&1"), book(1))?;
+        assert_eq!(stream.update(KEY, book(-80))?.0, 21);
+
+        let handle = stream.state();
+        let refused = handle.update(KEY, book(-80))?;
+        let empty = handle.update::<HeadwaterError>(KEY, |_| Ok(vec![]))?;
+        let accepted = handle.update(KEY, book(5))?;
+        stream.close()?;
+        for updated in [refused, empty, accepted, handle.update(KEY, book(5))?] {
+            assert_eq!((updated.state.0, updated.events, updated.duplicate), (21, vec![-80], true));
+        }
+        assert_eq!(stream.update(KEY, book(5))?.0, 21);
+        assert_eq!(code(stream.update(Some("new"), book(5))), "STREAM_CLOSED");
+        assert_eq!(code(handle.update(Some("new"), book(5))), "STREAM_CLOSED");
+        assert_eq!(texts(stream.read("-1")), ["100", "-80", "1"]);
+        Ok(())
+    })
+}
+
+#[test]
+fn the_prefix_of_a_stored_key_is_refused_and_stays_usable() -> Result<()> {
+    let server = Server::new();
+    let stream = create(&server)?;
+    stream.update(Some("payment-10"), book(1))?;
+    let mut refusal = Some(no_funds());
+    let once = |_: &Balance| Err(refusal.take().unwrap());
+    assert_eq!(stream.update(Some("payment-1"), once), Err(no_funds()));
+    assert_eq!(stream.state().update(Some("payment-1"), book(-2)).err(), Some(no_funds()));
+    assert_eq!(stream.update(Some("payment-1"), book(-1))?.0, 0);
+    Ok(())
+}
+
+#[test]
+fn a_key_that_is_stored_during_decide_is_found_despite_a_lost_response() -> Result<()> {
+    let server = Server::new();
+    let stream = create(&server)?;
+    let is_first = AtomicBool::new(true);
+    let agent = Log::default()
+        .agent(move |line| line.contains("producers") && is_first.swap(false, Ordering::Relaxed));
+    let overtaken = |_: &Balance| {
+        stream.append_with(["7"], AppendOptions { key: KEY, ..Default::default() })?;
+        Err(no_funds())
+    };
+    assert_eq!(server.client().with_agent(agent).stream("demo/a")?.update(KEY, overtaken)?.0, 7);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_refusal_stands_if_a_route_does_not_list_producers() -> Result<()> {
+    for status in [200, 401, 403, 404, 500, 502] {
+        let log = Log::default();
+        let route = log.mock(move |line| {
+            if !line.contains("bootstrap") {
+                return Response::builder().status(status).body(&b"no"[..]);
+            }
+            Response::builder()
+                .header("content-type", "application/vnd.headwater.frames")
+                .header("stream-next-offset", "0")
+                .body(&[0; 4][..])
+        });
+        let client = AsyncHeadwater::new("http://127.0.0.1", None).with_http_client(route);
+        assert_eq!(client.stream("demo/a")?.update(KEY, book(-1)).await, Err(no_funds()));
+        assert_eq!(log.count("producers"), if status < 500 { 1 } else { 2 });
+    }
+    Ok(())
+}
+
+/// It is not `Sync`, and its events are not `Send`.
+#[derive(Default)]
+struct Count(Cell<u64>);
+
+impl State for Count {
+    type Event = Rc<u64>;
+
+    fn fold(&mut self, _: Rc<u64>) {
+        *self.0.get_mut() += 1;
+    }
+}
+
+#[tokio::test]
+async fn an_update_can_be_spawned_although_its_error_is_not_send() -> Result<(), BoxError> {
+    let server = Server::new();
+    create(&server)?;
+    let decide = |count: &Count| -> Result<_, Box<dyn Error>> {
+        if count.0.get() == 0 { Ok(vec![Rc::new(1)]) } else { Err("taken".into()) }
+    };
+    for (key, expected) in [("a", Some(1)), ("a", Some(1)), ("b", None)] {
+        let stream = server.async_client().stream("demo/a")?;
+        let update = tokio::spawn(async move { stream.update(Some(key), decide).await.ok() });
+        assert_eq!(update.await?.map(|count| count.0.get()), expected);
+    }
+    Ok(())
+}

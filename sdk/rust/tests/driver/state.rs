@@ -1,0 +1,124 @@
+//! Runs the requests of tests/state, whose `model.mjs` defines the state.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::io::{Write as _, stdin, stdout};
+
+use headwater_client::{
+    BoxError, Headwater, Loaded, Result, State, StateHandle, Stream, VersionedState,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+const MODULUS: i64 = 1_000_003;
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Booking {
+    id: i64,
+    account: String,
+    cents: i64,
+    note: String,
+    #[serde(default)]
+    decided_on: i64,
+}
+
+#[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
+struct Ledger<const VERSION: u64> {
+    checksum: i64,
+    balances: BTreeMap<String, i64>,
+}
+
+impl<const VERSION: u64> Ledger<VERSION> {
+    const UNITS_PER_CENT: i64 = if VERSION == 1 { 1 } else { 10 };
+
+    fn balance_after(&self, booking: &Booking) -> i64 {
+        self.balances.get(&booking.account).unwrap_or(&0) + booking.cents * Self::UNITS_PER_CENT
+    }
+
+    fn decide(&self, booking: &Booking) -> Vec<Booking> {
+        let event = Booking { decided_on: self.checksum, ..booking.clone() };
+        if self.balance_after(booking) < 0 { vec![] } else { vec![event] }
+    }
+}
+
+impl<const VERSION: u64> State for Ledger<VERSION> {
+    type Event = Booking;
+
+    fn fold(&mut self, booking: Booking) {
+        self.checksum = (self.checksum * 31 + booking.id) % MODULUS;
+        let balance = self.balance_after(&booking);
+        self.balances.insert(booking.account, balance);
+    }
+}
+
+impl<const VERSION: u64> VersionedState for Ledger<VERSION> {
+    const VERSION: u64 = VERSION;
+
+    fn migrate(version: u64, snapshot: &[u8]) -> Option<Self> {
+        let mut ledger: Self = serde_json::from_slice(snapshot).ok().filter(|_| version == 1)?;
+        for balance in ledger.balances.values_mut() {
+            *balance *= Self::UNITS_PER_CENT;
+        }
+        Some(ledger)
+    }
+}
+
+#[derive(Deserialize)]
+struct Request {
+    version: u64,
+    #[serde(flatten)]
+    operation: Operation,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "op", rename_all = "lowercase")]
+enum Operation {
+    Update { key: String, booking: Booking },
+    Load,
+    Follow,
+}
+
+fn show<S: Serialize>(Loaded { state, offset, .. }: Loaded<S>) -> Value {
+    json!({ "state": *state, "offset": offset })
+}
+
+fn run<const VERSION: u64>(
+    stream: &Stream,
+    kept: &StateHandle<Ledger<VERSION>>,
+    operation: Operation,
+) -> Result<Value> {
+    let reader = stream.state::<Ledger<VERSION>>();
+    match operation {
+        Operation::Load => reader.load().map(show),
+        Operation::Follow => reader.follow().map(|loaded| loaded.map(show)).collect(),
+        Operation::Update { key, booking } => {
+            kept.update(Some(&key), |ledger| Ok(ledger.decide(&booking))).map(|updated| {
+                json!({
+                    "state": *updated.state,
+                    "offset": updated.offset,
+                    "events": updated.events,
+                    "duplicate": updated.duplicate,
+                })
+            })
+        }
+    }
+}
+
+fn main() -> Result<(), BoxError> {
+    let arguments: Vec<String> = env::args().collect();
+    let [_, url, path] = &arguments[..] else { return Err("usage: state-driver URL PATH".into()) };
+    let stream = Headwater::new(url, None).stream(path)?;
+    let first = stream.state::<Ledger<1>>().with_snapshots();
+    let second = stream.state::<Ledger<2>>().with_snapshots();
+    for line in stdin().lines() {
+        let Request { version, operation } = serde_json::from_str(&line?)?;
+        let result = match version {
+            1 => run(&stream, &first, operation),
+            _ => run(&stream, &second, operation),
+        };
+        let reply = result
+            .unwrap_or_else(|error| json!({ "error": error.to_string(), "code": error.code() }));
+        writeln!(stdout(), "{reply}")?;
+    }
+    Ok(())
+}
