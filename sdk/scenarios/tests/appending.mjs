@@ -1,8 +1,9 @@
 import assert from "node:assert/strict"
-import { base64, range, TEXT, until } from "./context.mjs"
+import { base64, range, STALLED_REQUESTS, TEXT, until } from "./context.mjs"
 import { afterServer, cutAfter, delayed, drop, hang, heldUntil, refuse } from "./proxy.mjs"
 
 const SHARED = /^POST \/-\/append/
+const PATIENT = { timeout_ms: 3_600_000 }
 
 /** The fewest concurrent appends of a scenario. */
 const APPENDS_MIN = 10
@@ -11,14 +12,16 @@ const APPENDS_MIN = 10
  * A client whose appends overlap: none gets a response until some have shared a request. Writers
  * that start slowly send their first appends alone, and those are then answered together.
  */
-async function slowClient({ client, proxy }) {
+async function slowClient({ client, proxy, stall, stream }) {
+  const call = await client(PATIENT)
+  await stall(call, await stream())
   proxy.always(/^POST/, async (exchange) => {
     await until(
       () => proxy.matching(SHARED).length > 0 || proxy.matching(/^POST/).length >= APPENDS_MIN,
     )
     await delayed(100)(exchange)
   })
-  return client()
+  return call
 }
 
 /** Text streams whose writers start together, also if each first asks for its incarnation. */
@@ -180,13 +183,22 @@ export default {
 
   async "requests without a response do not block later appends"(context) {
     const { client, proxy, streams } = context
-    const [call, [path]] = [await client({ timeout_ms: 3_600_000 }), await streams(1)]
+    const [call, [path]] = [await client(PATIENT), await streams(1)]
     for (const _ of range(2)) {
       const unused = proxy.inject(/^POST/, hang)
       call("append", { path, messages: [0] })
       await until(() => unused.length === 0)
     }
     await call("append", { path, messages: [1] })
+  },
+
+  async "appends wait briefly behind a few open requests, and longer behind many"(context) {
+    const { client, stall, stream } = context
+    const times = await stall(await client(PATIENT), await stream(), STALLED_REQUESTS + 3)
+    // A busy machine only adds time, so the test takes the shortest wait, and a lower bound.
+    const waits = times.map(({ calledAt, arrivedAt }) => arrivedAt - calledAt)
+    assert.ok(Math.min(...waits.slice(2)) < 200, `${waits}`)
+    assert.ok(times.at(-1).arrivedAt - times.at(-4).calledAt >= 250 + 500 + 1000, `${waits}`)
   },
 
   async "a repeated update does not return what was never stored"({ client, stream, stored }) {

@@ -54,8 +54,10 @@ export default {
     await until(() => proxy.requests.every(({ isOpen }) => !isOpen))
   },
 
-  async "the other appends of a shared request are stored"({ client, proxy, streams, stored }) {
+  async "the other appends of a shared request are stored"(context) {
+    const { client, proxy, stall, stream, streams, stored } = context
     const [call, paths] = [await client(PATIENT), await streams(20)]
+    await stall(call, await stream())
     let hasCancelled = false
     const hold = heldUntil(() => hasCancelled)
     proxy.always(/^POST/, hold)

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { startServer, until } from "../../../tests/support/server.mjs"
-import { listen, openProxy } from "./proxy.mjs"
+import { listen, openProxy, pass } from "./proxy.mjs"
 
 export { setTimeout as sleep } from "node:timers/promises"
 export { until }
@@ -11,6 +11,9 @@ export { until }
 export const ROOT_KEY = randomUUID()
 export const TEXT = { content_type: "text/plain" }
 export const BINARY = { content_type: "application/octet-stream" }
+
+/** With so many open append requests, a client collects further appends for 250 ms or more. */
+export const STALLED_REQUESTS = 24
 
 export const range = (length) => Array.from({ length }, (_, index) => index)
 export const base64 = (data) => Buffer.from(data).toString("base64")
@@ -34,6 +37,8 @@ export async function receives(call, expected) {
 export async function newContext(t, driver, server) {
   const bucket = `b-${randomUUID()}`
   const calls = []
+  const releases = []
+  t.after(() => Promise.all(releases.map((release) => release())))
   t.after(() => Promise.all(calls.map((call) => call.cancel())))
   const proxy = await openProxy(t, server.url)
 
@@ -84,6 +89,25 @@ export async function newContext(t, driver, server) {
     return call
   }
 
+  /**
+   * Opens append requests one by one, which the proxy holds until the scenario ends and does not
+   * list. By default, two more can follow before appends share, however slowly they start.
+   * Returns when each was called, and when it arrived.
+   */
+  async function stall(call, path, count = STALLED_REQUESTS - 2) {
+    const times = []
+    for (const _ of range(count)) {
+      const calledAt = performance.now()
+      const arrived = new Promise((resolve) => proxy.inject(/^POST/, resolve))
+      const appended = call("append", { path, messages: [0] })
+      const exchange = await arrived
+      times.push({ calledAt, arrivedAt: performance.now() })
+      proxy.requests.pop()
+      releases.push(() => Promise.allSettled([pass(exchange), appended]))
+    }
+    return times
+  }
+
   /** Each of `responses` answers one request, and then each request gets a new key. */
   async function tokenEndpoint(...responses) {
     const endpoint = { calls: 0, keys: [] }
@@ -108,6 +132,7 @@ export async function newContext(t, driver, server) {
     exists,
     client,
     connectedClient,
+    stall,
     stream,
     key,
     tokenEndpoint,

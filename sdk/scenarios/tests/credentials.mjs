@@ -1,5 +1,5 @@
 import assert from "node:assert/strict"
-import { range, received, receives, until } from "./context.mjs"
+import { range, received, receives, STALLED_REQUESTS, until } from "./context.mjs"
 import { drop, hang, listen, optionsFor, refuse } from "./proxy.mjs"
 
 const send = (status, text) => (exchange) => exchange.response.writeHead(status).end(text)
@@ -84,9 +84,7 @@ export default {
     await call("read", { path: ada.path })
     session.user = bob
     // The first appends go alone, and must not be the ones that find the new token.
-    proxy.always(/^POST .*ada\.chat/, hang)
-    for (const number of range(2)) call("append", { path: ada.path, messages: [number] })
-    await until(() => proxy.matching(/^POST/).length > 0)
+    await context.stall(call, ada.path, STALLED_REQUESTS)
     const append = (number) => call("append", { path: bob.path, messages: [number] })
     await Promise.all(range(10).map(append))
     assert.deepEqual((await stored(bob.path)).sort(), range(10))

@@ -7,6 +7,10 @@
  */
 export const isolatesRequests = "WebSocketPair" in globalThis || "EdgeRuntime" in globalThis
 
+/** Browsers, their workers and React Native open about six HTTP/1.1 connections to a server. */
+export const hasFewConnections = () =>
+  "XMLHttpRequest" in globalThis || "importScripts" in globalThis
+
 /** False for the global `fetch` of React Native, which resolves when a response is complete. */
 export const hasResponseStreams = () => "body" in (globalThis.Response?.prototype ?? {})
 

@@ -14,10 +14,9 @@ from ._results import Appended
 from ._retries import Retries, is_temporary
 from ._scheduler import Signal
 from ._session import Session
+from ._spacing import spacing_seconds
 from ._suspensions import Suspensions
 
-MAX_REQUESTS_IN_FLIGHT = 2
-MAX_WAIT_SECONDS = 0.25
 MAX_SHARED_APPEND_BYTES = 256 << 10
 MAX_REQUEST_APPENDS = 1000
 MAX_REQUEST_BYTES = 2 << 20
@@ -63,6 +62,9 @@ class _SharedRequest:
 class _Queue:
     bucket: str
     in_flight: int = 0
+    appends_in_flight: int = 0
+    # When the newest request began.
+    sent_at: float = 0
     tickets: deque[_Ticket] = field(default_factory=deque)
     timer: asyncio.TimerHandle | None = None
 
@@ -80,18 +82,18 @@ class SharedAppends:
         if not append.must_share and not self._can_share(append):
             return await append.send_alone(self._session)
         queue = self._queue(bucket)
-        if append.must_share or queue.tickets or queue.in_flight >= MAX_REQUESTS_IN_FLIGHT:
+        if append.must_share or queue.tickets or self._rest_of_pause(queue):
             ticket = await self._wait(queue, _Ticket(append))
             if ticket.error:
                 raise ticket.error
             if ticket.result and not await self._can_use_other_token(ticket):
                 return append.shared_result(ticket.result)
             queue = self._queue(bucket)
-        queue.in_flight += 1
+        self._begin_request(queue, 1)
         try:
             return await append.send_alone(self._session)
         finally:
-            self._end_request(queue)
+            self._end_request(queue, 1)
 
     async def _can_use_other_token(self, ticket: _Ticket) -> bool:
         is_forbidden = ticket.result is not None and ticket.result["status"] == 403
@@ -110,8 +112,7 @@ class SharedAppends:
     async def _wait(self, queue: _Queue, ticket: _Ticket) -> _Ticket:
         queue.tickets.append(ticket)
         if not queue.timer:
-            seconds = MAX_WAIT_SECONDS if queue.in_flight >= MAX_REQUESTS_IN_FLIGHT else 0
-            queue.timer = self._scheduler.loop.call_later(seconds, self._flush, queue)
+            self._schedule(queue)
         try:
             await self._scheduler.until(ticket.changed, lambda: ticket.is_done)
         except BaseException:
@@ -123,9 +124,27 @@ class SharedAppends:
             raise
         return ticket
 
-    def _end_request(self, queue: _Queue) -> None:
+    def _rest_of_pause(self, queue: _Queue) -> float:
+        ends_at = queue.sent_at + spacing_seconds(queue.in_flight, queue.appends_in_flight)
+        return max(0, ends_at - self._scheduler.loop.time())
+
+    def _schedule(self, queue: _Queue) -> None:
+        if queue.timer:
+            queue.timer.cancel()
+        seconds = self._rest_of_pause(queue)
+        queue.timer = self._scheduler.loop.call_later(seconds, self._flush, queue)
+
+    def _begin_request(self, queue: _Queue, appends: int) -> None:
+        queue.in_flight += 1
+        queue.appends_in_flight += appends
+        queue.sent_at = self._scheduler.loop.time()
+
+    def _end_request(self, queue: _Queue, appends: int) -> None:
         queue.in_flight -= 1
-        if queue.in_flight < MAX_REQUESTS_IN_FLIGHT:
+        queue.appends_in_flight -= appends
+        if queue.tickets and self._rest_of_pause(queue):
+            self._schedule(queue)
+        else:
             self._flush(queue)
 
     def _flush(self, queue: _Queue) -> None:
@@ -133,6 +152,8 @@ class SharedAppends:
             queue.timer.cancel()
             queue.timer = None
         while not self._scheduler.is_closed and (tickets := _take(queue.tickets)):
+            # A single append begins its request only when its task runs again.
+            queue.sent_at = self._scheduler.loop.time()
             if len(tickets) == 1 and not tickets[0].append.must_share:
                 tickets[0].finish()
             else:
@@ -145,7 +166,7 @@ class SharedAppends:
         request = _SharedRequest(task, len(tickets))
         for ticket in tickets:
             ticket.request = request
-        queue.in_flight += 1
+        self._begin_request(queue, len(tickets))
 
         def end(_: object) -> None:
             for ticket in tickets:
@@ -154,7 +175,7 @@ class SharedAppends:
                     is_cut = task.cancelled()
                     ticket.error = incomplete("it was cancelled") if is_cut else task.exception()
                     ticket.finish()
-            self._end_request(queue)
+            self._end_request(queue, len(tickets))
 
         task.add_done_callback(end)
 

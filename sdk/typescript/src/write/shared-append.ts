@@ -7,12 +7,10 @@ import type { Connection } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/exchange.js"
 import { isTemporary } from "../http/retry.js"
 import type { Suspensions } from "../http/suspensions.js"
-import { isolatesRequests } from "../runtime.js"
+import { hasFewConnections, isolatesRequests } from "../runtime.js"
 import { unlessAborted } from "../signals.js"
+import { spacingMs } from "./spacing.js"
 
-const MAX_IN_FLIGHT = 2
-/** A request that takes longer no longer delays others. */
-const MAX_WAIT_MS = 250
 const MAX_APPENDS = 1000
 const MAX_REQUEST_BYTES = 1 << 20
 export const MAX_SHARED_BYTES = 256 << 10
@@ -54,6 +52,14 @@ interface Waiting extends Attempt {
   settle: (result: Promise<Appended>) => void
 }
 
+interface Queue {
+  waiting: Waiting[]
+  inFlight: number
+  /** When the newest request began. */
+  sentAt: number
+  timer?: ReturnType<typeof setTimeout>
+}
+
 interface Result extends Record<string, unknown> {
   status: number
   next_offset: string
@@ -74,7 +80,9 @@ interface Results {
 export class SharedAppends {
   readonly #connection: Connection
   readonly #suspended: Suspensions
-  readonly #queues = new Map<string, { waiting: Waiting[]; inFlight: number }>()
+  readonly #queues = new Map<string, Queue>()
+  /** The requests of all queues. */
+  #inFlight = 0
 
   constructor(connection: Connection, suspended: Suspensions) {
     this.#connection = connection
@@ -84,7 +92,7 @@ export class SharedAppends {
   send(scope: string, attempt: Attempt): Promise<Appended> {
     const route = `/-/append${scope}`
     if (this.#suspended.has(route)) return attempt.alone()
-    const queue = this.#queues.get(route) ?? { waiting: [], inFlight: 0 }
+    const queue = this.#queues.get(route) ?? { waiting: [], inFlight: 0, sentAt: 0 }
     this.#queues.set(route, queue)
     const result = new Promise<Appended>((settle) => queue.waiting.push({ ...attempt, settle }))
     // Appends of the same turn of the event loop join it.
@@ -95,15 +103,25 @@ export class SharedAppends {
   #flush(route: string) {
     const queue = this.#queues.get(route)
     if (!queue) return
-    while (queue.inFlight < MAX_IN_FLIGHT && queue.waiting.length > 0) {
+    clearTimeout(queue.timer)
+    while (queue.waiting.length > 0) {
+      const pauseMs = spacingMs(queue.inFlight, hasFewConnections() ? this.#inFlight : 0)
+      const restMs = queue.sentAt + pauseMs - performance.now()
+      if (pauseMs > 0 && restMs > 0) {
+        queue.timer = setTimeout(() => this.#flush(route), Math.ceil(restMs))
+        return
+      }
       const batch = takeBatch(queue.waiting).filter(({ signal }) => !signal?.aborted)
       if (batch.length === 0) continue
       const sent = this.#sendBatch(route, batch)
       // Only the appends of one turn are sure to belong to one request, so none may wait for another.
       if (isolatesRequests) continue
+      queue.sentAt = performance.now()
       queue.inFlight++
-      void withinWait(sent).then(() => {
+      this.#inFlight++
+      void sent.then(() => {
         queue.inFlight--
+        this.#inFlight--
         this.#flush(route)
       })
     }
@@ -162,16 +180,6 @@ function takeBatch(waiting: Waiting[]): Waiting[] {
     return index === MAX_APPENDS || (index > 0 && bytes > MAX_REQUEST_BYTES)
   })
   return waiting.splice(0, end < 0 ? waiting.length : end)
-}
-
-function withinWait(request: Promise<unknown>): Promise<void> {
-  return new Promise((resolve) => {
-    const timer = setTimeout(resolve, MAX_WAIT_MS)
-    void request.then(() => {
-      clearTimeout(timer)
-      resolve()
-    })
-  })
 }
 
 function toAppended(result?: Result): Appended {

@@ -1,0 +1,55 @@
+// When a busy client starts its append requests. The clock is simulated.
+
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { setImmediate as nextTurn } from "node:timers/promises"
+import { Headwater } from "headwater-client"
+
+/** A client whose requests stay open until a test calls their `refuse`. */
+function stalledClient(t) {
+  t.mock.timers.enable({ apis: ["setTimeout", "Date"] })
+  t.mock.method(performance, "now", () => Date.now())
+  const requests = []
+  const fetch = () =>
+    new Promise((resolve) => {
+      const refuse = () => resolve(new Response("", { status: 503 }))
+      requests.push({ sentAt: Date.now(), refuse })
+    })
+  const client = new Headwater("http://127.0.0.1:1", null, { fetch, retryForMs: 0 })
+  async function appendEvery(stepMs, totalMs, path = "demo/chat") {
+    const stream = client.stream(path)
+    for (let elapsedMs = 0; elapsedMs < totalMs; elapsedMs += stepMs) {
+      stream.append([1]).catch(() => {})
+      await nextTurn()
+      t.mock.timers.tick(stepMs)
+      await nextTurn()
+    }
+  }
+  return { requests, appendEvery }
+}
+
+test("appends do not wait for the responses of a commit of 100 ms", async (t) => {
+  const { requests, appendEvery } = stalledClient(t)
+  await appendEvery(1, 100)
+  const times = [...requests.map(({ sentAt }) => sentAt), Date.now()]
+  const pauses = times.slice(1).map((time, index) => time - times[index])
+  assert.ok(Math.max(...pauses) <= 10, `${pauses}`)
+})
+
+test("a client opens 32 requests until the first one times out", async (t) => {
+  const { requests, appendEvery } = stalledClient(t)
+  await appendEvery(50, 39_000)
+  assert.equal(requests.length, 32)
+})
+
+test("a browser opens four requests, and the next one when a response arrives", async (t) => {
+  globalThis.XMLHttpRequest = class {}
+  t.after(() => delete globalThis.XMLHttpRequest)
+  const { requests, appendEvery } = stalledClient(t)
+  await appendEvery(50, 100, "other/chat")
+  await appendEvery(50, 9000)
+  assert.equal(requests.length, 4)
+  requests[3].refuse()
+  await appendEvery(1, 20)
+  assert.equal(requests.length, 5)
+})
