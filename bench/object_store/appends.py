@@ -1,4 +1,4 @@
-"""Appends with --durable-in and --replicate. The cases take turns; figures are medians."""
+"""Appends with --replicate. The cases take turns; figures are medians."""
 
 import random
 import time
@@ -6,19 +6,17 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
-from statistics import mean, median
+from statistics import median
 from typing import TypeVar
 
 from tests.support.relay import Relay
 
 from .node import Node, serve, wait_until
 from .store import Store
-from .table import heading, row, verdict
+from .table import heading, row
 
 T = TypeVar("T")
 
-#: The default of --store-window.
-WINDOW_MS = 50
 #: `headwater bench` creates this many streams at once.
 STREAMS = 16
 WARM_UP_SECONDS = 0.5
@@ -31,34 +29,6 @@ class Load:
 
     figures: dict[str, float]
     samples: list[float]
-    sampled_seconds: float
-
-
-def durable(store: Store, rounds: int, seconds: float) -> None:
-    """Compares appends and commits with the store's own PUT."""
-    relay = store.relay()
-
-    def put() -> tuple[float, float]:
-        times = store.put_times(relay.host, seconds)
-        return median(times) * 1000, 1 / mean(times)
-
-    def append(connections: int) -> tuple[float, float]:
-        load = _load(node, connections, seconds, "commit_duration_seconds_count")
-        return load.figures["p50_ms"], (load.samples[-1] - load.samples[0]) / load.sampled_seconds
-
-    with serve(relay, "--durable-in", store.fresh_url()) as node:
-        node.await_ready()
-        results = _take_turns([put, lambda: append(1), lambda: append(64)], rounds)
-    put_ms, one_ms, many_ms = (median(ms for ms, _ in case) for case in results)
-    puts, _, commits = (median(rate for _, rate in case) for case in results)
-    ms_max, rate_min = 1.5 * put_ms + WINDOW_MS, 0.9 * puts
-
-    heading("--durable-in", "Headwater", "PUT of the store", "target")
-    for name, ms in ("1 connection", one_ms), ("64 connections", many_ms):
-        target = verdict(f"≤ {ms_max:.1f} ms", ms <= ms_max)
-        row(f"p50 of an append, {name}", f"{ms:.1f} ms", f"{put_ms:.1f} ms", target)
-    target = verdict(f"≥ {rate_min:.1f}", commits >= rate_min)
-    row("commits a second, 64 connections", f"{commits:.1f}", f"{puts:.1f}", target)
 
 
 def replicate(store: Store, rounds: int, seconds: float) -> None:
@@ -82,7 +52,7 @@ def replicate(store: Store, rounds: int, seconds: float) -> None:
         _catch_up(cut_off)
         failing.is_away = True
         cases = {"no replica": local, "--replicate": replicating, "the store away": cut_off}
-        results = _take_turns([partial(append, node) for node in cases.values()], rounds)
+        results = take_turns([partial(append, node) for node in cases.values()], rounds)
         behind = cut_off.metric("replication_lag_bytes")
         failing.is_away = False
         took = _catch_up(cut_off)
@@ -97,7 +67,7 @@ def replicate(store: Store, rounds: int, seconds: float) -> None:
     print(f"\nWith the store back, the replica caught up {behind / 1e6:.1f} MB in {took:.1f} s.")
 
 
-def _take_turns(cases: list[Callable[[], T]], rounds: int) -> list[list[T]]:
+def take_turns(cases: list[Callable[[], T]], rounds: int) -> list[list[T]]:
     """The results of each case. The order is random, since a fixed one favours some cases."""
     results = [{case: case() for case in random.sample(cases, len(cases))} for _ in range(rounds)]
     return [[one[case] for one in results] for case in cases]
@@ -113,8 +83,7 @@ def _load(node: Node, connections: int, seconds: float, metric: str) -> Load:
         for no in range(1, SAMPLES + 1):
             time.sleep(max(0, began + seconds * no / SAMPLES - time.monotonic()))
             samples.append(node.metric(metric))
-        sampled_seconds = time.monotonic() - began
-        return Load(running.result(), samples, sampled_seconds)
+        return Load(running.result(), samples)
 
 
 def _catch_up(node: Node) -> float:

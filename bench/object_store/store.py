@@ -3,6 +3,7 @@
 import base64
 import hmac
 import os
+import random
 import time
 import uuid
 from contextlib import closing
@@ -17,6 +18,18 @@ from tests.support.relay import Relay
 OBJECT = bytes(400)
 
 
+class VaryingRelay(Relay):
+    """Its delays are log-normal. With a `sigma` of 0.5, one in 100 is 3.2 times the median."""
+
+    sigma = 0.0
+
+    def delay_of(self, chunk: bytes, /) -> float:
+        if not self.sigma:
+            return self.delay
+        begins_request = chunk.startswith((b"PUT /", b"GET /", b"HEAD /", b"DELETE /"))
+        return self.delay * random.lognormvariate(0, self.sigma) if begins_request else 0
+
+
 class Store:
     """A store whose PUT takes about `latency` seconds through a relay."""
 
@@ -27,12 +40,13 @@ class Store:
         # Ceph is slow at first, while it creates its pools.
         self.put_times(self.host, 3)
 
-    def relay(self) -> Relay:
+    def relay(self, sigma: float = 0) -> Relay:
         """A relay that adds what a PUT lacks of the latency. Prints the result."""
-        relay = Relay(self.host, 0)
+        relay = VaryingRelay(self.host, 0)
         relay.delay = max(0, self.latency - median(self.put_times(relay.host, 0.5)))
         put = median(self.put_times(relay.host, 0.5))
         print(f"\nA PUT takes {put * 1000:.1f} ms, of which {relay.delay * 1000:.1f} ms are added.")
+        relay.sigma = sigma
         return relay
 
     def fresh_url(self) -> str:

@@ -80,7 +80,7 @@ class Contributing(Terminal):
     def test_appends_with_an_object_store_are_measured(self):
         bench = "bench/object-store --parts durable --rounds 1 --seconds 0.5"
         table = in_repository(f"HEADWATER_BINARY={BINARY.resolve()} tests/stores/run moto {bench}")
-        self.assertRegex(table, r"\| commits a second, 64 connections \| [\d.]+ \|")
+        self.assertEqual(len(re.findall(r"\| \d+ ms \| \d+ ms \|", table)), 7, table)
 
 
 if __name__ == "__main__":

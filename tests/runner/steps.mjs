@@ -507,13 +507,7 @@ const GROUPS = {
       seconds: 770,
       run: 'HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE -- "$@"',
       needs: ["compile"],
-      paths: [
-        "crates/",
-        "sdk/rust/",
-        "tests/unit/",
-        "tests/injection/cases",
-        VERSIONED,
-      ],
+      paths: ["crates/", "sdk/rust/", "tests/unit/", "tests/injection/cases", VERSIONED],
       narrow: (causes) => causes.map(({ path, reader }) => (reader ? `module:${reader}` : path)),
       reads: CARGO,
     },
@@ -898,7 +892,7 @@ const GROUPS = {
       purpose: "the commands for contributors work",
       seconds: 26,
       run: "tests/support/run tests/docs test_contributing.",
-      needs: ["debug", "compile", "python_libraries"],
+      needs: ["debug", "compile", "python_libraries", "typescript_package"],
       paths: [
         "tests/docs/terminal.py",
         "tests/docs/test_contributing.py",

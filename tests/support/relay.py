@@ -49,6 +49,10 @@ class Relay:
         """For each connection. Subclasses record, count or change the bytes."""
         return Filter()
 
+    def delay_of(self, _chunk: bytes, /) -> float:
+        """Later chunks of the connection wait behind this one."""
+        return self.delay
+
     async def _listen(self, listener: socket.socket) -> None:
         with closing(await asyncio.start_server(self._accept, sock=listener, backlog=1024)):
             await asyncio.wrap_future(self._closed)
@@ -81,7 +85,7 @@ class Relay:
             with suppress(OSError):
                 while (chunk := await source.read(CHUNK_BYTES)) and not self.is_away:
                     if not self.is_cut:
-                        delay = self.delay if is_delayed else 0
+                        delay = self.delay_of(chunk) if is_delayed else 0
                         await chunks.put((time.monotonic() + delay, filtered(chunk)))
             await chunks.put(None)
 
