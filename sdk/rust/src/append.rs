@@ -3,6 +3,7 @@
 mod alone;
 mod queue;
 mod shared;
+mod spacing;
 
 use std::sync::Arc;
 

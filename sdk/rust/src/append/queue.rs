@@ -2,18 +2,16 @@
 
 use std::collections::HashMap;
 use std::mem;
-use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::Try;
 use super::shared::{self, Outcome};
+use super::spacing::spacing;
 use crate::session::Session;
 
-const MAX_IN_FLIGHT: usize = 2;
-const MAX_WAIT: Duration = Duration::from_millis(250);
 const MAX_REQUEST_APPENDS: usize = 1000;
 /// With the names and producers, a request stays below the 1 MiB that many proxies allow.
 const MAX_REQUEST_BYTES: usize = 512 << 10;
@@ -25,10 +23,26 @@ pub(crate) struct Queues(Mutex<HashMap<String, Queue>>);
 #[derive(Default)]
 struct Queue {
     in_flight: usize,
-    /// Each has a caller that waits for it, for at most `MAX_WAIT`.
+    /// When the newest request began.
+    sent_at: Option<Instant>,
+    /// Each has a caller that waits for it, for at most one pause.
     waiting: Vec<Waiting>,
-    /// Dropping it starts the request of the waiting appends.
+    /// Dropping it tells the [`Dispatch`] that the pause has become shorter.
     hold: Option<oneshot::Sender<()>>,
+}
+
+impl Queue {
+    /// `None` if the next request may begin now.
+    fn end_of_pause(&self) -> Option<Instant> {
+        let pause = spacing(self.in_flight);
+        let end = self.sent_at? + pause;
+        (!pause.is_zero() && end > Instant::now()).then_some(end)
+    }
+
+    fn begin(&mut self, requests: usize) {
+        self.in_flight += requests;
+        self.sent_at = Some(Instant::now());
+    }
 }
 
 struct Waiting {
@@ -57,21 +71,18 @@ struct Dispatch(Option<Place>);
 
 pub(super) async fn enter(session: &Session, route: &str, this: Try) -> Turn {
     let place = Place { session: session.clone(), route: route.to_owned() };
-    let ((reply, turn), (hold, released)) = (oneshot::channel(), oneshot::channel());
+    let (reply, turn) = oneshot::channel();
     let place_in_line = place.update(|queue| {
-        if queue.in_flight < MAX_IN_FLIGHT && queue.waiting.is_empty() {
-            queue.in_flight += 1;
+        if queue.waiting.is_empty() && queue.end_of_pause().is_none() {
+            queue.begin(1);
             return None;
-        }
-        if queue.waiting.is_empty() {
-            queue.hold = Some(hold);
         }
         queue.waiting.push(Waiting { this, reply });
         Some(queue.waiting.len())
     });
     match place_in_line {
         None => return Turn::Alone(Permit(place)),
-        Some(1) => drop(tokio::spawn(Dispatch(Some(place)).run(released))),
+        Some(1) => drop(tokio::spawn(Dispatch(Some(place)).run())),
         Some(_) => {}
     }
     turn.await.unwrap_or_else(|_dropped| Turn::Shared(Outcome::lost()))
@@ -87,26 +98,38 @@ impl Place {
         }
         result
     }
+
+    async fn pause(&self) {
+        loop {
+            let (hold, shortened) = oneshot::channel();
+            let end = self.update(|queue| {
+                queue.hold = Some(hold);
+                queue.end_of_pause()
+            });
+            let Some(end) = end else { return };
+            drop(timeout_at(end, shortened).await);
+        }
+    }
 }
 
 impl Drop for Permit {
     fn drop(&mut self) {
         self.0.update(|queue| {
             queue.in_flight -= 1;
-            if queue.in_flight < MAX_IN_FLIGHT {
-                queue.hold = None;
-            }
+            queue.hold = None;
         });
     }
 }
 
 impl Dispatch {
-    async fn run(mut self, released: oneshot::Receiver<()>) {
-        drop(timeout(MAX_WAIT, released).await);
+    async fn run(mut self) {
+        if let Some(place) = &self.0 {
+            place.pause().await;
+        }
         let Some(place) = self.0.take() else { return };
         let groups = place.update(|queue| {
             let groups = split(mem::take(&mut queue.waiting));
-            queue.in_flight += groups.len();
+            queue.begin(groups.len());
             groups
         });
         for group in groups {
