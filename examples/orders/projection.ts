@@ -26,6 +26,7 @@ function remove(view: View, id: string) {
   const row = view.orders[id]
   if (row?.status === "paid" || row?.status === "shipped") view.revenue -= row.cents
   delete view.orders[id]
+  delete view.positions[id]
 }
 
 /** `save` must store the view in one transaction. Each event then counts once. */
@@ -35,12 +36,12 @@ export async function project(
   save: (view: View) => void | Promise<void>,
   onState?: (state: ConnectionState) => void,
 ) {
-  const options = { prefix: "order-", positions: view.positions, onState }
+  const options = { prefix: "order-", positions: view.positions, deletions: true, onState }
   for await (const batch of bucket.follow<OrderEvent>(options)) {
-    const { id, messages, offset, incarnation, replaced } = batch
-    if (replaced) remove(view, id)
+    const { id, messages, offset, incarnation, replaced, deleted } = batch
+    if (replaced || deleted) remove(view, id)
     for (const event of messages) apply(view, id, event)
-    view.positions[id] = { offset, incarnation }
+    if (!deleted) view.positions[id] = { offset, incarnation }
     await save(view)
   }
 }

@@ -66,7 +66,9 @@ test("a restarted projection reads only new events, and equals a rebuilt one", a
 
   const fromStart = []
   office.context().on("request", (request) => {
-    if (request.url().includes("/demo/order-")) fromStart.push(request.url().includes("offset=-1"))
+    if (!request.url().includes("/-/read/") || request.url().includes("live=")) return
+    const positions = Object.values(request.postDataJSON().streams)
+    fromStart.push(...positions.map(({ offset }) => offset === "-1"))
   })
   const restarted = await open("orders/", office.context())
   await isCurrent(restarted)
@@ -77,7 +79,7 @@ test("a restarted projection reads only new events, and equals a rebuilt one", a
   await screenshot(restarted, "orders")
 })
 
-test("a restarted projection replaces an order that was created again", async (t) => {
+test("a restarted projection replaces a re-created order, and drops a deleted one", async (t) => {
   const { open, bucket } = await setUp(t)
   const order = await bucket.stream("order-1").create()
   await order.append([{ type: "placed", item: "Lamp", cents: 100 }, { type: "paid" }])
@@ -87,5 +89,8 @@ test("a restarted projection replaces an order that was created again", async (t
   await order.delete()
   await order.create()
   await order.append([{ type: "placed", item: "Desk", cents: 200 }, { type: "paid" }])
-  await shows(await open("orders/", office.context()), "#totals", "Orders: 1 · Revenue: €2.00")
+  const restarted = await open("orders/", office.context())
+  await shows(restarted, "#totals", "Orders: 1 · Revenue: €2.00")
+  await order.delete()
+  await shows(restarted, "#totals", "Orders: 0 · Revenue: €0.00")
 })

@@ -1,11 +1,11 @@
 import { formatOffset } from "./codec.js"
-import { ForeignResponse, hasCode, ignore, STREAM_ENDED } from "./errors.js"
+import { ForeignResponse, hasCode, ignore } from "./errors.js"
 import type { CallOptions, Request } from "./http/connection.js"
 import { listingPages } from "./http/listing.js"
 import { encodeSegment } from "./path.js"
+import type { WireChanges, WireEntry, WirePage } from "./projection/feed.js"
+import { type BucketBatch, BucketFollower, type BucketFollowOptions } from "./projection/follow.js"
 import { type LiveOptions, live } from "./read/live.js"
-import { type Position, Positions } from "./read/positions.js"
-import type { Batch } from "./read/reader.js"
 import type { Session } from "./session.js"
 import { throwIfAborted } from "./signals.js"
 import { Stream, type StreamOptions } from "./stream.js"
@@ -37,12 +37,6 @@ export interface Changes {
   next: string
 }
 
-export interface BucketBatch<T> extends Batch<T> {
-  id: string
-  /** The first batch of a new stream with this id: drop the results of the earlier one. */
-  replaced?: boolean
-}
-
 interface ListOptions extends CallOptions {
   prefix?: string
   attrs?: boolean
@@ -56,30 +50,6 @@ interface ChangesOptions extends LiveOptions {
   /** `next` of earlier changes, or `now`. Without it, the first result has all streams. */
   after?: string
 }
-
-interface FollowOptions extends LiveOptions {
-  prefix?: string
-  /** By stream id, `offset` and `incarnation` of the last batch that was processed. */
-  positions?: Record<string, string | Position>
-  /** Begins each stream with its snapshot, as in `Stream.follow`. */
-  bootstrap?: boolean
-  /** Yields a `gap` instead of throwing `OFFSET_TRIMMED`. The default is as in `Stream.follow`. */
-  skipGaps?: boolean
-}
-
-interface WireEntry {
-  stream_id: string
-  incarnation?: string
-  status: "Open" | "Closed" | "Deleted"
-  content_type: string
-  tail_offset: number
-  created_at_ms: number
-  last_write_at_ms: number
-  attrs?: Record<string, unknown>
-}
-
-type WirePage = { streams: WireEntry[] }
-type WireChanges = { streams: WireEntry[]; complete: boolean; next: string }
 
 export class Bucket {
   readonly id: string
@@ -148,33 +118,16 @@ export class Bucket {
     return live(options, (request) => this.#changes(options, request))
   }
 
-  /** Yields the new messages of many streams, over one connection. For projections. */
-  async *follow<T = unknown>(options: FollowOptions = {}): AsyncGenerator<BucketBatch<T>, void> {
-    const positions = new Positions(options.positions)
-    for await (const { streams, deleted, complete } of this.changes(options)) {
-      for (const id of deleted) positions.delete(id)
-      if (complete) positions.keepOnly(new Set(streams.map(({ id }) => id)))
-      for (const entry of streams) yield* this.#catchUp<T>(entry, positions, options)
-    }
-  }
-
-  async *#catchUp<T>(entry: StreamEntry, positions: Positions, options: FollowOptions) {
-    const { id, incarnation } = entry
-    const { signal, bootstrap, skipGaps } = options
-    let { offset, replaced } = positions.resume(id, entry)
-    if (!replaced && Number(offset ?? 0) === Number(entry.offset)) return
-    const stream = this.stream<T>(id, entry).withIncarnation(incarnation)
-    try {
-      for await (const batch of stream.follow({ offset, signal, bootstrap, skipGaps })) {
-        positions.set(id, batch)
-        yield { ...batch, id, replaced }
-        replaced = false
-        if (batch.upToDate) return
+  /** Yields the new messages of many streams, with no order between streams. For projections. */
+  async *follow<T = unknown>(
+    options: BucketFollowOptions = {},
+  ): AsyncGenerator<BucketBatch<T>, void> {
+    const follower = new BucketFollower<T>(this.#connection, this.#path, options)
+    for await (const batches of follower.batches()) {
+      for (const batch of batches) {
+        if (options.signal?.aborted) return
+        yield batch
       }
-    } catch (error) {
-      if (!hasCode(error, ...STREAM_ENDED)) throw error
-      // The next changes have the new stream, if there is one.
-      positions.delete(id)
     }
   }
 

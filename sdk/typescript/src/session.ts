@@ -9,15 +9,16 @@ import { SharedAppends } from "./write/shared-append.js"
 /** What all handles of a client share. */
 export class Session extends Connection {
   readonly producers = new ProducerPool()
+  readonly suspended: Suspensions
   readonly live: LiveRequests
   readonly reads: SharedReads
   readonly appends: SharedAppends
 
   constructor(url: string | URL, token: Token | null | undefined, options: ClientOptions) {
     super(url, token, options)
-    const routes = new Suspensions(options.multiplex === false)
+    this.suspended = new Suspensions(options.multiplex === false)
     this.live = new LiveRequests(this)
-    this.reads = new SharedReads(this.live, routes)
-    this.appends = new SharedAppends(this, routes)
+    this.reads = new SharedReads(this.live, this.suspended)
+    this.appends = new SharedAppends(this, this.suspended)
   }
 }

@@ -1,6 +1,7 @@
 /** How far a projection has read each stream of a bucket. */
 
-const MAX_DELETED_IDS = 100_000
+/** At least so many are remembered, and at most twice as many. */
+const DELETED_IDS = 100_000
 
 /** An offset, and the stream that it belongs to. */
 export interface Position {
@@ -11,7 +12,7 @@ export interface Position {
 export class Positions {
   readonly #byId = new Map<string, Position>()
   /** Streams that were read and are gone, oldest first. */
-  readonly #deleted = new Set<string>()
+  #deleted = new Set<string>()
 
   constructor(saved: Record<string, string | Position> = {}) {
     for (const [id, at] of Object.entries(saved)) {
@@ -25,31 +26,31 @@ export class Positions {
   }
 
   /** Where to continue in the stream that has this id now, and ends at `tail`. */
-  resume(id: string, tail: Position): { offset?: string; replaced: boolean } {
+  resume(id: string, tail: number, incarnation?: string): { offset?: string; replaced: boolean } {
     const known = this.#byId.get(id)
-    if (known && canBeSameStream(known, tail)) {
-      known.incarnation ??= tail.incarnation
-      return { offset: known.offset, replaced: false }
-    }
-    this.delete(id)
-    return { replaced: this.#deleted.has(id) }
+    if (!known) return { replaced: this.#deleted.has(id) }
+    if (!canBeSameStream(known, tail, incarnation)) return { replaced: true }
+    known.incarnation ??= incarnation
+    return { offset: known.offset, replaced: false }
   }
 
-  delete(id: string): void {
-    if (this.#byId.delete(id)) this.#deleted.add(id)
-    for (const oldest of this.#deleted) {
-      if (this.#deleted.size <= MAX_DELETED_IDS) break
-      this.#deleted.delete(oldest)
+  /** Returns whether the stream had a position. */
+  delete(id: string): boolean {
+    if (!this.#byId.delete(id)) return false
+    if (this.#deleted.size === 2 * DELETED_IDS) {
+      this.#deleted = new Set([...this.#deleted].slice(DELETED_IDS))
     }
+    this.#deleted.add(id)
+    return true
   }
 
-  keepOnly(ids: Set<string>): void {
-    for (const id of this.#byId.keys()) if (!ids.has(id)) this.delete(id)
+  ids(prefix: string): Set<string> {
+    return new Set([...this.#byId.keys()].filter((id) => id.startsWith(prefix)))
   }
 }
 
-function canBeSameStream(known: Position, tail: Position): boolean {
-  if (known.incarnation && tail.incarnation) return known.incarnation === tail.incarnation
+function canBeSameStream(known: Position, tail: number, incarnation?: string): boolean {
+  if (known.incarnation && incarnation) return known.incarnation === incarnation
   // `now` and `oldest` are NaN.
-  return !(Number(known.offset) > Number(tail.offset))
+  return !(Number(known.offset) > tail)
 }

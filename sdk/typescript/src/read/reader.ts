@@ -181,7 +181,7 @@ async function* pages<T>(
   }
 }
 
-function toBatch<T>({ codec }: Endpoint<T>, entry: Entry): Batch<T> {
+export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry): Batch<T> {
   const decode = (text: unknown) => codec.decode(fromBase64(String(text)))
   return {
     messages: entry.encoding ? entry.messages.map(decode) : (entry.messages as T[]),

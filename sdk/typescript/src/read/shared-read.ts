@@ -12,7 +12,7 @@ import { type Entry, Follower } from "./follower.js"
 import type { Position } from "./positions.js"
 
 /** The server's limit for one request. */
-const MAX_STREAMS = 1000
+export const MAX_STREAMS = 1000
 /** A new stream needs a new request with all streams, so those that join in this time share one. */
 const reopenDelayMs = (streams: number) => 20 + streams / 4
 

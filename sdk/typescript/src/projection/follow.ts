@@ -1,0 +1,126 @@
+/** `Bucket.follow`: compares the feed with the positions, and yields what the application lacks. */
+
+import { hasCode, STREAM_ENDED } from "../errors.js"
+import { type LiveOptions, live } from "../read/live.js"
+import { type Position, Positions } from "../read/positions.js"
+import type { Batch } from "../read/reader.js"
+import { gapBetween } from "../read/retention.js"
+import type { Session } from "../session.js"
+import { Stream } from "../stream.js"
+import { feedPages, type WireEntry } from "./feed.js"
+import { groups, readGroup, type Unread } from "./group.js"
+
+export interface BucketBatch<T> extends Batch<T> {
+  id: string
+  /** The first batch of a new stream with this id: drop the results of the earlier one. */
+  replaced?: boolean
+  /** Only with `deletions`. The stream is gone: drop its results and its position. */
+  deleted?: boolean
+}
+
+export interface BucketFollowOptions extends LiveOptions {
+  prefix?: string
+  /** By stream id, `offset` and `incarnation` of the last batch that was processed. */
+  positions?: Record<string, string | Position>
+  /** Begins each stream with its snapshot, as in `Stream.follow`. */
+  bootstrap?: boolean
+  /** Yields a `gap` instead of throwing `OFFSET_TRIMMED`. The default is as in `Stream.follow`. */
+  skipGaps?: boolean
+  /** Yields an empty batch with `deleted` for each stream that has a position and is gone. */
+  deletions?: boolean
+}
+
+export class BucketFollower<T> {
+  readonly #session: Session
+  readonly #path: string
+  readonly #options: BucketFollowOptions
+  readonly #positions: Positions
+
+  constructor(session: Session, bucketPath: string, options: BucketFollowOptions) {
+    this.#session = session
+    this.#path = bucketPath
+    this.#options = options
+    this.#positions = new Positions(options.positions)
+  }
+
+  /** Yields lists of batches, because each step of an asynchronous generator takes time. */
+  async *batches(): AsyncGenerator<BucketBatch<T>[], void> {
+    const options = this.#options
+    const pages = live(options, (request) => feedPages(this.#session, this.#path, options, request))
+    let unlisted = new Set<string>()
+    for await (const { streams, beginsListing, endsListing } of pages) {
+      if (beginsListing) unlisted = this.#positions.ids(options.prefix ?? "")
+      for (const { stream_id, status } of streams) {
+        unlisted.delete(stream_id)
+        if (status === "Deleted") yield this.#delete(stream_id)
+      }
+      if (endsListing) {
+        for (const id of unlisted) yield this.#delete(id)
+        unlisted.clear()
+      }
+      for (const group of groups(this.#unread(streams))) yield* this.#catchUp(group)
+    }
+  }
+
+  *#unread(entries: WireEntry[]): Generator<Unread<T>, void> {
+    for (const entry of entries) {
+      if (entry.status === "Deleted") continue
+      const { stream_id, tail_offset, incarnation } = entry
+      const { offset, replaced } = this.#positions.resume(stream_id, tail_offset, incarnation)
+      if (!replaced && Number(offset ?? 0) === tail_offset) continue
+      yield { entry, offset, replaced, start: this.#sharedStart(entry, offset), batch: undefined }
+    }
+  }
+
+  /** A shared request has no snapshots, and does not show where `oldest` is. */
+  #sharedStart(entry: WireEntry, offset?: string): Unread<T>["start"] {
+    const { bootstrap, skipGaps } = this.#options
+    const needsSnapshot = bootstrap && offset === undefined && entry.snapshot_offset !== null
+    if (needsSnapshot || Number.isNaN(Number(offset ?? 0))) return undefined
+    const gap = gapBetween(offset, entry.retained_offset ?? 0)
+    if (!gap) return { offset: offset ?? "-1" }
+    return skipGaps && !bootstrap ? { offset: gap.to, gap } : undefined
+  }
+
+  async *#catchUp(group: Unread<T>[]): AsyncGenerator<BucketBatch<T>[], void> {
+    await readGroup(this.#session, this.#path, group, this.#options.signal)
+    const ready: BucketBatch<T>[] = []
+    for (const stream of group) {
+      if (stream.batch) ready.push(this.#advance(stream, stream.batch))
+      if (stream.batch?.upToDate) continue
+      yield ready.splice(0)
+      yield* this.#readAlone(stream)
+    }
+    yield ready
+  }
+
+  async *#readAlone(unread: Unread<T>): AsyncGenerator<BucketBatch<T>[], void> {
+    const { stream_id: id, content_type: contentType, incarnation } = unread.entry
+    const { signal, bootstrap, skipGaps } = this.#options
+    const stream = new Stream<T>(this.#session, `${this.#path}/${id}`, { contentType })
+    const options = { offset: unread.offset, signal, bootstrap, skipGaps }
+    try {
+      for await (const batch of stream.withIncarnation(incarnation).follow(options)) {
+        yield [this.#advance(unread, batch)]
+        if (batch.upToDate) return
+      }
+    } catch (error) {
+      if (!hasCode(error, ...STREAM_ENDED)) throw error
+      // The next changes have the new stream, if there is one.
+      yield this.#delete(id)
+    }
+  }
+
+  #advance(stream: Unread<T>, batch: Batch<T>): BucketBatch<T> {
+    const { entry, replaced } = stream
+    this.#positions.set(entry.stream_id, batch)
+    stream.offset = batch.offset
+    stream.replaced = false
+    return { id: entry.stream_id, replaced, ...batch }
+  }
+
+  #delete(id: string): BucketBatch<T>[] {
+    if (!(this.#positions.delete(id) && this.#options.deletions)) return []
+    return [{ id, deleted: true, messages: [], offset: "-1", upToDate: true, closed: false }]
+  }
+}

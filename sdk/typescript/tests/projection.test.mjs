@@ -1,0 +1,189 @@
+import assert from "node:assert/strict"
+import { randomUUID } from "node:crypto"
+import { test } from "node:test"
+import { Headwater } from "headwater-client"
+import { all, BINARY, range, setUp } from "./support.mjs"
+
+const ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
+process.env.HEADWATER_ROOT_KEY = ROOT_KEY
+const { server } = await setUp("--auth")
+const client = new Headwater(server.url, ROOT_KEY)
+
+const idOf = (number) => `s${String(number).padStart(4, "0")}`
+const isShared = (url) => url.pathname.startsWith("/-/read/")
+const isListing = (url) => url.pathname.endsWith("/streams")
+const isOwn = (url) => /\/s\d+/.test(url.pathname)
+const summary = (batches) =>
+  batches.map(({ id, messages, deleted }) => `${id} ${deleted ? "deleted" : messages}`)
+
+async function send(method, path, body) {
+  const headers = { authorization: `Bearer ${ROOT_KEY}`, "content-type": "application/json" }
+  const response = await fetch(server.url + path, { method, headers, body: JSON.stringify(body) })
+  assert.ok(response.ok)
+  return response.json()
+}
+
+async function take(batches, count) {
+  const taken = []
+  while (taken.length < count) taken.push((await batches.next()).value)
+  return taken
+}
+
+/** A bucket with `count` streams. A follower's `route` can change a URL, or answer by itself. */
+async function filled(t, count, messagesOf = (number) => [number]) {
+  const name = randomUUID()
+  const bucket = await client.bucket(name).create()
+  const appends = range(count).map((n) => ({
+    stream: idOf(n),
+    create: true,
+    messages: messagesOf(n),
+  }))
+  while (appends.length > 0)
+    await send("POST", `/-/append/${name}`, { appends: appends.splice(0, 1000) })
+  const urls = []
+  const follow = (options, { route, token = ROOT_KEY, multiplex } = {}) => {
+    const through = async (url, init) => {
+      urls.push(url)
+      return (await route?.(url, init)) ?? fetch(url, init)
+    }
+    const reader = new Headwater(server.url, token, { fetch: through, multiplex })
+    const batches = reader.bucket(name).follow(options)
+    t.after(() => batches.return())
+    return batches
+  }
+  return { name, bucket, urls, follow }
+}
+
+function shortListings({ searchParams }) {
+  if (searchParams.has("max_listing")) searchParams.set("max_listing", 2)
+  else searchParams.set("limit", 2)
+}
+
+test("a thousand streams share a request, which is sent when its batches are wanted", async (t) => {
+  const { urls, follow } = await filled(t, 1002)
+  const batches = follow()
+  const taken = await take(batches, 1000)
+  assert.equal(urls.length, 2)
+  taken.push(...(await take(batches, 2)))
+  assert.deepEqual(
+    summary(taken),
+    range(1002).map((n) => `${idOf(n)} ${n}`),
+  )
+  assert.equal(urls.length, 3)
+})
+
+test("a group is limited in bytes, and its streams come whole from small pages", async (t) => {
+  const messages = range(20).map((n) => `${n}`.padEnd(1000))
+  const { urls, follow } = await filled(t, 60, () => messages)
+  const sizes = []
+  const route = (url, { body }) => {
+    if (isShared(url)) sizes.push(Object.keys(JSON.parse(Buffer.from(body)).streams).length)
+  }
+  for (const batch of await take(follow({}, { route }), 60))
+    assert.deepEqual(batch.messages, messages)
+  assert.deepEqual([Math.max(...sizes), urls.some(isOwn)], [52, false])
+})
+
+for (const options of [{ skipGaps: true }, { bootstrap: true }]) {
+  test(`shared and own requests yield the same, with ${Object.keys(options)}`, async (t) => {
+    const { bucket, urls, follow } = await filled(t, 6)
+    await (await bucket.stream("__proto__", BINARY).create()).append([Uint8Array.of(0, 255)])
+    await (await bucket.stream("7", { contentType: "text/plain" }).create()).append(["ü\r\n"])
+    await bucket.stream("empty").create()
+    await bucket.stream("s0000").close()
+    for (const id of ["s0001", "s0002", "s0003"]) {
+      const stream = bucket.stream(id)
+      const offset = await stream.append([8])
+      await stream.publishSnapshot(offset, Uint8Array.of(1))
+      if (id !== "s0001") await stream.retain(offset)
+    }
+    const positions = { s0003: "2", s0004: "now", s0005: "99" }
+    const read = async (multiplex) => {
+      const batches = await take(follow({ ...options, positions }, { multiplex }), 8)
+      return batches.map((batch) => ({ snapshot: undefined, ...batch }))
+    }
+    const expected = await read(false)
+    assert.ok(!urls.splice(0).some(isShared))
+    assert.deepEqual(await read(true), expected)
+    assert.equal(urls.filter(isOwn).length, options.bootstrap ? 5 : 1)
+    await assert.rejects(all(follow()), { code: "OFFSET_TRIMMED" })
+  })
+}
+
+const WITHOUT_ROUTE = {
+  "a 404": () => new Response(null, { status: 404 }),
+  "a 500": () => new Response(null, { status: 500 }),
+  "a web page": () => new Response("<p>Hello</p>", { headers: { "content-type": "text/html" } }),
+  "no streams": () => Response.json({ streams: [] }),
+  "an exception": () => Promise.reject(new Error("unknown URL")),
+}
+for (const [name, answer] of Object.entries(WITHOUT_ROUTE)) {
+  test(`each stream is read by itself after ${name} from /-/read`, async (t) => {
+    const { urls, follow } = await filled(t, 2)
+    const batches = follow({}, { route: (url) => (isShared(url) ? answer() : undefined) })
+    assert.deepEqual(summary(await take(batches, 2)), ["s0000 0", "s0001 1"])
+    assert.equal(urls.filter(isShared).length, 1)
+  })
+}
+
+test("a key for a prefix follows a bucket with a rate limit", async (t) => {
+  const { name, follow } = await filled(t, 12)
+  const { token } = await send("POST", "/-/keys", { scopes: [`${name}/s001*:read`] })
+  await send("PUT", `/-/limits/${name}`, { max_request_rate: 1 })
+  const batches = follow({ prefix: "s001" }, { token })
+  assert.deepEqual(summary(await take(batches, 2)), ["s0010 10", "s0011 11"])
+})
+
+test("a signal ends the loop inside a group", async (t) => {
+  const controller = new AbortController()
+  const batches = (await filled(t, 3)).follow({ signal: controller.signal })
+  await batches.next()
+  controller.abort()
+  assert.deepEqual(await all(batches), [])
+})
+
+test("deletions come on request: earlier ones, those during a read, and later ones", async (t) => {
+  const { bucket, follow } = await filled(t, 3)
+  const options = { prefix: "s", positions: { s0000: "99", s9: "2", other: "2" } }
+  assert.deepEqual(summary(await take(follow(options), 1)), ["s0000 0"])
+  const route = (url) => (isShared(url) ? bucket.stream("s0000").delete() : undefined)
+  const batches = follow({ ...options, deletions: true }, { route })
+  assert.deepEqual(summary(await take(batches, 4)), [
+    "s9 deleted",
+    "s0000 deleted",
+    "s0001 1",
+    "s0002 2",
+  ])
+  await bucket.stream("s0002").delete()
+  assert.deepEqual(summary(await take(batches, 1)), ["s0002 deleted"])
+})
+
+test("a long listing comes in pages, and misses no change through kill -9", async (t) => {
+  const { bucket, urls, follow } = await filled(t, 4)
+  const options = { positions: { s0003: "2", gone: "2" }, deletions: true }
+  const batches = follow(options, { route: shortListings })
+  assert.deepEqual(summary(await take(batches, 2)), ["s0000 0", "s0001 1"])
+  assert.equal(urls.filter(isListing).length, 1)
+  await bucket.stream("s0000").delete()
+  await bucket.stream("s0001").append([9])
+  await server.crash()
+  const rest = summary(await take(batches, 4)).sort()
+  assert.deepEqual(rest, ["gone deleted", "s0000 deleted", "s0001 9", "s0002 2"])
+})
+
+const WITHOUT_PAGES = {
+  "refuses listings": WITHOUT_ROUTE["a 404"],
+  "drops their cursor": (url) => url.searchParams.delete("after"),
+}
+for (const [name, answer] of Object.entries(WITHOUT_PAGES)) {
+  test(`a long listing comes from the feed if a route ${name}`, async (t) => {
+    const { urls, follow } = await filled(t, 3)
+    const route = (url) => {
+      shortListings(url)
+      return isListing(url) ? answer(url) : undefined
+    }
+    const batches = follow({ deletions: true }, { route })
+    assert.deepEqual(summary(await take(batches, 3)), ["s0000 0", "s0001 1", "s0002 2"])
+    assert.ok(urls.some(isListing))
+  })
+}
