@@ -2,7 +2,8 @@
 
 import builtins
 import re
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import aclosing
 from typing import Any
 
 from ._address import BUCKET_ID
@@ -11,7 +12,9 @@ from ._errors import HeadwaterError, ignoring
 from ._http import Request
 from ._listing import entries, pages
 from ._messages import JSON
-from ._results import Changes, StreamEntry, SubscriptionInfo
+from ._projection.follower import BucketFollower
+from ._projection.positions import Position, Positions
+from ._results import BucketBatch, Changes, StreamEntry, SubscriptionInfo
 from ._session import Session
 from ._stream import AsyncStream
 from ._subscription import AsyncSubscription, list_subscriptions
@@ -79,6 +82,31 @@ class AsyncBucket:
                 )
         finally:
             feed.close()
+
+    async def follow(
+        self,
+        *,
+        prefix: str = "",
+        positions: Mapping[str, Position | str] | None = None,
+        deletions: bool = False,
+        bootstrap: bool = False,
+        skip_gaps: bool | None = None,
+        retry_for: float | None = None,
+    ) -> AsyncGenerator[BucketBatch, None]:
+        """The new messages of many streams, with no order between streams. For projections.
+
+        `positions` has the `(offset, incarnation)` of each stream's last processed batch.
+        With `deletions`, a stream that has a position and is gone yields a batch with `deleted`.
+        The other arguments are those of a stream's `follow`.
+        """
+        saved = Positions(positions or {}, prefix)
+        follower = BucketFollower(
+            self._session, self._id, prefix, saved, deletions, bootstrap, skip_gaps, retry_for
+        )
+        async with aclosing(follower.batches()) as lists:
+            async for batches in lists:
+                for batch in batches:
+                    yield batch
 
     def subscription(self, subscription_id: str) -> AsyncSubscription:
         """A handle of a subscription to streams of this bucket. Sends no request."""

@@ -16,10 +16,19 @@ Page = dict[str, Any]
 class ChangeFeed:
     """A plain request first, then SSE, or long-polls behind a proxy that buffers."""
 
-    def __init__(self, session: Session, bucket: str, prefix: str, after: str | None) -> None:
+    def __init__(
+        self,
+        session: Session,
+        bucket: str,
+        prefix: str,
+        after: str | None,
+        max_listing: int | None = None,
+    ) -> None:
         self._session = session
         self._path = f"/-/changes/{bucket}"
         self._query = {"prefix": prefix, "after": after} if after else {"prefix": prefix}
+        if max_listing:
+            self._query["max_listing"] = str(max_listing)
         self._waits = False
         self._polls_until = 0.0
         self._listener: _Listener | None = None

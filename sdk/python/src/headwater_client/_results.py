@@ -54,6 +54,19 @@ class Batch:
     snapshot: bytes | None = None
 
 
+@dataclass(frozen=True, kw_only=True)
+class BucketBatch(Batch):
+    """A batch of `Bucket.follow`.
+
+    `replaced` marks the first batch of a new stream with this id: drop the earlier one's results.
+    With `deleted`, the stream is gone: drop its results and its position.
+    """
+
+    stream_id: str
+    replaced: bool = False
+    deleted: bool = False
+
+
 @dataclass(frozen=True)
 class Bootstrap:
     """The snapshot, the later messages as they arrive, and the offset behind them.

@@ -72,6 +72,7 @@ class Session:
         self.runtime = runtime
         self.timeout = timeout
         self.single = Retries(retry_for)
+        self.multiplex = multiplex
         # A request that several users share could have only one of their tokens.
         self.shares_requests = multiplex and not credentials.is_per_request
         # A long-poll ends before the timeout, whatever the server's setting.

@@ -1,10 +1,12 @@
 """The blocking operations on a bucket."""
 
-from collections.abc import Generator
+from collections.abc import Generator, Mapping
 
 from .._bucket import AsyncBucket
 from .._messages import JSON
-from .._results import Changes, StreamEntry, SubscriptionInfo
+from .._projection.follower import BucketFollower
+from .._projection.positions import Position, Positions
+from .._results import BucketBatch, Changes, StreamEntry, SubscriptionInfo
 from .calls import iterate, run
 from .stream import Stream
 from .subscription import Subscription
@@ -44,6 +46,29 @@ class Bucket:
         `retry_for` limits the seconds of retries after a failure.
         """
         return iterate(self._bucket.changes(after, prefix=prefix, retry_for=retry_for))
+
+    def follow(
+        self,
+        *,
+        prefix: str = "",
+        positions: Mapping[str, Position | str] | None = None,
+        deletions: bool = False,
+        bootstrap: bool = False,
+        skip_gaps: bool | None = None,
+        retry_for: float | None = None,
+    ) -> Generator[BucketBatch, None, None]:
+        """The new messages of many streams, with no order between streams. For projections.
+
+        `positions` has the `(offset, incarnation)` of each stream's last processed batch.
+        With `deletions`, a stream that has a position and is gone yields a batch with `deleted`.
+        The other arguments are those of a stream's `follow`.
+        """
+        bucket, saved = self._bucket, Positions(positions or {}, prefix)
+        follower = BucketFollower(
+            bucket._session, bucket._id, prefix, saved, deletions, bootstrap, skip_gaps, retry_for
+        )
+        for batches in iterate(follower.batches()):
+            yield from batches
 
     def subscription(self, subscription_id: str) -> Subscription:
         """A handle of a subscription to streams of this bucket. Sends no request."""

@@ -1,0 +1,1 @@
+"""`Bucket.follow`, which yields the new messages of many streams."""

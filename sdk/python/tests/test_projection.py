@@ -1,0 +1,187 @@
+"""`Bucket.follow`, and the SQLite projection of the guide for events."""
+
+import asyncio
+import os
+import signal
+import sqlite3
+import subprocess
+import sys
+import time
+from contextlib import aclosing, closing, suppress
+from itertools import islice
+from pathlib import Path
+
+import httpx
+import pytest
+from headwater_client import Headwater, HeadwaterError
+from support import GUARD_SECONDS, other_tasks, until
+
+EXAMPLE = Path(__file__).parents[3] / "examples/orders/projection.py"
+
+# Runs the example, and sends itself SIGKILL before the third statement that begins with a word.
+KILLED_EXAMPLE = """
+import itertools, os, runpy, sqlite3, sys
+db, count = sqlite3.connect("orders.db"), itertools.count(1)
+db.set_trace_callback(
+    lambda sql: sql.startswith(sys.argv[2]) and next(count) == 3 and os.kill(os.getpid(), 9)
+)
+sqlite3.connect = lambda _: db
+runpy.run_path(sys.argv[1], run_name="__main__")
+"""
+
+
+class Route(httpx.HTTPTransport):
+    """Records paths, answers those with `missing` by 404, and can shorten listings."""
+
+    def __init__(self):
+        super().__init__()
+        self.paths, self.missing, self.has_short_listings = [], None, False
+
+    def handle_request(self, request):
+        self.paths.append(request.url.path)
+        if self.missing and self.missing in request.url.path:
+            return httpx.Response(404)
+        if self.has_short_listings:
+            limit = "max_listing" if "max_listing" in request.url.params else "limit"
+            request.url = request.url.copy_set_param(limit, 2)
+        return super().handle_request(request)
+
+
+@pytest.fixture
+def route():
+    return Route()
+
+
+@pytest.fixture
+def bucket(server, name, route):
+    with (
+        httpx.Client(transport=route) as http,
+        Headwater(server.url, lambda: server.token, http=http) as client,
+    ):
+        client.bucket(name).create()
+        yield client.bucket(name)
+
+
+def append(server, bucket_id, messages):
+    appends = [{"stream": id, "create": True, "messages": each} for id, each in messages.items()]
+    url, headers = f"{server.url}/-/append/{bucket_id}", {"Authorization": f"Bearer {server.token}"}
+    for start in range(0, len(appends), 1000):
+        body = {"appends": appends[start : start + 1000]}
+        httpx.post(url, headers=headers, json=body, timeout=GUARD_SECONDS).raise_for_status()
+
+
+def summary(batch):
+    flags = [flag for flag in ("deleted", "replaced", "gap", "snapshot") if getattr(batch, flag)]
+    return " ".join([batch.stream_id, *flags, *map(str, batch.messages)])
+
+
+def take(batches, count):
+    return [summary(batch) for batch in islice(batches, count)]
+
+
+def test_streams_share_requests_and_come_whole_from_small_pages(server, name, bucket, route):
+    messages = {f"s{number}": [number] * 20 for number in range(1002)}
+    append(server, name, messages)
+    assert {it.stream_id: it.messages for it in islice(bucket.follow(), 1002)} == messages
+    assert route.paths[1:] == [f"/-/changes/{name}"] + 3 * [f"/-/read/{name}"]
+
+
+@pytest.mark.parametrize("missing", [None, "/-/read"])
+def test_snapshots_gaps_and_bytes(server, name, bucket, route, missing):
+    route.missing = missing
+    append(server, name, {"a": [1], "b": [2]})
+    bucket.stream("a").publish_snapshot("2", b"state")
+    bucket.stream("a").retain("2")
+    binary = bucket.stream("c", "application/octet-stream")
+    binary.create()
+    binary.append(b"\xff")
+    assert take(bucket.follow(skip_gaps=True), 3) == ["a gap", "b 2", r"c b'\xff'"]
+    for positions in ({}, {"a": "0"}):
+        assert take(bucket.follow(positions=positions, bootstrap=True), 2) == ["a snapshot", "b 2"]
+    with pytest.raises(HeadwaterError, match="OFFSET_TRIMMED"):
+        next(bucket.follow())
+    with pytest.raises(TypeError, match="a position is"):
+        next(bucket.follow(positions={"a": 2}))
+    assert route.paths.count(f"/-/read/{name}") == (1 if missing else 4)
+
+
+def test_a_long_listing_comes_in_pages_if_it_can(server, name, bucket, route):
+    append(server, name, {"a": [1], "b": [2], "c": [3], "d": [4]})
+    options = {"positions": {"d": "2", "gone": "2"}, "deletions": True}
+    route.has_short_listings, route.missing = True, "/streams"
+    assert take(bucket.follow(**options), 4) == ["gone deleted", "a 1", "b 2", "c 3"]
+    route.missing = None
+    paged = bucket.follow(**options)
+    assert take(paged, 2) == ["a 1", "b 2"]
+    bucket.stream("a").delete()
+    bucket.stream("b").append(9)
+    server.restart()
+    assert set(take(paged, 4)) == {"gone deleted", "c 3", "a deleted", "b 9"}
+
+
+async def test_deletions_come_on_request(server, name, async_client):
+    bucket = async_client.bucket(name)
+    await bucket.create()
+    append(server, name, {"s1": [1]})
+    before = asyncio.all_tasks()
+    options = {"prefix": "s", "positions": {"s1": ("2", "earlier"), "s9": "2", "other": "2"}}
+    async with aclosing(bucket.follow(**options)) as batches:
+        assert summary(await anext(batches)) == "s1 replaced 1"
+    async with aclosing(bucket.follow(**options, deletions=True)) as batches:
+        assert summary(await anext(batches)) == "s9 deleted"
+        assert summary(await anext(batches)) == "s1 replaced 1"
+        await bucket.stream("s1").delete()
+        assert summary(await anext(batches)) == "s1 deleted"
+        await bucket.stream("s1").create()
+        assert summary(await anext(batches)) == "s1 replaced"
+    await until(lambda: not other_tasks(before))
+
+
+def rows(folder, table):
+    with closing(sqlite3.connect(folder / "orders.db")) as db, suppress(sqlite3.OperationalError):
+        return set(db.execute(f"SELECT * FROM {table}"))
+
+
+def orders_at(positions, folder, environment):
+    """Runs the example until it has these positions."""
+    deadline = time.monotonic() + GUARD_SECONDS
+    with subprocess.Popen([sys.executable, EXAMPLE], cwd=folder, env=environment) as process:
+        try:
+            # Before the log exists, a reader could make the change of the journal mode fail.
+            while not (folder / "orders.db-wal").exists() or rows(folder, "positions") != positions:
+                assert process.poll() is None and time.monotonic() < deadline
+                time.sleep(0.05)
+        finally:
+            process.kill()
+    return rows(folder, "orders")
+
+
+def test_the_example_equals_its_rebuild_after_kill_9(server, client, tmp_path_factory):
+    bucket = client.bucket("demo")
+    killed, rebuilt = tmp_path_factory.mktemp("killed"), tmp_path_factory.mktemp("rebuilt")
+    key = client.create_key(["demo/order-*:read"])
+    environment = os.environ | {"STREAM_URL": server.url, "STREAM_KEY": key.token}
+
+    def run_until(statement):
+        command = [sys.executable, "-c", KILLED_EXAMPLE, EXAMPLE, statement]
+        ended = subprocess.run(command, cwd=killed, env=environment, timeout=GUARD_SECONDS)
+        assert ended.returncode == -signal.SIGKILL
+
+    lamp = {"type": "placed", "item": "Lamp", "cents": 1}
+    append(server, "demo", {f"order-{number}": [lamp, {"type": "paid"}] for number in range(6)})
+    run_until("REPLACE")
+    run_until("COMMIT")
+    assert len(rows(killed, "orders")) == 4
+    for number in range(3):
+        bucket.stream(f"order-{number}").delete()
+    append(server, "demo", {"order-2": [lamp | {"item": "Desk"}], "order-3": [{"type": "shipped"}]})
+    run_until("DELETE")
+
+    tails = {(it.stream_id, it.offset, it.incarnation) for it in bucket.list(prefix="order-")}
+    for folder in (killed, rebuilt):
+        assert orders_at(tails, folder, environment) == {
+            ("order-2", "Desk", 1, "placed"),
+            ("order-3", "Lamp", 1, "shipped"),
+            ("order-4", "Lamp", 1, "paid"),
+            ("order-5", "Lamp", 1, "paid"),
+        }
