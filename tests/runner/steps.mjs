@@ -337,6 +337,7 @@ const GROUPS = {
         /^sdk\/python\/(?!test-released)/,
         "sdk/typescript/tests/chat-turns.json",
         "examples/agent/",
+        "examples/orders/projection.py",
       ],
       except: [NOT_SERVER],
       writes: ["sdk/python/.cache"],
@@ -344,6 +345,15 @@ const GROUPS = {
   },
 
   applications: {
+    state_bench: {
+      purpose: "the benchmark of event sourcing works; measures nothing",
+      seconds: 10,
+      run: "bench/event_sourcing/test",
+      needs: ["debug", "typescript_package", "python_package"],
+      paths: ["bench/state", "bench/event_sourcing/", "sdk/python/bench/state.py"],
+      except: [NOT_SERVER],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
     runtimes: {
       purpose: "the TypeScript package works on each runtime that its README names",
       seconds: 36,

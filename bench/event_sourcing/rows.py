@@ -1,0 +1,148 @@
+"""Each measurement prints a table with a column for each side. The sides take turns."""
+
+from argparse import Namespace
+from collections.abc import Iterable
+from statistics import median
+
+from bench.object_store.node import Node, serve
+from bench.object_store.store import Store
+from bench.object_store.table import heading, row
+from tests.support.measurements import Metrics
+
+from .sides import Side, deposit, start
+
+#: Of each account in a rebuild, and after a command.
+EVENTS = 5
+WAYS = {"update": "`stream.update`", "new": "a new handle each", "kept": "kept handles"}
+#: A small rebuild takes a fraction of a second, so each round has several.
+REBUILDS_A_ROUND = 3
+#: About as many as lie between two snapshots.
+LONG_STREAM_COMMANDS = 200
+STORE_GETS = 'store_requests_total{operation="get"}'
+
+
+def commands(options: Namespace) -> None:
+    def rate(side: Side, way: str) -> float:
+        streams: int = options.streams
+        bucket = side.accounts(streams, EVENTS - 1)
+        return streams / side.seconds("commands", bucket, streams=streams, events=EVENTS, way=way)
+
+    heading(f"commands a second on {options.streams:,} streams", *options.sides)
+    rates: dict[str, list[list[float]]] = {way: [] for way in WAYS}
+    with Node.temporary() as node, start(options.sides, node) as sides:
+        for _ in range(options.rounds):
+            # Emmett has one way: its command handler.
+            rival = {side: rate(side, "") for side in sides if side.name == "emmett"}
+            for way in WAYS:
+                rates[way].append([rival.get(side) or rate(side, way) for side in sides])
+    for way, title in WAYS.items():
+        _medians(title, rates[way])
+
+
+def rebuild(options: Namespace) -> None:
+    heading(f"events a second in a rebuild of {options.streams:,} streams", *options.sides)
+    with Node.temporary() as node, start(options.sides, node) as sides:
+        buckets = {side: side.accounts(options.streams, EVENTS) for side in sides}
+
+        def rates() -> Iterable[list[float]]:
+            for _ in range(options.rounds * REBUILDS_A_ROUND):
+                yield [_rebuild_rate(side, buckets[side], options.streams) for side in sides]
+
+        _medians("defaults", rates())
+        for side in sides:
+            if side.name == "emmett":
+                side.seconds("index", buckets[side])
+                _medians("with an index in PostgreSQL", rates())
+    for streams in options.large:
+        heading(f"rebuild of {streams:,} streams", *_packages(options))
+        with Node.temporary() as node, start(_packages(options), node) as sides:
+            deposit(node, "demo", streams, EVENTS)
+            rounds = range(options.rounds)
+            _medians(
+                "events a second",
+                [[_rebuild_rate(side, "demo", streams) for side in sides] for _ in rounds],
+            )
+            _medians("peak MiB of the client", [[side.peak_mebibytes() for side in sides]])
+
+
+def store(options: Namespace) -> None:
+    """Each rebuild has a new server with an empty data directory."""
+    bucket = Store(options.latency_ms / 1000)
+    relay = bucket.relay()
+
+    def measure(name: str, url: str, streams: int) -> tuple[float, float]:
+        with serve(relay, "--durable-in", url) as node, start([name], node) as (side,):
+            node.await_ready()
+            before = node.metric(STORE_GETS)
+            rate = _rebuild_rate(side, "demo", streams)
+            gets = node.metric(STORE_GETS) - before
+            node.stop()
+        return rate, gets
+
+    for streams in options.large:
+        url = bucket.fresh_url()
+        with serve(relay, "--durable-in", url) as node:
+            node.await_ready()
+            # So the events of an account are far apart in the log.
+            for _ in range(EVENTS):
+                deposit(node, "demo", streams, 1)
+            node.stop()
+        heading(f"rebuild of {streams:,} streams from the store", *_packages(options))
+        rounds = [
+            [measure(name, url, streams) for name in _packages(options)]
+            for _ in range(options.rounds)
+        ]
+        _medians("events a second", ([rate for rate, _ in each] for each in rounds))
+        _medians("GETs", ([gets for _, gets in each] for each in rounds))
+
+
+def long_stream(options: Namespace) -> None:
+    def measure(side: Side) -> list[float]:
+        count = min(LONG_STREAM_COMMANDS, options.streams)
+        short = side.accounts(count, EVENTS - 1)
+        long = side.accounts(1, options.events)
+        # The first command on the long stream publishes its snapshot.
+        pairs = [
+            (
+                side.seconds("command", short, account=number, events=EVENTS),
+                side.seconds("command", long, account=0, events=options.events + number + 1),
+            )
+            for number in range(count)
+        ]
+        return [1000 * median(times) for times in zip(*pairs, strict=True)]
+
+    heading("ms of a command without a kept state", *_packages(options))
+    with Node.temporary() as node, start(_packages(options), node) as sides:
+        times = [measure(side) for side in sides]
+    row(f"{EVENTS - 1} events", *(f"{short:.2f}" for short, _ in times))
+    row(f"{options.events:,} events, with snapshots", *(f"{long:.2f}" for _, long in times))
+
+
+def concurrent(options: Namespace) -> None:
+    def requests(side: Side, way: str) -> float:
+        bucket = side.accounts(1, 1)
+        before = _total(side.node, "http_requests_total")
+        side.seconds("concurrent", bucket, updates=options.updates, way=way)
+        # One is the first request for the metrics.
+        return _total(side.node, "http_requests_total") - before - 1
+
+    heading(f"requests of {options.updates} concurrent updates", *_packages(options))
+    with Node.temporary() as node, start(_packages(options), node) as sides:
+        for way, title in {"update": WAYS["update"], "kept": "one handle"}.items():
+            _medians(title, [[requests(side, way) for side in sides]])
+
+
+def _packages(options: Namespace) -> list[str]:
+    return [name for name in options.sides if name != "emmett"]
+
+
+def _rebuild_rate(side: Side, bucket: str, streams: int) -> float:
+    return streams * EVENTS / side.seconds("rebuild", bucket, events=streams * EVENTS)
+
+
+def _medians(title: str, rounds: Iterable[list[float]]) -> None:
+    row(title, *(f"{median(figures):,.0f}" for figures in zip(*rounds, strict=True)))
+
+
+def _total(node: Node, metric: str) -> float:
+    return Metrics(node.call("GET", "/-/metrics")[1]).total(f"headwater_{metric}")

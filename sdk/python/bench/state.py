@@ -1,0 +1,94 @@
+"""The Python side of `bench/state` in the project's root, which starts this program."""
+
+import asyncio
+import json
+import sys
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing
+from functools import reduce
+from typing import Any
+
+from headwater_client import AsyncBucket, AsyncHeadwater, StateDefinition
+
+CONCURRENCY = 16
+
+
+def fold(cents: int, event: Any) -> int:
+    return cents + int(event["data"]["cents"])
+
+
+def decide(_cents: int) -> list[object]:
+    return [{"type": "deposited", "data": {"cents": 1}}]
+
+
+ACCOUNT = StateDefinition(version=1, initial=0, fold=fold)
+
+
+async def command_of(bucket: AsyncBucket, account: int, way: str) -> Callable[[], Awaitable[int]]:
+    """A function that deposits a cent, and returns the balance."""
+    stream = bucket.stream(f"account-{account}")
+    if way == "update":
+        return lambda: stream.update(0, fold, decide)
+    if kept := stream.state(ACCOUNT, snapshots=True) if way == "kept" else None:
+        await kept.load()
+
+    async def deposit() -> int:
+        return (await (kept or stream.state(ACCOUNT, snapshots=True)).update(decide)).state
+
+    return deposit
+
+
+async def commands(bucket: AsyncBucket, streams: int, events: int, way: str) -> float:
+    waiting = iter([await command_of(bucket, account, way) for account in range(streams)])
+
+    async def loop() -> None:
+        for deposit in waiting:
+            assert await deposit() == events
+
+    began = time.perf_counter()
+    await asyncio.gather(*(loop() for _ in range(CONCURRENCY)))
+    return time.perf_counter() - began
+
+
+async def command(bucket: AsyncBucket, account: int, events: int) -> float:
+    deposit = await command_of(bucket, account, "new")
+    began = time.perf_counter()
+    assert await deposit() == events
+    return time.perf_counter() - began
+
+
+async def concurrent(bucket: AsyncBucket, updates: int, way: str) -> float:
+    deposit = await command_of(bucket, 0, way)
+    began = time.perf_counter()
+    assert len(set(await asyncio.gather(*(deposit() for _ in range(updates))))) == updates
+    return time.perf_counter() - began
+
+
+async def rebuild(bucket: AsyncBucket, events: int) -> float:
+    began, cents = time.perf_counter(), 0
+    async with aclosing(bucket.follow()) as batches:
+        while cents < events:
+            cents = reduce(fold, (await anext(batches)).messages, cents)
+    assert cents == events
+    return time.perf_counter() - began
+
+
+WORKS: dict[str, Callable[..., Awaitable[float]]] = {
+    "commands": commands,
+    "command": command,
+    "concurrent": concurrent,
+    "rebuild": rebuild,
+}
+
+
+async def main() -> None:
+    async with AsyncHeadwater(sys.argv[1]) as client:
+        while line := await asyncio.to_thread(sys.stdin.readline):
+            job = json.loads(line)
+            work, bucket = WORKS[job.pop("work")], client.bucket(job.pop("bucket"))
+            print(await work(bucket, **job), flush=True)
+
+
+if __name__ == "__main__":
+    asyncio.run(main())
