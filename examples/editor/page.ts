@@ -1,6 +1,7 @@
 // One stream has the updates of a Yjs document. A second one has names and cursors.
 
 import { standardKeymap } from "@codemirror/commands"
+import { EditorState, StateEffect } from "@codemirror/state"
 import { EditorView, keymap, placeholder } from "@codemirror/view"
 import { Headwater } from "headwater-client"
 import { syncPresence, syncYDoc } from "headwater-client/yjs"
@@ -21,15 +22,27 @@ const awareness = new Awareness(doc)
 const log = syncYDoc(doc, updates, { create: true, onStatus: showStatus, onError: showError })
 syncPresence(awareness, presence, { create: true, onError: showError })
 
-new EditorView({
+const text = doc.getText("text")
+const view = new EditorView({
   parent: byId("editor"),
   extensions: [
-    yCollab(doc.getText("text"), awareness),
+    yCollab(text, awareness),
+    // By default "\r\n" counts as one character, and edits behind it would change the wrong text.
+    EditorState.lineSeparator.of("\n"),
+    EditorView.clipboardInputFilter.of((pasted) => pasted.replace(/\r\n?/g, "\n")),
     keymap.of([...yUndoManagerKeymap, ...standardKeymap]),
     placeholder("Start typing"),
     EditorView.lineWrapping,
     EditorView.contentAttributes.of({ "aria-label": "Shared text" }),
   ],
+})
+
+// A later version may embed objects, such as images. They would also shift this editor's edits.
+text.observe(() => {
+  if (text.length === text.toString().length) return
+  doc.destroy()
+  view.dispatch({ effects: StateEffect.appendConfig.of(EditorView.editable.of(false)) })
+  showError(new Error("This editor cannot show the document. Reload the page."))
 })
 
 awareness.on("change", () => {

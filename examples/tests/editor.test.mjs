@@ -1,5 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
+import { syncYDoc } from "headwater-client/yjs"
+import { Doc } from "yjs"
 import { becomes, screenshot, setUp, shows, until } from "./support.mjs"
 
 const TEMPLATE = "# Notes\n\n"
@@ -96,4 +98,23 @@ test("the template is inserted once, and not again after it was deleted", async 
   await ben.reload()
   await shows(ben, "#status", "live")
   await allHave([ben], "2")
+})
+
+test("content from another version does not shift the edits of this one", async (t) => {
+  const { open, bucket } = await setUp(t)
+  const ada = await join(open, "Ada")
+  const doc = new Doc()
+  t.after(() => doc.destroy())
+  syncYDoc(doc, bucket.stream("doc-notes", { contentType: "application/octet-stream" }))
+  const text = doc.getText("text")
+  await becomes(() => text.toString(), TEMPLATE)
+  text.insert(text.length, "one\r\ntwo", { highlight: true })
+  await ada.getByText("two").waitFor()
+  await type(ada, "End", "!")
+  const highlighted = { insert: "one\r\ntwo!", attributes: { highlight: true } }
+  await becomes(() => text.toDelta(), [{ insert: TEMPLATE }, highlighted])
+  text.insertEmbed(0, { image: "plan.png" })
+  await shows(ada, "#status", "closed")
+  await shows(ada, "#error", "This editor cannot show the document. Reload the page.")
+  assert.equal(await ada.getByLabel("Shared text").getAttribute("contenteditable"), "false")
 })

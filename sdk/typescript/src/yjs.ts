@@ -12,6 +12,7 @@ import { encodeIds, idsOfDocument, idsOfTransaction, idsOfUpdate } from "./docum
 import type { Stream } from "./stream.js"
 
 export { syncPresence } from "./documents/presence.js"
+export { type EditorSchema, guardSchema } from "./documents/schema-guard.js"
 
 /**
  * Syncs a Yjs document through a binary stream, until `close` or `doc.destroy`. Content from a
