@@ -145,3 +145,52 @@ describe("snapshots", { concurrency: true }, () => {
     assert.match(ada.errors[0].message, /shallow/)
   })
 })
+
+describe("short jobs", () => {
+  async function runJob(t, kind, stream, text, { flushes = true } = {}) {
+    const job = await joinLoaded(t, kind, stream, { snapshotEvery: 1000 })
+    job.type(text)
+    if (flushes) await job.log.flush()
+    job.log.close()
+    // The state is the application's again.
+    job.doc.clear?.()
+    job.doc.free?.()
+    if (!flushes) await job.log.flush()
+    assert.deepEqual(job.errors, [])
+  }
+
+  for (const kind of [YJS, LORO, SET]) {
+    for (const flushes of [true, false]) {
+      test(`${kind.name}: short jobs publish (flush before close: ${flushes})`, async (t) => {
+        const stream = await create()
+        const texts = range(10).map(() => letters(400))
+        for (const text of texts) {
+          await runJob(t, kind, stream, text, { flushes })
+          const { offset, snapshotOffset } = await stream.head()
+          assert.ok(offset - snapshotOffset < 1600, `${snapshotOffset} of ${offset}`)
+        }
+        assert.equal((await joinLoaded(t, kind, stream)).text(), texts.join(""))
+      })
+    }
+  }
+
+  test("neither a viewer nor a job whose edit is not stored publishes", async (t) => {
+    const path = newPath()
+    const route = await openRoute(t, server, rootKey)
+    await (await create(path)).append(updatesOf(YJS, letters(2000)))
+    const options = { snapshotEvery: 1000, closeTimeoutMs: 500 }
+    const job = await joinLoaded(t, YJS, route.stream(path), options)
+    await job.log.flush()
+    route.refuses = ({ method }) => method === "POST"
+    job.type("lost")
+    job.log.close()
+    await assert.rejects(job.log.flush(), { code: "UNSENT" })
+    assert.equal(route.uploads, 0)
+  })
+
+  test("a short job that may not publish still succeeds", async (t) => {
+    const path = newPath()
+    await (await create(path)).append(updatesOf(YJS, letters(2000)))
+    await runJob(t, YJS, new Headwater(server.url, appendKey).stream(path, BINARY), "a")
+  })
+})

@@ -242,6 +242,13 @@ export class SharedLog<T> {
 
   /** Waits until the stream has all that the replica has now. Rejects if that cannot happen. */
   async flush(): Promise<void> {
+    await this.flushUpdates()
+    // A job can end its process next.
+    await this.#snapshots.firstPublish
+  }
+
+  /** @internal Like `flush`, without the wait for a snapshot. */
+  async flushUpdates(): Promise<void> {
     await this.#binding.flushBacklog?.()
     await this.#writer.flush().catch((error) => {
       if (!this.signal.aborted) throw error

@@ -2,14 +2,19 @@
  * Publishes the snapshots of a shared log. Behind the stream's snapshot, every `snapshotEvery`th
  * byte is a mark. The author of the newest mark publishes at once. Other writers wait for a random
  * time, and publish only if the stream still has the same snapshot.
+ *
+ * Short jobs close before either happens. So a client that loads a stream whose snapshot is due
+ * already publishes with its first update.
  */
 
 import { type Codec, utf8 } from "../codec.js"
 import { hasStatus, ignore } from "../errors.js"
 import { isTemporary } from "../http/retry.js"
 import type { Batch } from "../read/reader.js"
+import { childController, unlessAborted } from "../signals.js"
 import { snapshotThreshold } from "../snapshot-rule.js"
 import type { Stream } from "../stream.js"
+import { CLOSE_TIMEOUT_MS } from "../write/writer.js"
 import type { Range } from "./ranges.js"
 import type { Binding, SharedLog, SharedLogOptions } from "./shared-log.js"
 
@@ -21,8 +26,12 @@ const AUTHOR_MS = 3000
 const UPLOAD_BYTES_PER_MS = 200
 /** Other writers add a random time of up to this many times the author's. */
 const SPREAD = 2
+/** The longest that `flush` waits for a snapshot, whatever `closeTimeoutMs` is. */
+const MAX_FIRST_PUBLISH_MS = 60_000
 
 export class Snapshots<T> {
+  /** Set by the first update of a loaded log. It never rejects. */
+  firstPublish?: Promise<void>
   readonly #log: SharedLog<T>
   readonly #binding: Binding<T>
   readonly #options: SharedLogOptions
@@ -45,6 +54,10 @@ export class Snapshots<T> {
   #isRunning = false
   #timer?: ReturnType<typeof setTimeout>
   #isOverdue = false
+  /** The size of the updates that the log has loaded behind the snapshot. */
+  #loadedBytes = 0
+  #hasLoaded = false
+  #hasSent = false
 
   constructor(
     log: SharedLog<T>,
@@ -66,6 +79,8 @@ export class Snapshots<T> {
 
   onSend(update: T): void {
     this.#sent.add(hash(update))
+    this.#hasSent = true
+    this.#beginFirstPublish()
   }
 
   /** Called when the replica has merged the batch. */
@@ -73,6 +88,9 @@ export class Snapshots<T> {
     this.#offset = offset
     if (snapshot) this.#size = snapshot.length
     this.#findOwn(messages)
+    if (!this.#hasLoaded) this.#loadedBytes += sizeOf(messages)
+    this.#hasLoaded ||= upToDate
+    this.#beginFirstPublish()
     if (upToDate) void this.#publishIfDue()
   }
 
@@ -117,6 +135,35 @@ export class Snapshots<T> {
     if (kept !== 0) this.#own = kept < 0 ? [] : this.#own.slice(kept)
   }
 
+  #beginFirstPublish(): void {
+    if (!this.#hasLoaded || !this.#hasSent || this.firstPublish) return
+    // The publish can send updates, which lead here again.
+    this.firstPublish = Promise.resolve()
+    if (this.#binding.isEphemeral || this.#loadedBytes < this.#neededBytes(0)) return
+    const { closeTimeoutMs = CLOSE_TIMEOUT_MS } = this.#options
+    const timeout = childController()
+    const timer = setTimeout(() => timeout.abort(), Math.min(closeTimeoutMs, MAX_FIRST_PUBLISH_MS))
+    this.#isRunning = true
+    this.firstPublish = this.#publishFirst(timeout.signal)
+      // The updates do not depend on it. A log that stays open tries again, and reports a failure.
+      .catch(() => {})
+      .then(() => {
+        clearTimeout(timer)
+        this.#isRunning = false
+        void this.#publishIfDue()
+      })
+  }
+
+  /** Makes the snapshot at once, because the application can close the log and free its state. */
+  async #publishFirst(signal: AbortSignal): Promise<void> {
+    const offset = this.#offset
+    const snapshot = this.#make((leftOut) => this.#loadedBytes >= this.#neededBytes(leftOut))
+    if (!snapshot) return
+    await this.#readHead(signal)
+    if (Number(offset) - Number(this.#previous) < this.#neededBytes(0)) return
+    await this.#upload(offset, snapshot, signal)
+  }
+
   async #publishIfDue() {
     if (this.#isRunning) return
     this.#isRunning = true
@@ -155,8 +202,7 @@ export class Snapshots<T> {
     this.#isOverdue = false
   }
 
-  async #readHead() {
-    const { signal } = this.#log
+  async #readHead(signal = this.#log.signal) {
     const { snapshotOffset, snapshotIsPlaceholder } = await this.#stream.head({ signal })
     // The replica has all updates before its offset, so its snapshot may replace a placeholder.
     const previous = snapshotIsPlaceholder || Number(snapshotOffset) === 0 ? null : snapshotOffset
@@ -164,27 +210,39 @@ export class Snapshots<T> {
     this.#previous = previous
   }
 
-  readonly #isWorthUploading = (leftOutBytes: number) => {
+  #neededBytes(leftOutBytes: number): number {
     const maxSizeRatio = this.#options.snapshotEvery === undefined ? MAX_SIZE_RATIO : Infinity
     const threshold = snapshotThreshold(this.#size, { minBytes: this.#every, maxSizeRatio })
     // Updates that are appended again must not make the next snapshot due by themselves.
-    const needed = threshold + 2 * leftOutBytes
+    return threshold + 2 * leftOutBytes
+  }
+
+  readonly #isWorthUploading = (leftOutBytes: number) => {
+    const needed = this.#neededBytes(leftOutBytes)
     this.#notBefore = Number(this.#previous) + needed
     return this.#uncovered >= needed
   }
 
   async #publish(isWanted: (leftOutBytes: number) => boolean) {
-    const [offset, previous] = [this.#offset, this.#previous]
-    const { signal } = this.#log
-    signal.throwIfAborted()
+    const snapshot = this.#make(isWanted)
+    if (snapshot) await this.#upload(this.#offset, snapshot, this.#log.signal)
+  }
+
+  #make(isWanted: (leftOutBytes: number) => boolean): Uint8Array | undefined {
+    this.#log.signal.throwIfAborted()
     this.#stopWaiting()
     const snapshot = this.#binding.makeSnapshot()
     const appended = this.#binding.appendBeforeSnapshot?.() ?? []
     this.#size = snapshot.length
-    if (!isWanted(appended.reduce((sum, update) => sum + bytesOf(update).length, 0))) return
+    if (!isWanted(sizeOf(appended))) return undefined
     for (const update of appended) this.#log.offer(update)
+    return snapshot
+  }
+
+  async #upload(offset: string, snapshot: Uint8Array, signal: AbortSignal): Promise<void> {
+    const previous = this.#previous
     // The snapshot contains unsent updates. It may be published only once the stream has them.
-    await this.#log.flush()
+    await unlessAborted(this.#log.flushUpdates(), signal)
     const boundary = { all: null, previous, none: offset }[this.#options.keep ?? "previous"]
     await this.#stream
       .publishSnapshot(offset, snapshot, { signal })
@@ -192,6 +250,10 @@ export class Snapshots<T> {
       .catch(ignore("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT", "RETENTION_BACKWARDS"))
     this.#previous = offset
   }
+}
+
+function sizeOf(updates: unknown[]): number {
+  return updates.reduce<number>((sum, update) => sum + bytesOf(update).length, 0)
 }
 
 function bytesOf(value: unknown): Uint8Array {
