@@ -6,6 +6,7 @@ import { abortError, childController, onAbort } from "../signals.js"
 import type { AnswerAddress, Backend } from "./backend.js"
 import type { Change } from "./changes.js"
 import { type ChatEvent, changesOf, continuedMessage, toChunks } from "./events.js"
+import { pacer } from "./pace.js"
 
 /** A living writer appends at least every two seconds. */
 const MAX_SILENCE_MS = 10_000
@@ -34,7 +35,8 @@ export function readAnswer(
   const reading = childController(options.signal)
   const { signal } = reading
   onAbort(signal, () => options.onEnd?.())
-  const chunks = chunksOf(after(options.earlier ?? [], follow(backend, answer, signal)), options)
+  const batches = after(options.earlier ?? [], follow(backend, answer, signal))
+  const chunks = chunksOf(batches, pacer(signal), options)
   async function pull(controller: ReadableStreamDefaultController<UIMessageChunk>) {
     try {
       const { value: chunk } = await chunks.next()
@@ -63,6 +65,7 @@ async function* after(earlier: ChatEvent[], batches: AsyncIterable<ChatEvent[]>)
 
 async function* chunksOf(
   batches: AsyncIterable<ChatEvent[]>,
+  pace: () => Promise<void>,
   { isResume = false, onChanges }: ReadingOptions,
 ): AsyncGenerator<UIMessageChunk, void> {
   let wouldReplace = false
@@ -70,11 +73,22 @@ async function* chunksOf(
     const [first] = events
     if (first?.type === "start") wouldReplace = isResume && !!continuedMessage(first.messages)
     for (const chunk of toChunks(events)) {
+      await pace()
       // With its id, the rest of a message would replace the parts that the page has.
       yield wouldReplace && chunk.type === "start" ? { ...chunk, messageId: undefined } : chunk
     }
-    await onChanges?.(changesOf(events))
+    for (const changes of byUpdate(changesOf(events))) {
+      await pace()
+      await onChanges?.(changes)
+    }
   }
+}
+
+/** Each tool result is one update of the page. All other changes together are another. */
+function byUpdate(changes: Change[]): Change[][] {
+  const results = changes.filter(({ type }) => type === "result").map((result) => [result])
+  const others = changes.filter(({ type }) => type !== "result")
+  return others.length > 0 ? [...results, others] : results
 }
 
 /** An answer that is deleted meanwhile ends as `stopped`. */
