@@ -41,7 +41,10 @@ class Question(BaseModel):
 
 
 async def stand_in_model(question: str) -> AsyncIterator[Json]:
-    """Reasons, calls a tool, and sends a fixed text. Replace it by your model."""
+    """Reasons, calls a tool, and sends a fixed text.
+
+    Replace it by your model, and give that `headwater_client.ai.repair_messages(messages)`.
+    """
     text = f"""You asked “{question}”. Each word is on disk before you see it. Reload the page,
         open a second tab, or kill the server and start it again: the answer continues."""
     call = {"toolCallId": secrets.token_hex(8)}

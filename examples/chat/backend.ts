@@ -5,7 +5,7 @@ import { serve } from "@hono/node-server"
 import { serveStatic } from "@hono/node-server/serve-static"
 import { convertToModelMessages, stepCountIs, streamText, tool, type UIMessage } from "ai"
 import { drainAnswers, Headwater } from "headwater-client"
-import { ChatStore } from "headwater-client/ai"
+import { ChatStore, repairMessages } from "headwater-client/ai"
 import { type Context, Hono } from "hono"
 import { getCookie, setCookie } from "hono/cookie"
 import { HTTPException } from "hono/http-exception"
@@ -54,7 +54,7 @@ app.post("/api/chat", async (context) => {
   const { id, messages } = await context.req.json<{ id: string; messages: UIMessage[] }>()
   const user = authorize(context, id)
   if (messages.length === 1) await addToList(user, id, messages)
-  const prompt = await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true })
+  const prompt = await convertToModelMessages(repairMessages(messages))
   const options = { model, prompt, tools: { countWords }, stopWhen: stepCountIs(2) }
   return chats.respond(id, messages, (abortSignal) =>
     streamText({ ...options, abortSignal }).toUIMessageStream(),

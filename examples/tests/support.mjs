@@ -45,7 +45,7 @@ export async function setUpWithKey(t) {
   process.env.HEADWATER_ROOT_KEY = randomUUID()
   const rootKey = process.env.HEADWATER_ROOT_KEY
   const { server, open } = await setUp(t, ["serve", "--auth", "--bucket", "demo"])
-  const scopes = ["demo:read,create,append,delete"]
+  const scopes = ["demo:read,create,append,delete,publish"]
   const { token } = await new Headwater(server.url, rootKey).keys.create({ scopes })
   return { server, open, env: { STREAM_URL: server.url, STREAM_KEY: token } }
 }

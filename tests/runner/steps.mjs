@@ -335,6 +335,7 @@ const GROUPS = {
       needs: ["debug", "python_package"],
       paths: [
         /^sdk\/python\/(?!test-released)/,
+        "sdk/typescript/tests/chat-repairs.json",
         "sdk/typescript/tests/chat-turns.json",
         "examples/agent/",
         "examples/orders/projection.py",
@@ -376,6 +377,7 @@ const GROUPS = {
       run: [
         'node tests/editing/collab.mjs --binary "$HEADWATER_BINARY"',
         "node --test tests/editing/participant.test.mjs tests/editing/recipes.test.mjs",
+        "node --test tests/editing/tiptap-deploys.test.mjs",
         "node --test tests/editing/agent-recipes.test.mjs",
         // The official provider can go on retrying after its test, and so keep the process alive.
         "node --test --test-force-exit tests/editing/official-yjs.test.mjs",

@@ -1,17 +1,20 @@
 """The code of the guide for Pydantic AI, with the real library."""
 
 import asyncio
+import json
 import re
 import threading
 from pathlib import Path
 
 import pytest
 from fastapi.testclient import TestClient
+from headwater_client.ai import repair_messages
 from pydantic_ai.models.function import FunctionModel
 from support import GUARD_SECONDS
 from test_stream import messages
 
 GUIDE = Path(__file__).parents[3] / "docs/guides/pydantic-ai.md"
+REPAIRS = Path(__file__).parents[2] / "typescript/tests/chat-repairs.json"
 QUESTION = {"id": "1", "role": "user", "parts": [{"type": "text", "text": "Where is order 7?"}]}
 
 
@@ -38,8 +41,8 @@ def browser(backend):
 def ask(browser, client, name):
     """Returns the stream of the answer."""
 
-    def ask():
-        response = browser.post("/api/chat", json={"id": name, "messages": [QUESTION]})
+    def ask(*later):
+        response = browser.post("/api/chat", json={"id": name, "messages": [QUESTION, *later]})
         return client.stream(f"demo/answer-{name}.{response.json()['answer']['id']}")
 
     return ask
@@ -86,3 +89,48 @@ def test_an_exception_of_the_model_is_stored_as_an_error_chunk(backend, ask):
 
     backend["agent"].model = FunctionModel(stream_function=fail)
     assert {"type": "error", "errorText": "overloaded"} in chunks(messages(ask().follow()))
+
+
+@pytest.fixture
+def payments(backend):
+    """The runs of a tool that needs approval and never ends. The model only answers."""
+    runs = []
+
+    @backend["agent"].tool_plain(requires_approval=True)
+    async def pay() -> None:
+        runs.append(1)
+        started.set()
+        await asyncio.Event().wait()
+
+    async def answer(*_):
+        yield "answered"
+
+    started = threading.Event()
+    backend["agent"].model = FunctionModel(stream_function=answer)
+    return runs, started
+
+
+def text_of(answer):
+    stored = chunks(messages(answer.follow()))
+    return "".join(chunk.get("delta", chunk.get("errorText", "")) for chunk in stored)
+
+
+@pytest.mark.parametrize("example", json.loads(REPAIRS.read_text()), ids=lambda it: it["name"])
+def test_a_question_gets_an_answer_after_a_stop_in_any_part(ask, payments, example):
+    stopped = {"id": "a", "role": "assistant", "parts": example["parts"]}
+    question = QUESTION | {"id": "2"}
+    expected = [stopped | {"parts": example["repaired"]}] if example["repaired"] else []
+    assert repair_messages([stopped, question]) == [*expected, question]
+    runs, _ = payments
+    assert (text_of(ask(stopped, question)), runs) == ("answered", [])
+
+
+def test_an_approved_tool_that_is_stopped_runs_once(backend, ask, browser, name, payments):
+    runs, started = payments
+    call = {"type": "tool-pay", "toolCallId": "1", "input": {}, "state": "approval-responded"}
+    parts = [call | {"approval": {"id": "a", "approved": True}}]
+    ask({"id": "a", "role": "assistant", "parts": parts})
+    assert started.wait(GUARD_SECONDS)
+    browser.delete("/api/chat", params={"id": name})
+    _, stopped = browser.portal.call(backend["chats"].load, name)
+    assert (text_of(ask(stopped, QUESTION | {"id": "2"})), runs) == ("answered", [1])

@@ -1,6 +1,7 @@
 export { type AnswerState, answerState } from "./ai/answer-state.js"
 export type { ChatEvent } from "./ai/events.js"
 export type { SyncedChat } from "./ai/page.js"
+export { repairMessages } from "./ai/repair.js"
 export type { ChatStoreOptions } from "./ai/store.js"
 export { ChatStore } from "./ai/store.js"
 export type { SyncOptions } from "./ai/sync.js"

@@ -71,8 +71,8 @@ def with_state(message: Json, state: str) -> Json:
     return message | {"metadata": metadata} if metadata else without(message, "metadata")
 
 
-def without(members: Json, unwanted: str) -> Json:
-    return {name: value for name, value in members.items() if name != unwanted}
+def without(members: Json, *unwanted: str) -> Json:
+    return {name: value for name, value in members.items() if name not in unwanted}
 
 
 def _with_members(message: Json, members: Json) -> Json:

@@ -29,6 +29,24 @@ TOOL_STATES = {
 TOOL_MEMBERS = ("input", "output", "errorText", "title", "toolMetadata", "providerExecuted")
 
 
+def part_key(chunk: Json) -> str | None:
+    """The same for all chunks that build one part."""
+    if "toolCallId" in chunk:
+        return f"tool {chunk['toolCallId']}"
+    if chunk.get("id") is None:
+        return None
+    kind = chunk["type"]
+    is_text = kind.startswith(("text-", "reasoning-"))
+    return f"{kind.partition('-')[0] if is_text else kind} {chunk['id']}"
+
+
+def is_replaceable(chunk: Json) -> bool:
+    """Whether the SDK expects a later chunk that takes this one's place in the message."""
+    if chunk["type"].startswith("data-"):
+        return chunk.get("id") is not None and not chunk.get("transient")
+    return chunk["type"] == "tool-output-available" and bool(chunk.get("preliminary"))
+
+
 def to_message(chunks: Sequence[Json], continued: Json | None = None) -> Json:
     """`continued` is the message that the chunks go on with. A partial tool input is omitted."""
     builder = _Builder(deepcopy(continued or {"id": "", "role": "assistant"}))

@@ -21,15 +21,17 @@ from ._chat_events import (
     with_last_state,
 )
 from ._chat_log import Announced, ChatLog, changes_after, now_ms
+from ._chat_repair import repair_messages
+from ._chat_snapshot import MIN_SAVED_BYTES, load_events, publish_snapshot
 from ._chat_turn import Turn, to_turn, versions_of
+from ._chat_writer import THROTTLE_SECONDS, ChunkWriter
 from ._errors import STREAM_ENDED, Conflict, HeadwaterError, ignoring
 from ._results import Batch
 from ._retries import LIVE, NEVER
 from ._shared_appends import store
 from ._stream import AsyncStream
-from ._writer import AsyncWriter
 
-__all__ = ["AsyncChatStore"]
+__all__ = ["AsyncChatStore", "repair_messages"]
 
 CHAT_ID = r"[A-Za-z0-9_-]{1,64}"
 ANSWER_ID = r"[0-9a-f]{24}"
@@ -50,12 +52,26 @@ MAX_START_LENGTH = 2_000_000
 class AsyncChatStore:
     """Chats in a bucket. The client needs an API key that may read, create, append and delete.
 
+    With the action `publish`, it also makes snapshots of answers.
     Check that the user may use a chat before each call. A malformed id raises `ValueError`.
     `ttl_seconds` deletes a chat that is not used for so long.
+    One preliminary output of a tool call is stored in `throttle_seconds`; 0 stores each.
+    `throttle_data` does the same to data parts with an `id`, so that `onData` misses some.
     """
 
-    def __init__(self, bucket: AsyncBucket, *, ttl_seconds: int | None = None) -> None:
+    def __init__(
+        self,
+        bucket: AsyncBucket,
+        *,
+        ttl_seconds: int | None = None,
+        throttle_seconds: float = THROTTLE_SECONDS,
+        throttle_data: bool = False,
+    ) -> None:
+        if not 0 <= throttle_seconds < float("inf"):
+            raise ValueError("throttle_seconds must be a finite number, 0 or more")
         self._bucket = bucket
+        self._throttle_seconds = throttle_seconds
+        self._throttle_data = throttle_data
         self._ttl_seconds = ttl_seconds
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -95,7 +111,8 @@ class AsyncChatStore:
                 break
         answer = self._answer(chat_id, address["id"]).with_incarnation()
         continued_id = continued.get("id") if continued else None
-        writer = answer.writer(retry_for=float("inf"))
+        events = answer.writer(retry_for=float("inf"))
+        writer = ChunkWriter(events, self._throttle_seconds, self._throttle_data)
         model = asyncio.create_task(_copy(chunks, writer, address["id"], continued_id))
         make_drainable(answer, model.cancel, self._spawn(_write(answer, writer, model)))
         self._spawn(self._delete_obsolete(chat_id, log))
@@ -123,7 +140,7 @@ class AsyncChatStore:
                 record["first"] = _checked(REQUEST_KEY, first)
             if await log.append(record):
                 break
-        if answer and known and known != answer["id"]:
+        if answer and known and known != answer["id"] and not answer.get("hasSnapshot"):
             answer["start"] = await self._start_after(chat_id, known, answer["id"])
         chat = await _address(self._chat(chat_id), log.offset)
         return {
@@ -295,12 +312,15 @@ class AsyncChatStore:
     async def _find(self, chat_id: str, answer_id: str) -> Json | None:
         answer = self._answer(chat_id, answer_id)
         try:
-            closed = (await answer.head()).closed
+            head = await answer.head()
         except HeadwaterError as error:
             if error.status != 404:
                 raise
             return None
-        return {**await _address(answer, "-1"), "id": answer_id, "closed": closed}
+        address = {**await _address(answer, "-1"), "id": answer_id, "closed": head.closed}
+        if head.closed and head.snapshot_offset == head.offset:
+            address["hasSnapshot"] = True
+        return address
 
     def _chat(self, chat_id: str) -> AsyncStream:
         return self._bucket.stream(f"chat-{_checked(CHAT_ID, chat_id)}")
@@ -310,13 +330,14 @@ class AsyncChatStore:
         return self._bucket.stream(f"answer-{name}")
 
 
-async def _write(answer: AsyncStream, writer: AsyncWriter, model: asyncio.Task[None]) -> None:
+async def _write(answer: AsyncStream, writer: ChunkWriter, model: asyncio.Task[None]) -> None:
     """A cancellation of `model` ends the answer as `interrupted`."""
+    releasing = asyncio.create_task(writer.release_periodically())
     try:
         with ignoring(*ENDED):
             # A heartbeat shows readers that the writer lives, and the writer that it was stopped.
             while not (await asyncio.wait([model], timeout=HEARTBEAT_SECONDS))[0]:
-                await writer.append({"type": "heartbeat"})
+                await writer.heartbeat()
             await writer.flush()
             error = not model.cancelled() and model.exception()
             reason = "interrupted" if model.cancelled() else "error" if error else "complete"
@@ -324,13 +345,16 @@ async def _write(answer: AsyncStream, writer: AsyncWriter, model: asyncio.Task[N
             if error:
                 raise error
     finally:
+        releasing.cancel()
         model.cancel()
         with suppress(Exception, asyncio.CancelledError):
             await model
+        if writer.savable_bytes >= MIN_SAVED_BYTES:
+            await publish_snapshot(answer)
 
 
 async def _copy(
-    chunks: AsyncIterable[Json], writer: AsyncWriter, answer_id: str, continued_id: str | None
+    chunks: AsyncIterable[Json], writer: ChunkWriter, answer_id: str, continued_id: str | None
 ) -> None:
     # Without an id from the server, each tab would give the message another one.
     is_first = True
@@ -340,10 +364,10 @@ async def _copy(
                 is_first = False
                 start = chunk if chunk["type"] == "start" else {"type": "start"}
                 message_id = continued_id or start.get("messageId") or answer_id
-                await writer.append({"type": "chunk", "chunk": {**start, "messageId": message_id}})
+                await writer.append({**start, "messageId": message_id})
                 if start is chunk:
                     continue
-            await writer.append({"type": "chunk", "chunk": chunk})
+            await writer.append(chunk)
     finally:
         if close := getattr(chunks, "aclose", None):
             await close()
@@ -373,6 +397,7 @@ async def _interrupt(answer: AsyncStream, offset: str) -> None:
     try:
         with ignoring("OFFSET_MISMATCH", *ENDED):
             await store(answer._session, append, NEVER)
+            await publish_snapshot(answer)
     except HeadwaterError as error:
         if error.status:
             raise
@@ -386,7 +411,7 @@ async def _address(stream: AsyncStream, offset: str) -> Json:
 async def _read_all(stream: AsyncStream) -> list[Json]:
     """A stream that has expired or is deleted has no messages."""
     with ignoring(*STREAM_ENDED):
-        return [message async for batch in stream.read() for message in batch.messages]
+        return await load_events(stream)
     return []
 
 

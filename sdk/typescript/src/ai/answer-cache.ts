@@ -1,6 +1,7 @@
 /** Loads a chat for a page, and downloads each event of its current answer only once. */
 
 import type { UIMessage } from "ai"
+import { loadEvents } from "./answer-snapshot.js"
 import { withLastState } from "./answer-state.js"
 import type { AnswerAddress, Backend, ChatState } from "./backend.js"
 import { type ChatEvent, type StoredChat, toStoredChat, VERSION } from "./events.js"
@@ -48,6 +49,10 @@ export class AnswerCache {
     if (this.answerId !== answer.id) this.addStart(answer)
     const known = this.answerId === answer.id ? this.#downloaded : undefined
     if (known?.events.at(-1)?.type === "end") return known
+    if (answer.hasSnapshot) {
+      this.#downloaded = { id: answer.id, ...(await loadEvents(backend.events(answer), signal)) }
+      return this.#downloaded
+    }
     const batches = [known?.events ?? []]
     let offset = known?.offset ?? "-1"
     for await (const batch of backend.events(answer).read({ offset, signal })) {

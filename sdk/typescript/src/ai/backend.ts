@@ -27,6 +27,8 @@ export interface Address {
 export interface AnswerAddress extends Address {
   id: string
   closed: boolean
+  /** The answer has ended, and loads faster from its snapshot. */
+  hasSnapshot?: boolean
   /** Another tab has asked for this answer first. */
   isShared?: boolean
   /** In the response to a POST, and to a GET of a page that has an earlier answer. */

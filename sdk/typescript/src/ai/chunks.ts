@@ -25,7 +25,7 @@ export function joinDeltas(chunks: UIMessageChunk[]): UIMessageChunk[] {
   return joined
 }
 
-function join(first: UIMessageChunk | undefined, second: UIMessageChunk) {
+export function join(first: UIMessageChunk | undefined, second: UIMessageChunk) {
   if (first?.type === "tool-input-delta" && second.type === first.type) {
     return { ...first, inputTextDelta: first.inputTextDelta + second.inputTextDelta }
   }
@@ -34,9 +34,9 @@ function join(first: UIMessageChunk | undefined, second: UIMessageChunk) {
 }
 
 /** The same for all chunks that build one part. */
-function partKey(chunk: UIMessageChunk): string | undefined {
+export function partKey(chunk: UIMessageChunk): string | undefined {
   if ("toolCallId" in chunk) return `tool ${chunk.toolCallId}`
-  if (!("id" in chunk) || chunk.id === undefined) return undefined
+  if (!("id" in chunk) || chunk.id == null) return undefined
   return `${chunk.type.replace(/^(text|reasoning)-.*/, "$1")} ${chunk.id}`
 }
 
@@ -81,7 +81,7 @@ function groupByPart(chunks: UIMessageChunk[], continued?: UIMessage): UIMessage
   let step = 0
   for (const chunk of chunks) {
     const { type } = chunk
-    if (type === "finish-step" || ("transient" in chunk && chunk.transient)) continue
+    if (type === "finish-step" || isTransient(chunk)) continue
     const key = partKey(chunk)
     if (key === undefined && !WHOLE_PART.test(type) && !type.startsWith("data-")) return []
     if (type === "start-step") step++
@@ -100,7 +100,17 @@ function groupByPart(chunks: UIMessageChunk[], continued?: UIMessage): UIMessage
   return groups.map((group) => group.chunks)
 }
 
-function replaces(chunk: UIMessageChunk, earlier?: UIMessageChunk): boolean {
+export function isTransient(chunk: UIMessageChunk): boolean {
+  return "transient" in chunk && !!chunk.transient
+}
+
+/** Whether the SDK expects a later chunk that takes this one's place in the message. */
+export function isReplaceable(chunk: UIMessageChunk): boolean {
+  if (chunk.type === "tool-output-available") return !!chunk.preliminary
+  return chunk.type.startsWith("data-") && partKey(chunk) !== undefined && !isTransient(chunk)
+}
+
+export function replaces(chunk: UIMessageChunk, earlier?: UIMessageChunk): boolean {
   if (chunk.type !== earlier?.type || partKey(chunk) !== partKey(earlier)) return false
   return chunk.type.startsWith("data-") || chunk.type === "tool-output-available"
 }

@@ -10,6 +10,7 @@ import type { Batch } from "../read/reader.js"
 import { childController, onAbort, sleep } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { randomId } from "../write/producer.js"
+import { loadEvents, MIN_SAVED_BYTES, publishSnapshot, savableBytes } from "./answer-snapshot.js"
 import { withLastState } from "./answer-state.js"
 import {
   type Address,
@@ -23,13 +24,13 @@ import { type Announced, ChatLog, type ChatRecord, changesAfter, isTurn } from "
 import {
   type ChatEvent,
   continuedMessage,
-  readEvents,
   requestKey,
   type StoredChat,
   toStoredChat,
   VERSION,
 } from "./events.js"
 import { type Chunks, ModelOutput } from "./model.js"
+import { Throttle, type ThrottleOptions } from "./throttle.js"
 import { type Turn, toTurn } from "./turn.js"
 import { versionsOf } from "./versions.js"
 
@@ -45,7 +46,7 @@ const MAX_KEY_LENGTH = 300
 /** Serverless platforms limit a response. A page reads a longer beginning from Headwater. */
 const MAX_START_LENGTH = 2_000_000
 
-export interface ChatStoreOptions {
+export interface ChatStoreOptions extends ThrottleOptions {
   /** Deletes a chat that is not used for so long. */
   ttlSeconds?: number
   /** Keeps a serverless function alive while it writes, such as `after` of Next.js. */
@@ -56,13 +57,18 @@ export interface ChatStoreOptions {
 
 /**
  * Chats in a bucket, for `HeadwaterChatTransport`. The client needs an API key with the actions
- * `read`, `create`, `append` and `delete`. Check that the user may use a chat before each call.
+ * `read`, `create`, `append` and `delete`, and `publish` for snapshots. Check that the user may use
+ * a chat before each call.
  */
 export class ChatStore {
   readonly #bucket: Bucket
   readonly #options: ChatStoreOptions
 
   constructor(bucket: Bucket, options: ChatStoreOptions = {}) {
+    const { throttleMs = 0 } = options
+    if (!(Number.isFinite(throttleMs) && throttleMs >= 0)) {
+      throw new RangeError("throttleMs must be a finite number, 0 or more")
+    }
     this.#bucket = bucket
     this.#options = options
   }
@@ -98,8 +104,9 @@ export class ChatStore {
         if (!address) return false
         const answer = this.#answer(id, address.id).withIncarnation()
         const open = () => early ?? generate(model.signal)
+        const output = new ModelOutput(open, address.id, continued?.id)
         const writing = Promise.all([
-          write(answer, new ModelOutput(open, address.id, continued?.id), model).catch(onError),
+          write(answer, output, model, new Throttle(this.#options)).catch(onError),
           this.#deleteObsolete(id, log).catch(onError),
         ])
         waitUntil?.(writing)
@@ -127,7 +134,7 @@ export class ChatStore {
     if (request.method === "GET") {
       if (pending) await this.#announcePending(id, pending)
       const address = await this.#locate(id, answer, announce, first)
-      if (address.answer && known && known !== address.answer.id) {
+      if (address.answer && known && known !== address.answer.id && !address.answer.hasSnapshot) {
         address.answer.start = await this.#startAfter(id, known, address.answer.id)
       }
       return json(address)
@@ -297,7 +304,9 @@ export class ChatStore {
       answer.head().catch(ignore("HTTP_404")),
       addressOf(answer),
     ])
-    return head ? { ...link, id: answerId, closed: head.closed, offset: "-1" } : null
+    if (!head) return null
+    const hasSnapshot = (head.closed && head.snapshotOffset === head.offset) || undefined
+    return { ...link, id: answerId, closed: head.closed, offset: "-1", hasSnapshot }
   }
 
   /** Spares a page that has the answer `previous` the download of the earlier turns. */
@@ -350,7 +359,8 @@ export class ChatStore {
 
   /** An answer that has expired or is deleted has none. */
   async #events(id: string, answerId: string): Promise<ChatEvent[]> {
-    return (await readEvents(this.#answer(id, answerId)).catch(ignore(...STREAM_ENDED))) ?? []
+    const loaded = await loadEvents(this.#answer(id, answerId)).catch(ignore(...STREAM_ENDED))
+    return loaded?.events ?? []
   }
 
   /** Repeats `step` with the newest records while it returns false. */
@@ -371,8 +381,10 @@ export class ChatStore {
 
   /** Not retried: after an outage, a living writer must get the first chance. */
   async #interrupt(id: string, answerId: string, expectOffset: string) {
-    await this.#answer(id, answerId)
+    const answer = this.#answer(id, answerId)
+    await answer
       .close({ type: "end", reason: "interrupted" }, { expectOffset, retryForMs: 0 })
+      .then(() => publishSnapshot(answer))
       .catch(ignore("OFFSET_MISMATCH", "UNREACHABLE", ...ENDED))
   }
 
@@ -391,19 +403,32 @@ export class ChatStore {
 }
 
 /** Resolves when the application's code has ended too, also after a stop. */
-function write(answer: Stream<ChatEvent>, output: ModelOutput, model: AbortController) {
+function write(
+  answer: Stream<ChatEvent>,
+  output: ModelOutput,
+  model: AbortController,
+  throttle: Throttle,
+) {
   const finished = new Promise((resolve) => onAbort(model.signal, () => resolve(output.finish())))
+  let savable = 0
   const copy = (signal: AbortSignal, abandon: AbortSignal) =>
     relay(answer, {
       source(ended) {
         onAbort(ended, () => model.abort())
-        return output.chunks()
+        return throttle.apply(output.chunks(), ended)
       },
-      toEvent: (chunk): ChatEvent => ({ type: "chunk", chunk }),
+      takeRest: () => throttle.takeHeld(),
+      toEvent(chunk): ChatEvent {
+        if (savable < MIN_SAVED_BYTES) savable += savableBytes(chunk)
+        return { type: "chunk", chunk }
+      },
       heartbeat: { type: "heartbeat" },
       signal,
       abandon,
-    }).finally(() => finished)
+    }).finally(async () => {
+      if (savable >= MIN_SAVED_BYTES) await publishSnapshot(answer)
+      await finished
+    })
   return drainable(answer, undefined, (stop) =>
     withGrace(stop, answer.retryForMs, (abandon) => copy(stop, abandon)),
   ).catch(ignore(...ENDED))

@@ -26,6 +26,8 @@ export class Interruption extends Error {
 
 interface Relay<T, E> {
   source: (signal: AbortSignal) => Source<T>
+  /** What the source still holds when it ends, fails or is stopped. */
+  takeRest?: () => T[]
   toEvent: (item: T) => E
   /** Appended while the model is silent, so that readers can tell when the writer has died. */
   heartbeat?: E
@@ -81,6 +83,17 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
     if (writer.unsent === 1) writer.flush().catch((error) => model.abort(error))
   }
 
+  /** In a long outage, the model waits for room in the queue. */
+  async function appendOrWait(event: E): Promise<void> {
+    try {
+      append(event)
+    } catch (error) {
+      if (!hasCode(error, "QUEUE_FULL")) throw error
+      await writer.flush()
+      append(event)
+    }
+  }
+
   async function watchSilence() {
     for (;;) {
       isSilent = true
@@ -97,7 +110,7 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
   try {
     for await (const item of untilAborted(options.source(signal), signal)) {
       isSilent = false
-      append(toEvent(item))
+      await appendOrWait(toEvent(item))
     }
     reason = "complete"
   } catch (error) {
@@ -106,6 +119,7 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
   } finally {
     model.abort()
     // These throw the failure of the stream, if that was the cause.
+    for (const item of options.takeRest?.() ?? []) await appendOrWait(toEvent(item))
     await writer.flush()
     await stream.close({ type: "end", reason }, request)
   }
