@@ -1,7 +1,7 @@
 // One stream has the updates of a Yjs document. A second one has names and cursors.
 
 import { standardKeymap } from "@codemirror/commands"
-import { EditorState, StateEffect } from "@codemirror/state"
+import { EditorState } from "@codemirror/state"
 import { EditorView, keymap, placeholder } from "@codemirror/view"
 import { Headwater } from "headwater-client"
 import { syncPresence, syncYDoc } from "headwater-client/yjs"
@@ -37,11 +37,12 @@ const view = new EditorView({
   ],
 })
 
-// A later version may embed objects, such as images. They would also shift this editor's edits.
-text.observe(() => {
+// A later version may embed objects, such as images, which would freeze this editor.
+doc.on("beforeObserverCalls", () => {
   if (text.length === text.toString().length) return
   doc.destroy()
-  view.dispatch({ effects: StateEffect.appendConfig.of(EditorView.editable.of(false)) })
+  const extensions = [EditorView.editable.of(false), EditorView.lineWrapping]
+  view.setState(EditorState.create({ doc: text.toString(), extensions }))
   showError(new Error("This editor cannot show the document. Reload the page."))
 })
 

@@ -116,5 +116,5 @@ test("content from another version does not shift the edits of this one", async 
   text.insertEmbed(0, { image: "plan.png" })
   await shows(ada, "#status", "closed")
   await shows(ada, "#error", "This editor cannot show the document. Reload the page.")
-  assert.equal(await ada.getByLabel("Shared text").getAttribute("contenteditable"), "false")
+  assert.equal(await ada.locator(".cm-content").getAttribute("contenteditable"), "false")
 })
