@@ -59,17 +59,17 @@ function shortListings({ searchParams }) {
   else searchParams.set("limit", 2)
 }
 
-test("a thousand streams share a request, which is sent when its batches are wanted", async (t) => {
-  const { urls, follow } = await filled(t, 1002)
+test("a thousand streams share a request, and one request runs ahead", async (t) => {
+  const { urls, follow } = await filled(t, 2002)
   const batches = follow()
   const taken = await take(batches, 1000)
-  assert.equal(urls.length, 2)
-  taken.push(...(await take(batches, 2)))
+  assert.equal(urls.length, 3)
+  taken.push(...(await take(batches, 1002)))
   assert.deepEqual(
     summary(taken),
-    range(1002).map((n) => `${idOf(n)} ${n}`),
+    range(2002).map((n) => `${idOf(n)} ${n}`),
   )
-  assert.equal(urls.length, 3)
+  assert.equal(urls.length, 4)
 })
 
 test("a group is limited in bytes, and its streams come whole from small pages", async (t) => {
@@ -159,16 +159,16 @@ test("deletions come on request: earlier ones, those during a read, and later on
 })
 
 test("a long listing comes in pages, and misses no change through kill -9", async (t) => {
-  const { bucket, urls, follow } = await filled(t, 4)
+  const { bucket, urls, follow } = await filled(t, 5)
   const options = { positions: { s0003: "2", gone: "2" }, deletions: true }
   const batches = follow(options, { route: shortListings })
   assert.deepEqual(summary(await take(batches, 2)), ["s0000 0", "s0001 1"])
-  assert.equal(urls.filter(isListing).length, 1)
+  assert.equal(urls.filter(isListing).length, 2)
   await bucket.stream("s0000").delete()
   await bucket.stream("s0001").append([9])
   await server.crash()
-  const rest = summary(await take(batches, 4)).sort()
-  assert.deepEqual(rest, ["gone deleted", "s0000 deleted", "s0001 9", "s0002 2"])
+  const rest = summary(await take(batches, 5)).sort()
+  assert.deepEqual(rest, ["gone deleted", "s0000 deleted", "s0001 9", "s0002 2", "s0004 4"])
 })
 
 const WITHOUT_PAGES = {

@@ -6,8 +6,9 @@ import { type Position, Positions } from "../read/positions.js"
 import type { Batch } from "../read/reader.js"
 import { gapBetween } from "../read/retention.js"
 import type { Session } from "../session.js"
+import { childController } from "../signals.js"
 import { Stream } from "../stream.js"
-import { feedPages, type WireEntry } from "./feed.js"
+import { type FeedPage, feedPages, type WireEntry } from "./feed.js"
 import { groups, readGroup, type Unread } from "./group.js"
 
 export interface BucketBatch<T> extends Batch<T> {
@@ -35,6 +36,10 @@ export class BucketFollower<T> {
   readonly #path: string
   readonly #options: BucketFollowOptions
   readonly #positions: Positions
+  /** During a listing: the streams with a position that it has not shown yet. */
+  #unlisted?: Set<string>
+  /** The group that the server reads while the application processes the one before. */
+  #ahead?: Promise<Unread<T>[]>
 
   constructor(session: Session, bucketPath: string, options: BucketFollowOptions) {
     this.#session = session
@@ -47,19 +52,33 @@ export class BucketFollower<T> {
   async *batches(): AsyncGenerator<BucketBatch<T>[], void> {
     const options = this.#options
     const pages = live(options, (request) => feedPages(this.#session, this.#path, options, request))
-    let unlisted = new Set<string>()
-    for await (const { streams, beginsListing, endsListing } of pages) {
-      if (beginsListing) unlisted = this.#positions.ids(options.prefix ?? "")
-      for (const { stream_id, status } of streams) {
-        unlisted.delete(stream_id)
-        if (status === "Deleted") yield this.#delete(stream_id)
+    const reads = childController(options.signal)
+    try {
+      for await (const page of pages) {
+        // Only the pages of one listing never repeat a stream, so only they may overlap.
+        if (page.beginsListing || page.endsListing) yield* this.#catchUp()
+        for (const id of this.#gone(page)) yield this.#delete(id)
+        for (const group of groups(this.#unread(page.streams))) {
+          const read = readGroup(this.#session, this.#path, group, reads.signal)
+          yield* this.#catchUp()
+          this.#ahead = read.then(() => group)
+        }
+        if (!this.#unlisted) yield* this.#catchUp()
       }
-      if (endsListing) {
-        for (const id of unlisted) yield this.#delete(id)
-        unlisted.clear()
-      }
-      for (const group of groups(this.#unread(streams))) yield* this.#catchUp(group)
+    } finally {
+      reads.abort()
     }
+  }
+
+  *#gone({ streams, beginsListing, endsListing }: FeedPage): Generator<string, void> {
+    if (beginsListing) this.#unlisted = this.#positions.ids(this.#options.prefix ?? "")
+    for (const { stream_id, status } of streams) {
+      this.#unlisted?.delete(stream_id)
+      if (status === "Deleted") yield stream_id
+    }
+    if (!endsListing) return
+    yield* this.#unlisted ?? []
+    this.#unlisted = undefined
   }
 
   *#unread(entries: WireEntry[]): Generator<Unread<T>, void> {
@@ -82,8 +101,10 @@ export class BucketFollower<T> {
     return skipGaps && !bootstrap ? { offset: gap.to, gap } : undefined
   }
 
-  async *#catchUp(group: Unread<T>[]): AsyncGenerator<BucketBatch<T>[], void> {
-    await readGroup(this.#session, this.#path, group, this.#options.signal)
+  /** Yields the group that was read ahead, if there is one. */
+  async *#catchUp(): AsyncGenerator<BucketBatch<T>[], void> {
+    const group = (await this.#ahead) ?? []
+    this.#ahead = undefined
     const ready: BucketBatch<T>[] = []
     for (const stream of group) {
       if (stream.batch) ready.push(this.#advance(stream, stream.batch))
