@@ -95,6 +95,7 @@ class Repairs(Terminal):
     def test_without_history_migrate_converts_and_a_purge_removes_the_secret(self):
         self.follow(PUBLISH_RIGHT, DISCARD, FOLD_BACKUP, ["rm -r backup", "headwater purge"])
         self.assertFalse(self.has_secret())
+        self.assertFalse(self.is_retry_stored())
         self.assert_prints_its_comment(MIGRATE)
         self.assertEqual(self.snapshot(), {"EUR": 20, "USD": 5})
         with self.assertRaisesRegex(AssertionError, "OFFSET_TRIMMED"):
