@@ -55,3 +55,22 @@ def test_a_process_warns_at_most_once_also_if_warnings_are_errors(set_up, warnin
     command = [sys.executable, "-W", "error", "-c", PROGRAM.format(set_up=set_up, url=URL)]
     ran = subprocess.run(command, capture_output=True, text=True, timeout=GUARD_SECONDS, check=True)
     assert ran.stderr.count("writes may be lost") == warnings
+
+
+def test_the_retry_time_of_a_writer_limits_its_probe():
+    bodies = []
+
+    def handle(request):
+        headers = {"Stream-Next-Offset": "2", "Retry-After": "0"}
+        if request.method != "POST":
+            return httpx.Response(200, headers=headers, json=[])
+        bodies.append(request.content)
+        return httpx.Response(200 if request.content else 429, headers=headers, json={})
+
+    http = httpx.Client(transport=httpx.MockTransport(handle))
+    with Headwater(URL, strict_writes=True, http=http) as client:
+        writer = client.stream("demo/a").writer(retry_for=0)
+        writer.append(1)
+        with pytest.raises(HeadwaterError, match="something else has answered"):
+            writer.flush()
+    assert bodies == [b"[1]", b""]

@@ -175,3 +175,16 @@ test("a result causes the warning only if it contradicts the write", async () =>
   assert.equal(await warningsOf('await own.subscription("a").pause()'), 1)
   assert.equal(await warningsOf('await own.subscription("a").resume()'), 0)
 })
+
+test("the retry time of a writer limits its probe", async (t) => {
+  const headers = { "stream-next-offset": "2", "retry-after": "0" }
+  const fetch = t.mock.fn(async (_, { method, body }) =>
+    Response.json({}, { status: method === "POST" && !body ? 429 : 200, headers }),
+  )
+  const stream = new Headwater(server.url, null, { fetch, strictWrites: true }).stream("demo/a")
+  const writer = stream.writer({ retryForMs: 0 })
+  writer.append(1)
+  await assert.rejects(writer.flush(), { code: "FOREIGN_RESPONSE" })
+  const posts = fetch.mock.calls.filter((call) => call.arguments[1].method === "POST")
+  assert.equal(posts.length, 2)
+})

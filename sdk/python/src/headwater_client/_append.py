@@ -1,5 +1,6 @@
 """One append: its request alone, and its part of a shared request."""
 
+import math
 import time
 from dataclasses import dataclass
 from typing import Any
@@ -26,6 +27,7 @@ class Append:
     expect_offset: str | None = None
     closes: bool = False
     numbers_each: bool = False
+    retry_for: float = math.inf
     # When the first attempt began.
     sent_at: float | None = None
     # `append-batch` uses a producer number for each message, `/-/append` one for all.
@@ -71,7 +73,9 @@ class Append:
         is_json = media_type(self.content_type) == JSON
         if not self.is_batch:
             body = json_array(self.messages) if is_json else self.messages[0]
-            request = Request("POST", self.address.path, query, headers, body, bearer)
+            request = Request(
+                "POST", self.address.path, query, headers, body, bearer, retry_for=self.retry_for
+            )
             response = await session.send(request, self.pin)
             if (offset := response.headers.get("Stream-Next-Offset")) is None:
                 raise without_offset(response.status)

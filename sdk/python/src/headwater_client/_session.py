@@ -209,7 +209,8 @@ class Session:
             self.writes += request.method not in ("GET", "HEAD")
             self._require_success(request, response, token_number)
             if judge(request, response, is_strict=self._strict_writes):
-                probe = probe_confirms(state.transport, prepared, response, self.single.seconds)
+                retry_for = min(request.retry_for, self.single.seconds)
+                probe = probe_confirms(state.transport, prepared, response, retry_for)
                 if not await state.scheduler.run(probe):
                     raise foreign_error(response)
         self._has_answered = True

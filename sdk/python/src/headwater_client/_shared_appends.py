@@ -25,6 +25,7 @@ MAX_REQUEST_BYTES = 2 << 20
 async def store(session: Session, append: Append, retries: Retries | None = None) -> Appended:
     """Stores an append once. Without a producer, it gets a temporary one."""
     appends, producers = session.part(SharedAppends), session.state.producers
+    append.retry_for = (retries or session.single).seconds
     if append.producer:
         return await session.retry(lambda: appends.attempt(append), retries)
     append.producer = producers.take(append.address)

@@ -142,7 +142,7 @@ class Append<T> {
 
   #sendAlone(): Promise<Appended> {
     const { connection, path, codec, pin } = this.#endpoint
-    const { expectOffset, expectRecord, close, signal, keepalive } = this.#request
+    const { expectOffset, expectRecord, close, signal, keepalive, retryForMs } = this.#request
     const [producer, messages] = [this.#producer, this.#messages]
     const headers = {
       "content-type": codec.contentType,
@@ -154,7 +154,7 @@ class Append<T> {
       [PRODUCER_SEQ_HEADER]: producer?.sequence,
     }
     const query = { retry_age_ms: this.#retryAgeMs() }
-    const post = { method: "POST", headers, query, pin, signal, keepalive }
+    const post = { method: "POST", headers, query, pin, signal, keepalive, retryForMs }
     this.#keep("alone")
     if (this.isBatch) {
       const batch = { ...post, body: concat(messages.map(frame)) }

@@ -1,6 +1,7 @@
 """Requests, responses, and what the package needs from an HTTP library."""
 
 import json
+import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -27,6 +28,8 @@ class Request:
     body: bytes | None = None
     bearer: str | None = field(default=None, repr=False)
     is_raw: bool = False
+    # Limits the retries of its probe.
+    retry_for: float = math.inf
 
 
 def json_request(method: str, path: str, value: object, bearer: str | None = None) -> Request:
