@@ -64,6 +64,7 @@ impl Client {
         let agent = connections.agent(args.config()?);
         let mut server = Headwater::new(&args.url.to_string(), None)
             .with_agent(agent)
+            .retry_for(args.timeout.0)
             .strict_writes(args.strict_writes);
         if let Some(value) = &args.auth {
             server = server.with_header("authorization", value);

@@ -289,6 +289,17 @@ fn no_write_to_a_catch_all_succeeds_without_a_warning() {
 }
 
 #[test]
+fn a_probe_is_not_repeated_after_the_timeout() {
+    // The last answer would confirm the write.
+    let mut statuses = ["200 OK", "429 Too Many Requests"].into_iter();
+    let url = listen(move |_| {
+        answer(statuses.next().unwrap_or("400 Bad Request"), "Retry-After: 21\r\n", "").into()
+    });
+    let ran = run_at(&url, "close demo/a --strict-writes --timeout 20s");
+    assert!(ran.fails_with(1).contains(FOREIGN));
+}
+
+#[test]
 fn a_bare_201_confirms_no_strict_write_to_a_stream() {
     let url = listen(|_| answer("201 Created", "", "").into());
     for command in [WRITES[0], "close demo/a", "create demo/a", "fork demo/a demo/b"] {
