@@ -9,22 +9,12 @@
 
 import { parseArgs } from "node:util"
 import { DurableStream } from "@durable-streams/client"
+import { randomFrom } from "../support/random.mjs"
 import { openServer } from "../support/server.mjs"
 import { Participant } from "./participant.mjs"
 
 const EDITS = 200
 const LIMIT_MS = 300_000
-
-/** A small repeatable generator (mulberry32), so that two runs type the same. */
-function randomFrom(seed) {
-  let state = seed
-  return () => {
-    state = (state + 0x6d2b79f5) | 0
-    let t = Math.imul(state ^ (state >>> 15), 1 | state)
-    t = (t + Math.imul(t ^ (t >>> 7), 61 | t)) ^ t
-    return ((t ^ (t >>> 14)) >>> 0) / 2 ** 32
-  }
-}
 
 /** Makes `count` edits, waiting now and then so that the other's edits come in between. */
 async function write(who, seed, count) {

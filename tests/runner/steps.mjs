@@ -444,6 +444,15 @@ const GROUPS = {
       narrow: clientsOf,
       reads: ["sdk/typescript"],
     },
+    state: {
+      purpose: "the state handles of all packages agree despite kills, trims and a new version",
+      seconds: 20,
+      run: "node --test --test-reporter=spec tests/state/state.test.mjs",
+      needs: ["debug", "compile", "typescript_package", "python_package"],
+      paths: ["tests/state/", "sdk/rust/tests/driver/state.rs", "sdk/rust/src/"],
+      except: [NOT_SERVER],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
   },
 
   replication: {

@@ -1,0 +1,119 @@
+// The state handles of all packages on one stream. SEED selects other commands and faults.
+
+import assert from "node:assert/strict"
+import { after, test } from "node:test"
+import { startServer } from "../support/server.mjs"
+import { startClients } from "./clients.mjs"
+import { History } from "./history.mjs"
+import { ledger } from "./model.mjs"
+import { Workload } from "./workload.mjs"
+
+const SEED = Number(process.env.SEED ?? 1)
+const GUARD = { timeout: 600_000 }
+/** An event with this note makes a snapshot due. */
+const LONG_NOTE = "x".repeat(8 << 10)
+
+const server = await startServer(process.env.HEADWATER_BINARY, ["serve", "--bucket", "bank"])
+after(() => server.stop())
+
+async function createStream(path) {
+  const history = new History(server.url + path)
+  await history.create()
+  return history
+}
+
+test("each package reads and migrates the snapshots of the others", GUARD, async (t) => {
+  const history = await createStream("/bank/snapshots")
+  const clients = startClients(t, server.url, "/bank/snapshots")
+  for (const [id, writer] of clients.entries()) {
+    const booking = { id, account: `${writer.name} ü`, cents: 5, note: LONG_NOTE }
+    await writer.call({ op: "update", version: 1, key: writer.name, booking })
+    await history.trim()
+    assert.equal(history.entries.length, id + 1)
+    assert.equal(history.trimmed, history.tail, `only the snapshot of ${writer.name} is left`)
+    await assertLoads(clients, 1, history)
+    await assertLoads(clients, 2, history)
+  }
+})
+
+test(`seed ${SEED}: kills, trims and a new version lose no event`, GUARD, async (t) => {
+  const history = await createStream("/bank/ledger")
+  const writers = startClients(t, server.url, "/bank/ledger")
+  const followers = startClients(t, server.url, "/bank/ledger")
+  await assertLoads([...writers, ...followers], 1, history)
+  const workload = new Workload(SEED, server, history, writers)
+  const [followed] = await Promise.all([
+    Promise.all(followers.map((follower) => follower.call({ op: "follow", version: 2 }))),
+    workload.run().then(() => history.close()),
+  ])
+  await history.catchUp()
+
+  const { updates, snapshots } = workload
+  assertAcknowledged(updates, history)
+  for (const update of updates) assertUpdate(update, history)
+  assertSnapshots(snapshots, history)
+  for (const [index, { name }] of followers.entries())
+    assertFollowed(name, followed[index], history)
+  await assertLoads(writers, 2, history)
+
+  const counts = {
+    events: history.entries.length,
+    refusals: updates.filter((update) => !isAcknowledged(update)).length,
+    duplicates: updates.filter(({ reply }) => reply.duplicate).length,
+    trimmedBytes: history.trimmed,
+  }
+  t.diagnostic(JSON.stringify(counts))
+  assert.ok(Object.values(counts).every((count) => count > 0))
+})
+
+function isAcknowledged({ reply }) {
+  return reply.duplicate || reply.events.length > 0
+}
+
+async function assertLoads(clients, version, history) {
+  for (const client of clients) {
+    const loaded = await client.call({ op: "load", version })
+    history.assertFold(client.name, version, loaded)
+    assert.equal(Number(loaded.offset), history.tail)
+  }
+}
+
+/** The stream has exactly the acknowledged events, each decided on the state before it. */
+function assertAcknowledged(updates, { entries }) {
+  const ids = new Set(updates.filter(isAcknowledged).map(({ booking }) => booking.id))
+  assert.deepEqual(entries.map(({ event }) => event.id).sort(), [...ids].sort())
+  const { initial, fold, decide } = ledger(1)
+  let state = initial
+  for (const { event } of entries) {
+    assert.deepEqual(decide(state, event), [event])
+    state = fold(state, event)
+  }
+}
+
+function assertUpdate(update, history) {
+  const { name, version, booking, reply, trimmed, earliest } = update
+  const source = `${name}, booking ${booking.id}`
+  history.assertFold(source, version, reply)
+  assert.ok(Number(reply.offset) >= earliest, `${source}: the state is outdated`)
+  const stored = history.entries.find(({ event }) => event.id === booking.id)
+  const isInState = stored !== undefined && stored.end <= Number(reply.offset)
+  assert.equal(isAcknowledged(update), isInState, source)
+  if (!isInState) {
+    assert.deepEqual(ledger(version).decide(reply.state, booking), [], source)
+  } else if (reply.events.length > 0 || stored.end > trimmed) {
+    assert.deepEqual(reply.events, [stored.event], source)
+  }
+}
+
+function assertSnapshots(snapshots, history) {
+  for (const snapshot of snapshots) history.assertFold("a snapshot", snapshot.version, snapshot)
+  assert.match(snapshots.map(({ version }) => version).join(""), /^1+2+$/)
+}
+
+function assertFollowed(name, states, history) {
+  assert.equal(states.error, undefined, `${name}: ${states.error}`)
+  for (const loaded of states) history.assertFold(`the follower of ${name}`, 2, loaded)
+  const offsets = states.map(({ offset }) => offset)
+  assert.deepEqual(offsets, [...new Set(offsets)].sort())
+  assert.equal(Number(offsets.at(-1)), history.tail)
+}
