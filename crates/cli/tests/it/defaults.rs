@@ -77,7 +77,7 @@ fn create_key_from_a_web_page(server: &Server) -> String {
 #[test]
 fn a_server_with_the_level_refuses_other_origins_and_has_a_limit_for_the_memory_alert() {
     let directory = Directory::new();
-    let server = Server::start(&directory, &["--defaults", "0.7"]);
+    let server = Server::start(&directory, &["--log-level=info", "--defaults=0.7"]);
     assert!(create_key_from_a_web_page(&server).starts_with("HTTP/1.1 403"));
     if cfg!(target_os = "linux") && std::env::var_os("HEADWATER_TEST_PORTABLE").is_none() {
         let scrape = "GET /-/metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
@@ -89,7 +89,7 @@ fn a_server_with_the_level_refuses_other_origins_and_has_a_limit_for_the_memory_
 #[test]
 fn without_the_level_the_log_recommends_it_and_the_first_key_names_earlier_ones() {
     let directory = Directory::new();
-    let server = Server::start(&directory, &[]);
+    let server = Server::start(&directory, &["--log-level=info"]);
     assert!(create_key_from_a_web_page(&server).starts_with("HTTP/1.1 201"));
     assert_eq!(server.stop().stderr.matches("is recommended").count(), 1);
     let created = run(&["key", "create", "--data-dir", directory.text(), "--scope", "demo:read"]);

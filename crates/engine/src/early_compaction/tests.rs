@@ -240,7 +240,7 @@ fn with_many_streams_checkpoints_still_write_less_than_the_log() {
 
 #[test]
 fn frames_stay_cached_until_their_segment_exists_and_are_selected_once() {
-    let options = Options { compact_step_bytes: 2_000, ..small(8 * MIB) };
+    let options = Options { compact_step_bytes: 14_000, ..small(8 * MIB) };
     let node = Node::open(MemDisk::new(), options);
     chat(&node, 0);
     chat(&node, 1);

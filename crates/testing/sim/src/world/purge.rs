@@ -84,12 +84,13 @@ impl World {
         if self.has_stopped() || self.tight || self.was_tight {
             return self.end_run();
         }
-        self.absorb()?;
+        // A whole purge first, so that there are segments.
+        let prepared = self.purge_and_search().and_then(|()| self.delete_one());
         let before = self.disk.contents();
         let deleted = self.deleted_marks();
         let began = self.engine().now().node;
         self.pass(1);
-        let interrupted = self.purge_partly_and_delete();
+        let interrupted = prepared.and_then(|()| self.purge_partly_and_delete());
         // Results of a process that is killed during a call are ignored.
         if self.has_stopped() {
             self.down = true;
@@ -116,6 +117,10 @@ impl World {
             let has_saved_progress = !engine.store().deletions().in_store.is_empty();
             has_saved_progress || engine.purges.status().completed > completed
         })?;
+        self.delete_one()
+    }
+
+    fn delete_one(&mut self) -> Check {
         if self.has_stopped() {
             return Ok(());
         }
