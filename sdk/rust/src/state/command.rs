@@ -62,6 +62,7 @@ impl<S: VersionedState> Command<'_, S> {
 
     /// `None` if the state is outdated, and nothing is stored.
     async fn append(&mut self, messages: &[Message]) -> Result<Option<Updated<S>>> {
+        self.handle.protect_from_rule(self.folded).await;
         let next = self.state_after(messages)?;
         let events = messages.iter().map(Message::parse).collect::<Result<Vec<S::Event>>>()?;
         let options =

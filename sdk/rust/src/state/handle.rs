@@ -134,17 +134,28 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         Ok(())
     }
 
+    pub(super) async fn protect_from_rule(&self, folded: &mut Folded<CopyOnWrite<S>>) {
+        if self.publishes
+            && let Err(error) = folded.protect_from_rule().await
+        {
+            self.report(error);
+        }
+    }
+
     pub(super) async fn publish_if_due(&self, folded: &mut Folded<CopyOnWrite<S>>) {
+        self.protect_from_rule(folded).await;
         if self.publishes
             && let Err(error) = folded.publish_if_due().await
         {
-            let path = &self.stream.path.encoded;
-            match &self.on_error {
-                Some(report) => report(error),
-                None => {
-                    drop(writeln!(stderr(), "headwater-client: no snapshot of {path}: {error}"))
-                }
-            }
+            self.report(error);
+        }
+    }
+
+    fn report(&self, error: HeadwaterError) {
+        let path = &self.stream.path.encoded;
+        match &self.on_error {
+            Some(report) => report(error),
+            None => drop(writeln!(stderr(), "headwater-client: no snapshot of {path}: {error}")),
         }
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct Folded<S> {
     pub(super) snapshot: SnapshotInfo,
     /// The offset of the last publish that has failed.
     pub(super) failed_publish: Option<u64>,
+    /// The stream had no snapshot, and may have a retention rule.
+    pub(super) must_check_rule: bool,
     restore: Restore<S>,
     patience: Patience,
 }
@@ -47,6 +49,7 @@ impl<S: State> Folded<S> {
             stream: stream.with_incarnation(None),
             snapshot: SnapshotInfo::default(),
             failed_publish: None,
+            must_check_rule: false,
             restore,
             patience,
         };
@@ -108,6 +111,7 @@ impl<S: State> Folded<S> {
             return Err(HeadwaterError::history_lost(&gap.to_offset).into());
         }
         self.snapshot = bootstrap.snapshot_info;
+        self.must_check_rule = self.snapshot.digest.is_none() && !self.snapshot.has_state();
         self.state = match bootstrap.snapshot.map(|body| (self.restore)(&self.snapshot, &body)) {
             None => S::default(),
             Some(Err(error)) if error.code() == Some(TRIMMED_CODE) => {

@@ -1,13 +1,14 @@
 //! Publishes a state as a snapshot when the events outweigh the last one.
 
 use std::cmp::Ordering;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
 use tokio::time::timeout;
 
 use super::loader::Folded;
-use super::snapshot::{SnapshotInfo, content_type_of};
+use super::snapshot::{SnapshotInfo, StreamInfo, content_type_of};
 use super::version::{CopyOnWrite, VersionedState, encode};
 use crate::error::Result;
 use crate::path::escape;
@@ -23,6 +24,37 @@ const UPLOAD_BYTES_PER_SECOND: usize = 1 << 20;
 const LOST_RACE_CODES: [&str; 3] = ["PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT"];
 
 impl<S: VersionedState> Folded<CopyOnWrite<S>> {
+    /// Makes a retention rule wait for the first snapshot.
+    pub(super) async fn protect_from_rule(&mut self) -> Result<()> {
+        if !self.must_check_rule {
+            return Ok(());
+        }
+        let result =
+            timeout(DEADLINE, Box::pin(self.protect())).await.map_err(|_elapsed| silence())?;
+        // A credential or a proxy that has refused would do so again.
+        self.must_check_rule =
+            result.as_ref().is_err_and(|error| !matches!(error.status(), Some(403 | 404)));
+        result
+    }
+
+    /// A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait.
+    async fn protect(&mut self) -> Result<()> {
+        let info = StreamInfo::fetch(&self.stream).await?;
+        if !info.is_unprotected() {
+            self.snapshot = info.snapshot.unwrap_or_default();
+            return Ok(());
+        }
+        // Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
+        let mut stream = self.stream.clone();
+        if let Some(path) = self.stream.path.encoded.strip_prefix("/ds/") {
+            Arc::make_mut(&mut stream.path).encoded = format!("/{path}");
+        }
+        match stream.resource(Method::PUT, "snapshot/0").patience(Patience::NONE).send().await {
+            Err(error) if !error.has_code(&LOST_RACE_CODES) => Err(error),
+            _ => self.learn_snapshot().await,
+        }
+    }
+
     /// An error leaves the state intact.
     pub(super) async fn publish_if_due(&mut self) -> Result<()> {
         if !self.is_snapshot_due() {
@@ -65,8 +97,8 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
     }
 
     async fn learn_snapshot(&mut self) -> Result<()> {
-        let fetched = timeout(DEADLINE, SnapshotInfo::fetch(&self.stream)).await;
-        self.snapshot = fetched.map_err(|_elapsed| silence())??;
+        let fetched = timeout(DEADLINE, StreamInfo::fetch(&self.stream)).await;
+        self.snapshot = fetched.map_err(|_elapsed| silence())??.snapshot.unwrap_or_default();
         Ok(())
     }
 

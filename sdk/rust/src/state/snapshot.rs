@@ -10,6 +10,7 @@ use crate::retry::Patience;
 use crate::stream::AsyncStream;
 
 const VERSION_PARAMETER: &str = "state-version";
+const DISCARDING_DIRECTIVES: [&str; 3] = ["max-age", "max-bytes", "max-messages"];
 
 /// The default is that of a stream without a snapshot.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -22,8 +23,21 @@ pub(crate) struct SnapshotInfo {
 }
 
 #[derive(Deserialize)]
-struct StreamInfo {
-    snapshot: Option<SnapshotInfo>,
+pub(super) struct StreamInfo {
+    pub(super) snapshot: Option<SnapshotInfo>,
+    retention_rule: Option<String>,
+}
+
+impl StreamInfo {
+    pub(super) async fn fetch(stream: &AsyncStream) -> Result<Self> {
+        stream.resource(Method::GET, "info").patience(Patience::NONE).json().await
+    }
+
+    /// Whether a retention rule would discard events that no snapshot covers.
+    pub(super) fn is_unprotected(&self) -> bool {
+        let rule = self.retention_rule.as_deref().unwrap_or_default();
+        self.snapshot.is_none() && DISCARDING_DIRECTIVES.iter().any(|name| rule.contains(name))
+    }
 }
 
 impl SnapshotInfo {
@@ -35,11 +49,6 @@ impl SnapshotInfo {
             digest: header(headers, "stream-snapshot-digest"),
             placeholder: has_placeholder(headers),
         }
-    }
-
-    pub(super) async fn fetch(stream: &AsyncStream) -> Result<Self> {
-        let request = stream.resource(Method::GET, "info").patience(Patience::NONE);
-        Ok(request.json::<StreamInfo>().await?.snapshot.unwrap_or_default())
     }
 
     /// An empty snapshot at offset 0 only makes a retention rule wait.

@@ -109,6 +109,23 @@ fn older_code_does_not_replace_a_newer_snapshot_that_it_has_not_seen() -> Result
 }
 
 #[test]
+fn a_rule_waits_for_the_first_snapshot() -> Result<()> {
+    on_each_surface(|_, stream| {
+        stream.set_retention_rule("delete-after=1d")?;
+        let beginning = publisher::<1>(stream).load()?.offset;
+        assert_eq!(snapshot_offset(stream)?, "");
+        stream.set_retention_rule("max-messages=1")?;
+        let handle = publisher::<1>(stream);
+        write(&handle, 4)?;
+        write(&handle, 4)?;
+        assert_eq!(snapshot_offset(stream)?, beginning);
+        assert_eq!(texts(stream.read("-1")).len(), 2);
+        assert_eq!(write(&handle, THRESHOLD)?, snapshot_offset(stream)?);
+        Ok(())
+    })
+}
+
+#[test]
 fn a_placeholder_is_no_state_and_a_kept_state_replaces_it() -> Result<()> {
     let server = Server::new();
     let stream = create(&server)?;
