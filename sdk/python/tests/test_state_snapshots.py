@@ -60,6 +60,28 @@ def test_a_snapshot_is_due_when_the_events_outweigh_it(stream):
     assert stream.state(replace(LIST, fold=pytest.fail)).load().state == messages(stream.read())
 
 
+@pytest.mark.parametrize("surface", ["", "ds/"])
+def test_a_rule_waits_for_the_first_snapshot(client, stream, path, surface):
+    stream.set_retention_rule("delete-after=1d")
+    stream.state(COUNT, snapshots=True).load()
+    assert stream.head().snapshot_offset is None
+    stream.set_retention_rule("max-messages=1")
+    handle = client.stream(surface + path).state(COUNT, snapshots=True)
+    handle.update(lambda _: ["a", "b"])
+    assert (stream.head().snapshot_offset, messages(stream.read())) == (ZERO, ["a", "b"])
+    assert store(handle, LARGE).state == snapshot(stream) == 3
+
+
+@pytest.mark.parametrize(("status", "offset"), [(403, None), (507, ZERO)])
+def test_making_a_rule_wait_is_retried_unless_it_is_refused(stream, route, status, offset):
+    stream.set_retention_rule("max-age=1d")
+    route.intercept("PUT", lambda _: httpx.Response(status))
+    errors = []
+    store(stream.state(COUNT, snapshots=True, on_error=errors.append), "a")
+    assert [error.status for error in errors] == [status]
+    assert stream.head().snapshot_offset == offset
+
+
 def test_loading_and_following_publish_only_on_request(stream):
     store(stream.state(COUNT), LARGE)
     assert snapshot(stream) is None

@@ -101,15 +101,44 @@ test("events that a rule has discarded give an error, until a kept state is publ
   assert.equal((await other.state(COUNT).load()).state, 4)
 })
 
-test("an empty snapshot at offset 0 makes a rule wait for the first state", async () => {
-  const { stream } = await openStream(server)
-  await stream.publishSnapshot("0", new Uint8Array())
-  await stream.setRetentionRule("max-messages=1")
-  await stream.state(COUNT, ON).update(() => [1, 2, 3])
-  const head = () => fetch(stream.url, { method: "HEAD" })
-  await until(async () => (await head()).headers.get("stream-retention-waits-for") === "snapshot")
-  await stream.state(COUNT, ON).update(large)
-  assert.equal(await snapshotOf(stream), "v1 4")
+for (const surface of SURFACES) {
+  test(`${surface}: a rule waits for the first snapshot, from before the first event`, async () => {
+    const { stream, other, network } = await openStream(server, { surface })
+    await other.setRetentionRule("max-messages=1")
+    const handle = stream.state(COUNT, ON)
+    await handle.update(() => [1, 2, 3])
+    assert.equal(network.requests.at(-1), "POST")
+    const head = () => fetch(stream.url, { method: "HEAD" })
+    await until(async () => (await head()).headers.get("stream-retention-waits-for") === "snapshot")
+    assert.deepEqual((await other.read().next()).value.messages, [1, 2, 3])
+    assert.equal((await other.state(COUNT).load()).state, 3)
+    await handle.update(large)
+    assert.equal(await snapshotOf(other), "v1 4")
+  })
+}
+
+test("a handle asks once for the rule of each incarnation", async () => {
+  const { stream, other, network } = await openStream(server)
+  await other.setRetentionRule("delete-after=1d")
+  const handle = stream.state(COUNT, ON)
+  for (const _ of range(2)) await handle.update(small)
+  assert.deepEqual(network.requests, ["GET bootstrap", "GET info", "POST", "POST"])
+  await other.delete()
+  await other.create({ retentionRule: "max-age=1d" })
+  await handle.load()
+  assert.equal(await snapshotOf(other), "")
+})
+
+test("a failure to make a rule wait is reported, and retried unless it is a refusal", async () => {
+  const { stream, network } = await openStream(server)
+  await stream.setRetentionRule("max-age=1d")
+  const statuses = []
+  const handle = stream.state(COUNT, { ...ON, onError: ({ status }) => statuses.push(status) })
+  for (const status of [503, 403, 403]) {
+    answerWith(network, "PUT snapshot", status)
+    await handle.load()
+  }
+  assert.deepEqual(statuses, [503, 403])
 })
 
 test("a snapshot whose version a proxy hides is neither used nor replaced blindly", async () => {
@@ -155,6 +184,17 @@ test("a state is published only if it survives its encoding", async () => {
   const initial = new Map([["tea", 2]])
   await load({ ...byName, initial })
   assert.deepEqual((await load({ ...byName, initial: new Map() })).state, initial)
+})
+
+test("an undefined member counts as missing", async (t) => {
+  const { stream } = await openStream(server)
+  const noted = { version: 1, initial: {}, fold: (_state, event) => ({ note: event.note }) }
+  const decode = (json) => ({ note: "a default", ...json })
+  const onError = t.mock.fn()
+  await stream.state({ ...noted, decode }, { ...ON, onError }).update(large)
+  assert.equal(onError.mock.callCount(), 1)
+  await stream.state(noted, ON).load()
+  assert.equal(await snapshotOf(stream), "v1 {}")
 })
 
 test("publishSnapshot keeps the content of a value, or says that it cannot", async (t) => {

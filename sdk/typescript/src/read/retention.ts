@@ -25,12 +25,23 @@ export function historyLost({ to }: Gap): HeadwaterError {
   return new HeadwaterError(410, "OFFSET_TRIMMED", `the state cannot be loaded: ${detail}`)
 }
 
-/** A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait. */
-export async function protectFromRule<T>({ connection, path, pin }: Endpoint<T>, base: Request) {
+export const discardsMessages = (rule?: string | null): boolean =>
+  /max-(age|bytes|messages)/.test(rule ?? "")
+
+export async function protectFromRule<T>(endpoint: Endpoint<T>, base: Request) {
+  const { connection, path, pin } = endpoint
   const request = { ...base, pin }
   const { headers } = await connection.send(path.encoded, { ...request, method: "HEAD" })
-  const discards = /max-(age|bytes|messages)/.test(headers.get("stream-retention") ?? "")
+  const discards = discardsMessages(headers.get("stream-retention"))
   if (!discards || headers.has("stream-snapshot-offset")) return
+  await publishEmptySnapshot(endpoint, request)
+}
+
+/** A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait. */
+export async function publishEmptySnapshot<T>(
+  { connection, path }: Endpoint<T>,
+  request: Request,
+): Promise<void> {
   // Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
   const target = `${path.resources.replace(/^\/ds\//, "/")}/snapshot/${formatOffset(0)}`
   await connection

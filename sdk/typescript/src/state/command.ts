@@ -8,6 +8,7 @@ import { keyed } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 import type { StateCache } from "./cache.js"
 import { foldEncoded, type Loaded } from "./fold.js"
+import type { Publisher } from "./publisher.js"
 import { findKey, type StoredKey, storedMessages } from "./stored-key.js"
 import { MAX_ATTEMPTS } from "./update.js"
 
@@ -45,6 +46,7 @@ export class Command<T, S> {
     readonly cache: StateCache<T, S>,
     readonly decide: Decide<T, S>,
     readonly options: UpdateOptions,
+    readonly publisher?: Publisher<T, S>,
   ) {}
 
   async run(): Promise<Updated<T, S>> {
@@ -79,6 +81,7 @@ export class Command<T, S> {
 
   async #append(before: Loaded<S>, accepted: Accepted<T, S>): Promise<Updated<T, S> | undefined> {
     const { key, signal } = this.options
+    await this.publisher?.protectFromRule(before, signal)
     let mayBeStored = false
     const onRetry = () => {
       mayBeStored = true

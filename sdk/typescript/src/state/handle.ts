@@ -40,7 +40,7 @@ export class StateHandle<T, S> {
    */
   async update(decide: Decide<T, S>, options: UpdateOptions = {}): Promise<Updated<T, S>> {
     const { signal } = options
-    const command = new Command(this.#cache, decide, options)
+    const command = new Command(this.#cache, decide, options, this.#publisher)
     return this.#finish(await this.#turns.take(() => command.run(), signal), signal)
   }
 
@@ -55,6 +55,7 @@ export class StateHandle<T, S> {
 
   /** Waits for a snapshot that is due, so that a job can exit after any call. */
   async #finish<R extends Loaded<S>>(result: R, signal?: AbortSignal): Promise<R> {
+    await this.#publisher?.protectFromRule(result, signal)
     await this.#publisher?.publishIfDue(result, signal)
     return { ...result, state: clone(result.state) }
   }

@@ -1,11 +1,11 @@
 /** Publishes the snapshots of a state handle. It replaces only a snapshot whose version it knows. */
 
 import type { Endpoint } from "../endpoint.js"
-import { hasCode } from "../errors.js"
+import { HeadwaterError, hasCode } from "../errors.js"
 import type { Request } from "../http/connection.js"
 import { readJson } from "../http/exchange.js"
 import { Pin } from "../pin.js"
-import { hasPlaceholder } from "../read/retention.js"
+import { discardsMessages, hasPlaceholder, publishEmptySnapshot } from "../read/retention.js"
 import { withDeadline } from "../signals.js"
 import { type SnapshotRule, snapshotThreshold } from "../snapshot-rule.js"
 import {
@@ -23,6 +23,8 @@ const DEADLINE_MS = 5000
 const UPLOAD_BYTES_PER_MS = 1000
 const DIGEST_HEADER = "stream-snapshot-digest"
 const LOST_RACE = ["PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT"]
+/** The credential or a proxy does not allow the request. */
+const REFUSED_STATUSES = [403, 404]
 
 /** A stream's snapshot, as in `GET {stream}/info`. */
 interface Visible {
@@ -33,6 +35,11 @@ interface Visible {
   placeholder?: boolean
 }
 
+interface Info {
+  snapshot: Visible | null
+  retention_rule?: string
+}
+
 export class Publisher<T, S> {
   readonly #endpoint: Endpoint<T>
   readonly #definition: StateDefinition<T, S>
@@ -41,6 +48,7 @@ export class Publisher<T, S> {
   #visible?: Visible | null
   /** During an attempt and after a failure, no snapshot is due before this offset. */
   #notBefore = 0
+  #mustCheckRule = false
 
   constructor(
     endpoint: Endpoint<T>,
@@ -56,6 +64,27 @@ export class Publisher<T, S> {
   readonly onBootstrap = (headers: Headers, bytes: number): void => {
     this.#visible = visibleIn(headers, headers.get(SNAPSHOT_TYPE_HEADER), bytes)
     this.#notBefore = 0
+    this.#mustCheckRule = this.#visible === null
+  }
+
+  /** Makes a retention rule wait for the first snapshot. Never rejects. */
+  async protectFromRule({ incarnation }: Loaded<S>, signal?: AbortSignal): Promise<void> {
+    if (!this.#mustCheckRule) return
+    const request = { pin: new Pin(incarnation), retryForMs: 0, signal }
+    try {
+      const { snapshot, retention_rule } = await this.#fetchVisible(request)
+      if (!snapshot && discardsMessages(retention_rule)) {
+        await withDeadline(DEADLINE_MS, signal, (deadline) =>
+          publishEmptySnapshot(this.#endpoint, { ...request, signal: deadline }),
+        )
+        await this.#fetchVisible(request)
+      }
+      this.#mustCheckRule = false
+    } catch (error) {
+      const isRefused = error instanceof HeadwaterError && REFUSED_STATUSES.includes(error.status)
+      if (isRefused) this.#mustCheckRule = false
+      if (!signal?.aborted) this.#report(error).catch(console.error)
+    }
   }
 
   /** Never rejects. */
@@ -108,13 +137,13 @@ export class Publisher<T, S> {
     }
   }
 
-  async #fetchVisible(request: Request): Promise<void> {
+  async #fetchVisible(request: Request): Promise<Info> {
     const { connection, path } = this.#endpoint
-    const readInfo = readJson<{ snapshot: Visible | null }>
-    const { snapshot } = await withDeadline(DEADLINE_MS, request.signal, (signal) =>
-      connection.open(`${path.resources}/info`, { ...request, signal }, readInfo),
+    const info = await withDeadline(DEADLINE_MS, request.signal, (signal) =>
+      connection.open(`${path.resources}/info`, { ...request, signal }, readJson<Info>),
     )
-    this.#visible = snapshot
+    this.#visible = info.snapshot
+    return info
   }
 
   /** Rejects if the application's function throws or rejects. */

@@ -94,13 +94,17 @@ export function findDifference(
   seen.set(a, b)
   const left = contentOf(a) as Members
   const right = contentOf(b) as Members
-  const names = Object.keys(left)
+  const names = namesOf(left)
   for (const name of names) {
     const path = Object.hasOwn(right, name) ? findDifference(left[name], right[name], seen) : ""
     if (path !== undefined) return `.${name}${path}`
   }
-  return names.length === Object.keys(right).length ? undefined : ""
+  return names.length === namesOf(right).length ? undefined : ""
 }
+
+/** An optional member can be `undefined` or missing, and JSON drops it. */
+const namesOf = (value: Members): string[] =>
+  Object.keys(value).filter((name) => value[name] !== undefined || Array.isArray(value))
 
 const classOf = (value: object): string | undefined =>
   Object.getPrototypeOf(value)?.constructor?.name

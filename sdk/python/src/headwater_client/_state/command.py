@@ -1,5 +1,6 @@
 """One update of a state handle on one incarnation."""
 
+from collections.abc import Awaitable, Callable
 from typing import Any, Generic, NamedTuple
 
 from .._append import Append
@@ -12,7 +13,7 @@ from .decisions import Decide, conflict_delays, decided_events
 from .definition import State
 from .stored_keys import Records, events_of, find_key
 from .values import copy_of
-from .versioned_loader import VersionedLoader
+from .versioned_loader import Kept, VersionedLoader
 
 
 class Outcome(NamedTuple):
@@ -24,7 +25,11 @@ class Command(Generic[State]):
     """Leaves the state after its events in the loader. A step returns None to decide again."""
 
     def __init__(
-        self, loader: VersionedLoader[State], decide: Decide[State], key: str | None
+        self,
+        loader: VersionedLoader[State],
+        decide: Decide[State],
+        key: str | None,
+        before_append: Callable[[Kept[State]], Awaitable[None]],
     ) -> None:
         self.may_be_stored = False
         self.loader = loader
@@ -33,6 +38,7 @@ class Command(Generic[State]):
         self._is_json = media_type(loader.stream._content_type) == JSON
         self._decide = decide
         self._key = key
+        self._before_append = before_append
         self._delays = conflict_delays()
         # Whether the state was read after the update began.
         self._is_current = False
@@ -64,6 +70,7 @@ class Command(Generic[State]):
         return append, await self.loader.call(self.loader.state_after, self._events_in(append))
 
     async def _store(self, append: Append, next_state: State) -> Outcome | None:
+        await self._before_append(self.loader.keep())
         try:
             appended = await store(self._session, append)
         except Conflict:

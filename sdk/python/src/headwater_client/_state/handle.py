@@ -48,13 +48,13 @@ class AsyncStateHandle(Generic[State]):
         A later update with the same idempotency `key` stores nothing, and is never refused.
         """
         async with self._session.part(Turns).take(self):
-            command = Command(self._loader(self._kept, self._session.single), decide, key)
+            command = self._command(self._kept, decide, key)
             try:
                 outcome = await command.run()
             except HeadwaterError as error:
                 if command.may_be_stored or not self._can_start_anew(error):
                     raise
-                command = Command(self._loader(None, self._session.single), decide, key)
+                command = self._command(None, decide, key)
                 outcome = await command.run()
             kept = command.loader.keep()
         loaded = await self._result(kept)
@@ -81,6 +81,12 @@ class AsyncStateHandle(Generic[State]):
                         return
             await loader.load()
 
+    def _command(
+        self, kept: Kept[State] | None, decide: Decide[State], key: str | None
+    ) -> Command[State]:
+        loader = self._loader(kept, self._session.single)
+        return Command(loader, decide, key, self._protect_from_rule)
+
     def _loader(self, kept: Kept[State] | None, retries: Retries) -> VersionedLoader[State]:
         return VersionedLoader(self._stream, self._definition, kept, retries, self._remember)
 
@@ -106,12 +112,20 @@ class AsyncStateHandle(Generic[State]):
 
     async def _result(self, kept: Kept[State], is_up_to_date: bool = True) -> Loaded[State]:
         if self._snapshots and is_up_to_date:
+            await self._protect_from_rule(kept)
             try:
                 await kept.publisher.publish_if_due(kept.state, kept.offset)
             except Exception as error:
                 await self._report(error)
         state = await self._session.runtime.call(copy_of, kept.state)
         return Loaded(state, kept.offset, kept.incarnation)
+
+    async def _protect_from_rule(self, kept: Kept[State]) -> None:
+        if self._snapshots:
+            try:
+                await kept.publisher.protect_from_rule()
+            except Exception as error:
+                await self._report(error)
 
     async def _report(self, error: Exception) -> None:
         path = self._stream._address.path

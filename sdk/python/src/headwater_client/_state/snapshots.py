@@ -4,7 +4,7 @@ import json
 import re
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING, Any, Generic
 
 from .._bootstrap import OpenBootstrap
 from .._errors import HeadwaterError, ignoring
@@ -12,6 +12,7 @@ from .._http import Request
 from .._messages import JSON, to_json
 from .._retries import Retries
 from .definition import State, StateDefinition
+from .loader import BEGINNING
 from .values import copy_of, is_same
 
 if TYPE_CHECKING:
@@ -21,6 +22,9 @@ SNAPSHOT_TYPE = "Stream-Snapshot-Content-Type"
 DIGEST = "Stream-Snapshot-Digest"
 VERSION = re.compile(r';\s*state-version\s*=\s*"?([0-9]+)"?\s*(;|$)', re.IGNORECASE)
 LOST_RACE = ("PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT")
+DISCARDING_RULE = re.compile("max-(age|bytes|messages)")
+# The credential or a proxy does not allow the request.
+REFUSED_STATUSES = (403, 404)
 
 MIN_EVENT_BYTES = 8 << 10
 # The operation that waits for a publish has its result already.
@@ -36,6 +40,7 @@ class Visible:
     size: int = 0
     digest: str | None = None
     version: int | None = None
+    is_placeholder: bool = False
 
 
 class Publisher(Generic[State]):
@@ -49,6 +54,19 @@ class Publisher(Generic[State]):
         self._visible = visible
         # No attempt begins below this offset, while one runs and after it has failed.
         self._paused_until = 0
+        self._must_check_rule = visible == Visible()
+
+    async def protect_from_rule(self) -> None:
+        """Makes a retention rule wait for the first snapshot."""
+        if not self._must_check_rule:
+            return
+        scheduler = self._stream._session.scheduler
+        try:
+            self._visible = await scheduler.run(_protect(self._stream), PUBLISH_SECONDS)
+        except HeadwaterError as error:
+            self._must_check_rule = error.status not in REFUSED_STATUSES
+            raise
+        self._must_check_rule = False
 
     async def publish_if_due(self, state: State, offset: str) -> None:
         if not self._is_due(int(offset)):
@@ -67,6 +85,9 @@ class Publisher(Generic[State]):
         visible = self._visible
         if offset < self._paused_until:
             return False
+        # A rule has discarded events, so no other reader can load the state.
+        if visible.is_placeholder:
+            return offset >= visible.offset
         if visible.version is None or visible.version == self._definition.version:
             return offset - visible.offset >= self._threshold()
         return visible.version < self._definition.version and offset > visible.offset
@@ -94,7 +115,7 @@ class Publisher(Generic[State]):
         with ignoring(*LOST_RACE):
             response = await stream._session.request(request, SHORT_RETRIES, stream._pin)
             return Visible(int(offset), len(body), response.headers.get(DIGEST), version)
-        return await _ask_for_snapshot(stream)
+        return _snapshot_in(await _info_of(stream))
 
 
 async def snapshot_of(stream: "AsyncStream", start: OpenBootstrap) -> Visible:
@@ -108,20 +129,38 @@ async def snapshot_of(stream: "AsyncStream", start: OpenBootstrap) -> Visible:
         return Visible(offset, size, digest, _version_in(content_type))
     # A proxy has dropped that header.
     with suppress(HeadwaterError):
-        visible = await _ask_for_snapshot(stream)
+        visible = _snapshot_in(await _info_of(stream))
         if (visible.offset, visible.size) == (offset, size) and digest in (None, visible.digest):
             return visible
     return Visible(offset, size)
 
 
-async def _ask_for_snapshot(stream: "AsyncStream") -> Visible:
+async def _protect(stream: "AsyncStream") -> Visible:
+    """A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait."""
+    info = await _info_of(stream)
+    if not info["snapshot"] and DISCARDING_RULE.search(info.get("retention_rule", "")):
+        # Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
+        resources = re.sub("^/ds/", "/", stream._address.resources)
+        request = Request("PUT", f"{resources}/snapshot/{BEGINNING}")
+        with ignoring(*LOST_RACE):
+            await stream._session.request(request, SHORT_RETRIES, stream._pin)
+        info = await _info_of(stream)
+    return _snapshot_in(info)
+
+
+async def _info_of(stream: "AsyncStream") -> dict[str, Any]:
     request = Request("GET", f"{stream._address.resources}/info")
-    snapshot = (await stream._session.json(request, SHORT_RETRIES, stream._pin))["snapshot"]
-    if not snapshot:
+    return dict(await stream._session.json(request, SHORT_RETRIES, stream._pin))
+
+
+def _snapshot_in(info: dict[str, Any]) -> Visible:
+    if not (snapshot := info["snapshot"]):
         return Visible()
     has_state = not snapshot["placeholder"] and (snapshot["offset"] or snapshot["bytes"])
     version = _version_in(snapshot["content_type"]) if has_state else None
-    return Visible(snapshot["offset"], snapshot["bytes"], snapshot["digest"], version)
+    return Visible(
+        snapshot["offset"], snapshot["bytes"], snapshot["digest"], version, snapshot["placeholder"]
+    )
 
 
 def _version_in(content_type: str) -> int:
