@@ -209,3 +209,12 @@ test("an invalid definition is refused at once", async () => {
     assert.throws(() => stream.state({ ...SUM, ...wrong }), TypeError)
   }
 })
+
+test("a fold that returns the initial state does not change it later", async () => {
+  const { stream } = await openStream(server)
+  const initial = []
+  const fold = (items, item) => (item === "clear" ? initial : LIST.fold(items, item))
+  await stream.append(["clear", "tea", "clear", "milk"])
+  const { state } = await stream.state({ version: 1, initial, fold }).load()
+  assert.deepEqual([state, initial], [["milk"], []])
+})

@@ -42,7 +42,8 @@ export function reducerOf<T, S>(definition: StateDefinition<T, S>): Reducer<T, S
   if (typeof definition.fold !== "function") throw new TypeError("a state needs a function fold")
   return {
     initial: () => clone(initial),
-    fold: (state, event) => definition.fold(state, event),
+    // A fold can return `initial` for one event, and change its argument for the next.
+    fold: (state, event) => definition.fold(state === initial ? clone(state) : state, event),
     copy: clone,
     restore(snapshot, headers) {
       const type = headers.get(SNAPSHOT_TYPE_HEADER)
