@@ -43,12 +43,20 @@ describe("snapshots", { concurrency: true }, () => {
       for (const editor of editors) editor.type(letters(8))
       await until(() => editors.every(({ text }) => text().length === 160))
       for (const editor of editors.slice(0, 3)) {
+        // On a slow machine, other writers take over from this time on.
+        const takeOver = performance.now() + 3000
+        const earlyPuts = []
+        route.refuses = ({ method, url }) => {
+          if (method === "PUT" && performance.now() < takeOver) earlyPuts.push(url)
+          return false
+        }
         editor.type(letters(12_000))
         await editor.log.flush()
         await until(() => isCovered(stream))
+        const { offset } = await stream.head()
+        const uploads = earlyPuts.filter((url) => url.includes(`/snapshot/${offset}`))
+        assert.ok(uploads.length <= 1, `${uploads.length} uploads`)
       }
-      // A slow machine can delay an upload until another writer takes over.
-      assert.ok(route.uploads <= 6, `${route.uploads} uploads`)
     })
   }
 
@@ -78,7 +86,7 @@ describe("snapshots", { concurrency: true }, () => {
       log.send({ index })
       return log
     })
-    for (const log of logs) await log.flush()
+    for (const log of logs) await Promise.all([log.whenLoaded, log.flush()])
     logs[3].send({ text: "ü".repeat(30) })
     await until(() => made.length > 0)
     assert.equal(made[0], 3)

@@ -174,6 +174,15 @@ const MENDS = [
     // chat-load-time.mjs has this measurement, and runs without other load.
     edits: [[/^test\("the time of a load is linear.*?^\}\)\n/ms, ""]],
   },
+  {
+    releases: ["2c10673", "1aee3da", "cf5cecd", "002d36a6", "0fbbb513"],
+    file: "documents-snapshots.test.mjs",
+    edits: [
+      // Today's test makes the same calls, and does not count the take-overs of a slow machine.
+      [/^ {2}for [^\n]*\n[^\n]*of 20 writers.*?^ {2}\}\n/ms, ""],
+      ["of logs) await log.flush()", "of logs) await Promise.all([log.whenLoaded, log.flush()])"],
+    ],
+  },
 ]
 
 const IS_OLDER = process.argv.includes("--older")
