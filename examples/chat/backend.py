@@ -21,7 +21,7 @@ Json = dict[str, Any]
 STREAM_URL = os.environ.get("STREAM_URL", "http://127.0.0.1:4438")
 headwater = AsyncHeadwater(STREAM_URL, os.environ.get("STREAM_KEY"))
 bucket = headwater.bucket("demo")
-chats = AsyncChatStore(bucket)
+chats = AsyncChatStore(bucket, throttle_data=True)
 
 
 @asynccontextmanager

@@ -14,7 +14,7 @@ import { model } from "./model"
 
 const { STREAM_URL = "http://127.0.0.1:4438", STREAM_KEY, PORT = "3000" } = process.env
 const bucket = new Headwater(STREAM_URL, STREAM_KEY).bucket("demo")
-const chats = new ChatStore(bucket)
+const chats = new ChatStore(bucket, { throttleData: true })
 const conversationsOf = (user: string) => bucket.stream(`conversations-${user}`)
 
 const countWords = tool({

@@ -14,7 +14,7 @@ import { z } from "zod"
 import { PARTS, QUESTION } from "./chat-chunks.mjs"
 import { line, message } from "./chat-echo.mjs"
 import { USE_CHAT } from "./chat-react.mjs"
-import { range, setUp, until } from "./support.mjs"
+import { messagesOf, range, setUp, until } from "./support.mjs"
 
 const { createRoot } = await import("react-dom/client")
 const { server, client } = await setUp()
@@ -93,6 +93,15 @@ async function assertAnswered(route, question) {
   assert.equal(line((await route.chats.load(route.id)).slice(-2)), `${question},x = 1;\n`)
   assert.ok(route.prompts.at(-1).every(({ content }) => content.length > 0))
 }
+
+test("the route stores few versions of a data part, and the last one", async () => {
+  const { id, chats } = openRoute(SDKS[6])
+  const { answer } = await (await chats.respond(id, [QUESTION], () => PARTS.data("d", 200))).json()
+  const events = await messagesOf(client.stream(`/demo/answer-${id}.${answer.id}`).follow())
+  const versions = events.flatMap(({ chunk }) => chunk?.data ?? [])
+  assert.ok(versions.length < 100, `${versions.length} versions`)
+  assert.equal(versions.at(-1), 199)
+})
 
 const INTERRUPTIONS = {
   "a stop": (page) => page.chat.stop(),
