@@ -5,9 +5,9 @@
 
 #[cfg(test)]
 mod tests;
-mod text;
+mod types;
 
-pub(crate) use self::text::ComparedText;
+use crate::compared_text::ComparedText;
 use crate::config::Config;
 
 /// Only version 1 of the uplink compares it. Later, standbys use the root keys of the owner.

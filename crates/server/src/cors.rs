@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headwater_core::ids::BucketId;
 
-use crate::compared_settings::ComparedText;
+use crate::compared_text::ComparedText;
 
 /// The bucket name in a rule for streams on the base surface, which are in no bucket.
 const BASE: &str = "/";

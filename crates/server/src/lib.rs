@@ -6,6 +6,7 @@ mod blocking;
 mod certificates;
 mod cluster;
 mod compared_settings;
+mod compared_text;
 pub mod config;
 pub mod cors;
 mod descriptors;

@@ -78,6 +78,38 @@ impl Forwarding {
         self.clusters.forget_unused();
     }
 
+    /// Like [`Standby::answer`], in either role and for the buckets of all clusters.
+    pub(super) async fn answer(
+        self: Arc<Self>,
+        node: Arc<Standby>,
+        mut head: Parts,
+        mut body: RequestBody,
+        peer: Option<Peer>,
+    ) -> Reply {
+        let route = Standby::find_route(&mut head).ok().flatten();
+        let route = route.filter(|no| !matches!(no.route().serve, Serve::ThisNode(_)));
+        let Some(route) = route else {
+            let owner = node.cluster.engine().map(|engine| Arc::clone(node.successor(engine)));
+            return match owner {
+                Some(owner) => Box::pin(owner.answer(head, body, peer)).await,
+                None => Box::pin(node.answer(head, body, peer)).await,
+            };
+        };
+        if let Some(peer) = peer {
+            head.extensions.insert(peer);
+        }
+        let target = path::parse(head.uri.path()).ok();
+        let bucket = target.and_then(|target| target.bucket().map(str::to_owned));
+        let began = Instant::now();
+        let mut routed =
+            Routed { node: &node, forwarding: &self, head: &mut head, route, bucket, began };
+        let mut reply = routed.answer(&mut body).await;
+        if !body.is_end() || reply.status() == StatusCode::TOO_MANY_REQUESTS {
+            Box::pin(node.app.discard_and_delay(body, &head, &mut reply)).await;
+        }
+        reply
+    }
+
     fn remember(&self, bucket: &str, store: &Arc<str>) {
         let mut known = self.known_buckets.write();
         if known.len() >= KNOWN_BUCKETS_MAX {
@@ -106,38 +138,6 @@ enum Attempt {
     Moved(Arc<str>),
     /// This node has become the owner.
     Promoted,
-}
-
-impl Standby {
-    /// Like [`Self::answer`], in either role and for the buckets of all clusters.
-    pub(super) async fn answer_or_forward(
-        self: Arc<Self>,
-        mut head: Parts,
-        mut body: RequestBody,
-        peer: Option<Peer>,
-    ) -> Reply {
-        let route = Self::find_route(&mut head).ok().flatten();
-        let route = route.filter(|no| !matches!(no.route().serve, Serve::ThisNode(_)));
-        let (Some(route), Some(forwarding)) = (route, &self.forwarding) else {
-            let owner = self.cluster.engine().map(|engine| Arc::clone(self.successor(engine)));
-            return match owner {
-                Some(owner) => Box::pin(owner.answer(head, body, peer)).await,
-                None => Box::pin(self.answer(head, body, peer)).await,
-            };
-        };
-        if let Some(peer) = peer {
-            head.extensions.insert(peer);
-        }
-        let target = path::parse(head.uri.path()).ok();
-        let bucket = target.and_then(|target| target.bucket().map(str::to_owned));
-        let began = Instant::now();
-        let mut routed = Routed { node: &self, forwarding, head: &mut head, route, bucket, began };
-        let mut reply = routed.answer(&mut body).await;
-        if !body.is_end() || reply.status() == StatusCode::TOO_MANY_REQUESTS {
-            Box::pin(self.app.discard_and_delay(body, &head, &mut reply)).await;
-        }
-        reply
-    }
 }
 
 impl Routed<'_> {

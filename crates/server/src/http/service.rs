@@ -40,6 +40,8 @@ pub(crate) enum StartAs {
 pub(crate) struct Service {
     pub(crate) app: Arc<App>,
     serving: Serving,
+    /// Set in a cluster with `--forward-moved`.
+    forwarding: Option<Arc<Forwarding>>,
 }
 
 enum Serving {
@@ -87,6 +89,15 @@ impl Service {
         let app = Arc::new(App::new(config, shares, telemetry, shutdown, source)?);
         let held_batches = HeldBatches::new(Arc::clone(&app.config), Arc::clone(&app.shutdown));
         let state = OwnerState::new(audit_log, held_batches);
+        let forwarding = match &start {
+            StartAs::Standby(cluster) if app.config.store.forward_moved => {
+                // A quarter of the HTTP/2 streams stays for the buckets of this cluster.
+                let streams_max = app.config.http2_streams_max;
+                let requests_max = shares.to_other_clusters.min(streams_max - streams_max / 4);
+                Some(Arc::new(Forwarding::new(&app.config, cluster, tls.clone(), requests_max)))
+            }
+            _ => None,
+        };
         let serving = match start {
             StartAs::Owner(engine) => {
                 load(&app.access, app.telemetry.metrics(), &engine);
@@ -94,17 +105,11 @@ impl Service {
             }
             StartAs::Standby(cluster) => {
                 let identity = app.config.store.forwards().then(|| Arc::clone(&cluster.identity));
-                let forwarding = app.config.store.forward_moved.then(|| {
-                    // A quarter of the HTTP/2 streams stays for the buckets of this cluster.
-                    let streams_max = app.config.http2_streams_max;
-                    let requests_max = shares.to_other_clusters.min(streams_max - streams_max / 4);
-                    Forwarding::new(&app.config, &cluster, tls.clone(), requests_max)
-                });
                 let pool = Pool::new(tls, identity, shares.to_owner);
-                Serving::Standby(Standby::new(&app, cluster, pool, forwarding, state))
+                Serving::Standby(Standby::new(&app, cluster, pool, state))
             }
         };
-        Ok(Arc::new(Self { app, serving }))
+        Ok(Arc::new(Self { app, serving, forwarding }))
     }
 
     /// The service of another worker.
@@ -116,7 +121,8 @@ impl Service {
             }
             Serving::Standby(standby) => Serving::Standby(standby.for_worker(&app)),
         };
-        Arc::new(Self { app, serving })
+        let forwarding = self.forwarding.as_ref().map(|it| Arc::new(it.for_worker()));
+        Arc::new(Self { app, serving, forwarding })
     }
 
     /// What serves a request that arrives now.
@@ -143,21 +149,24 @@ impl Service {
         #[inline(never)]
         fn as_standby(
             it: Arc<Standby>,
+            forwarding: Option<&Arc<Forwarding>>,
             head: Parts,
             body: RequestBody,
             peer: Option<Peer>,
         ) -> Replying {
-            if it.forwarding.is_some() {
-                return Box::pin(it.answer_or_forward(head, body, peer));
+            if let Some(forwarding) = forwarding {
+                return Box::pin(Arc::clone(forwarding).answer(it, head, body, peer));
             }
             Box::pin(it.answer(head, body, peer))
         }
-        if let Some(node) = self.standby().filter(|node| node.forwarding.is_some()) {
-            return as_standby(Arc::clone(node), head, body, peer);
+        if let (Some(forwarding), Some(node)) = (&self.forwarding, self.standby()) {
+            return as_standby(Arc::clone(node), Some(forwarding), head, body, peer);
         }
         match self.current() {
             CurrentRole::Owner(owner) => Box::pin(Arc::clone(owner).answer(head, body, peer)),
-            CurrentRole::Standby(standby) => as_standby(Arc::clone(standby), head, body, peer),
+            CurrentRole::Standby(standby) => {
+                as_standby(Arc::clone(standby), None, head, body, peer)
+            }
         }
     }
 
@@ -260,6 +269,7 @@ impl Service {
     /// Frees the events, snapshots, encoders and connections that a worker has not used recently.
     pub(crate) fn free_unused(&self) {
         self.standby().inspect(|standby| standby.close_idle_connections());
+        self.forwarding.as_ref().inspect(|it| it.free_unused(self.app.config.idle_timeout));
         self.app.events.forget();
         self.app.snapshots.free_unused();
         self.app.encoders.free_unused();

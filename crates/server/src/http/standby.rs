@@ -26,7 +26,6 @@ use tokio::time::Instant;
 use self::forward::{Forwarded, Forwarder};
 use self::link::Link;
 use super::dispatch::{OwnerService, Routing, found};
-use super::forwarding::Forwarding;
 use super::handlers::{metrics, refusals};
 use super::owner::OwnerState;
 use super::proxy::pool::Pool;
@@ -44,8 +43,6 @@ pub(super) struct Standby {
     pub(super) app: Arc<App>,
     pub(super) cluster: Arc<Cluster>,
     pool: Arc<Pool>,
-    /// Set with `--forward-moved`.
-    pub(super) forwarding: Option<Forwarding>,
     link: watch::Sender<Link>,
     owner_state: Arc<OwnerState>,
     promoted: OnceLock<Arc<OwnerService>>,
@@ -56,26 +53,16 @@ impl Standby {
         app: &Arc<App>,
         cluster: Arc<Cluster>,
         pool: Arc<Pool>,
-        forwarding: Option<Forwarding>,
         owner_state: Arc<OwnerState>,
     ) -> Arc<Self> {
         let (app, link) = (Arc::clone(app), watch::Sender::new(Link::Down(link::STARTING.into())));
-        Arc::new(Self {
-            app,
-            cluster,
-            pool,
-            forwarding,
-            link,
-            owner_state,
-            promoted: OnceLock::new(),
-        })
+        Arc::new(Self { app, cluster, pool, link, owner_state, promoted: OnceLock::new() })
     }
 
     /// The standby of another worker, which has connections of its own.
     pub(super) fn for_worker(&self, app: &Arc<App>) -> Arc<Self> {
         let cluster = Arc::clone(&self.cluster);
-        let forwarding = self.forwarding.as_ref().map(Forwarding::for_worker);
-        Self::new(app, cluster, self.pool.for_worker(), forwarding, Arc::clone(&self.owner_state))
+        Self::new(app, cluster, self.pool.for_worker(), Arc::clone(&self.owner_state))
     }
 
     /// Starts the tasks that keep the uplink open, and that report reads to the owner.
@@ -84,12 +71,9 @@ impl Standby {
         drop(tokio::spawn(Arc::clone(self).keep_reporting_reads()));
     }
 
-    /// Closes the connections to other nodes that no request has used recently.
+    /// Closes the connections to the owner that no request has used recently.
     pub(super) fn close_idle_connections(&self) {
         self.pool.close_idle(self.app.config.idle_timeout);
-        if let Some(forwarding) = &self.forwarding {
-            forwarding.free_unused(self.app.config.idle_timeout);
-        }
     }
 
     /// What serves the requests of this worker after the promotion.
@@ -197,7 +181,7 @@ impl Standby {
                 let redirects = app.config.store.redirect && !is_scrape;
                 let is_recorded = route.is_some_and(|no| no.route().audit_log != Recorded::Never);
                 // The 421 of a revocation is about a key, and not about a bucket.
-                let follows_moves = self.forwarding.is_some()
+                let follows_moves = app.config.store.forward_moved
                     && route.is_some_and(|no| no.route().name != RouteName::RevokeKey);
                 let forwarder = Forwarder {
                     app,

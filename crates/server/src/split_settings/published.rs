@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use headwater_replication::layout::SettingValues;
 
 use crate::auth::{JwtRules, Rules, ScopeClaim};
-use crate::compared_settings::{self, ComparedBy, ComparedText};
+use crate::compared_settings::{self, ComparedBy};
+use crate::compared_text::ComparedText;
 use crate::config::Config;
 use crate::hosts::Hosts;
 

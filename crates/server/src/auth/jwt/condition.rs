@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::compared_settings::ComparedText;
+use crate::compared_text::ComparedText;
 
 /// A value that a claim must have, or must not have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

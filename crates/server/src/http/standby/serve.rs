@@ -87,7 +87,7 @@ impl Standby {
         let bind = found(Bound::AnyNode(handler, &engine));
         let mut answer = self.app.route(head, body, &mut Routing::default(), bind).await;
         // The owner names the other cluster. A key that has ended after the admission may be there.
-        if self.forwarding.is_some()
+        if self.app.config.store.forward_moved
             && let Err(failure) = &answer
             && (failure.is_of_placement()
                 || failure.is_of_credential() && principal(head).is_some())

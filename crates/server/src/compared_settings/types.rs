@@ -1,62 +1,10 @@
-//! The text of each type of setting. A type with private fields has its text beside them.
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
-use std::time::Duration;
+//! The texts of our own types. A type with private fields has its text beside them.
 
 use crate::auth::{JwtRules, ScopeClaim, ScopeTemplate, Source};
+use crate::compared_text::{ComparedText, joined};
 use crate::config::Allowed;
 use crate::hosts::Hosts;
 use crate::limits::Rate;
-
-/// A text that is the same in all releases, whatever the types and fields are called.
-pub(crate) trait ComparedText {
-    fn text(&self) -> String;
-}
-
-/// The standard library writes these. The tests notice if it changes their texts.
-macro_rules! as_debug {
-    ($($type:ty),*) => {$(
-        impl ComparedText for $type {
-            fn text(&self) -> String {
-                format!("{self:?}")
-            }
-        }
-    )*};
-}
-
-as_debug!(bool, u64, [u8; 32], String, PathBuf, Duration);
-
-impl<T: ComparedText> ComparedText for &T {
-    fn text(&self) -> String {
-        T::text(self)
-    }
-}
-
-impl<T: ComparedText> ComparedText for Option<T> {
-    fn text(&self) -> String {
-        self.as_ref().map_or_else(|| "None".to_owned(), |value| format!("Some({})", value.text()))
-    }
-}
-
-impl<T: ComparedText> ComparedText for Vec<T> {
-    fn text(&self) -> String {
-        format!("[{}]", joined(self.iter().map(T::text)))
-    }
-}
-
-impl<T: ComparedText> ComparedText for BTreeSet<T> {
-    fn text(&self) -> String {
-        format!("{{{}}}", joined(self.iter().map(T::text)))
-    }
-}
-
-impl<T: ComparedText> ComparedText for BTreeMap<String, T> {
-    fn text(&self) -> String {
-        let entries = self.iter().map(|(key, value)| format!("{}: {}", key.text(), value.text()));
-        format!("{{{}}}", joined(entries))
-    }
-}
 
 impl ComparedText for Rate {
     fn text(&self) -> String {
@@ -130,8 +78,4 @@ impl ComparedText for JwtRules {
         ];
         format!("JwtRules {{ {} }}", joined(members.into_iter().flatten()))
     }
-}
-
-fn joined(texts: impl Iterator<Item = String>) -> String {
-    texts.collect::<Vec<_>>().join(", ")
 }
