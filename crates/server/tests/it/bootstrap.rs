@@ -96,6 +96,21 @@ fn bootstrap_of_a_closed_stream_has_stream_closed() {
 }
 
 #[test]
+fn bootstrap_without_a_snapshot_names_the_retention_rule() {
+    let server = Headwater::start();
+    server.text_stream("/demo/s", &["a"]);
+    for rule in ["max-age=7d", "none"] {
+        server.send(put("/demo/s/retention-rule").header("Stream-Retention", rule)).expect(204);
+        for form in ["multipart/mixed", "application/vnd.headwater.frames"] {
+            let bootstrap = get("/demo/s/bootstrap").header("Accept", form);
+            server.send(bootstrap).expect(200).has(&[("stream-retention", rule)]);
+        }
+    }
+    server.publish("/demo/s/snapshot/1", "A");
+    server.send(get("/demo/s/bootstrap")).expect(200).lacks(&["stream-retention"]);
+}
+
+#[test]
 fn head_has_the_same_headers() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["1", "2"]);

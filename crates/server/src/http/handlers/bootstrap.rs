@@ -129,6 +129,10 @@ fn set_headers(
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     if metadata.snapshot.is_none() {
         headers.insert(h::STREAM_SNAPSHOT_OFFSET, HeaderValue::from_static("-1"));
+        match metadata.rule.as_deref() {
+            Some((rule, _)) => respond::insert(headers, h::STREAM_RETENTION, rule),
+            None => respond::insert(headers, h::STREAM_RETENTION, "none"),
+        }
     }
     respond::next_offset(headers, metadata.tail);
     headers.insert(h::STREAM_UP_TO_DATE, respond::TRUE);

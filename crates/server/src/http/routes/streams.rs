@@ -93,7 +93,7 @@ pub(super) const ROUTES: &[Route] = &[
             "stream-closed stream-extensions stream-next-offset \
                 stream-record-first stream-retained-offset stream-snapshot-digest \
                 stream-snapshot-offset stream-up-to-date stream-record-next \
-                stream-snapshot-content-type",
+                stream-snapshot-content-type stream-retention",
         ),
     get("{stream}/snapshot", RouteName::Redirect, Permission::Stream(Action::Read))
         .owner(Stream(|owner, call, stream, _| {

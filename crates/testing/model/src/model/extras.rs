@@ -168,9 +168,11 @@ impl Model {
         };
         let parts = std::iter::once(first).chain(messages.iter().map(part)).collect();
         let snapshot = stream.snapshot.as_ref();
+        let rule = stream.retention.rule.text().unwrap_or("none");
         let mut expect = Expect::empty(200)
             .with("content-type", "multipart/mixed; boundary=*")
             .with_some("stream-snapshot-offset", snapshot.is_none().then_some("-1"))
+            .with_some("stream-retention", snapshot.is_none().then_some(rule))
             .with_some("stream-record-next", stream.is_json().then_some(stream.messages.len()))
             .with("stream-next-offset", offset(stream.tail()))
             .with("stream-up-to-date", "true")
