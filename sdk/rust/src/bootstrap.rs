@@ -14,7 +14,7 @@ use crate::message::{FRAMES, Message, split_frame};
 use crate::page::{Batch, Gap};
 use crate::response::{Body, broken_off, has_type, header, incarnation, next_offset};
 use crate::retry::Attempt;
-use crate::state::SnapshotInfo;
+use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
 
 /// The snapshot, and a `futures::Stream` of the later messages as they arrive.
@@ -33,6 +33,7 @@ pub struct AsyncBootstrap {
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
     pub(crate) snapshot_info: SnapshotInfo,
+    pub(crate) retention_rule: Option<String>,
     pub(crate) messages: Items<Message>,
 }
 
@@ -99,6 +100,7 @@ impl AsyncStream {
             gap: Gap::before(&headers, "-1").filter(|_| !has_snapshot),
             incarnation,
             snapshot_info,
+            retention_rule: header(&headers, "stream-retention"),
             messages,
         })
     }

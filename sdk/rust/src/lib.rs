@@ -34,11 +34,11 @@ mod retry;
 mod runtime;
 mod session;
 mod sse;
+mod snapshot_info;
 mod state;
 mod stream;
 mod subscription;
 mod transport;
-mod update;
 mod writer;
 
 pub use answer::{AnswerDecoder, AnswerEvent, AsyncAnswer, EndReason};
@@ -64,11 +64,10 @@ pub use projection::{BucketBatch, BucketFollowOptions, Position};
 pub use read::{ReadOptions, Start};
 pub use redirect::Redirect;
 pub use retry::Backoff;
-pub use state::{AsyncStateHandle, Loaded, Updated, VersionedState};
+pub use state::{AsyncStateHandle, Loaded, State, Updated, VersionedState};
 pub use stream::{AsyncStream, CreateOptions, Head, Link};
 pub use subscription::{
     AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo, Wake,
 };
 pub use transport::{HttpClient, ResponseBody, ResponseFuture};
-pub use update::State;
 pub use writer::AsyncWriter;

@@ -5,11 +5,10 @@ mod follow;
 mod handle;
 mod loader;
 mod publisher;
-mod snapshot;
 mod stored_key;
+mod update;
 mod version;
 
 pub use self::handle::{AsyncStateHandle, Loaded, Updated};
-pub(crate) use self::loader::Folded;
-pub(crate) use self::snapshot::SnapshotInfo;
+pub use self::loader::State;
 pub use self::version::VersionedState;

@@ -14,8 +14,8 @@ use crate::message::Message;
 use crate::page::{Batch, Gap};
 use crate::read::{ReadOptions, Start};
 use crate::runtime::CallersRuntime;
+use crate::state::State;
 use crate::stream::{AsyncStream, CreateOptions, Head, Link};
-use crate::update::State;
 
 /// A stream. Its content type is JSON unless [`Stream::with_content_type`] sets another.
 #[derive(Debug, Clone)]

@@ -5,23 +5,47 @@ use tokio::time::sleep;
 use super::handle::{AsyncStateHandle, Loaded, Updated};
 use super::loader::Folded;
 use super::stored_key::Records;
+use super::update::{MAX_ATTEMPTS, conflict_backoff};
 use super::version::{CopyOnWrite, VersionedState};
 use crate::append::{AppendOptions, Appended};
 use crate::error::{CLOSED_CODE, HeadwaterError, REPLACED_CODE, Result};
 use crate::message::Message;
-use crate::update::{MAX_ATTEMPTS, conflict_backoff};
 
-pub(super) struct Command<'a, S> {
-    pub(super) handle: &'a AsyncStateHandle<S>,
-    pub(super) folded: &'a mut Folded<CopyOnWrite<S>>,
-    pub(super) key: Option<&'a str>,
+impl<S: VersionedState> AsyncStateHandle<S> {
+    /// Appends the events that `decide` returns for the state, and returns the new state.
+    ///
+    /// `decide` refuses with an error or without events. It runs again if its state was outdated,
+    /// up to 100 times. If the [idempotency key](crate::AppendOptions::key) is already stored, the
+    /// result is a [duplicate](Updated::duplicate), even if `decide` refuses.
+    pub async fn update<E: From<HeadwaterError>>(
+        &self,
+        key: Option<&str>,
+        decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
+    ) -> Result<Updated<S>, E> {
+        let mut kept = self.kept.lock().await;
+        let is_current = kept.is_none();
+        let mut folded = match kept.take() {
+            Some(folded) => folded,
+            None => self.load_anew().await?,
+        };
+        let command = Command { handle: self, folded: &mut folded, key, is_current };
+        let outcome = Box::pin(command.run(decide)).await?;
+        self.publish_if_due(kept.insert(folded)).await;
+        outcome
+    }
+}
+
+struct Command<'a, S> {
+    handle: &'a AsyncStateHandle<S>,
+    folded: &'a mut Folded<CopyOnWrite<S>>,
+    key: Option<&'a str>,
     /// Whether the state has been read to the end of the stream during this update.
-    pub(super) is_current: bool,
+    is_current: bool,
 }
 
 impl<S: VersionedState> Command<'_, S> {
     /// The inner error is that of `decide`, and leaves the state intact.
-    pub(super) async fn run<E>(
+    async fn run<E>(
         mut self,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<Result<Updated<S>, E>> {

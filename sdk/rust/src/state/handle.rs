@@ -6,12 +6,10 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-use super::command::Command;
-use super::loader::Folded;
+use super::loader::{Folded, State};
 use super::version::{CopyOnWrite, VersionedState, restore};
 use crate::error::{HeadwaterError, REPLACED_CODE, Result};
 use crate::stream::AsyncStream;
-use crate::update::State;
 
 /// Loads, updates and follows the state of a JSON stream.
 ///
@@ -20,7 +18,7 @@ use crate::update::State;
 pub struct AsyncStateHandle<S> {
     pub(super) stream: AsyncStream,
     /// A call takes the state out, so that an error, a panic or a cancellation leaves none.
-    kept: Arc<Mutex<Option<Folded<CopyOnWrite<S>>>>>,
+    pub(super) kept: Arc<Mutex<Option<Folded<CopyOnWrite<S>>>>>,
     publishes: bool,
     on_error: Option<Arc<dyn Fn(HeadwaterError) + Send + Sync>>,
 }
@@ -99,29 +97,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         Ok(Loaded::of(folded))
     }
 
-    /// Appends the events that `decide` returns for the state, and returns the new state.
-    ///
-    /// `decide` refuses with an error or without events. It runs again if its state was outdated,
-    /// up to 100 times. If the [idempotency key](crate::AppendOptions::key) is already stored, the
-    /// result is a [duplicate](Updated::duplicate), even if `decide` refuses.
-    pub async fn update<E: From<HeadwaterError>>(
-        &self,
-        key: Option<&str>,
-        decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
-    ) -> Result<Updated<S>, E> {
-        let mut kept = self.kept.lock().await;
-        let is_current = kept.is_none();
-        let mut folded = match kept.take() {
-            Some(folded) => folded,
-            None => self.load_anew().await?,
-        };
-        let command = Command { handle: self, folded: &mut folded, key, is_current };
-        let outcome = Box::pin(command.run(decide)).await?;
-        self.publish_if_due(kept.insert(folded)).await;
-        outcome
-    }
-
-    async fn load_anew(&self) -> Result<Folded<CopyOnWrite<S>>> {
+    pub(super) async fn load_anew(&self) -> Result<Folded<CopyOnWrite<S>>> {
         Folded::load(&self.stream, restore, self.stream.session.patience()).await
     }
 

@@ -1,15 +1,31 @@
 //! Folds a stream into a state, from its snapshot or from its beginning.
 
-use super::snapshot::SnapshotInfo;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
 use crate::bootstrap::OnCut;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::Message;
 use crate::read::Start;
 use crate::retry::{Attempt, Patience};
+use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
-use crate::update::State;
 
 const BEGINNING: &str = "-1";
+
+/// The state after the events of a JSON stream. `Default` is that of an empty stream.
+pub trait State: Default {
+    /// One message.
+    type Event: Serialize + DeserializeOwned;
+
+    /// Applies the next event.
+    fn fold(&mut self, event: Self::Event);
+
+    /// The state in a snapshot. With `None`, the stream is read from its beginning.
+    fn restore(_snapshot: &[u8]) -> Option<Self> {
+        None
+    }
+}
 
 /// Returns the state in a snapshot. It declines one with `OFFSET_TRIMMED`, which becomes the error
 /// of the load if the beginning of the stream is discarded.
@@ -18,16 +34,18 @@ type Restore<S> = fn(&SnapshotInfo, &[u8]) -> Result<S>;
 /// The state after the events before `offset`.
 ///
 /// Drop it if a method fails or is cancelled: the state may then be ahead of the offset.
-pub(crate) struct Folded<S> {
-    pub(crate) state: S,
-    pub(crate) offset: String,
+pub(super) struct Folded<S> {
+    pub(super) state: S,
+    pub(super) offset: String,
     /// Pinned to the incarnation of the state.
-    pub(crate) stream: AsyncStream,
+    pub(super) stream: AsyncStream,
     pub(super) snapshot: SnapshotInfo,
     /// The offset of the last publish that has failed.
     pub(super) failed_publish: Option<u64>,
     /// The stream had no snapshot, and may have a retention rule.
     pub(super) must_check_rule: bool,
+    /// `None` if the bootstrap has not named it.
+    pub(super) retention_rule: Option<String>,
     restore: Restore<S>,
     patience: Patience,
 }
@@ -38,7 +56,7 @@ enum Bootstrapped {
 }
 
 impl<S: State> Folded<S> {
-    pub(crate) async fn load(
+    pub(super) async fn load(
         stream: &AsyncStream,
         restore: Restore<S>,
         patience: Patience,
@@ -50,6 +68,7 @@ impl<S: State> Folded<S> {
             snapshot: SnapshotInfo::default(),
             failed_publish: None,
             must_check_rule: false,
+            retention_rule: None,
             restore,
             patience,
         };
@@ -58,7 +77,7 @@ impl<S: State> Folded<S> {
     }
 
     /// Folds the events up to the present end.
-    pub(crate) async fn catch_up(&mut self) -> Result<()> {
+    pub(super) async fn catch_up(&mut self) -> Result<()> {
         match self.read_to_end().await {
             Err(error) if error.code() == Some(TRIMMED_CODE) => self.reload().await,
             result => result,
@@ -111,6 +130,7 @@ impl<S: State> Folded<S> {
             return Err(HeadwaterError::history_lost(&gap.to_offset).into());
         }
         self.snapshot = bootstrap.snapshot_info;
+        self.retention_rule = bootstrap.retention_rule;
         self.must_check_rule = self.snapshot.digest.is_none() && !self.snapshot.has_state();
         self.state = match bootstrap.snapshot.map(|body| (self.restore)(&self.snapshot, &body)) {
             None => S::default(),

@@ -8,12 +8,12 @@ use http::Method;
 use tokio::time::timeout;
 
 use super::loader::Folded;
-use super::snapshot::{SnapshotInfo, StreamInfo, content_type_of};
 use super::version::{CopyOnWrite, VersionedState, encode};
 use crate::error::Result;
 use crate::path::escape;
 use crate::response::{header, silence};
 use crate::retry::Patience;
+use crate::snapshot_info::{SnapshotInfo, StreamInfo, content_type_of};
 
 /// Fewer bytes of events are not worth a snapshot.
 const MIN_EVENT_BYTES: u64 = 8 << 10;
@@ -21,6 +21,7 @@ const MIN_EVENT_BYTES: u64 = 8 << 10;
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Each such part of a snapshot adds a second to the deadline.
 const UPLOAD_BYTES_PER_SECOND: usize = 1 << 20;
+const DISCARDING_DIRECTIVES: [&str; 3] = ["max-age", "max-bytes", "max-messages"];
 const LOST_RACE_CODES: [&str; 3] = ["PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT"];
 
 impl<S: VersionedState> Folded<CopyOnWrite<S>> {
@@ -39,9 +40,14 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
 
     /// A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait.
     async fn protect(&mut self) -> Result<()> {
-        let info = StreamInfo::fetch(&self.stream).await?;
-        if !info.is_unprotected() {
+        if self.retention_rule.is_none() {
+            let info = StreamInfo::fetch(&self.stream).await?;
             self.snapshot = info.snapshot.unwrap_or_default();
+            self.retention_rule = info.retention_rule;
+        }
+        let rule = self.retention_rule.as_deref().unwrap_or_default();
+        let discards = DISCARDING_DIRECTIVES.iter().any(|name| rule.contains(name));
+        if self.snapshot.digest.is_some() || !discards {
             return Ok(());
         }
         // Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.

@@ -19,7 +19,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 
 /// The records of an append. Servers before 0.7.0 do not list them with its producer.
 #[derive(Clone, Copy, Deserialize)]
-pub(crate) struct Records {
+pub(super) struct Records {
     #[serde(rename = "record_start")]
     pub(super) start: Option<u64>,
     #[serde(rename = "record_next")]
@@ -40,7 +40,7 @@ struct Entry {
 
 impl AsyncStream {
     /// `None` if the key is not stored, or if the credential or a route prevents the question.
-    pub(crate) async fn find_key(&self, key: Option<&str>) -> Result<Option<Records>> {
+    pub(super) async fn find_key(&self, key: Option<&str>) -> Result<Option<Records>> {
         let Some(key) = key else { return Ok(None) };
         let mut retry = self.session.retry(self.session.patience());
         let mut is_server_up = false;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::snapshot::SnapshotInfo;
+use super::loader::State;
 use crate::error::{HeadwaterError, Result};
-use crate::update::State;
+use crate::snapshot_info::SnapshotInfo;
 
 /// The state of a [`StateHandle`](crate::StateHandle). Its snapshot is its JSON, so a handle does
 /// not call [`State::restore`]. A clone must share nothing that `fold` changes.

@@ -12,7 +12,7 @@ use ureq::{Agent, SendBody};
 
 use crate::server::{Server, code, on_each_surface, texts};
 use crate::state::create;
-use crate::support::until;
+use crate::support::{Log, until};
 
 const THRESHOLD: usize = 8 << 10;
 
@@ -158,6 +158,17 @@ fn a_snapshot_whose_type_is_hidden_is_neither_trusted_nor_replaced_blindly() -> 
     write(&publisher::<1>(&proxied), THRESHOLD)?;
     assert_eq!(snapshot_offset(&stream)?, offset);
     assert_eq!(write(&publisher::<2>(&proxied), 4)?, snapshot_offset(&stream)?);
+    Ok(())
+}
+
+#[test]
+fn the_first_update_of_a_stream_without_a_snapshot_takes_two_requests() -> Result<()> {
+    let server = Server::new();
+    create(&server)?;
+    let log = Log::default();
+    let stream = server.client().with_agent(log.agent(|_| false)).stream("demo/a")?;
+    write(&publisher::<1>(&stream), 4)?;
+    assert_eq!(log.count(""), 2);
     Ok(())
 }
 

@@ -2,33 +2,18 @@
 
 use std::time::Duration;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
+use super::loader::{Folded, State};
 use crate::append::AppendOptions;
 use crate::error::{CLOSED_CODE, HeadwaterError, Result};
 use crate::message::Message;
 use crate::retry::{Backoff, MAX_DELAY};
-use crate::state::{Folded, SnapshotInfo};
+use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
 
-pub(crate) const MAX_ATTEMPTS: usize = 100;
+pub(super) const MAX_ATTEMPTS: usize = 100;
 const FIRST_CONFLICT_DELAY: Duration = Duration::from_millis(20);
-
-/// The state after the events of a JSON stream. `Default` is that of an empty stream.
-pub trait State: Default {
-    /// One message.
-    type Event: Serialize + DeserializeOwned;
-
-    /// Applies the next event.
-    fn fold(&mut self, event: Self::Event);
-
-    /// The state in a snapshot. With `None`, the stream is read from its beginning.
-    fn restore(_snapshot: &[u8]) -> Option<Self> {
-        None
-    }
-}
 
 impl AsyncStream {
     /// Loads the state and appends the events that `decide` returns for it.
@@ -68,7 +53,7 @@ impl AsyncStream {
     }
 }
 
-pub(crate) fn conflict_backoff() -> Backoff {
+pub(super) fn conflict_backoff() -> Backoff {
     Backoff::new(FIRST_CONFLICT_DELAY, MAX_DELAY)
 }
 

@@ -10,33 +10,26 @@ use crate::retry::Patience;
 use crate::stream::AsyncStream;
 
 const VERSION_PARAMETER: &str = "state-version";
-const DISCARDING_DIRECTIVES: [&str; 3] = ["max-age", "max-bytes", "max-messages"];
 
 /// The default is that of a stream without a snapshot.
 #[derive(Debug, Clone, Default, Deserialize)]
 pub(crate) struct SnapshotInfo {
     pub(crate) offset: u64,
-    pub(super) bytes: u64,
-    pub(super) content_type: Option<String>,
-    pub(super) digest: Option<String>,
-    pub(super) placeholder: bool,
+    pub(crate) bytes: u64,
+    pub(crate) content_type: Option<String>,
+    pub(crate) digest: Option<String>,
+    pub(crate) placeholder: bool,
 }
 
 #[derive(Deserialize)]
-pub(super) struct StreamInfo {
-    pub(super) snapshot: Option<SnapshotInfo>,
-    retention_rule: Option<String>,
+pub(crate) struct StreamInfo {
+    pub(crate) snapshot: Option<SnapshotInfo>,
+    pub(crate) retention_rule: Option<String>,
 }
 
 impl StreamInfo {
-    pub(super) async fn fetch(stream: &AsyncStream) -> Result<Self> {
+    pub(crate) async fn fetch(stream: &AsyncStream) -> Result<Self> {
         stream.resource(Method::GET, "info").patience(Patience::NONE).json().await
-    }
-
-    /// Whether a retention rule would discard events that no snapshot covers.
-    pub(super) fn is_unprotected(&self) -> bool {
-        let rule = self.retention_rule.as_deref().unwrap_or_default();
-        self.snapshot.is_none() && DISCARDING_DIRECTIVES.iter().any(|name| rule.contains(name))
     }
 }
 
@@ -57,12 +50,12 @@ impl SnapshotInfo {
     }
 
     /// Whether a proxy has dropped a header that a safe replacement needs.
-    pub(super) fn is_incomplete(&self) -> bool {
+    pub(crate) fn is_incomplete(&self) -> bool {
         self.has_state() && (self.content_type.is_none() || self.digest.is_none())
     }
 
     /// `None` if there is no state, or if a proxy hides the content type.
-    pub(super) fn version(&self) -> Option<u64> {
+    pub(crate) fn version(&self) -> Option<u64> {
         let content_type = self.content_type.as_deref().filter(|_| self.has_state())?;
         let version = content_type
             .split(';')
@@ -73,6 +66,6 @@ impl SnapshotInfo {
     }
 }
 
-pub(super) fn content_type_of(version: u64) -> String {
+pub(crate) fn content_type_of(version: u64) -> String {
     format!("{JSON}; {VERSION_PARAMETER}={version}")
 }
