@@ -2,15 +2,17 @@
 
 import json
 from collections import Counter
+from copy import copy
 from dataclasses import asdict, dataclass, replace
 from datetime import date
 from http import HTTPStatus
+from operator import attrgetter, itemgetter
 
 import httpx
 import pydantic
 import pytest
 from headwater_client import HeadwaterError, StateDefinition
-from test_retention_and_incarnation import ZERO
+from test_retention_and_incarnation import ZERO, trim
 from test_state import LIST
 from test_stream import messages, refused
 
@@ -41,6 +43,15 @@ class Model(pydantic.BaseModel):
 
 def store(handle, event):
     return handle.update(lambda _: [event])
+
+
+def hide(header):
+    def handler(send):
+        response = send()
+        del response.headers[header]
+        return response
+
+    return handler
 
 
 def snapshot(stream):
@@ -80,6 +91,44 @@ def test_making_a_rule_wait_is_retried_unless_it_is_refused(stream, route, statu
     store(stream.state(COUNT, snapshots=True, on_error=errors.append), "a")
     assert [error.status for error in errors] == [status]
     assert stream.head().snapshot_offset == offset
+
+
+def test_the_rule_is_asked_for_only_if_a_proxy_hides_it(stream, route):
+    route.methods.clear()
+    store(stream.state(COUNT, snapshots=True), "a")
+    assert route.methods == ["GET", "POST"]
+    stream.set_retention_rule("max-age=1d")
+    route.intercept("/bootstrap", hide("Stream-Retention"))
+    stream.state(COUNT, snapshots=True).load()
+    assert stream.head().snapshot_offset == ZERO
+
+
+def test_a_known_placeholder_is_replaced_at_once(stream, route):
+    handle = stream.state(COUNT, snapshots=True)
+    store(handle, LARGE[20:])
+    route.intercept("/retention-rule", lambda send: handle.load() and send())
+    trim(stream)
+    # This makes a publish due, whose refusal shows the placeholder.
+    store(handle, LARGE[:20])
+    assert handle.load().state == snapshot(stream) == 4
+
+
+def test_a_snapshot_and_a_trim_just_after_a_declined_snapshot_are_no_error(stream, route):
+    def replace_and_trim(send):
+        stream.retain(store(stream.state(COUNT, snapshots=True), "b").offset)
+        return send()
+
+    stream.publish_snapshot(stream.append("a").offset, b"unknown")
+    route.intercept(f"offset={ZERO}", replace_and_trim)
+    assert stream.state(COUNT).load().state == 2
+
+
+def test_a_template_without_a_version_needs_a_migration(client, stream, path):
+    client.stream(f"ds/{path}").publish_snapshot(ZERO, b"100")
+    stream.append("a")
+    with refused("OFFSET_TRIMMED"):
+        stream.state(COUNT).load()
+    assert stream.state(replace(COUNT, migrate={0: int})).load().state == 101
 
 
 def test_loading_and_following_publish_only_on_request(stream):
@@ -143,13 +192,8 @@ def test_a_failed_publish_is_reported_and_waits_for_more_events(stream, route, c
 
 
 def test_a_snapshot_with_a_hidden_version_is_neither_trusted_nor_replaced(stream, route):
-    def hide(send):
-        response = send()
-        del response.headers["Stream-Snapshot-Content-Type"]
-        return response
-
     offset = store(stream.state(TENS, snapshots=True), LARGE).offset
-    route.intercept("/bootstrap", hide, times=3)
+    route.intercept("/bootstrap", hide("Stream-Snapshot-Content-Type"), times=3)
     route.intercept("/info", lambda _: httpx.Response(404), times=3)
     assert store(stream.state(COUNT, snapshots=True), LARGE).state == 2
     stream.retain(offset)
@@ -188,3 +232,22 @@ def test_a_state_that_json_would_change_is_not_published(stream):
 def test_encode_and_decode_let_other_types_be_published(stream, state, encode, decode):
     assert publish(stream, state, encode=encode, decode=decode) == []
     assert snapshot(stream) == encode(state)
+
+
+@pytest.mark.parametrize(
+    ("initial", "items_of"),
+    [
+        ({"items": []}, itemgetter("items")),
+        ([[]], itemgetter(0)),
+        (Cart([]), attrgetter("items")),
+        (Plain([]), attrgetter("items")),
+    ],
+)
+def test_a_fold_may_return_a_shallow_copy_of_the_initial_state(stream, initial, items_of):
+    def fold(state, event):
+        items_of(state).append(event)
+        return copy(initial) if event == "clear" else state
+
+    stream.append("clear", "tea", "clear", "milk")
+    loaded = stream.state(StateDefinition(version=1, initial=initial, fold=fold)).load()
+    assert (items_of(loaded.state), items_of(initial)) == (["milk"], [])

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Generic
 
 from .._bootstrap import OpenBootstrap
 from .._bootstrap_reader import BootstrapReader
-from .._errors import ignoring
+from .._errors import HeadwaterError, ignoring
 from .._reader import Reader
 from .._results import Batch
 from .._retries import Retries
@@ -36,8 +36,15 @@ class Loader(ABC, Generic[State]):
         self._retries = retries
 
     async def load(self) -> None:
-        if not await self.stream._session.retry(self._bootstrap, self._retries):
+        retry = self.stream._session.retry
+        if await retry(self._bootstrap, self._retries):
+            return
+        try:
             await self._fold_history(BEGINNING)
+        except HeadwaterError as error:
+            # The trim may have followed a new snapshot that can be restored.
+            if error.code != "OFFSET_TRIMMED" or not await retry(self._bootstrap, self._retries):
+                raise
 
     async def catch_up(self) -> None:
         with ignoring("OFFSET_TRIMMED"):

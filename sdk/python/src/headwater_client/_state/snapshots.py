@@ -47,14 +47,20 @@ class Publisher(Generic[State]):
     """Publishes the snapshots of one incarnation."""
 
     def __init__(
-        self, stream: "AsyncStream", definition: StateDefinition[State], visible: Visible
+        self,
+        stream: "AsyncStream",
+        definition: StateDefinition[State],
+        visible: Visible,
+        retention_rule: str | None,
     ) -> None:
         self._stream = stream
         self._definition = definition
         self._visible = visible
         # No attempt begins below this offset, while one runs and after it has failed.
         self._paused_until = 0
-        self._must_check_rule = visible == Visible()
+        self._retention_rule = retention_rule
+        may_discard = retention_rule is None or bool(DISCARDING_RULE.search(retention_rule))
+        self._must_check_rule = may_discard and visible == Visible()
 
     async def protect_from_rule(self) -> None:
         """Makes a retention rule wait for the first snapshot."""
@@ -62,7 +68,8 @@ class Publisher(Generic[State]):
             return
         scheduler = self._stream._session.scheduler
         try:
-            self._visible = await scheduler.run(_protect(self._stream), PUBLISH_SECONDS)
+            protecting = _protect(self._stream, self._retention_rule)
+            self._visible = await scheduler.run(protecting, PUBLISH_SECONDS)
         except HeadwaterError as error:
             self._must_check_rule = error.status not in REFUSED_STATUSES
             raise
@@ -135,9 +142,11 @@ async def snapshot_of(stream: "AsyncStream", start: OpenBootstrap) -> Visible:
     return Visible(offset, size)
 
 
-async def _protect(stream: "AsyncStream") -> Visible:
+async def _protect(stream: "AsyncStream", rule: str | None) -> Visible:
     """A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait."""
-    info = await _info_of(stream)
+    info: dict[str, Any] = {"snapshot": None, "retention_rule": rule}
+    if rule is None:
+        info = await _info_of(stream)
     if not info["snapshot"] and DISCARDING_RULE.search(info.get("retention_rule", "")):
         # Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
         resources = re.sub("^/ds/", "/", stream._address.resources)

@@ -28,7 +28,7 @@ class Update(Loader[State]):
         self._session = stream._session
         self._initial = initial
         self._restore: Callable[[bytes], Any] | None = restore
-        self._has_declined = False
+        self._has_history = False
         self._has_fold_result = False
 
     async def run(self, decide: Decide[State], key: str | None) -> State:
@@ -64,9 +64,13 @@ class Update(Loader[State]):
             self._has_fold_result |= state is not None
         return state
 
+    async def _fold_history(self, beginning: str) -> None:
+        await super()._fold_history(beginning)
+        self._has_history = True
+
     def _is_always_none(self) -> bool:
         """Whether the history has shown that `restore` did not mean to decline."""
-        return self._has_declined and not self._has_fold_result and self.state is None
+        return self._has_history and not self._has_fold_result and self.state is None
 
     async def _append(self, events: list[object], key: str | None) -> State:
         try:
@@ -100,7 +104,6 @@ class Update(Loader[State]):
         if self.state is not None or is_always_none or start.snapshot.strip() in (b"", b"null"):
             return True
         if not start.is_trimmed:
-            self._has_declined = True
             return False
         cause = "restore has returned None, and the events before the snapshot are discarded"
         if _is_json_without_null(start.snapshot):

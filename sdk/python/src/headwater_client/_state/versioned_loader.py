@@ -3,13 +3,14 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial, reduce
+from functools import reduce
 from typing import TYPE_CHECKING, Any, Generic
 
 from .._bootstrap import OpenBootstrap
 from .._errors import HeadwaterError
 from .._retries import Retries
 from .definition import State, StateDefinition
+from .initial import detaching
 from .loader import Loader
 from .snapshots import SNAPSHOT_TYPE, Publisher, snapshot_of
 from .values import copy_of
@@ -39,7 +40,7 @@ class VersionedLoader(Loader[State]):
     ) -> None:
         if kept:
             stream = stream.with_incarnation(kept.incarnation)
-        super().__init__(stream, partial(_fold_event, definition), retries)
+        super().__init__(stream, detaching(definition.fold, definition.initial), retries)
         self._definition = definition
         self._remember = remember
         self.kept = kept
@@ -68,12 +69,14 @@ class VersionedLoader(Loader[State]):
 
     async def _begin(self, start: OpenBootstrap) -> bool:
         visible = await snapshot_of(self.stream, start)
-        self._publisher = Publisher(self.stream, self._definition, visible)
+        rule = start.headers.get("Stream-Retention")
+        self._publisher = Publisher(self.stream, self._definition, visible, rule)
         if start.snapshot is None:
             self.state = await self.call(self._initial_state)
         elif convert := self._conversion_of(visible.version):
             self.state = await self.call(convert, _parse(start.snapshot))
-        elif start.is_trimmed:
+        elif "Stream-Retained-Offset" in start.headers:
+            # Also at offset 0: a snapshot from `/ds` can hold a template that no event has.
             raise _unusable(visible.version, self._definition.version)
         else:
             return False
@@ -83,11 +86,6 @@ class VersionedLoader(Loader[State]):
         if version == self._definition.version:
             return self._definition.decode
         return None if version is None else self._definition.migrate.get(version)
-
-
-def _fold_event(definition: StateDefinition[State], state: State, event: Any) -> State:
-    """A fold can return `initial` for one event, and change its argument for the next."""
-    return definition.fold(copy_of(state) if state is definition.initial else state, event)
 
 
 def _parse(snapshot: bytes) -> Any:
