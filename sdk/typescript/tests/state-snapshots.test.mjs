@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { runInNewContext } from "node:vm"
-import { answerWith, LIST, openStream } from "./state-support.mjs"
+import { answerWith, hideHeader, LIST, openStream } from "./state-support.mjs"
 import { range, SURFACES, setUp, until } from "./support.mjs"
 
 const { server } = await setUp()
@@ -89,6 +89,16 @@ test("a follower that has declined a snapshot continues behind a trim", async ()
   await following.return()
 })
 
+test("a snapshot and a trim just after a declined snapshot are no error", async () => {
+  const { stream, other, network } = await openStream(server)
+  await other.publishSnapshot(await other.append(small()), "unknown")
+  network.intercept = async (request, send) => {
+    if (request === "GET") await other.retain((await other.state(COUNT, ON).update(small)).offset)
+    return send()
+  }
+  assert.equal((await stream.state(COUNT).load()).state, 2)
+})
+
 test("events that a rule has discarded give an error, until a kept state is published", async () => {
   const { stream, other } = await openStream(server)
   const kept = stream.state(COUNT, ON)
@@ -117,8 +127,11 @@ for (const surface of SURFACES) {
   })
 }
 
-test("a handle asks once for the rule of each incarnation", async () => {
+test("a handle asks for the rule only if a proxy hides it, once for each incarnation", async () => {
   const { stream, other, network } = await openStream(server)
+  await stream.state(COUNT, ON).update(small)
+  assert.deepEqual(network.requests.splice(0), ["GET bootstrap", "POST"])
+  hideHeader(network, "stream-retention")
   await other.setRetentionRule("delete-after=1d")
   const handle = stream.state(COUNT, ON)
   for (const _ of range(2)) await handle.update(small)
@@ -144,12 +157,7 @@ test("a failure to make a rule wait is reported, and retried unless it is a refu
 test("a snapshot whose version a proxy hides is neither used nor replaced blindly", async () => {
   const { stream, other, network } = await openStream(server)
   await other.state({ ...COUNT, version: 2, initial: 100 }, ON).update(large)
-  network.intercept = async (_request, send) => {
-    const received = await send()
-    const response = new Response(received.body, received)
-    response.headers.delete("stream-snapshot-content-type")
-    return response
-  }
+  hideHeader(network, "stream-snapshot-content-type")
   assert.equal((await stream.state(COUNT, ON).update(large)).state, 2)
   assert.equal(await snapshotOf(other), "v2 101")
 })

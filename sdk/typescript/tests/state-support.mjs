@@ -49,6 +49,15 @@ export function answerWith(network, wanted, status) {
     request === wanted ? new Response("", { status }) : send()
 }
 
+export function hideHeader(network, name) {
+  network.intercept = async (_request, send) => {
+    const received = await send()
+    const response = new Response(received.body, received)
+    response.headers.delete(name)
+    return response
+  }
+}
+
 export async function recreate(stream, events) {
   await stream.delete()
   await stream.create()

@@ -70,9 +70,27 @@ test("a caller who cannot ask for the key gets the refusal", async () => {
   for (const status of [200, 403, 404, 500]) {
     answerWith(network, "GET producers", status)
     assert.deepEqual(await stream.update({ ...SUM, decide: () => [], key: "k" }), [])
-    if (status === 500) continue
     await assert.rejects(stream.state(SUM).update(withdraw, { key: "k" }), /no funds/)
   }
+})
+
+test("the lookup of a key outlasts an outage, and ends on a mock that lacks it", async (t) => {
+  const { stream, other, network } = await openStream(server)
+  await other.append([1], { key: "k" })
+  const failAfterBootstrap = (times) => {
+    let failures = 0
+    network.intercept = (request, send) =>
+      request !== "GET bootstrap" && failures++ < times ? Promise.reject(new TypeError()) : send()
+  }
+  const update = () => stream.update({ ...SUM, decide: () => [], key: "k" })
+  // The shortest delays: five of them take 1.55 seconds.
+  t.mock.method(Math, "random", () => 0.999)
+  failAfterBootstrap(5)
+  assert.deepEqual(await update(), [1])
+  failAfterBootstrap(3)
+  assert.deepEqual((await stream.state(SUM).update(withdraw, { key: "k" })).events, [1])
+  failAfterBootstrap(20)
+  assert.deepEqual(await update(), [])
 })
 
 for (const contentType of ["application/json", "text/plain"]) {
@@ -217,4 +235,21 @@ test("a fold that returns the initial state does not change it later", async () 
   await stream.append(["clear", "tea", "clear", "milk"])
   const { state } = await stream.state({ version: 1, initial, fold }).load()
   assert.deepEqual([state, initial], [["milk"], []])
+})
+
+test("a fold that returns a shallow copy of the initial state does not change it", async () => {
+  const { stream } = await openStream(server)
+  await stream.append(["clear", "tea", "clear", "milk"])
+  const itemsOf = (state) => state.items ?? state.get("items")
+  for (const [initial, clear] of [
+    [{ items: [] }, (from) => ({ ...from })],
+    [{ items: [] }, (from) => Object.freeze({ ...from })],
+    [{ items: [] }, (from, state) => Object.assign(state, from)],
+    [new Map([["items", []]]), (from) => new Map(from)],
+  ]) {
+    const fold = (state, item) =>
+      item === "clear" ? clear(initial, state) : itemsOf(state).push(item) && state
+    const { state } = await stream.state({ version: 1, initial, fold }).load()
+    assert.deepEqual([state, initial].map(itemsOf), [["milk"], []])
+  }
 })

@@ -117,7 +117,7 @@ export class Command<T, S> {
   /** The events of its own first time can be the reason why a command is refused. */
   async #refuse(current: Loaded<S>, refused: Refused): Promise<Updated<T, S>> {
     const { key, signal } = this.options
-    const stored = key && (await findKey(this.cache.endpointOf(current), key, { signal }))
+    const stored = key && (await findKey(this.cache.endpointOf(current), key, signal))
     if (stored) return this.#duplicate(current, stored)
     if ("error" in refused) throw refused.error
     return { ...current, events: [], duplicate: false }

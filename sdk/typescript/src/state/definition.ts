@@ -4,6 +4,7 @@ import { JSON_TYPE, jsonBody, parseJson } from "../codec.js"
 import { HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { Reducer } from "./fold.js"
+import { detacherOf } from "./initial.js"
 import { clone, findDifference } from "./values.js"
 
 // biome-ignore lint/suspicious/noExplicitAny: as from `JSON.parse`
@@ -40,10 +41,10 @@ export function reducerOf<T, S>(definition: StateDefinition<T, S>): Reducer<T, S
     throw new TypeError("the version of a state is a whole number from 1")
   }
   if (typeof definition.fold !== "function") throw new TypeError("a state needs a function fold")
+  const detach = detacherOf(initial)
   return {
     initial: () => clone(initial),
-    // A fold can return `initial` for one event, and change its argument for the next.
-    fold: (state, event) => definition.fold(state === initial ? clone(state) : state, event),
+    fold: (state, event) => definition.fold(detach(state), event),
     copy: clone,
     restore(snapshot, headers) {
       const type = headers.get(SNAPSHOT_TYPE_HEADER)

@@ -36,7 +36,16 @@ export async function* states<T, S>(
   const endpoint = pinned(stream)
   let declined = yield* foldFrom(endpoint, reducer, from, request)
   while (declined) {
-    const loaded = await foldHistory(endpoint, reducer, declined, request)
+    let loaded: Loaded<S>
+    try {
+      loaded = await foldHistory(endpoint, reducer, request)
+    } catch (error) {
+      if (!hasCode(error, "OFFSET_TRIMMED")) throw error
+      // The trim may have followed a new snapshot that can be restored.
+      declined = yield* foldFrom(endpoint, reducer, undefined, request)
+      if (declined) throw reducer.unusableSnapshot?.(declined) ?? error
+      return
+    }
     yield loaded
     declined = yield* foldFrom(endpoint, reducer, loaded, request)
   }
@@ -94,20 +103,14 @@ async function* foldFrom<T, S>(
 async function foldHistory<T, S>(
   endpoint: Endpoint<T>,
   reducer: Reducer<T, S>,
-  declined: Headers,
   request: Request,
 ): Promise<Loaded<S>> {
   let state = reducer.initial()
   let offset = "-1"
-  try {
-    for await (const batch of batches(endpoint, {}, request)) {
-      for (const event of batch.messages) state = reducer.fold(state, event)
-      offset = batch.offset
-      if (batch.upToDate) break
-    }
-  } catch (error) {
-    if (!hasCode(error, "OFFSET_TRIMMED")) throw error
-    throw reducer.unusableSnapshot?.(declined) ?? error
+  for await (const batch of batches(endpoint, {}, request)) {
+    for (const event of batch.messages) state = reducer.fold(state, event)
+    offset = batch.offset
+    if (batch.upToDate) break
   }
   return { state, offset, incarnation: endpoint.pin?.incarnation }
 }

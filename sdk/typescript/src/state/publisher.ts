@@ -49,6 +49,8 @@ export class Publisher<T, S> {
   /** During an attempt and after a failure, no snapshot is due before this offset. */
   #notBefore = 0
   #mustCheckRule = false
+  /** Null if the bootstrap has not named it. */
+  #retentionRule: string | null = null
 
   constructor(
     endpoint: Endpoint<T>,
@@ -65,6 +67,7 @@ export class Publisher<T, S> {
     this.#visible = visibleIn(headers, headers.get(SNAPSHOT_TYPE_HEADER), bytes)
     this.#notBefore = 0
     this.#mustCheckRule = this.#visible === null
+    this.#retentionRule = headers.get("stream-retention")
   }
 
   /** Makes a retention rule wait for the first snapshot. Never rejects. */
@@ -72,8 +75,8 @@ export class Publisher<T, S> {
     if (!this.#mustCheckRule) return
     const request = { pin: new Pin(incarnation), retryForMs: 0, signal }
     try {
-      const { snapshot, retention_rule } = await this.#fetchVisible(request)
-      if (!snapshot && discardsMessages(retention_rule)) {
+      const rule = this.#retentionRule ?? (await this.#fetchVisible(request)).retention_rule
+      if (!this.#visible && discardsMessages(rule)) {
         await withDeadline(DEADLINE_MS, signal, (deadline) =>
           publishEmptySnapshot(this.#endpoint, { ...request, signal: deadline }),
         )

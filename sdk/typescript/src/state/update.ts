@@ -13,9 +13,8 @@ import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
 import { findKey, storedMessages, take } from "./stored-key.js"
 
 export const MAX_ATTEMPTS = 1000
-/** A route that was written for `update` may fail or hang when it is asked for a key. */
-const LOOKUP_RETRY_MS = 500
-const LOOKUP_DEADLINE_MS = 3000
+/** Outlasts a restart. A mock that was written for `update` looks like an endless outage. */
+const LOOKUP_DEADLINE_MS = 4000
 
 export interface Update<T, S> {
   /**
@@ -84,7 +83,7 @@ async function messagesOfKey<T, S>(
 ): Promise<T[] | undefined> {
   if (key === undefined) return undefined
   const stored = await withDeadline(LOOKUP_DEADLINE_MS, signal, (deadline) =>
-    findKey(endpoint, key, { signal: deadline, retryForMs: LOOKUP_RETRY_MS }),
+    findKey(endpoint, key, deadline),
   ).catch(() => throwIfAborted(signal))
   return stored ? storedMessages(endpoint, stored, signal) : undefined
 }
