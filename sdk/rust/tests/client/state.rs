@@ -206,3 +206,15 @@ fn an_unreadable_event_is_not_stored_and_a_panic_leaves_no_partial_state() -> Re
     assert_eq!(handle.load()?.state.0.len(), 2);
     Ok(())
 }
+
+#[test]
+fn floats_survive_events_and_snapshots() -> Result<()> {
+    let server = Server::new();
+    let stream = create(&server)?;
+    let readings: Vec<f64> = (1..=2000).map(|tenths| f64::from(tenths) * 0.1).collect();
+    let handle = stream.state::<Readings>().with_snapshots();
+    let updated = handle.update::<HeadwaterError>(None, |_| Ok(readings.clone()))?;
+    stream.retain(&updated.offset)?;
+    assert_eq!(stream.state::<Readings>().load()?.state.0, readings);
+    Ok(())
+}
