@@ -32,12 +32,11 @@ pub(crate) fn texts(config: &Config, by: ComparedBy) -> Vec<(&'static str, Strin
     let limits = &config.limits;
     // An owner compares only the names that it knows. The rate of users replaces one of them, so
     // that an owner of 0.3.0 refuses the uplink, whose calls it could not decode.
-    let rates = match limits.user_rate {
-        None => ("max-request-rate", UPLINK, limits.rate.text()),
-        Some(_) => {
-            let both = format!("({}, {})", limits.rate.text(), limits.user_rate.text());
-            ("max-request-rate or max-user-rate", UPLINK, both)
-        }
+    let rates = if limits.user_rate.is_none() {
+        ("max-request-rate", UPLINK, limits.rate.text())
+    } else {
+        let both = format!("({}, {})", limits.rate.text(), limits.user_rate.text());
+        ("max-request-rate or max-user-rate", UPLINK, both)
     };
     let all = [
         // A split publishes the settings for access in another form, to tell which are weaker.

@@ -15,7 +15,7 @@ fn of_level(file: &str, flags: &str, variables: &[(&str, &str)]) -> Value {
     command.args(flags.split_whitespace()).envs(variables.iter().copied());
     let shown = lines(&finish(&mut command).ok());
     let changed = shown.iter().filter(|it| it["origin"] == "defaults");
-    changed.map(|it| (it["setting"].as_str().unwrap(), it["value"].clone())).collect()
+    changed.map(|it| (it["setting"].as_str().expect("a name"), it["value"].clone())).collect()
 }
 
 #[test]

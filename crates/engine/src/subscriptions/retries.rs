@@ -119,7 +119,7 @@ impl Tracker {
         let Some(state) = self.retry_state(no) else { return ControlFlow::Continue(()) };
         match state {
             RetryState::Deferred(until) | RetryState::Scheduled(until) => {
-                self.timers.set(no, until)
+                self.timers.set(no, until);
             }
             RetryState::DeferralOver => {
                 self.end_deferral(no);

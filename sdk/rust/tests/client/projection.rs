@@ -26,13 +26,13 @@ fn fill(server: &Server, count: usize, messages: usize) -> Result<Bucket> {
 }
 
 fn summary(batch: Result<BucketBatch>) -> String {
-    let batch = batch.unwrap();
+    let batch = batch.expect("a batch");
     let mut words = vec![batch.stream_id];
     words.extend(batch.deleted.then(|| "deleted".to_owned()));
     words.extend(batch.replaced.then(|| "replaced".to_owned()));
     words.extend(batch.gap.map(|_| "gap".to_owned()));
     let texts = batch.snapshot.into_iter().chain(batch.messages.into_iter().map(|it| it.0));
-    words.extend(texts.map(|text| String::from_utf8(text).unwrap()));
+    words.extend(texts.map(|text| String::from_utf8(text).expect("text")));
     words.join(" ")
 }
 
@@ -48,7 +48,7 @@ fn at_offset_2(id: &str) -> (String, Position) {
 fn with_short_listings(server: &Server, listing: &'static str) -> Result<Bucket> {
     let rewrite = move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
         let url = request.uri().to_string().replace("max_listing=10000", "max_listing=2");
-        *request.uri_mut() = url.replace("streams?", listing).parse().unwrap();
+        *request.uri_mut() = url.replace("streams?", listing).parse().expect("a URL");
         next.handle(request)
     };
     let agent: Agent = Agent::config_builder().middleware(rewrite).build().into();
