@@ -1,4 +1,4 @@
-// Runs the recipes of the guides for Loro and Tiptap, and what events.md says about StreamDB.
+// Runs the recipes of the guides for Loro and Tiptap, and what the manual says about StreamDB.
 //
 //   HEADWATER_BINARY=PATH node --test recipes.test.mjs
 
