@@ -20,6 +20,7 @@ export type { Decide, Updated, UpdateOptions } from "./state/command.js"
 export type { StateDefinition } from "./state/definition.js"
 export type { Loaded } from "./state/fold.js"
 export type { StateHandle, StateOptions } from "./state/handle.js"
+export type { Update } from "./state/update.js"
 export type {
   AppendOptions,
   CloseOptions,
@@ -36,5 +37,4 @@ export type {
 } from "./subscriptions/subscription.js"
 export type { Cursor, Wake } from "./subscriptions/wake.js"
 export type { Handler, ProcessOptions, WorkOptions } from "./subscriptions/worker.js"
-export type { Update } from "./state/update.js"
 export type { Writer, WriterOptions } from "./write/writer.js"

@@ -12,10 +12,10 @@ import { hasPlaceholder } from "./read/retention.js"
 import type { Session } from "./session.js"
 import type { StateDefinition } from "./state/definition.js"
 import { StateHandle, type StateOptions } from "./state/handle.js"
-import { append } from "./write/append.js"
-import { keyed } from "./write/producer.js"
 import { snapshotBody } from "./state/snapshot-body.js"
 import { type Update, update } from "./state/update.js"
+import { append } from "./write/append.js"
+import { keyed } from "./write/producer.js"
 import { Writer, type WriterOptions } from "./write/writer.js"
 
 export interface StreamOptions {

@@ -70,6 +70,7 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     if (pin && !pin.accept(response, init.method)) throw replaced()
     if (!response.ok) throw await refusalOf(response)
     if (isAnsweredLikeGet(options.route)) await timed(redirects.requireKeptMethod(response))
+    if (options.form === "no content") redirects.requireOwnSuccess(response)
     const common = { status, headers, cancel, isRedirected: response.redirected }
     const incoming: Incoming =
       body && isStreamed

@@ -3,7 +3,7 @@
  * application's `fetch` would add its credentials to a request that we sent to another origin.
  */
 
-import { utf8 } from "../codec.js"
+import { JSON_TYPE, utf8 } from "../codec.js"
 import { ForeignResponse, HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
 
@@ -24,6 +24,8 @@ export class Redirects {
   readonly #method: string
   /** The last known target. */
   #target?: string
+  /** Browsers hide the status of a redirect. */
+  #hasSeenStatus = false
 
   constructor(fetch: Fetch, url: URL, init: Init) {
     this.#fetch = fetch
@@ -42,6 +44,7 @@ export class Redirects {
     if (!location && type !== "opaqueredirect") return response
     discard(response)
     this.#target = location ? shown(location, this.#url) : "a URL that the browser hides"
+    this.#hasSeenStatus = Boolean(location)
     const becomesGet = status === 303 || (this.#method === "POST" && [301, 302].includes(status))
     if (!becomesGet) return this.#follow()
     throw new ForeignResponse(`is a ${status}, which turns a write into a GET`, status)
@@ -55,6 +58,13 @@ export class Redirects {
     if (probe.ok) throw answerToGet()
     const isKept = probe.status === 400 && probe.redirected !== false
     if (!isKept) throw new Error("the write may have arrived as a GET")
+  }
+
+  /** For a write that the server answers with 204. Behind a 303, it answers the GET with JSON. */
+  requireOwnSuccess({ status, headers }: Response): void {
+    if (!this.#target || this.#hasSeenStatus || status !== 200) return
+    const isJson = headers.get("content-type") === JSON_TYPE
+    if (isJson && headers.get("cache-control") === "no-store") throw answerToGet()
   }
 
   /** Throws for a refusal that only a GET can get, or a request that has lost its token. */
