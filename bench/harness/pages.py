@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from .chart import Bar, chart
-from .results import Measured, Setup, cpu_figure, middle
+from .results import Measured, cpu_figure, middle
 from .servers import BUILD_NAMES, SERVERS
 from .table import UNITS, number, row, spread
 from .works import MEMORY, WORKS

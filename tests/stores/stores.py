@@ -15,7 +15,7 @@ import tempfile
 import threading
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from email.utils import formatdate
 from http.client import HTTPConnection
@@ -234,7 +234,10 @@ class _Processes:
     def wait_until(self, is_done: Callable[[], bool]) -> None:
         def check() -> bool:
             assert not any(process.poll() for process in self.started), "a process has failed"
-            return is_done()
+            # A store can open its port, and close it again before it serves.
+            with suppress(ConnectionError):
+                return is_done()
+            return False
 
         try:
             eventually("the start", START_SECONDS_MAX, check)

@@ -300,7 +300,11 @@ def free_port() -> int:
     atexit.register(reservation.close)
     reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     reservation.bind(("127.0.0.1", 0))
-    return reservation.getsockname()[1]
+    port: int = reservation.getsockname()[1]
+    if sys.platform != "linux":
+        # Other systems would refuse the listener too.
+        reservation.close()
+    return port
 
 
 def listens(port: int) -> bool:
