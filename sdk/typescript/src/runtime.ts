@@ -11,6 +11,10 @@ export const isolatesRequests = "WebSocketPair" in globalThis || "EdgeRuntime" i
 export const hasFewConnections = () =>
   "XMLHttpRequest" in globalThis || "importScripts" in globalThis
 
+/** `setImmediate` of server runtimes, as it was before a test could replace it. */
+export const afterPendingIo: ((task: () => void) => unknown) | undefined =
+  isolatesRequests || hasFewConnections() ? undefined : Reflect.get(globalThis, "setImmediate")
+
 /** False for the global `fetch` of React Native, which resolves when a response is complete. */
 export const hasResponseStreams = () => "body" in (globalThis.Response?.prototype ?? {})
 

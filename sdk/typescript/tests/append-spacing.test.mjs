@@ -53,3 +53,22 @@ test("a browser opens four requests, and the next one when a response arrives", 
   await appendEvery(1, 20)
   assert.equal(requests.length, 5)
 })
+
+test("appends of separate tasks share a request once that has worked", async () => {
+  const paths = []
+  const offset = "00000000000000000002"
+  const result = { status: 200, next_offset: offset }
+  const fetch = async ({ pathname }) => {
+    paths.push(pathname)
+    if (pathname.startsWith("/-/")) return Response.json({ results: [result, result] })
+    return new Response(null, { status: 204, headers: { "stream-next-offset": offset } })
+  }
+  const bucket = new Headwater("http://127.0.0.1:1", null, { fetch }).bucket("demo")
+  const append = (id) => bucket.stream(id).append([1])
+  const inOwnTask = (id) => nextTurn(id).then(append)
+
+  await Promise.all(["a", "b"].map(inOwnTask))
+  await Promise.all(["a", "b"].map(append))
+  await Promise.all(["a", "b"].map(inOwnTask))
+  assert.deepEqual(paths, ["/demo/a", "/demo/b", "/-/append/demo", "/-/append/demo"])
+})

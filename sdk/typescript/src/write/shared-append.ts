@@ -7,7 +7,7 @@ import type { Connection } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/exchange.js"
 import { isTemporary } from "../http/retry.js"
 import type { Suspensions } from "../http/suspensions.js"
-import { hasFewConnections, isolatesRequests } from "../runtime.js"
+import { afterPendingIo, hasFewConnections, isolatesRequests } from "../runtime.js"
 import { unlessAborted } from "../signals.js"
 import { spacingMs } from "./spacing.js"
 
@@ -83,6 +83,8 @@ export class SharedAppends {
   readonly #queues = new Map<string, Queue>()
   /** The requests of all queues. */
   #inFlight = 0
+  /** A shared request has succeeded, so this is no stub that knows only the URLs of streams. */
+  #hasShared = false
 
   constructor(connection: Connection, suspended: Suspensions) {
     this.#connection = connection
@@ -95,9 +97,14 @@ export class SharedAppends {
     const queue = this.#queues.get(route) ?? { waiting: [], inFlight: 0, sentAt: 0 }
     this.#queues.set(route, queue)
     const result = new Promise<Appended>((settle) => queue.waiting.push({ ...attempt, settle }))
-    // Appends of the same turn of the event loop join it.
-    if (queue.waiting.length === 1) queueMicrotask(() => this.#flush(route))
+    if (queue.waiting.length === 1) this.#flushSoon(route)
     return unlessAborted(result, attempt.signal)
+  }
+
+  /** Appends of the same task join the request, and if possible those of the loop's other tasks. */
+  #flushSoon(route: string) {
+    const schedule = (this.#hasShared && afterPendingIo) || queueMicrotask
+    schedule(() => this.#flush(route))
   }
 
   #flush(route: string) {
@@ -122,7 +129,7 @@ export class SharedAppends {
       void sent.then(() => {
         queue.inFlight--
         this.#inFlight--
-        this.#flush(route)
+        this.#flushSoon(route)
       })
     }
     if (queue.inFlight === 0) this.#queues.delete(route)
@@ -149,7 +156,12 @@ export class SharedAppends {
       hasOtherToken: () => this.#connection.hasOtherTokenThan(incoming.token),
     })
     try {
-      return await this.#connection.attempt(route, request, consume)
+      const results = await this.#connection.attempt(route, request, consume)
+      // Under fake timers this never runs, so no append waits for them.
+      afterPendingIo?.(() => {
+        this.#hasShared = true
+      })
+      return results
     } catch (error) {
       if (!isTemporary(error) && !hasStatus(error, 400, 413)) this.#suspended.add(route)
       throw error
