@@ -62,7 +62,8 @@ class Contributing(Terminal):
 
     def test_the_benchmarks_write_their_page(self):
         page, details = self.home / "page.md", self.home / "page-details.md"
-        briefly = (f"--binary {BINARY.resolve()} --servers headwater --works append-64 "
+        briefly = (f"--binary {BINARY.resolve()} --servers headwater "
+                   "--works append-64,append-batch "
                    f"--rounds 1 --seconds 0.2 --wait 0 --out {page}")
         for command in (BENCH, *block("docs/benchmarks.md", "bench/run"),
                         *block("bench/README.md", "bench/run")):
