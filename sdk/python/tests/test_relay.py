@@ -2,7 +2,16 @@
 
 import asyncio
 
+import pytest
 import relay
+
+
+@pytest.fixture(autouse=True)
+def no_earlier_chats(client):
+    """The test counts the chats of a bucket that other tests use too."""
+    bucket = client.bucket("demo")
+    for chat in bucket.list(prefix="chat-"):
+        bucket.stream(chat.stream_id).delete()
 
 
 async def test_200_chats_are_complete_through_kill_9_without_a_thread(server, async_client):
