@@ -14,6 +14,7 @@ mod checked;
 mod download;
 mod handles;
 mod lookup;
+mod page_cache;
 mod query;
 mod search;
 mod segments;

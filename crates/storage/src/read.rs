@@ -246,8 +246,8 @@ impl Reader {
     }
 
     /// The next chunk, if it is available without waiting for the disk: from memory, or from the
-    /// operating system's cache if the position is known. `None` means that the caller must use
-    /// [`Reader::next`], which may wait.
+    /// operating system's cache. `None` means that the caller must use [`Reader::next`], which may
+    /// wait.
     ///
     /// # Errors
     /// Like [`Reader::next`].

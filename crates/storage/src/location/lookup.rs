@@ -242,8 +242,7 @@ impl Location {
         if let Some(Cached::Items(items)) = self.cached(cache_key) {
             return Ok(of(entry.span, &items));
         }
-        blocking.check()?;
-        let items = table.load_items(entry, &*self.handle(HandleKey::Log(no), blocking)?)?;
+        let items = table.load_items(entry, &*self.index_handle(HandleKey::Log(no), blocking)?)?;
         self.keep(cache_key, Cached::Items(Arc::clone(&items)), size_of_val(&*items) as u64);
         Ok(of(entry.span, &items))
     }
@@ -264,11 +263,13 @@ impl Location {
         let items = if let Some(Cached::Blocks(items)) = self.cached(cache_key) {
             items
         } else {
-            blocking.check()?;
-            let items =
-                directory.load_items(&run, &*self.handle(HandleKey::Segment(no), blocking)?)?;
-            let weight = size_of_val(&*items) as u64;
-            self.keep(cache_key, Cached::Blocks(Arc::clone(&items)), weight);
+            let file = self.index_handle(HandleKey::Segment(no), blocking)?;
+            let items = directory.load_items(&run, &*file)?;
+            // A run of one block has no items in the file, so the cache would save no read.
+            if run.item_count > 0 {
+                let weight = size_of_val(&*items) as u64;
+                self.keep(cache_key, Cached::Blocks(Arc::clone(&items)), weight);
+            }
             items
         };
         let heads_at = directory.heads_at();

@@ -62,8 +62,8 @@ impl Location {
         if let Some(Cached::Page(page)) = self.cached(key) {
             return Ok(page);
         }
-        blocking.check()?;
-        let page = directory.load_page(number, &*self.handle(HandleKey::Segment(no), blocking)?)?;
+        let file = self.index_handle(HandleKey::Segment(no), blocking)?;
+        let page = directory.load_page(number, &*file)?;
         self.keep(key, Cached::Page(Arc::clone(&page)), size_of_val(&*page) as u64);
         Ok(page)
     }

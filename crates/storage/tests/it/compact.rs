@@ -178,6 +178,20 @@ fn filled(options: Options, streams: u64, rounds: u64) -> (MemDisk, Arc<TestStor
 }
 
 #[test]
+fn only_the_first_read_of_a_cached_file_needs_a_thread_that_may_wait() {
+    let (disk, store, world) = filled(tiny(), 600, 1);
+    world.compact(&store);
+    drop(store);
+    let (store, _) = open_with(&disk, 2, tiny()).unwrap();
+    let waits = world.model.streams.keys().filter(|id| {
+        let mut reader = store.read(**id, None, Offset::ZERO, world.model.tail(**id));
+        reader.next_now().unwrap().is_none() && reader.next().unwrap().is_some()
+    });
+    assert!(segments(&disk) > 0);
+    assert!(waits.count() <= segments(&disk) + disk.list("log").unwrap().len());
+}
+
+#[test]
 fn log_files_are_removed_once_segments_replace_them() {
     let disk = MemDisk::with_capacity(1 << 30);
     let (store, _) = open_with(&disk, 1, tiny()).unwrap();
