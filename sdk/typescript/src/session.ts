@@ -2,6 +2,7 @@ import { type ClientOptions, Connection } from "./http/connection.js"
 import type { Token } from "./http/credential.js"
 import { LiveRequests } from "./http/live-requests.js"
 import { Suspensions } from "./http/suspensions.js"
+import { SharedLoads } from "./read/shared-load.js"
 import { SharedReads } from "./read/shared-read.js"
 import { ProducerPool } from "./write/producer.js"
 import { SharedAppends } from "./write/shared-append.js"
@@ -12,6 +13,7 @@ export class Session extends Connection {
   readonly suspended: Suspensions
   readonly live: LiveRequests
   readonly reads: SharedReads
+  readonly loads: SharedLoads
   readonly appends: SharedAppends
 
   constructor(url: string | URL, token: Token | null | undefined, options: ClientOptions) {
@@ -19,6 +21,7 @@ export class Session extends Connection {
     this.suspended = new Suspensions(options.multiplex === false)
     this.live = new LiveRequests(this)
     this.reads = new SharedReads(this.live, this.suspended)
+    this.loads = new SharedLoads(this, this.suspended)
     this.appends = new SharedAppends(this, this.suspended)
   }
 }

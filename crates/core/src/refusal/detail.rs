@@ -158,8 +158,8 @@ impl fmt::Display for Refusal {
             ),
             Self::SnapshotPrecondition(Some(visible)) => write!(
                 f,
-                "The visible snapshot is at {} with digest {}, which does not satisfy If-Match or \
-                 If-None-Match.",
+                "The visible snapshot is at {} with digest {}, which does not satisfy If-Match, \
+                 If-None-Match or if_no_snapshot.",
                 visible.offset, visible.digest
             ),
             Self::SnapshotPrecondition(None) => f.write_str(

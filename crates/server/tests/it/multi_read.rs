@@ -87,6 +87,24 @@ fn each_stream_has_its_messages_or_its_own_failure() {
 }
 
 #[test]
+fn a_conditional_read_refuses_a_stream_with_a_snapshot_and_names_the_rule_of_another() {
+    let server = Headwater::start();
+    server.create("/demo/plain", JSON, "1");
+    server.send(put("/demo/rule").header("Stream-Retention", "max-messages=5")).expect(201);
+    server.create("/demo/snapshot", JSON, "1");
+    server.publish(&format!("/demo/snapshot/snapshot/{}", offset(2)), "state");
+    let all = |if_no_snapshot: bool| {
+        let start = json!({ "offset": "-1", "if_no_snapshot": if_no_snapshot });
+        entries(&server, read("", json!({ "plain": start, "rule": start, "snapshot": start })))
+    };
+    let [plain, rule, snapshot] = all(true).try_into().unwrap();
+    assert_eq!((&plain["messages"], plain.get("retention_rule")), (&json!([1]), None));
+    assert_eq!(rule["retention_rule"], "max-messages=5");
+    has_members(&snapshot, &json!({ "status": 412, "messages": [], "snapshot_offset": offset(2) }));
+    assert!(all(false).iter().all(|it| it["status"] == 200 && it.get("retention_rule").is_none()));
+}
+
+#[test]
 fn a_malformed_request_is_refused_as_a_whole() {
     let server = Headwater::start();
     for (body, code) in [

@@ -14,6 +14,7 @@ export interface Entry {
   up_to_date?: boolean
   closed?: boolean
   encoding?: "base64"
+  retention_rule?: string
 }
 
 export class Follower {

@@ -12,7 +12,7 @@ import { type Bytes, FRAMES_TYPE, Unframer } from "../frames.js"
 import type { Fields, Request } from "../http/connection.js"
 import type { Incoming } from "../http/exchange.js"
 import { incarnationOf } from "../pin.js"
-import { sleep } from "../signals.js"
+import { sleep, unlessAborted } from "../signals.js"
 import type { Entry } from "./follower.js"
 import type { LiveOptions } from "./live.js"
 import { lengthInStream, type Page, RECORDS_TYPE, readPage, requireType } from "./page.js"
@@ -59,6 +59,8 @@ export interface ReadOptions {
   signal?: AbortSignal
   /** @internal Called before the first batch of each bootstrap. */
   onBootstrap?: (headers: Headers, snapshotBytes: number) => void
+  /** @internal The first bootstrap may share a request with those of other streams. */
+  sharesLoad?: boolean
 }
 
 export interface FollowOptions extends ReadOptions, LiveOptions {
@@ -138,7 +140,8 @@ async function* bootstrapAndPages<T>(
   request: Request,
 ) {
   let offset = "-1"
-  for await (const batch of bootstrap(endpoint, options, request)) {
+  const shared = await sharedBootstrap(endpoint, options, request)
+  for await (const batch of shared ? [shared] : bootstrap(endpoint, options, request)) {
     offset = batch.offset
     yield batch
     if (batch.closed) return
@@ -190,6 +193,22 @@ export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry):
     upToDate: Boolean(entry.up_to_date),
     closed: Boolean(entry.closed),
   }
+}
+
+/** The first batch of a stream without a snapshot, if a shared request has returned it. */
+async function sharedBootstrap<T>(
+  endpoint: Endpoint<T>,
+  { offset, sharesLoad, onBootstrap }: ReadOptions,
+  { pin, signal }: Request,
+): Promise<Batch<T> | undefined> {
+  const { connection, path, codec } = endpoint
+  // Until appends have shared a request, a route may know only the URLs of streams.
+  if (!sharesLoad || offset || !codec.isJson || !connection.appends.hasShared) return undefined
+  const entry = await unlessAborted(connection.loads.firstPage(path), signal)
+  if (!entry || !pin?.matches(entry.incarnation)) return undefined
+  const rule = entry.retention_rule ?? "none"
+  onBootstrap?.(new Headers({ "stream-snapshot-offset": "-1", "stream-retention": rule }), 0)
+  return toBatch(endpoint, entry)
 }
 
 /** Yields a batch for each chunk. Ends early if the connection breaks behind the snapshot. */

@@ -82,7 +82,13 @@ async function* foldFrom<T, S>(
     headers = received
     reducer.onBootstrap?.(received, snapshotBytes)
   }
-  const options = { offset: from?.offset, bootstrap: true, skipGaps: false, onBootstrap }
+  const options = {
+    offset: from?.offset,
+    bootstrap: true,
+    skipGaps: false,
+    sharesLoad: true,
+    onBootstrap,
+  }
   for await (const batch of batches(endpoint, options, request)) {
     if (batch.snapshot && headers) {
       const restored = await reducer.restore(batch.snapshot, headers)

@@ -84,7 +84,7 @@ export class SharedAppends {
   /** The requests of all queues. */
   #inFlight = 0
   /** A shared request has succeeded, so this is no stub that knows only the URLs of streams. */
-  #hasShared = false
+  hasShared = false
 
   constructor(connection: Connection, suspended: Suspensions) {
     this.#connection = connection
@@ -103,7 +103,7 @@ export class SharedAppends {
 
   /** Appends of the same task join the request, and if possible those of the loop's other tasks. */
   #flushSoon(route: string) {
-    const schedule = (this.#hasShared && afterPendingIo) || queueMicrotask
+    const schedule = (this.hasShared && afterPendingIo) || queueMicrotask
     schedule(() => this.#flush(route))
   }
 
@@ -159,7 +159,7 @@ export class SharedAppends {
       const results = await this.#connection.attempt(route, request, consume)
       // Under fake timers this never runs, so no append waits for them.
       afterPendingIo?.(() => {
-        this.#hasShared = true
+        this.hasShared = true
       })
       return results
     } catch (error) {

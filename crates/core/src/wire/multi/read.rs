@@ -26,6 +26,8 @@ pub struct StreamRead {
     pub incarnation: Option<StreamId>,
     /// The refusal of the offset by an imported stream, if it has the form of other servers.
     pub foreign_form: Option<Box<Invalid>>,
+    /// The read fails if the stream has a snapshot, with which the client would rather begin.
+    pub if_no_snapshot: bool,
 }
 
 impl StreamRead {
@@ -34,6 +36,9 @@ impl StreamRead {
         check_incarnation(self.incarnation, stream.id)?;
         if let Some(foreign) = self.foreign_form.as_ref().filter(|_| stream.is_imported()) {
             return Err(Refusal::Invalid((**foreign).clone()));
+        }
+        if self.if_no_snapshot && stream.snapshot.is_some() {
+            return Err(Refusal::SnapshotPrecondition(stream.snapshot.clone()));
         }
         stream.start(Some(&ReadStart::Offset(self.offset.clone())))
     }
@@ -61,6 +66,8 @@ enum Position {
 struct Pinned {
     offset: String,
     incarnation: Option<String>,
+    #[serde(default)]
+    if_no_snapshot: bool,
 }
 
 /// The parameter `live` of the text after `?`.
@@ -92,13 +99,14 @@ impl Position {
     fn read(&self, bucket: &BucketId, local: &str, salt: u64) -> Result<StreamRead, Invalid> {
         let (offset, incarnation) = match self {
             Self::Offset(offset) => (offset, None),
-            Self::Pinned(Pinned { offset, incarnation }) => (offset, incarnation.as_deref()),
+            Self::Pinned(Pinned { offset, incarnation, .. }) => (offset, incarnation.as_deref()),
         };
         Ok(StreamRead {
             name: stream_name(bucket, local)?,
             offset: OffsetToken::parse(offset)?,
             incarnation: incarnation.map(|text| incarnation::parse(text, salt)).transpose()?,
             foreign_form: OffsetToken::check_own_form(offset).err().map(Box::new),
+            if_no_snapshot: matches!(self, Self::Pinned(Pinned { if_no_snapshot: true, .. })),
         })
     }
 }

@@ -20,7 +20,6 @@ use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::multi::shares;
 use headwater_os::random;
 use serde_json::{Map, Value};
-use tokio::time::{Instant, timeout_at};
 
 use super::source::{Found, Reader, Source};
 use super::stalled::{StalledRead, cause};
@@ -33,10 +32,6 @@ use crate::metrics::busiest::Traffic;
 
 /// If storage finishes no stream for this long, a page leaves without the remaining ones.
 const STALL_MAX: Duration = Duration::from_millis(500);
-
-/// One read in this many begins before the others, by at most [`HEAD_START_MAX`].
-const EARLY_READ_INTERVAL: usize = 32;
-const HEAD_START_MAX: Duration = Duration::from_millis(5);
 
 /// About how many bytes an entry has besides its messages.
 const ENTRY_BYTES: u64 = 256;
@@ -188,25 +183,9 @@ fn object<'a>(
 }
 
 /// Runs `all` reads, and drops those that stall. Each returns whether its entry has news.
-///
-/// Streams that were created in a row share a page of a segment's table. A few reads begin earlier
-/// and load those pages, so that the others find them in the cache and need no thread.
 async fn side_by_side(all: Vec<impl Future<Output = bool>>, which: Entries) {
     let mut may_leave = which != Entries::Plain;
-    let mut reads = FuturesUnordered::new();
-    let mut later = Vec::with_capacity(all.len());
-    for (number, read) in (1..).zip(all) {
-        if number % EARLY_READ_INTERVAL == 0 {
-            reads.push(read);
-        } else {
-            later.push(read);
-        }
-    }
-    let end_of_head_start = Instant::now() + HEAD_START_MAX;
-    while let Ok(Some(is_news)) = timeout_at(end_of_head_start, reads.next()).await {
-        may_leave |= is_news;
-    }
-    reads.extend(later);
+    let mut reads: FuturesUnordered<_> = all.into_iter().collect();
     while !reads.is_empty() {
         match tokio::time::timeout(STALL_MAX, reads.next()).await {
             Ok(is_news) => may_leave |= is_news == Some(true),
@@ -418,6 +397,9 @@ impl Entry<'_> {
         write!(out, r#"],"next_offset":"{next_offset}","incarnation":"{incarnation}""#)
             .expect(IN_MEMORY);
         write!(out, r#","up_to_date":{is_up_to_date},"closed":{is_closed}"#).expect(IN_MEMORY);
+        if let Some((rule, _)) = stream.rule.as_deref().filter(|_| self.source.is_conditional()) {
+            write!(out, r#","retention_rule":"{rule}""#).expect(IN_MEMORY);
+        }
         if !stream.is_json() {
             out.extend_from_slice(b",\"encoding\":\"base64\",\"content_type\":");
             serde_json::to_writer(&mut *out, stream.content.as_str()).expect(IN_MEMORY);

@@ -100,6 +100,11 @@ impl Source {
         self.read.incarnation.filter(|_| matches!(self.phase, Phase::Reading | Phase::Stalled(_)))
     }
 
+    /// Whether the read holds only while the stream has no snapshot.
+    pub(super) fn is_conditional(&self) -> bool {
+        self.read.if_no_snapshot
+    }
+
     pub(super) fn is_missing(&self) -> bool {
         matches!(self.phase, Phase::Missing)
     }

@@ -77,7 +77,11 @@ pub(crate) const APPEND_RESULTS: Schema =
 
 const POSITION: Schema = closed_object(
     "ReadPosition",
-    &[&[required("offset", Text), optional("incarnation", TEXT_OR_NULL)]],
+    &[&[
+        required("offset", Text),
+        optional("incarnation", TEXT_OR_NULL),
+        optional("if_no_snapshot", Boolean).about("A stream with a snapshot is then 412."),
+    ]],
 );
 
 pub(crate) const READS: Schema = closed_object(
@@ -94,6 +98,7 @@ const READ_RESULT: Schema = object(
             required("stream", Text),
             required("messages", List(&Any)),
             optional("up_to_date", Boolean),
+            optional("retention_rule", Text).about("With `if_no_snapshot`, if it has one."),
             optional("encoding", Choice(&["base64"])).about("Unless the stream has JSON."),
             optional("content_type", Text),
         ],

@@ -1,0 +1,97 @@
+// Concurrent loads of states share a request.
+
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { setImmediate as nextTurn } from "node:timers/promises"
+import { Headwater } from "headwater-client"
+import { recreate, SUM } from "./state-support.mjs"
+import { newPath, range, SURFACES, setUp } from "./support.mjs"
+
+const { server } = await setUp()
+const sumsOf = (streams, definition = SUM) =>
+  Promise.all(streams.map(async (stream) => (await stream.state(definition).load()).state))
+
+/** Streams with their numbers as events, on a client whose appends have shared a request. */
+async function accounts(count, { surface, sharedRead = fetch, multiplex } = {}) {
+  const reads = []
+  const observed = (url, init) => {
+    const kind = /\/(bootstrap|read)\b/.exec(url.pathname)?.[1]
+    if (kind) reads.push(kind)
+    return (kind === "read" ? sharedRead : fetch)(url, init)
+  }
+  const client = new Headwater(server.url, null, { fetch: observed, multiplex })
+  const streams = await Promise.all(
+    range(count).map(() => client.stream(newPath(surface)).create()),
+  )
+  await Promise.all(streams.map((stream, number) => stream.append([number])))
+  await nextTurn()
+  return { streams, reads }
+}
+
+for (const surface of SURFACES) {
+  test(`${surface}: only a stream with a snapshot needs its own request`, async () => {
+    const { streams, reads } = await accounts(4, { surface })
+    await streams[0].publishSnapshot((await streams[0].head()).offset, 70)
+    const updates = streams.map((stream) => stream.update({ ...SUM, decide: (sum) => [sum] }))
+    assert.deepEqual(await Promise.all(updates), [[70], [1], [2], [3]])
+    assert.deepEqual(reads, ["read", "bootstrap"])
+  })
+}
+
+test("a request has at most 100 streams, and a long one is read to its end", async () => {
+  const { streams, reads } = await accounts(102)
+  for (const _ of range(3)) await streams[0].append(range(4).map(() => "x".repeat(200_000)))
+  const counts = await sumsOf(streams, { ...SUM, fold: (count) => count + 1 })
+  assert.deepEqual(counts, [13, ...range(101).map(() => 1)])
+  assert.deepEqual(reads, ["read", "read"])
+})
+
+test("each load has its own error", async () => {
+  const { streams, reads } = await accounts(4)
+  const replaced = streams[0].withIncarnation((await streams[0].head()).incarnation)
+  await recreate(streams[0], [9])
+  await streams[1].delete()
+  const cancelled = new AbortController()
+  const checks = Promise.all([
+    assert.rejects(sumsOf([replaced]), { code: "STREAM_REPLACED" }),
+    assert.rejects(sumsOf([streams[1]]), { code: "STREAM_NOT_FOUND" }),
+    assert.rejects(streams[2].state(SUM).load({ signal: cancelled.signal }), {
+      name: "AbortError",
+    }),
+  ])
+  cancelled.abort()
+  assert.deepEqual(await sumsOf([streams[3], streams[3]]), [3, 3])
+  await checks
+  assert.ok(reads.includes("read"))
+})
+
+test("a shared load makes a retention rule wait for the first snapshot", async () => {
+  const { streams, reads } = await accounts(2)
+  await streams[0].setRetentionRule("max-messages=5")
+  await Promise.all(streams.map((stream) => stream.state(SUM, { snapshots: true }).load()))
+  assert.deepEqual(reads, ["read"])
+  const heads = await Promise.all(streams.map((stream) => stream.head()))
+  assert.deepEqual(
+    heads.map(({ snapshotOffset }) => Boolean(snapshotOffset)),
+    [true, false],
+  )
+})
+
+const ROUTES = {
+  "refuses it, like an older server": async () => new Response("", { status: 400 }),
+  "answers with other JSON": async () => Response.json({ streams: 1 }),
+  "never answers": () => new Promise(() => {}),
+}
+for (const [name, sharedRead] of Object.entries(ROUTES)) {
+  test(`loads try the shared request once if a route ${name}`, async () => {
+    const { streams, reads } = await accounts(2, { sharedRead })
+    for (const _ of range(2)) assert.deepEqual(await sumsOf(streams), [0, 1])
+    assert.deepEqual(reads, ["read", ...range(4).map(() => "bootstrap")])
+  })
+}
+
+test("without multiplex, loads use only the URLs of their streams", async () => {
+  const { streams, reads } = await accounts(2, { multiplex: false })
+  assert.deepEqual(await sumsOf(streams), [0, 1])
+  assert.deepEqual(reads, ["bootstrap", "bootstrap"])
+})
