@@ -57,11 +57,20 @@ def test_a_process_warns_at_most_once_also_if_warnings_are_errors(set_up, warnin
     assert ran.stderr.count("writes may be lost") == warnings
 
 
+def test_a_bare_stub_gets_no_probe_under_strict_writes():
+    responses = [httpx.Response(200, json={"ok": True}), httpx.Response(201)]
+    http = httpx.Client(transport=httpx.MockTransport(lambda _: responses.pop()))
+    with Headwater(URL, strict_writes=True, http=http) as client:
+        client.stream("demo/a").create()
+        client.stream("demo/a").delete()
+    assert responses == []
+
+
 def test_the_retry_time_of_a_writer_limits_its_probe():
     bodies = []
 
     def handle(request):
-        headers = {"Stream-Next-Offset": "2", "Retry-After": "0"}
+        headers = {**SERVED, "Stream-Next-Offset": "2", "Retry-After": "0"}
         if request.method != "POST":
             return httpx.Response(200, headers=headers, json=[])
         bodies.append(request.content)

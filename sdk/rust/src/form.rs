@@ -61,13 +61,14 @@ impl ResponseForm {
         }
     }
 
-    /// Whether a success has this form, but shows that the write of `sent` has had no effect.
+    /// Whether a success has this form, but suggests that the write of `sent` has had no effect.
     pub(crate) fn shows_no_effect<B>(
         self,
         method: &Method,
         sent: &[u8],
         success: &Response<B>,
         body: &[u8],
+        is_strict: bool,
     ) -> bool {
         if method.is_safe() || success.status() != StatusCode::OK {
             return false;
@@ -75,7 +76,7 @@ impl ResponseForm {
         match self.0 {
             // A route that drops `Producer-Seq` sends neither messages nor the offset 0.
             Form::Receipt if method == Method::POST && is_like_read(success) => {
-                !body.is_empty() || has_zero_offset(success.headers())
+                is_strict || !body.is_empty() || has_zero_offset(success.headers())
             }
             Form::Object("lease_ttl_ms" | "bucket_id") => {
                 let parse = |json| serde_json::from_slice::<Value>(json).ok();

@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use http::{Response, StatusCode};
+use http::header::{CONTENT_LENGTH, DATE, TRANSFER_ENCODING};
+use http::{HeaderMap, Response, StatusCode};
 use tokio::time::Instant;
 
 use crate::error::{HeadwaterError, Result};
@@ -12,6 +13,13 @@ use crate::response::retry_after;
 
 /// Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 const MAX_RETRIES: u32 = 4;
+
+/// Strict writes leave out a response without the headers that HTTP servers add. Stubs rely on that.
+pub(crate) fn is_exempt(headers: &HeaderMap) -> bool {
+    // A fixed response of `HAProxy` has only its length.
+    let is_framed = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
+    !headers.contains_key(DATE) && (!is_framed || headers.contains_key("stream-next-offset"))
+}
 
 /// The attempts of the probe for one success.
 pub(crate) struct Probe {

@@ -254,7 +254,7 @@ impl Request {
             // Unlike a raw request, each method needs the offset or the JSON of its read.
             form.check(&response, &body)?;
         } else if let Some(probe) = self.check_form(form, &self.body, &response, &body)? {
-            self.confirm(probe, token).await?;
+            self.confirm(probe, response.headers(), token).await?;
         }
         self.session.has_answered.store(true, Ordering::Relaxed);
         self.check_pin(&response)?;

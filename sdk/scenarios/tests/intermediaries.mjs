@@ -115,8 +115,8 @@ for (const [name, [fault, cause, options]] of Object.entries(IMPOSTORS)) {
     const call = await context.client()
     intercept(context.proxy, ANY_READ, fault)
     for (const [op, members] of await prepareReads(context)) {
-      // `headwater snapshot get` needs only a body, and warns.
-      if (CLIENT === "cli" && op === "bootstrap" && options === STRICT) continue
+      // These commands also work behind a proxy that drops the headers, so they only warn.
+      if (CLIENT === "cli" && ["bootstrap", "head"].includes(op) && options === STRICT) continue
       await assert.rejects(call(op, members), new RegExp(cause), op)
     }
     await tryEachWrite(context, options ? await context.client(options) : call, { fault, cause })
@@ -329,7 +329,7 @@ if (PROGRAMS.includes(CLIENT)) {
 
   scenarios["a 200 with only an offset causes no probe"] = async (context) => {
     const setUp = () => intercept(context.proxy, /^POST /, withOffsetAs200(""))
-    await storesEach(context, await context.client(STRICT), ["append", "close"], setUp)
+    await storesEach(context, await context.client(), ["append", "close"], setUp)
     assert.deepEqual(await emptyPosts(context.proxy), [])
   }
 
@@ -346,6 +346,19 @@ if (PROGRAMS.includes(CLIENT)) {
     await run(call)
     await run(call)
     assert.deepEqual(await emptyPosts(context.proxy), [])
+  }
+
+  scenarios["strict writes tell the offset of a read from a receipt"] = async (context) => {
+    const call = await context.client(STRICT)
+    const names = ["append", "close"]
+    await storesEach(context, call, names, () =>
+      intercept(context.proxy, /^POST /, withOnlyOffset()),
+    )
+    intercept(context.proxy, /^POST /, withOnlyOffset("GET"))
+    for (const name of names) {
+      const { run } = await WRITES[name].prepare(context)
+      await assert.rejects(run(call), new RegExp(FOREIGN), name)
+    }
   }
 
   scenarios["a proxy's fixed 200 without a date confirms no strict write"] = async (context) => {

@@ -176,8 +176,16 @@ test("a result causes the warning only if it contradicts the write", async () =>
   assert.equal(await warningsOf('await own.subscription("a").resume()'), 0)
 })
 
+test("a bare stub gets no probe under strict writes", async (t) => {
+  const fetch = t.mock.fn(async () => Response.json({ ok: true }))
+  const stream = new Headwater(server.url, null, { fetch, strictWrites: true }).stream("demo/a")
+  await stream.create()
+  await stream.delete()
+  assert.equal(fetch.mock.callCount(), 2)
+})
+
 test("the retry time of a writer limits its probe", async (t) => {
-  const headers = { "stream-next-offset": "2", "retry-after": "0" }
+  const headers = { "stream-next-offset": "2", "retry-after": "0", date: new Date().toUTCString() }
   const fetch = t.mock.fn(async (_, { method, body }) =>
     Response.json({}, { status: method === "POST" && !body ? 429 : 200, headers }),
   )

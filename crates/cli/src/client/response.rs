@@ -12,7 +12,7 @@ use super::{connections, incarnation};
 use crate::failure::hint::Subject;
 use crate::failure::problem::Problem;
 use crate::failure::{Exit, Failure};
-use crate::output::screen::Field;
+use crate::output::screen::{Field, say};
 
 /// Maximum JSON response. A page of 1000 streams with the longest names is well below it.
 const JSON_BYTES_MAX: u64 = 16 << 20;
@@ -71,6 +71,14 @@ impl Response {
     pub(crate) fn check_stream_headers(&self) -> Result<(), Failure> {
         let checked = ResponseForm::CONTENT.check(&self.received, &[]);
         checked.map_err(|error| Failure::foreign(&self.what, &error))
+    }
+
+    /// For a command that is also of use behind a proxy that drops the protocol's headers.
+    pub(crate) fn warn_without_stream_headers(&self) {
+        if self.check_stream_headers().is_err() {
+            say("warning: the result may be wrong, because the response has no Stream- headers. \
+                 Check the URL, and let your proxy pass them on");
+        }
     }
 
     pub(crate) fn status(&self) -> StatusCode {

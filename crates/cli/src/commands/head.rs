@@ -27,7 +27,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.common.server)?;
     let what = format!("look at {}", args.stream);
     let response = client.head(&args.stream, None, &Pin::default(), &what)?;
-    response.check_stream_headers()?;
+    response.warn_without_stream_headers();
     let fields: [Field; 16] = [
         ("stream", args.stream.to_string().into()),
         ("content_type", response.text("content-type")),

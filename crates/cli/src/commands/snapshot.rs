@@ -187,9 +187,7 @@ fn get(args: &Get) -> Outcome {
         .stream_call(Method::GET, &args.stream, Some(&resource(args.offset.as_deref())), what)
         .pinned(&args.pin)
         .send()?;
-    if response.check_stream_headers().is_err() {
-        say("warning: this may not be the snapshot: the response lacks the server's headers");
-    }
+    response.warn_without_stream_headers();
     report_placeholder(&response);
     let lost = response.on_lost();
     pump(&mut response.into_reader(), lost)
@@ -199,7 +197,7 @@ fn show(args: &Show, screen: Screen) -> Outcome {
     let client = Client::new(&args.common.server)?;
     let what = format!("look at the snapshot of {}", args.stream);
     let response = client.head(&args.stream, Some("snapshot"), &Pin::default(), &what)?;
-    response.check_stream_headers()?;
+    response.warn_without_stream_headers();
     let fields: [Field; 7] = [
         ("offset", response.text("stream-snapshot-offset")),
         ("digest", response.text("stream-snapshot-digest")),

@@ -16,6 +16,7 @@ use crate::import::document;
 use crate::support::{DEMO, Directory, Run, Server, mock_listener, run};
 
 const FOREIGN: &str = "something else has answered";
+const NO_HEADERS: &str = "the response has no Stream- headers";
 
 /// Commands whose first request is a write.
 const WRITES: [&str; 18] = [
@@ -39,20 +40,18 @@ const WRITES: [&str; 18] = [
     "subscription pause demo/s",
 ];
 
-const READS: [&str; 19] = [
+const READS: [&str; 17] = [
     "audit",
     "bootstrap demo/a",
     "changes demo",
     "check",
     "forks demo/a",
-    "head demo/a",
     "info demo/a",
     "key ls",
     "ls",
     "ls demo",
     "producers demo/a",
     "read demo/a",
-    "snapshot show demo/a",
     "stats",
     "subscription ls demo",
     "tail demo/a --bootstrap",
@@ -255,10 +254,22 @@ fn a_route_that_hides_refusals_causes_a_warning_and_fails_strict_writes() {
 }
 
 #[test]
+fn a_proxy_that_drops_the_stream_headers_causes_a_warning_but_a_page_fails() {
+    let part = "--b\r\nContent-Type: text/plain\r\n\r\nstate\r\n--b--\r\n";
+    let proxy = catch_all("multipart/mixed; boundary=b", part);
+    let page = catch_all("text/html", "Sign in");
+    for command in ["head demo/a", "snapshot show demo/a", "bootstrap demo/a"] {
+        let ran = run_at(&proxy, command);
+        assert!(ran.code == Some(0) && ran.stderr.contains(NO_HEADERS), "{command}: {ran:?}");
+        assert!(run_at(&page, command).fails_with(1).contains(FOREIGN), "{command}");
+    }
+}
+
+#[test]
 fn a_snapshot_without_its_headers_is_printed_with_a_warning_unless_it_is_foreign() {
     let get = |content_type, body| run_at(&catch_all(content_type, body), "snapshot get demo/a");
     let ran = get("application/json", "{}");
-    assert!(ran.stderr.contains("may not be the snapshot"), "{ran:?}");
+    assert!(ran.stderr.contains(NO_HEADERS), "{ran:?}");
     assert_eq!(ran.ok(), "{}");
     let refusal = r#"{"type":"urn:headwater:error:STREAM_NOT_FOUND"}"#;
     for ran in [get("text/html", "Sign in"), get("application/json", refusal)] {

@@ -1,14 +1,14 @@
 //! Judges a success, and sends the probe of a doubtful write.
 
 use bytes::Bytes;
-use http::{Method, Response};
+use http::{HeaderMap, Method, Response};
 use tokio::time::sleep;
 
 use super::Request;
 use crate::error::{HeadwaterError, Result};
 use crate::foreign::{BODY_BYTES, is_page, is_problem, warn_once};
 use crate::form::{ResponseForm, foreign_error};
-use crate::probe::Probe;
+use crate::probe::{Probe, is_exempt};
 
 impl Request {
     /// Fails if a success is foreign. For a doubtful write, it warns or returns the probe of strict
@@ -20,13 +20,22 @@ impl Request {
         success: &Response<B>,
         body: &[u8],
     ) -> Result<Option<Probe>> {
+        let settings = &self.session.settings;
         let status = success.status();
         let headers = success.headers();
         let is_create = self.method == Method::PUT
             && body.is_empty()
             && headers.contains_key("stream-next-offset");
         let error = match form.check(success, body) {
-            Ok(()) if form.shows_no_effect(&self.method, sent, success, body) => {
+            Ok(())
+                if form.shows_no_effect(
+                    &self.method,
+                    sent,
+                    success,
+                    body,
+                    settings.strict_writes,
+                ) =>
+            {
                 foreign_error(status, "as for a GET")
             }
             Ok(()) => return Ok(None),
@@ -42,7 +51,6 @@ impl Request {
         if self.method.is_safe() {
             return Ok(None);
         }
-        let settings = &self.session.settings;
         if settings.strict_writes {
             return Ok(Some(Probe::new(success, error, settings.retry_for)));
         }
@@ -50,7 +58,16 @@ impl Request {
         Ok(None)
     }
 
-    pub(super) async fn confirm(&self, mut probe: Probe, token: &str) -> Result<()> {
+    pub(super) async fn confirm(
+        &self,
+        mut probe: Probe,
+        success: &HeaderMap,
+        token: &str,
+    ) -> Result<()> {
+        if is_exempt(success) {
+            warn_once();
+            return Ok(());
+        }
         let request = self.probe_request(&probe);
         while let Some(delay) = probe.judge(request.transmit_probe(token).await.ok())? {
             sleep(delay).await;

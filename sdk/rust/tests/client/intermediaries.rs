@@ -51,6 +51,17 @@ fn a_failed_writer_keeps_the_messages_that_are_not_acknowledged() -> Result<()> 
 }
 
 #[test]
+fn a_bare_stub_gets_no_probe_under_strict_writes() -> Result<()> {
+    let log = Log::default();
+    let stub = log.mock(|_| Response::builder().body(b""));
+    let client = Headwater::new(MOCK, None).strict_writes(true).with_http_client(stub);
+    client.stream("demo/a")?.create()?;
+    client.stream("demo/a")?.delete()?;
+    assert_eq!(log.count("/demo/a"), 2);
+    Ok(())
+}
+
+#[test]
 fn an_own_http_client_stays_in_the_origin_and_a_link_is_sent_once() -> Result<()> {
     let log = Log::default();
     let mock = log.mock(|line| {

@@ -7,7 +7,7 @@ import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
 import { errorCodeIn, isPage, isProblem, warnOnce } from "./foreign.js"
 import { type Form, headFits, isAnsweredLikeGet, needsNoJson, showsNoEffect } from "./forms.js"
-import { probeConfirms, type Sent } from "./probe.js"
+import { isExempt, probeConfirms, type Sent } from "./probe.js"
 import { type Init, Redirects } from "./redirects.js"
 import { Transfer, type TransferOptions } from "./transfer.js"
 
@@ -89,7 +89,10 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
 async function judge(response: Response, incoming: Incoming, call: Call): Promise<void> {
   const { route, form, init } = call
   let mismatch = await findMismatch(form, incoming, needsNoJson(route, form))
-  if (!mismatch && showsNoEffect(route, init.body, response, incoming.whole?.json)) {
+  if (
+    !mismatch &&
+    showsNoEffect(route, init.body, response, incoming.whole?.json, call.strictWrites)
+  ) {
     mismatch = "is that to a GET, not to the write"
   }
   if (!mismatch) return
@@ -102,7 +105,7 @@ async function judge(response: Response, incoming: Incoming, call: Call): Promis
     throw await foreign(mismatch, incoming)
   }
   if (/^(GET|HEAD) /.test(route)) return
-  if (!call.strictWrites) warnOnce()
+  if (!call.strictWrites || isExempt(response)) warnOnce()
   else if (!(await probeConfirms(response, call))) throw await foreign(mismatch, incoming)
 }
 

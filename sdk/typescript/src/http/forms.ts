@@ -95,15 +95,18 @@ export function needsNoJson(route: string, form: Form): boolean {
   return form === "receipt" || form === "no content" || OPTIONAL_RESULT.test(route)
 }
 
-/** Whether a success has the form of a write, but shows that `sent` has had no effect. */
+/** Whether a success has the form of a write, but suggests that `sent` has had no effect. */
 export function showsNoEffect(
   route: string,
   sent: Uint8Array | undefined,
   { status, headers, redirected }: Response,
   result: unknown,
+  isStrict = false,
 ): boolean {
   if (status !== 200 || headers.has("producer-seq")) return false
-  if (route === "POST stream") return ZERO_OFFSET.test(headers.get(STREAM_OFFSET_HEADER) ?? "")
+  if (route === "POST stream") {
+    return isStrict || ZERO_OFFSET.test(headers.get(STREAM_OFFSET_HEADER) ?? "")
+  }
   // `Redirects` has checked the method after a redirect.
   if (redirected || !sent || !changesSettings(route)) return false
   try {

@@ -21,6 +21,9 @@ export interface Sent {
   retryForMs: number
 }
 
+/** Strict writes leave out a response that the application has constructed. Stubs rely on that. */
+export const isExempt = ({ url, headers }: Response): boolean => !url && !headers.has("date")
+
 /** Whether the route that has sent `success` answers an invalid request in another way. */
 export async function probeConfirms(success: Response, sent: Sent): Promise<boolean> {
   const isEmpty = success.status === 204

@@ -59,6 +59,10 @@ class Response:
         return match[1].decode() if match else None
 
 
+class MockResponse(Response):
+    """A transport of the application has made it without a connection."""
+
+
 class Prepared(NamedTuple):
     """A request as it is sent. `timeout` is the longest silence in seconds."""
 

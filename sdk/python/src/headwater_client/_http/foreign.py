@@ -3,7 +3,7 @@
 import threading
 
 from .._errors import log
-from . import PROBLEM, Request, Response
+from . import PROBLEM, MockResponse, Request, Response
 from .forms import foreign_error, has_form, is_raw_json_of_append, lacks_result, shows_no_effect
 
 # Web frameworks also call an empty body or `OK` HTML.
@@ -24,7 +24,7 @@ def silence_write_warning() -> None:
 
 def judge(request: Request, success: Response, *, is_strict: bool) -> bool:
     """Raises if a success is foreign, or warns. Returns whether it needs a probe instead."""
-    if has_form(request, success) and not shows_no_effect(request, success):
+    if has_form(request, success) and not shows_no_effect(request, success, is_strict=is_strict):
         return False
     if not is_raw_json_of_append(request, success):
         is_foreign = _is_page(request, success) or is_problem(success)
@@ -32,7 +32,7 @@ def judge(request: Request, success: Response, *, is_strict: bool) -> bool:
             raise foreign_error(success)
         if request.method in ("GET", "HEAD"):
             return False
-        if is_strict:
+        if is_strict and not _is_exempt(success):
             return True
     if _right_to_warn.acquire(blocking=False):
         # Unlike `warnings.warn`, this does not raise under `-W error`.
@@ -44,6 +44,15 @@ def is_problem(response: Response) -> bool:
     """A route can hide the status of a refusal, and still pass on its content type or body."""
     has_type = response.headers.get("Content-Type", "").startswith(PROBLEM)
     return has_type or response.error_code() is not None
+
+
+def _is_exempt(response: Response) -> bool:
+    """Strict writes leave out a response without the headers of HTTP servers, as from a stub."""
+    headers = response.headers
+    # A fixed response of HAProxy has only its length.
+    is_bare = "Content-Type" not in headers and "Content-Length" not in headers
+    is_stub = isinstance(response, MockResponse) or is_bare or "Stream-Next-Offset" in headers
+    return is_stub and "Date" not in headers
 
 
 def _is_page(request: Request, response: Response) -> bool:

@@ -36,13 +36,14 @@ def is_raw_json_of_append(request: Request, response: Response) -> bool:
     return request.is_raw and _route_of(request) == "POST stream" and _is_json(response)
 
 
-def shows_no_effect(request: Request, response: Response) -> bool:
-    """Whether a success has the form of a write, but shows that this has had no effect."""
+def shows_no_effect(request: Request, response: Response, *, is_strict: bool) -> bool:
+    """Whether a success has the form of a write, but suggests that this has had no effect."""
     if response.status != 200 or request.method == "GET" or "Producer-Seq" in response.headers:
         return False
     route = _route_of(request)
     if route == "POST stream":
-        return ZERO_OFFSET.fullmatch(response.headers.get("Stream-Next-Offset", "")) is not None
+        offset = response.headers.get("Stream-Next-Offset", "")
+        return is_strict or ZERO_OFFSET.fullmatch(offset) is not None
     if not CHANGES_SETTINGS.match(route):
         return False
     try:

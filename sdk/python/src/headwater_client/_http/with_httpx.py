@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import httpx
 
 from .._errors import incomplete
-from . import Prepared, Response
+from . import MockResponse, Prepared, Response
 
 MAX_CONNECT_SECONDS = 10
 
@@ -53,7 +53,8 @@ class _OpenResponse:
 
 
 def complete(response: httpx.Response, body: bytes) -> Response:
-    return Response(response.status_code, response.headers, body)
+    kind = Response if "http_version" in response.extensions else MockResponse
+    return kind(response.status_code, response.headers, body)
 
 
 def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:
