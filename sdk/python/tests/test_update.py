@@ -73,13 +73,14 @@ def test_any_collection_has_events_and_anything_false_refuses(stream):
     assert messages(stream.read()) == [1, 2, 3, 4, "a"]
 
 
-def test_a_declined_snapshot_needs_the_history(stream):
+def test_a_declined_snapshot_needs_the_history(stream, caplog):
     offset = stream.append("placed", "paid").offset
     stream.publish_snapshot(offset, b'{"version":1,"last":"paid"}')
     assert last_event(stream, lambda _: None) == "paid"
+    assert "None is taken as the state" not in caplog.text
     stream.retain(offset)
-    with refused("OFFSET_TRIMMED"):
-        last_event(stream, lambda _: None)
+    assert last_event(stream, lambda _: None) is None
+    assert "None is taken as the state" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -88,7 +89,7 @@ def test_a_declined_snapshot_needs_the_history(stream):
         (b"null", json.loads),
         (b"", lambda data: data or None),
         (b'{"owner":null}', lambda data: json.loads(data)["owner"]),
-        (b"{}", lambda data: json.loads(data).get("owner")),
+        (b'{"version":2}', lambda data: json.loads(data).get("owner")),
         (pickle.dumps(None), pickle.loads),
     ],
 )
@@ -100,8 +101,12 @@ def test_a_state_can_be_none(stream, snapshot, restore):
     assert last_event(stream, restore) is None
 
 
-def test_functions_without_results_can_fill_an_object(stream):
-    stream.publish_snapshot(stream.append(1, 2).offset, b"[1,2]")
+@pytest.mark.parametrize("is_trimmed", [False, True])
+def test_functions_without_results_can_fill_an_object(stream, is_trimmed):
+    offset = stream.append(1, 2).offset
+    stream.publish_snapshot(offset, b"[1,2]")
+    if is_trimmed:
+        stream.retain(offset)
     stream.append(3)
     seen = []
 
@@ -114,10 +119,16 @@ def test_functions_without_results_can_fill_an_object(stream):
 
 async def test_a_state_that_is_not_encoded_is_not_published(async_client, stream, path):
     offset = stream.append(1).offset
-    for state in ({"items": ["tea"]}, {}, [], [["tea", 2]], {"tea"}):
+    for state in ({"items": ["tea"]}, [["tea", 2]], {"tea"}):
         with pytest.raises(TypeError, match="a snapshot is bytes"):
             await async_client.stream(path).publish_snapshot(offset, state)
     assert stream.head().snapshot_offset is None
+
+
+async def test_an_empty_collection_is_an_empty_snapshot(async_client, stream, path):
+    for state in ({}, []):
+        await async_client.stream(path).publish_snapshot(stream.append(1).offset, state)
+        assert next(stream.read(bootstrap=True)).snapshot == b""
 
 
 def test_a_retry_publishes_the_whole_snapshot(stream, route):

@@ -24,5 +24,5 @@ async def snapshot_body(runtime: Runtime, snapshot: Any) -> Any:
 
 def _is_unencoded(snapshot: object) -> bool:
     if isinstance(snapshot, list | tuple):
-        return not snapshot or not all(isinstance(chunk, BYTES) for chunk in snapshot)
-    return isinstance(snapshot, Mapping | Set)
+        return not all(isinstance(chunk, BYTES) for chunk in snapshot)
+    return isinstance(snapshot, Mapping | Set) and bool(snapshot)

@@ -21,21 +21,17 @@ impl AsyncStream {
     /// Decides again if another writer came first, up to 100 times. Returns the state after the
     /// append. Fails with `OFFSET_TRIMMED` if messages are missing from the state.
     ///
-    /// `key` is an [idempotency key](AppendOptions::key). After an error of `decide`, the update
-    /// succeeds if the key is already stored, and otherwise decides once more.
+    /// `key` is an [idempotency key](AppendOptions::key). If it is already stored, the update
+    /// succeeds although `decide` fails. That costs one request before each decision, which a
+    /// [state handle](Self::state) sends only after a refusal.
     pub async fn update<S: State, E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<S, E> {
         let mut update = Update::load(self, key).await?;
-        if key.is_some() {
-            // This future is `Send` even if `E` is not, so it cannot keep an `E` during a request.
-            let is_accepted = update.run(&mut decide).await?.is_ok();
-            if is_accepted || update.catch_up_if_stored().await? {
-                return Ok(update.folded.state);
-            }
-        }
+        // This future is `Send` even if `E` is not, so it cannot keep an `E` during a request.
+        update.looks_up_key_first = true;
         update.run(&mut decide).await?.map(|()| update.folded.state)
     }
 
@@ -60,11 +56,13 @@ pub(super) fn conflict_backoff() -> Backoff {
 struct Update<'a, S> {
     folded: Folded<S>,
     key: Option<&'a str>,
+    looks_up_key_first: bool,
 }
 
 impl<'a, S: State> Update<'a, S> {
     async fn load(stream: &AsyncStream, key: Option<&'a str>) -> Result<Self> {
-        Ok(Self { folded: Folded::load(stream, restore, stream.session.patience()).await?, key })
+        let folded = Folded::load(stream, restore, stream.session.patience()).await?;
+        Ok(Self { folded, key, looks_up_key_first: false })
     }
 
     /// The inner error is that of `decide`.
@@ -74,9 +72,11 @@ impl<'a, S: State> Update<'a, S> {
     ) -> Result<Result<(), E>> {
         let mut backoff = conflict_backoff();
         for _ in 0..MAX_ATTEMPTS {
+            let is_stored = self.looks_up_key_first && self.catch_up_if_stored().await?;
             let events = match decide(&self.folded.state) {
                 Ok(events) if events.is_empty() => return Ok(Ok(())),
                 Ok(events) => events.iter().map(Message::json).collect::<Result<Vec<_>>>()?,
+                Err(_) if is_stored => return Ok(Ok(())),
                 Err(refusal) => return Ok(Err(refusal)),
             };
             let expect_offset = Some(self.folded.offset.as_str());

@@ -86,6 +86,16 @@ async fn a_refusal_stands_if_a_route_does_not_list_producers() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_refusing_decide_runs_once() -> Result<()> {
+    let server = Server::new();
+    create(&server)?;
+    let mut refusal = Some(no_funds());
+    let once = |_: &Balance| Err(refusal.take().unwrap());
+    assert_eq!(server.async_client().stream("demo/a")?.update(KEY, once).await, Err(no_funds()));
+    Ok(())
+}
+
 /// It is not `Sync`, and its events are not `Send`.
 #[derive(Default)]
 struct Count(Cell<u64>);

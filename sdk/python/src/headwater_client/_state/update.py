@@ -1,6 +1,5 @@
 """`Stream.update`: reads a state, decides, and appends if the stream is unchanged."""
 
-import json
 from collections.abc import Callable
 from copy import deepcopy
 from typing import TYPE_CHECKING, Any
@@ -14,6 +13,12 @@ from .stored_keys import find_key
 
 if TYPE_CHECKING:
     from .._stream import AsyncStream
+
+# An error would break the programs whose state is None.
+NONE_AS_STATE = (
+    "None is taken as the state of %s: restore has returned it, and the events before the snapshot "
+    "are discarded. If the snapshot is outdated, let restore convert it or raise"
+)
 
 
 class Update(Loader[State]):
@@ -105,15 +110,5 @@ class Update(Loader[State]):
             return True
         if not start.is_trimmed:
             return False
-        cause = "restore has returned None, and the events before the snapshot are discarded"
-        if _is_json_without_null(start.snapshot):
-            raise HeadwaterError(f"{cause}: let it convert the snapshot", 410, "OFFSET_TRIMMED")
-        log.warning("%s: None is taken as the state of %s", cause, self.stream._address.path)
+        log.warning(NONE_AS_STATE, self.stream._address.path)
         return True
-
-
-def _is_json_without_null(snapshot: bytes) -> bool:
-    try:
-        return bool(json.loads(snapshot)) and b"null" not in snapshot
-    except ValueError:
-        return False
