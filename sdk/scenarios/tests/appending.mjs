@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { base64, range, STALLED_REQUESTS, TEXT, until } from "./context.mjs"
-import { afterServer, cutAfter, delayed, drop, hang, heldUntil, refuse } from "./proxy.mjs"
+import { afterServer, cutAfter, delayed, drop, hang, heldUntil, pass, refuse } from "./proxy.mjs"
 
 const SHARED = /^POST \/-\/append/
 const PATIENT = { timeout_ms: 3_600_000 }
@@ -199,6 +199,20 @@ export default {
     const waits = times.map(({ calledAt, arrivedAt }) => arrivedAt - calledAt)
     assert.ok(Math.min(...waits.slice(2)) < 200, `${waits}`)
     assert.ok(times.at(-1).arrivedAt - times.at(-4).calledAt >= 250 + 500 + 1000, `${waits}`)
+  },
+
+  async "a backlog of full requests also waits behind many open ones"(context) {
+    const { client, proxy, stall, stream } = context
+    const call = await client(PATIENT)
+    const path = await stream()
+    const times = await stall(call, path, STALLED_REQUESTS)
+    const threeHaveArrived = () => until(() => proxy.matching(/^POST/).length >= 3)
+    proxy.always(/^POST/, (exchange) => threeHaveArrived().then(() => pass(exchange)))
+    const appends = range(24).map(() => call("append", { path, messages: ["x".repeat(200_000)] }))
+    await threeHaveArrived()
+    const waitedMs = performance.now() - times.at(-1).calledAt
+    await Promise.all(appends)
+    assert.ok(waitedMs >= 250 + 500 + 1000, `${waitedMs}`)
   },
 
   async "a repeated update does not return what was never stored"({ client, stream, stored }) {

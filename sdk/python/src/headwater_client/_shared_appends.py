@@ -14,7 +14,7 @@ from ._results import Appended
 from ._retries import Retries, is_temporary
 from ._scheduler import Signal
 from ._session import Session
-from ._spacing import spacing_seconds
+from ._spacing import STALLED_REQUESTS, spacing_seconds
 from ._suspensions import Suspensions
 
 MAX_SHARED_APPEND_BYTES = 256 << 10
@@ -159,6 +159,9 @@ class SharedAppends:
                 tickets[0].finish()
             else:
                 self._start(queue, tickets)
+            if queue.tickets and queue.in_flight >= STALLED_REQUESTS:
+                self._schedule(queue)
+                break
         if not queue.in_flight and self._queues.get(queue.bucket) is queue:
             del self._queues[queue.bucket]
 

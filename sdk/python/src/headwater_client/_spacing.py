@@ -3,10 +3,10 @@
 # So many requests start without a pause.
 IMMEDIATE_REQUESTS = 2
 # Further ones must not wait for a response, or they would miss the next commit of a cluster.
-MIN_SECONDS = 0.002
+MIN_SECONDS = 0.005
 MAX_SECONDS = 0.01
 # Requests are expensive in Python. A client with many open appends is faster with fewer of them.
-SECONDS_PER_APPEND = 0.0005
+SECONDS_PER_APPEND = 0.00008
 # So many open requests mean that the server has stalled. Each further one takes the next pause.
 # The open requests may be lost, so the last pause ends too.
 STALLED_REQUESTS = 24

@@ -1,7 +1,7 @@
 //! The appends that wait for a request of their bucket.
 
-use std::collections::HashMap;
-use std::mem;
+use std::collections::{HashMap, VecDeque};
+use std::{iter, mem};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::Try;
 use super::shared::{self, Outcome};
-use super::spacing::spacing;
+use super::spacing::{burst, spacing};
 use crate::session::Session;
 
 const MAX_REQUEST_APPENDS: usize = 1000;
@@ -25,8 +25,8 @@ struct Queue {
     in_flight: usize,
     /// When the newest request began.
     sent_at: Option<Instant>,
-    /// Each has a caller that waits for it, for at most one pause.
-    waiting: Vec<Waiting>,
+    /// Each has a caller that waits for it.
+    waiting: VecDeque<Waiting>,
     /// Dropping it tells the [`Dispatch`] that the pause has become shorter.
     hold: Option<oneshot::Sender<()>>,
 }
@@ -42,6 +42,15 @@ impl Queue {
     fn begin(&mut self, requests: usize) {
         self.in_flight += requests;
         self.sent_at = Some(Instant::now());
+    }
+
+    /// Takes the appends of each request that may begin after a pause.
+    fn begin_waiting(&mut self) -> Vec<Vec<Waiting>> {
+        let groups = iter::repeat_with(|| take_group(&mut self.waiting));
+        let groups: Vec<_> =
+            groups.take(burst(self.in_flight)).take_while(|group| !group.is_empty()).collect();
+        self.begin(groups.len());
+        groups
     }
 }
 
@@ -77,7 +86,7 @@ pub(super) async fn enter(session: &Session, route: &str, this: Try) -> Turn {
             queue.begin(1);
             return None;
         }
-        queue.waiting.push(Waiting { this, reply });
+        queue.waiting.push_back(Waiting { this, reply });
         Some(queue.waiting.len())
     });
     match place_in_line {
@@ -123,17 +132,18 @@ impl Drop for Permit {
 
 impl Dispatch {
     async fn run(mut self) {
-        if let Some(place) = &self.0 {
+        while let Some(place) = self.0.clone() {
             place.pause().await;
-        }
-        let Some(place) = self.0.take() else { return };
-        let groups = place.update(|queue| {
-            let groups = split(mem::take(&mut queue.waiting));
-            queue.begin(groups.len());
-            groups
-        });
-        for group in groups {
-            tokio::spawn(send(Permit(place.clone()), group));
+            let groups = place.update(|queue| {
+                let groups = queue.begin_waiting();
+                if queue.waiting.is_empty() {
+                    self.0 = None;
+                }
+                groups
+            });
+            for group in groups {
+                tokio::spawn(send(Permit(place.clone()), group));
+            }
         }
     }
 }
@@ -146,23 +156,22 @@ impl Drop for Dispatch {
     }
 }
 
-/// The appends of each request, without the cancelled ones.
-fn split(waiting: Vec<Waiting>) -> Vec<Vec<Waiting>> {
-    let (mut groups, mut bytes) = (Vec::<Vec<_>>::new(), 0);
-    for next in waiting.into_iter().filter(|waiting| !waiting.reply.is_closed()) {
-        let length = next.this.append.content.bytes();
-        bytes += length;
-        match groups.last_mut() {
-            Some(group) if group.len() < MAX_REQUEST_APPENDS && bytes <= MAX_REQUEST_BYTES => {
-                group.push(next);
-            }
-            _ => {
-                groups.push(vec![next]);
-                bytes = length;
-            }
+/// The appends of the next request, without the cancelled ones.
+fn take_group(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
+    let mut group = Vec::new();
+    let mut bytes = 0;
+    while let Some(next) = waiting.pop_front() {
+        if next.reply.is_closed() {
+            continue;
         }
+        bytes += next.this.append.content.bytes();
+        if group.len() == MAX_REQUEST_APPENDS || (bytes > MAX_REQUEST_BYTES && !group.is_empty()) {
+            waiting.push_front(next);
+            break;
+        }
+        group.push(next);
     }
-    groups
+    group
 }
 
 async fn send(permit: Permit, mut group: Vec<Waiting>) {

@@ -13,6 +13,11 @@ const STALLED_SPACING: Duration = Duration::from_millis(250);
 /// The open requests may be lost, so each pause ends.
 const MAX_SPACING: Duration = Duration::from_secs(10);
 
+/// How many requests of a backlog begin together after a pause.
+pub(super) fn burst(in_flight: usize) -> usize {
+    (STALLED_REQUESTS as usize).saturating_sub(in_flight).max(1)
+}
+
 pub(super) fn spacing(in_flight: usize) -> Duration {
     match u32::try_from(in_flight).unwrap_or(u32::MAX) {
         0..IMMEDIATE_REQUESTS => Duration::ZERO,
