@@ -18,6 +18,8 @@ WAYS = {"update": "`stream.update`", "new": "a new handle each", "kept": "kept h
 REBUILDS_A_ROUND = 3
 #: About as many as lie between two snapshots.
 LONG_STREAM_COMMANDS = 200
+#: A process is slow to start, so only one command in so many gets a new one.
+NEW_PROCESS_INTERVAL = 20
 STORE_GETS = 'store_requests_total{operation="get"}'
 
 
@@ -97,25 +99,30 @@ def store(options: Namespace) -> None:
 
 
 def long_stream(options: Namespace) -> None:
-    def measure(side: Side) -> list[float]:
-        count = min(LONG_STREAM_COMMANDS, options.streams)
+    count = min(LONG_STREAM_COMMANDS, options.streams)
+
+    def measure(side: Side, in_new_process: bool) -> list[float]:
         short = side.accounts(count, EVENTS - 1)
         long = side.accounts(1, options.events)
+        pairs = []
         # The first command on the long stream publishes its snapshot.
-        pairs = [
-            (
-                side.seconds("command", short, account=number, events=EVENTS),
-                side.seconds("command", long, account=0, events=options.events + number + 1),
+        for number in range(count):
+            is_sample = (count - 1 - number) % NEW_PROCESS_INTERVAL == 0
+            seconds = side.seconds_in_new_process if in_new_process and is_sample else side.seconds
+            pair = (
+                seconds("command", short, account=number, events=EVENTS),
+                seconds("command", long, account=0, events=options.events + number + 1),
             )
-            for number in range(count)
-        ]
+            if is_sample or not in_new_process:
+                pairs.append(pair)
         return [1000 * median(times) for times in zip(*pairs, strict=True)]
 
-    heading("ms of a command without a kept state", *_packages(options))
     with Node.temporary() as node, start(_packages(options), node) as sides:
-        times = [measure(side) for side in sides]
-    row(f"{EVENTS - 1} events", *(f"{short:.2f}" for short, _ in times))
-    row(f"{options.events:,} events, with snapshots", *(f"{long:.2f}" for _, long in times))
+        for title, in_new_process in {"a new handle": False, "a new process": True}.items():
+            times = [measure(side, in_new_process) for side in sides]
+            heading(f"ms of the first command of {title}", *_packages(options))
+            row(f"{EVENTS - 1} events", *(f"{short:.2f}" for short, _ in times))
+            row(f"{options.events:,} events, with snapshots", *(f"{it:.2f}" for _, it in times))
 
 
 def concurrent(options: Namespace) -> None:

@@ -56,6 +56,11 @@ class Side:
         assert answer, f"{work} has failed for {self.name}"
         return float(answer)
 
+    def seconds_in_new_process(self, work: str, bucket: str, **arguments: object) -> float:
+        """Without the start of the runtime and its imports."""
+        with start([self.name], self.node) as (side,):
+            return side.seconds(work, bucket, **arguments)
+
     def accounts(self, streams: int, events: int) -> str:
         """The name of a new bucket or database."""
         bucket = f"bank_{uuid.uuid4().hex}"
