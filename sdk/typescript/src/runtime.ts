@@ -11,9 +11,19 @@ export const isolatesRequests = "WebSocketPair" in globalThis || "EdgeRuntime" i
 export const hasFewConnections = () =>
   "XMLHttpRequest" in globalThis || "importScripts" in globalThis
 
+type Scheduler = (task: () => void) => object
+
 /** `setImmediate` of server runtimes, as it was before a test could replace it. */
-export const afterPendingIo: ((task: () => void) => unknown) | undefined =
-  isolatesRequests || hasFewConnections() ? undefined : Reflect.get(globalThis, "setImmediate")
+export const afterPendingIo = isolatesRequests || hasFewConnections() ? undefined : realImmediate()
+
+/** Undefined if fake timers are installed already, since nobody may advance them. */
+function realImmediate(): Scheduler | undefined {
+  const schedule: Scheduler | undefined = Reflect.get(globalThis, "setImmediate")
+  const handle = schedule?.(() => {})
+  if (handle?.constructor?.name === "Immediate") return schedule
+  Reflect.get(globalThis, "clearImmediate")?.(handle as never)
+  return undefined
+}
 
 /** False for the global `fetch` of React Native, which resolves when a response is complete. */
 export const hasResponseStreams = () => "body" in (globalThis.Response?.prototype ?? {})

@@ -54,7 +54,7 @@ test("a browser opens four requests, and the next one when a response arrives", 
   assert.equal(requests.length, 5)
 })
 
-test("appends of separate tasks share a request once that has worked", async () => {
+test("appends of separate tasks share a request once that has worked", async (t) => {
   const paths = []
   const offset = "00000000000000000002"
   const result = { status: 200, next_offset: offset }
@@ -63,7 +63,8 @@ test("appends of separate tasks share a request once that has worked", async () 
     if (pathname.startsWith("/-/")) return Response.json({ results: [result, result] })
     return new Response(null, { status: 204, headers: { "stream-next-offset": offset } })
   }
-  const bucket = new Headwater("http://127.0.0.1:1", null, { fetch }).bucket("demo")
+  t.mock.method(globalThis, "fetch", fetch)
+  const bucket = new Headwater("http://127.0.0.1:1").bucket("demo")
   const append = (id) => bucket.stream(id).append([1])
   const inOwnTask = (id) => nextTurn(id).then(append)
 

@@ -1,30 +1,33 @@
 // Concurrent loads of states share a request.
 
 import assert from "node:assert/strict"
-import { test } from "node:test"
-import { setImmediate as nextTurn } from "node:timers/promises"
+import { execFile } from "node:child_process"
+import { afterEach, mock, test } from "node:test"
+import { promisify } from "node:util"
 import { Headwater } from "headwater-client"
 import { recreate, SUM } from "./state-support.mjs"
 import { newPath, range, SURFACES, setUp } from "./support.mjs"
 
 const { server } = await setUp()
+const { fetch } = globalThis
+afterEach(() => mock.restoreAll())
 const sumsOf = (streams, definition = SUM) =>
   Promise.all(streams.map(async (stream) => (await stream.state(definition).load()).state))
 
 /** Streams with their numbers as events, on a client whose appends have shared a request. */
-async function accounts(count, { surface, sharedRead = fetch, multiplex } = {}) {
+async function accounts(count, { surface, sharedRead = fetch, ...options } = {}) {
   const reads = []
   const observed = (url, init) => {
     const kind = /\/(bootstrap|read)\b/.exec(url.pathname)?.[1]
     if (kind) reads.push(kind)
     return (kind === "read" ? sharedRead : fetch)(url, init)
   }
-  const client = new Headwater(server.url, null, { fetch: observed, multiplex })
+  mock.method(globalThis, "fetch", observed)
+  const client = new Headwater(server.url, null, options)
   const streams = await Promise.all(
     range(count).map(() => client.stream(newPath(surface)).create()),
   )
   await Promise.all(streams.map((stream, number) => stream.append([number])))
-  await nextTurn()
   return { streams, reads }
 }
 
@@ -90,8 +93,29 @@ for (const [name, sharedRead] of Object.entries(ROUTES)) {
   })
 }
 
-test("without multiplex, loads use only the URLs of their streams", async () => {
-  const { streams, reads } = await accounts(2, { multiplex: false })
-  assert.deepEqual(await sumsOf(streams), [0, 1])
-  assert.deepEqual(reads, ["bootstrap", "bootstrap"])
+const OPTIONS = {
+  "without multiplex": { multiplex: false },
+  "with a fetch that may add its caller's key": { fetch: (...all) => globalThis.fetch(...all) },
+}
+for (const [name, options] of Object.entries(OPTIONS)) {
+  test(`${name}, each load has its own request`, async () => {
+    const { streams, reads } = await accounts(2, options)
+    assert.deepEqual(await sumsOf(streams), [0, 1])
+    assert.deepEqual(reads, ["bootstrap", "bootstrap"])
+  })
+}
+
+test("no load or append waits for timers that were faked before the import", async () => {
+  const program = `
+    import { mock } from "node:test"
+    mock.timers.enable({ apis: ["setImmediate"] })
+    const { Headwater } = await import("headwater-client")
+    mock.timers.reset()
+    const stream = await new Headwater("${server.url}").stream("${newPath()}").create()
+    await Promise.all([stream.append([1]), stream.append([2])])
+    const sum = { initial: 0, fold: (sum, amount) => sum + amount }
+    console.log(String(await stream.update({ ...sum, decide: (total) => [total] })))`
+  const args = ["--input-type=module", "--eval", program]
+  const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: import.meta.dirname })
+  assert.equal(stdout, "3\n")
 })

@@ -69,6 +69,7 @@ export class Connection {
   readonly url: string
   readonly retryForMs: number
   readonly timeoutMs: number
+  readonly hasOwnFetch: boolean
   /** Whether `fetch` yields a body while it arrives. Undefined until a response has shown that. */
   hasStreamingFetch?: boolean
   readonly #options: ClientOptions
@@ -85,6 +86,7 @@ export class Connection {
     this.url = origin + pathname.replace(/\/+$/, "")
     this.retryForMs = options.retryForMs ?? 60_000
     this.timeoutMs = options.timeoutMs ?? 40_000
+    this.hasOwnFetch = Boolean(options.fetch)
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs)

@@ -202,8 +202,8 @@ async function sharedBootstrap<T>(
   { pin, signal }: Request,
 ): Promise<Batch<T> | undefined> {
   const { connection, path, codec } = endpoint
-  // Until appends have shared a request, a route may know only the URLs of streams.
-  if (!sharesLoad || offset || !codec.isJson || !connection.appends.hasShared) return undefined
+  if (!sharesLoad || offset || !codec.isJson || !connection.appends.sharesAcrossTasks)
+    return undefined
   const entry = await unlessAborted(connection.loads.firstPage(path), signal)
   if (!entry || !pin?.matches(entry.incarnation)) return undefined
   const rule = entry.retention_rule ?? "none"

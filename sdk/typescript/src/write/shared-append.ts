@@ -83,8 +83,11 @@ export class SharedAppends {
   readonly #queues = new Map<string, Queue>()
   /** The requests of all queues. */
   #inFlight = 0
-  /** A shared request has succeeded, so this is no stub that knows only the URLs of streams. */
-  hasShared = false
+  /**
+   * False until a shared request has succeeded, since a route may know only the URLs of streams.
+   * It stays false with the application's `fetch`, which may add each caller's own credential.
+   */
+  sharesAcrossTasks = false
 
   constructor(connection: Connection, suspended: Suspensions) {
     this.#connection = connection
@@ -103,7 +106,7 @@ export class SharedAppends {
 
   /** Appends of the same task join the request, and if possible those of the loop's other tasks. */
   #flushSoon(route: string) {
-    const schedule = (this.hasShared && afterPendingIo) || queueMicrotask
+    const schedule = (this.sharesAcrossTasks && afterPendingIo) || queueMicrotask
     schedule(() => this.#flush(route))
   }
 
@@ -157,10 +160,7 @@ export class SharedAppends {
     })
     try {
       const results = await this.#connection.attempt(route, request, consume)
-      // Under fake timers this never runs, so no append waits for them.
-      afterPendingIo?.(() => {
-        this.hasShared = true
-      })
+      this.sharesAcrossTasks = !this.#connection.hasOwnFetch
       return results
     } catch (error) {
       if (!isTemporary(error) && !hasStatus(error, 400, 413)) this.#suspended.add(route)
