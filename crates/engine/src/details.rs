@@ -80,6 +80,12 @@ impl Engine {
         }))
     }
 
+    /// The state of one producer. `None`, without a wait for a commit, if the stream lacks it.
+    pub fn producer(&self, id: StreamId, producer: &str) -> Option<DurableResult<ProducerState>> {
+        let state = self.with_live(id, |stream| stream.producer(producer)).ok()??;
+        Some(self.log.after_whole_log(Ok(state)))
+    }
+
     /// The time of a retained message, if it has one. Reads the disk.
     pub fn time_of(
         &self,

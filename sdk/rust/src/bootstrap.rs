@@ -34,6 +34,8 @@ pub struct AsyncBootstrap {
     pub incarnation: Option<String>,
     pub(crate) snapshot_info: SnapshotInfo,
     pub(crate) retention_rule: Option<String>,
+    /// `None` if the response does not say.
+    pub(crate) knows_producer: Option<bool>,
     pub(crate) messages: Items<Message>,
 }
 
@@ -58,15 +60,23 @@ impl AsyncStream {
     pub async fn bootstrap(&self) -> Result<AsyncBootstrap> {
         let mut retry = self.session.retry(self.session.patience());
         loop {
-            match self.open_bootstrap(OnCut::ReadOn).await {
+            match self.open_bootstrap(OnCut::ReadOn, None).await {
                 Ok(bootstrap) => return Ok(bootstrap),
                 Err(failure) => retry.wait(failure).await?,
             }
         }
     }
 
-    pub(crate) async fn open_bootstrap(&self, on_cut: OnCut) -> Attempt<AsyncBootstrap> {
-        let request = self.resource(Method::GET, "bootstrap").header("accept", FRAMES);
+    /// With `producer_id`, it also asks whether the stream knows that producer.
+    pub(crate) async fn open_bootstrap(
+        &self,
+        on_cut: OnCut,
+        producer_id: Option<&str>,
+    ) -> Attempt<AsyncBootstrap> {
+        let request = self
+            .resource(Method::GET, "bootstrap")
+            .header("accept", FRAMES)
+            .header("producer-id", producer_id);
         let (head, body) = request.open().await?.into_parts();
         let headers = head.headers;
         if !has_type(&headers, FRAMES) {
@@ -101,6 +111,7 @@ impl AsyncStream {
             incarnation,
             snapshot_info,
             retention_rule: header(&headers, "stream-retention"),
+            knows_producer: header::<u64>(&headers, "producer-expected-seq").map(|seq| seq > 0),
             messages,
         })
     }

@@ -236,6 +236,11 @@ impl Stream {
         self.extra.as_ref().map_or(0, |extra| extra.producers.len())
     }
 
+    /// The state of the producer with this id.
+    pub fn producer(&self, id: &str) -> Option<ProducerState> {
+        self.extra.as_ref()?.producers.get(id).map(|(_, state)| *state)
+    }
+
     /// A copy that is enough to decide appends: any without a producer, and one for each of `ids`.
     pub(crate) fn copy_for_appends<'a>(&'a self, ids: impl Iterator<Item = &'a str>) -> Self {
         let extra = self.extra.as_deref().map(|extra| {

@@ -89,7 +89,7 @@ impl Append {
     fn decide_closed(&self, stream: &Stream) -> Result<Decision, Undecided> {
         match &self.producer {
             Some(stamp) if stream.closed_by().as_ref() == Some(stamp) => {
-                Ok(self.repeat(stream, producer::state(stream, &stamp.id)))
+                Ok(self.repeat(stream, stream.producer(&stamp.id)))
             }
             None if self.is_close_only() => {
                 // A close that names another record, and is not a repetition, is refused.

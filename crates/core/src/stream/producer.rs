@@ -34,17 +34,13 @@ pub(crate) enum Verdict {
     Repeat(ProducerState),
 }
 
-pub(crate) fn state(stream: &Stream, id: &str) -> Option<ProducerState> {
-    stream.extra.as_ref()?.producers.get(id).map(|(_, state)| *state)
-}
-
 pub(crate) fn judge(
     stream: &Stream,
     stamp: &ProducerStamp,
     retry_age_ms: Option<u32>,
     now: Now,
 ) -> Result<Verdict, Refusal> {
-    let Some(known) = state(stream, &stamp.id) else {
+    let Some(known) = stream.producer(&stamp.id) else {
         judge_first(stamp)?;
         if is_temporary(&stamp.id)
             && retry_age_ms.is_some_and(|age| may_have_evicted(stream, age.into(), now))
@@ -74,7 +70,7 @@ impl Stream {
     /// The number of the batch that has to come next, if the batch of `stamp` is a later one. The
     /// missing batches may only have been overtaken, so that it can be accepted after them.
     pub fn missing_batch(&self, stamp: &ProducerStamp) -> Option<u64> {
-        let expected = match state(self, &stamp.id) {
+        let expected = match self.producer(&stamp.id) {
             Some(known) if stamp.epoch < known.epoch => return None,
             Some(known) if stamp.epoch == known.epoch => known.seq + 1,
             _ => 0,

@@ -65,7 +65,7 @@ names! {
     STREAM_FORK_OFFSET = "stream-fork-offset";
     /// Bytes or messages after the fork offset.
     STREAM_FORK_SUB_OFFSET = "stream-fork-sub-offset";
-    /// Name of an idempotent producer. Requires Producer-Epoch and Producer-Seq.
+    /// Name of an idempotent producer. An append also requires Producer-Epoch and Producer-Seq.
     PRODUCER_ID = "producer-id";
     /// Append only if the next message gets this record number.
     STREAM_RECORD_MATCH = "stream-record-match";
@@ -120,7 +120,7 @@ names! {
     STREAM_SSE_DATA_ENCODING = "stream-sse-data-encoding";
     /// Content type of the data of server-sent events with `record_view=envelope`.
     STREAM_DATA_CONTENT_TYPE = "stream-data-content-type";
-    /// Sequence number that the producer should have sent.
+    /// Sequence number that the server expects from the producer.
     PRODUCER_EXPECTED_SEQ = "producer-expected-seq";
     /// Sequence number that the producer sent.
     PRODUCER_RECEIVED_SEQ = "producer-received-seq";

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
+use crate::auth::{self, bearer, token};
 use crate::batch::frames;
 use crate::metrics::reaches;
 use crate::support::{
@@ -108,6 +109,23 @@ fn bootstrap_without_a_snapshot_names_the_retention_rule() {
     }
     server.publish("/demo/s/snapshot/1", "A");
     server.send(get("/demo/s/bootstrap")).expect(200).lacks(&["stream-retention"]);
+}
+
+#[test]
+fn only_a_writer_learns_the_next_number_of_a_producer() {
+    const EXPECTED: &str = "producer-expected-seq";
+    let server = auth::server();
+    auth::stream(&server, "/demo/s");
+    let writer = token(&server, &["demo:read,append"]);
+    let append = post("/demo/s").text("a").header("Producer-Id", "pay-10");
+    let append = append.header("Producer-Epoch", "0").header("Producer-Seq", "0");
+    server.send(bearer(append, &writer)).expect(200);
+    let ask = |id: &str, token: &str| {
+        server.send(bearer(get("/demo/s/bootstrap").header("Producer-Id", id), token)).expect(200)
+    };
+    ask("pay-10", &writer).has(&[(EXPECTED, "1")]);
+    ask("pay-1", &writer).has(&[(EXPECTED, "0")]);
+    ask("pay-10", &token(&server, &["demo:read"])).lacks(&[EXPECTED]);
 }
 
 #[test]

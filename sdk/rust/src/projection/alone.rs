@@ -51,7 +51,7 @@ impl OwnRead {
         let session = &self.stream.session;
         let mut retry = session.retry(session.settings.live_patience);
         let bootstrap = loop {
-            match self.stream.open_bootstrap(OnCut::Fail).await {
+            match self.stream.open_bootstrap(OnCut::Fail, None).await {
                 Ok(bootstrap) => break bootstrap,
                 Err(failure) => retry.wait(failure).await?,
             }

@@ -40,7 +40,7 @@ struct Follower<S> {
 impl<S: VersionedState> Follower<S> {
     async fn start(handle: &AsyncStateHandle<S>) -> Result<Self> {
         let patience = handle.stream.session.settings.live_patience;
-        Folded::load(&handle.stream, restore, patience).await.map(Self::new)
+        Folded::load(&handle.stream, restore, patience, None).await.map(Self::new)
     }
 
     fn new(folded: Folded<CopyOnWrite<S>>) -> Self {

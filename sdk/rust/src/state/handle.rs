@@ -98,7 +98,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     }
 
     pub(super) async fn load_anew(&self) -> Result<Folded<CopyOnWrite<S>>> {
-        Folded::load(&self.stream, restore, self.stream.session.patience()).await
+        Folded::load(&self.stream, restore, self.stream.session.patience(), None).await
     }
 
     /// If the application has pinned the incarnation, the load of a new stream fails too.

@@ -6,6 +6,7 @@ use serde::de::DeserializeOwned;
 use crate::bootstrap::OnCut;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::Message;
+use crate::producer::Producer;
 use crate::read::Start;
 use crate::retry::{Attempt, Patience};
 use crate::snapshot_info::SnapshotInfo;
@@ -46,8 +47,17 @@ pub(super) struct Folded<S> {
     pub(super) must_check_rule: bool,
     /// `None` if the bootstrap has not named it.
     pub(super) retention_rule: Option<String>,
+    /// That of the idempotency key for which each bootstrap asks.
+    producer_id: Option<String>,
+    /// `None` if the last bootstrap has not answered that.
+    key_state: Option<KeyState>,
     restore: Restore<S>,
     patience: Patience,
+}
+
+enum KeyState {
+    Stored,
+    NewAt { offset: String },
 }
 
 enum Bootstrapped {
@@ -60,6 +70,7 @@ impl<S: State> Folded<S> {
         stream: &AsyncStream,
         restore: Restore<S>,
         patience: Patience,
+        key: Option<&str>,
     ) -> Result<Self> {
         let mut folded = Self {
             state: S::default(),
@@ -69,6 +80,8 @@ impl<S: State> Folded<S> {
             failed_publish: None,
             must_check_rule: false,
             retention_rule: None,
+            producer_id: key.map(|key| Producer::new(key, 0).id),
+            key_state: None,
             restore,
             patience,
         };
@@ -91,6 +104,15 @@ impl<S: State> Folded<S> {
         }
         self.offset = offset;
         Ok(())
+    }
+
+    /// Whether the state may have the events of the key. False if the server has not answered that.
+    pub(super) fn may_include_key(&self) -> bool {
+        match &self.key_state {
+            Some(KeyState::Stored) => true,
+            Some(KeyState::NewAt { offset }) => *offset != self.offset,
+            None => false,
+        }
     }
 
     /// The offset as a count of bytes.
@@ -125,10 +147,18 @@ impl<S: State> Folded<S> {
 
     async fn try_bootstrap(&mut self) -> Attempt<Bootstrapped> {
         // A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
-        let mut bootstrap = self.stream.open_bootstrap(OnCut::Fail).await?;
+        let mut bootstrap =
+            self.stream.open_bootstrap(OnCut::Fail, self.producer_id.as_deref()).await?;
         if let Some(gap) = &bootstrap.gap {
             return Err(HeadwaterError::history_lost(&gap.to_offset).into());
         }
+        self.key_state = bootstrap.knows_producer.map(|is_known| {
+            if is_known {
+                KeyState::Stored
+            } else {
+                KeyState::NewAt { offset: bootstrap.offset.clone() }
+            }
+        });
         self.snapshot = bootstrap.snapshot_info;
         self.retention_rule = bootstrap.retention_rule;
         self.must_check_rule = self.snapshot.digest.is_none() && !self.snapshot.has_state();

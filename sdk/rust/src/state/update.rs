@@ -22,16 +22,16 @@ impl AsyncStream {
     /// append. Fails with `OFFSET_TRIMMED` if messages are missing from the state.
     ///
     /// `key` is an [idempotency key](AppendOptions::key). If it is already stored, the update
-    /// succeeds although `decide` fails. That costs one request before each decision, which a
-    /// [state handle](Self::state) sends only after a refusal.
+    /// succeeds although `decide` fails.
     pub async fn update<S: State, E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<S, E> {
-        let mut update = Update::load(self, key).await?;
         // This future is `Send` even if `E` is not, so it cannot keep an `E` during a request.
-        update.looks_up_key_first = true;
+        // Its bootstrap therefore asks for the key, before `decide` can fail.
+        let folded = Folded::load(self, restore, self.session.patience(), key).await?;
+        let mut update = Update { folded, key };
         update.run(&mut decide).await?.map(|()| update.folded.state)
     }
 
@@ -41,7 +41,8 @@ impl AsyncStream {
         key: Option<&str>,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<S, E> {
-        let mut update = Update::load(self, key).await?;
+        let folded = Folded::load(self, restore, self.session.patience(), None).await?;
+        let mut update = Update { folded, key };
         match update.run(&mut decide).await? {
             Err(refusal) if !update.catch_up_if_stored().await? => Err(refusal),
             _ => Ok(update.folded.state),
@@ -56,15 +57,9 @@ pub(super) fn conflict_backoff() -> Backoff {
 struct Update<'a, S> {
     folded: Folded<S>,
     key: Option<&'a str>,
-    looks_up_key_first: bool,
 }
 
-impl<'a, S: State> Update<'a, S> {
-    async fn load(stream: &AsyncStream, key: Option<&'a str>) -> Result<Self> {
-        let folded = Folded::load(stream, restore, stream.session.patience()).await?;
-        Ok(Self { folded, key, looks_up_key_first: false })
-    }
-
+impl<S: State> Update<'_, S> {
     /// The inner error is that of `decide`.
     async fn run<E>(
         &mut self,
@@ -72,7 +67,7 @@ impl<'a, S: State> Update<'a, S> {
     ) -> Result<Result<(), E>> {
         let mut backoff = conflict_backoff();
         for _ in 0..MAX_ATTEMPTS {
-            let is_stored = self.looks_up_key_first && self.catch_up_if_stored().await?;
+            let is_stored = self.folded.may_include_key() && self.catch_up_if_stored().await?;
             let events = match decide(&self.folded.state) {
                 Ok(events) if events.is_empty() => return Ok(Ok(())),
                 Ok(events) => events.iter().map(Message::json).collect::<Result<Vec<_>>>()?,

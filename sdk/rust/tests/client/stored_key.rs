@@ -5,7 +5,9 @@ use std::error::Error;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use headwater_client::{AppendOptions, AsyncHeadwater, BoxError, HeadwaterError, Result, State};
+use headwater_client::{
+    AppendOptions, AsyncHeadwater, BoxError, HeadwaterError, Result, State, Stream,
+};
 use http::Response;
 
 use crate::server::{Server, code, on_each_surface, texts};
@@ -80,7 +82,10 @@ async fn a_refusal_stands_if_a_route_does_not_list_producers() -> Result<()> {
                 .body(&[0; 4][..])
         });
         let client = AsyncHeadwater::new("http://127.0.0.1", None).with_http_client(route);
-        assert_eq!(client.stream("demo/a")?.update(KEY, book(-1)).await, Err(no_funds()));
+        let stream = client.stream("demo/a")?;
+        assert_eq!(stream.update(KEY, book(-1)).await, Err(no_funds()));
+        assert_eq!(log.count("producers"), 0);
+        assert_eq!(stream.state().update(KEY, book(-1)).await.err(), Some(no_funds()));
         assert_eq!(log.count("producers"), if status < 500 { 1 } else { 2 });
     }
     Ok(())
@@ -94,6 +99,36 @@ async fn a_refusing_decide_runs_once() -> Result<()> {
     let once = |_: &Balance| Err(refusal.take().unwrap());
     assert_eq!(server.async_client().stream("demo/a")?.update(KEY, once).await, Err(no_funds()));
     Ok(())
+}
+
+#[tokio::test]
+async fn a_key_that_is_stored_behind_the_bootstrap_is_found() -> Result<()> {
+    let server = Server::new();
+    let stream = create(&server)?;
+    stream.publish_snapshot(&stream.append("0")?.offset, b"outdated", "text/plain")?;
+    RIVAL.set(Some(stream));
+    let refuse = |_: &Overtaken| Err(no_funds());
+    assert_eq!(server.async_client().stream("demo/a")?.update(KEY, refuse).await?.0, 7);
+    Ok(())
+}
+
+thread_local!(static RIVAL: Cell<Option<Stream>> = const { Cell::new(None) });
+
+/// While it declines its snapshot, `RIVAL` stores the key.
+#[derive(Default)]
+struct Overtaken(u64);
+
+impl State for Overtaken {
+    type Event = u64;
+
+    fn fold(&mut self, event: u64) {
+        self.0 += event;
+    }
+
+    fn restore(_: &[u8]) -> Option<Self> {
+        RIVAL.take()?.append_with(["7"], AppendOptions { key: KEY, ..Default::default() }).ok()?;
+        None
+    }
 }
 
 /// It is not `Sync`, and its events are not `Send`.

@@ -179,6 +179,12 @@ impl EngineHandle {
         Ok(principal.is_none() || may_name(self.storage()?, principal, name))
     }
 
+    /// The number of a producer's next append. 0 if the stream does not know the producer.
+    pub(crate) async fn expected_seq(&self, id: StreamId, producer: &str) -> Result<u64, Failure> {
+        let Some(state) = self.storage()?.producer(id, producer) else { return Ok(0) };
+        Ok(state.wait().await??.seq.saturating_add(1))
+    }
+
     /// The number of the message that starts at `offset`, between the retention boundary and the
     /// tail. `None` if no message starts there.
     pub(crate) async fn boundary(

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream;
+use headwater_core::access::{Action, Subject};
 use headwater_core::ids::Boundary as Position;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
@@ -24,6 +25,7 @@ use http_body_util::BodyExt as _;
 
 use self::coding::Compression;
 use super::snapshot::blob_pieces;
+use crate::http::access::admission::principal;
 use crate::http::engine_handle::lookup::ATTEMPTS_MAX;
 use crate::http::engine_handle::page::OpenUpdates;
 use crate::http::response::blocking::next;
@@ -56,11 +58,27 @@ pub(crate) async fn get(
     for _ in 0..ATTEMPTS_MAX {
         let metadata = engine.requested_stream(&stream_ref).await?;
         refuse_live(head.uri.query())?;
-        if let Some(reply) = view(engine, app, head, &metadata).await? {
+        let expected_seq = match requested_producer(head, &metadata) {
+            // Boxed, since few requests name one.
+            Some(producer) => Some(Box::pin(engine.expected_seq(metadata.id, producer)).await?),
+            None => None,
+        };
+        if let Some(mut reply) = view(engine, app, head, &metadata).await? {
+            if let Some(seq) = expected_seq {
+                respond::insert(reply.headers_mut(), h::PRODUCER_EXPECTED_SEQ, seq);
+            }
             return Ok(reply);
         }
     }
     Err(Failure::unsettled())
+}
+
+/// The ids of producers can name users or events, so only writers may ask for one.
+fn requested_producer<'a>(head: &'a Parts, metadata: &StreamMetadata) -> Option<&'a str> {
+    let producer = head.headers.get(h::PRODUCER_ID)?.to_str().ok()?;
+    let subject = Subject::Stream(&metadata.name);
+    let is_writer = principal(head).is_none_or(|it| it.check(Action::Append, subject).is_ok());
+    (is_writer && !producer.is_empty()).then_some(producer)
 }
 
 /// The response. `None` if the data of `metadata` was discarded before it could be opened.

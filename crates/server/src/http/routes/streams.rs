@@ -88,12 +88,13 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(bootstrap::get(engine, app, head, stream))
         }))
         .docs("Bootstrap", "The visible snapshot and every later message, in one response")
+        .request_headers("producer-id")
         .success(&[(200, Some(BOOTSTRAP))])
         .response_headers(
             "stream-closed stream-extensions stream-next-offset \
                 stream-record-first stream-retained-offset stream-snapshot-digest \
                 stream-snapshot-offset stream-up-to-date stream-record-next \
-                stream-snapshot-content-type stream-retention",
+                stream-snapshot-content-type stream-retention producer-expected-seq",
         ),
     get("{stream}/snapshot", RouteName::Redirect, Permission::Stream(Action::Read))
         .owner(Stream(|owner, call, stream, _| {
