@@ -14,7 +14,7 @@ use crate::response::retry_after;
 /// Without `Retry-After`, they wait 1, 2, 4 and 8 s.
 const MAX_RETRIES: u32 = 4;
 
-/// Strict writes leave out a response without the headers that HTTP servers add. Stubs rely on that.
+/// Strict writes leave out a response without the headers of HTTP servers. Stubs rely on that.
 pub(crate) fn is_exempt(headers: &HeaderMap) -> bool {
     // A fixed response of `HAProxy` has only its length.
     let is_framed = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);

@@ -56,7 +56,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
         position: None,
     };
     let response = download.call(Some("bootstrap")).send()?;
-    response.warn_without_stream_headers();
+    response.check_stream_headers()?;
     snapshot::report_placeholder(&response);
 
     let head: [Field; 8] = [
@@ -112,10 +112,7 @@ struct Body {
 impl Body {
     fn open(response: Response) -> Result<Self, Failure> {
         let content_type = response.promised("content-type")?.to_owned();
-        let protocol_error = response
-            .check_stream_headers()
-            .err()
-            .unwrap_or_else(|| response.protocol_error("the response is not multipart"));
+        let protocol_error = response.protocol_error("the response is not multipart");
         let lost = Box::new(response.on_lost());
         let reader: Box<dyn io::Read> = Box::new(response.into_reader());
         Ok(Self { parts: Parts::new(reader, &content_type).ok_or(protocol_error)?, lost })

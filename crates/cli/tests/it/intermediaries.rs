@@ -255,10 +255,9 @@ fn a_route_that_hides_refusals_causes_a_warning_and_fails_strict_writes() {
 
 #[test]
 fn a_proxy_that_drops_the_stream_headers_causes_a_warning_but_a_page_fails() {
-    let part = "--b\r\nContent-Type: text/plain\r\n\r\nstate\r\n--b--\r\n";
-    let proxy = catch_all("multipart/mixed; boundary=b", part);
+    let proxy = catch_all("application/json", "");
     let page = catch_all("text/html", "Sign in");
-    for command in ["head demo/a", "snapshot show demo/a", "bootstrap demo/a"] {
+    for command in ["head demo/a", "snapshot show demo/a"] {
         let ran = run_at(&proxy, command);
         assert!(ran.code == Some(0) && ran.stderr.contains(NO_HEADERS), "{command}: {ran:?}");
         assert!(run_at(&page, command).fails_with(1).contains(FOREIGN), "{command}");
