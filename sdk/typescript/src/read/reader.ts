@@ -202,8 +202,8 @@ async function sharedBootstrap<T>(
   { pin, signal }: Request,
 ): Promise<Batch<T> | undefined> {
   const { connection, path, codec } = endpoint
-  if (!sharesLoad || offset || !codec.isJson || !connection.appends.sharesAcrossTasks)
-    return undefined
+  const mayShare = sharesLoad && connection.appends.sharesAcrossTasks
+  if (!mayShare || offset || !codec.isJson) return undefined
   const entry = await unlessAborted(connection.loads.firstPage(path), signal)
   if (!entry || !pin?.matches(entry.incarnation)) return undefined
   const rule = entry.retention_rule ?? "none"
