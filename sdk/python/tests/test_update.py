@@ -117,12 +117,12 @@ def test_functions_without_results_can_fill_an_object(stream, is_trimmed):
     assert seen == [1, 2, 3, 6]
 
 
-async def test_a_state_that_is_not_encoded_is_not_published(async_client, stream, path):
-    offset = stream.append(1).offset
-    for state in ({"items": ["tea"]}, [["tea", 2]], {"tea"}):
-        with pytest.raises(TypeError, match="a snapshot is bytes"):
-            await async_client.stream(path).publish_snapshot(offset, state)
-    assert stream.head().snapshot_offset is None
+async def test_a_state_that_is_not_encoded_causes_a_warning(async_client, stream, path, caplog):
+    for state in ({"item": "tea"}, [("item", "tea")]):
+        caplog.clear()
+        await async_client.stream(path).publish_snapshot(stream.append(1).offset, state)
+        assert "a snapshot is bytes" in caplog.text
+        assert next(stream.read(bootstrap=True)).snapshot == b"item=tea"
 
 
 async def test_an_empty_collection_is_an_empty_snapshot(async_client, stream, path):

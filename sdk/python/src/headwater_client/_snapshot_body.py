@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterable, Iterator, Mapping, Set
 from typing import Any
 
+from ._errors import log
 from ._runtime import Runtime
 
 BYTES = (bytes, bytearray, memoryview)
@@ -12,7 +13,8 @@ async def snapshot_body(runtime: Runtime, snapshot: Any) -> Any:
     """The HTTP libraries send a dict as a form, and for a retry only the rest of an iterator."""
     if _is_unencoded(snapshot):
         kind = type(snapshot).__name__
-        raise TypeError(f"a snapshot is bytes, not a {kind}: pass json.dumps(state).encode()")
+        # A program may read that form back.
+        log.warning("a snapshot is bytes, not a %s: pass json.dumps(state).encode()", kind)
     if isinstance(snapshot, AsyncIterable):
         return b"".join([chunk async for chunk in snapshot])
     if hasattr(snapshot, "read"):
