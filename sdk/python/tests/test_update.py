@@ -102,7 +102,7 @@ def test_a_state_can_be_none(stream, snapshot, restore):
 
 
 @pytest.mark.parametrize("is_trimmed", [False, True])
-def test_functions_without_results_can_fill_an_object(stream, is_trimmed):
+def test_functions_without_results_can_fill_an_object(stream, is_trimmed, caplog):
     offset = stream.append(1, 2).offset
     stream.publish_snapshot(offset, b"[1,2]")
     if is_trimmed:
@@ -115,6 +115,7 @@ def test_functions_without_results_can_fill_an_object(stream, is_trimmed):
 
     stream.update(None, lambda _, it: seen.append(it), lambda _: [sum(seen)], restore=restore)
     assert seen == [1, 2, 3, 6]
+    assert ("restore has to reset it" in caplog.text) != is_trimmed
 
 
 async def test_a_state_that_is_not_encoded_causes_a_warning(async_client, stream, path, caplog):

@@ -19,6 +19,10 @@ NONE_AS_STATE = (
     "None is taken as the state of %s: restore has returned it, and the events before the snapshot "
     "are discarded. If the snapshot is outdated, let restore convert it or raise"
 )
+NO_RESULTS = (
+    "restore and fold have returned only None for %s, so both run again. If they fill an object of "
+    "their own, restore has to reset it, or events count twice. Let them return the state"
+)
 
 
 class Update(Loader[State]):
@@ -59,7 +63,7 @@ class Update(Loader[State]):
             return await self._fold_history("-1")
         await super().load()
         if self._is_always_none():
-            # The functions may fill an object of their own, which `restore` has to reset.
+            log.warning(NO_RESULTS, self.stream._address.path)
             await super().load()
 
     def state_after(self, events: list[Any]) -> State:
