@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 from headwater_client import Conflict, HeadwaterError, ai, drain_answers
-from headwater_client._chat_events import StoredChat
-from headwater_client._chat_log import Announced, ChatLog
-from headwater_client._chat_turn import Turn, to_turn
+from headwater_client._ai.events import StoredChat
+from headwater_client._ai.log import Announced, ChatLog
+from headwater_client._ai.turn import Turn, to_turn
 from headwater_client.ai import AsyncChatStore
 
 EXAMPLES = Path(__file__).parents[2] / "typescript/tests/chat-turns.json"
@@ -170,7 +170,7 @@ async def test_a_late_post_hides_no_turn(async_client, monkeypatch, steps):
     assert await chats.load("chat") == questions(*ids)
 
     # The same list is a regeneration once no announced POST can be under way.
-    monkeypatch.setattr("headwater_client._chat_log.LATE_POST_MS", 0)
+    monkeypatch.setattr("headwater_client._ai.log.LATE_POST_MS", 0)
     await chats.respond("chat", questions(*ids[:-1]), words(0))
     await drain_answers(bucket)
     assert await chats.load("chat") == questions(*ids[:-1])

@@ -12,8 +12,9 @@ import aiohttp
 import headwater_client
 import httpx
 import pytest
-from headwater_client import AsyncHeadwater, ClientClosed, _follower, _shared_reads
+from headwater_client import AsyncHeadwater, ClientClosed
 from headwater_client._http.with_aiohttp import AiohttpTransport, _OpenResponse
+from headwater_client._read import follower, shared_reads
 from support import collect, other_tasks, until
 from test_stream import refused
 
@@ -85,7 +86,7 @@ async def test_readers_that_stop_asking_lose_their_connection_and_no_message(asy
 
 
 async def test_a_slow_follower_holds_a_limited_number_of_bytes(async_client, name, monkeypatch):
-    monkeypatch.setattr(_follower, "MAX_WAITING_BYTES", 10)
+    monkeypatch.setattr(follower, "MAX_WAITING_BYTES", 10)
     stream = async_client.stream(f"demo/{name}")
     await stream.create()
     slow, fast = stream.follow(), stream.follow()
@@ -103,11 +104,11 @@ async def test_a_slow_follower_holds_a_limited_number_of_bytes(async_client, nam
 
 
 async def test_more_streams_than_a_connection_takes_are_followed(async_client, name, monkeypatch):
-    monkeypatch.setattr(_shared_reads, "MAX_STREAMS", 2)
+    monkeypatch.setattr(shared_reads, "MAX_STREAMS", 2)
     streams = [async_client.stream(f"demo/{name}-{number}") for number in range(5)]
     await asyncio.gather(*(stream.create() for stream in streams))
     followers = asyncio.gather(*(collect(stream.follow()) for stream in streams))
-    connections = async_client._session.part(_shared_reads.SharedReads).connections
+    connections = async_client._session.part(shared_reads.SharedReads).connections
     await until(lambda: len(connections.get("demo", ())) == 3)
     await asyncio.gather(*(stream.close(number) for number, stream in enumerate(streams)))
     assert await followers == [[number] for number in range(5)]
@@ -119,7 +120,7 @@ async def test_an_event_that_arrives_while_a_join_replaces_its_request_is_delive
 ):
     first, second = (async_client.stream(f"demo/{name}-{number}") for number in range(2))
     await asyncio.gather(first.create(), second.create())
-    connections = async_client._session.part(_shared_reads.SharedReads).connections
+    connections = async_client._session.part(shared_reads.SharedReads).connections
     read = _OpenResponse.read
     is_holding = asyncio.Event()
 
@@ -147,7 +148,7 @@ async def test_an_event_that_arrives_while_a_join_replaces_its_request_is_delive
 async def test_a_quiet_follower_beside_a_busy_one_gets_empty_batches(
     async_client, name, monkeypatch
 ):
-    monkeypatch.setattr(_shared_reads, "KEEP_ALIVE_SECONDS", 0.1)
+    monkeypatch.setattr(shared_reads, "KEEP_ALIVE_SECONDS", 0.1)
     busy, quiet = (async_client.stream(f"demo/{name}-{number}") for number in range(2))
     await asyncio.gather(busy.create(), quiet.create())
     following = asyncio.create_task(collect(busy.follow()))

@@ -5,7 +5,7 @@ import json
 
 import pytest
 from headwater_client import drain_answers
-from headwater_client._chat_events import to_stored_chat
+from headwater_client._ai.events import to_stored_chat
 from headwater_client.ai import AsyncChatStore
 from support import GUARD_SECONDS
 

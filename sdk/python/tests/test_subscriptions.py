@@ -7,7 +7,8 @@ from contextlib import asynccontextmanager
 import httpx
 import pytest
 from aiohttp import web
-from headwater_client import AsyncHeadwater, Cancellation, Cancelled, Gap, _webhooks
+from headwater_client import AsyncHeadwater, Cancellation, Cancelled, Gap
+from headwater_client._subscriptions import webhooks as verification
 from support import other_tasks, until
 from test_stream import refused
 
@@ -175,7 +176,7 @@ async def test_a_webhook_is_processed_beyond_its_lease_and_again_after_an_error(
 
 
 async def test_the_key_set_is_cached_and_fetched_again_for_a_new_key(server, name, monkeypatch):
-    monkeypatch.setattr(_webhooks, "MIN_FETCH_SECONDS", 3600)
+    monkeypatch.setattr(verification, "MIN_FETCH_SECONDS", 3600)
     webhooks, fetches = asyncio.Queue(), []
 
     async def count(request):
@@ -195,14 +196,14 @@ async def test_the_key_set_is_cached_and_fetched_again_for_a_new_key(server, nam
                 await client.verify_webhook(body, forged)
         assert len(fetches) == 1
 
-        monkeypatch.setattr(_webhooks, "MIN_FETCH_SECONDS", 0)
+        monkeypatch.setattr(verification, "MIN_FETCH_SECONDS", 0)
         await client.request("POST", "/-/webhook-keys")
         await client.process_wake(wake, lambda *_: None)
         await bucket.stream("job-a").append(2)
         await client.verify_webhook(*await webhooks.get())
         assert len(fetches) == 2
 
-        monkeypatch.setattr(_webhooks, "MAX_AGE_SECONDS", -1)
+        monkeypatch.setattr(verification, "MAX_AGE_SECONDS", -1)
         with refused("INVALID_SIGNATURE"):
             await client.verify_webhook(*old)
 

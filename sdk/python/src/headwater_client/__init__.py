@@ -1,6 +1,6 @@
 """Client for Headwater, a server for durable streams over HTTP."""
 
-from ._answer_functions import drain_answers, finish_interrupted, stop_answer, write_answer
+from ._answers.functions import drain_answers, finish_interrupted, stop_answer, write_answer
 from ._blocking.bucket import Bucket
 from ._blocking.cancellation import Cancellation
 from ._blocking.client import Headwater
@@ -32,8 +32,8 @@ from ._results import (
 from ._state.definition import Loaded, StateDefinition, Updated
 from ._state.handle import AsyncStateHandle
 from ._stream import AsyncStream
-from ._subscription import AsyncSubscription
-from ._writer import AsyncWriter
+from ._subscriptions.subscription import AsyncSubscription
+from ._write.writer import AsyncWriter
 
 __all__ = [
     "Appended",

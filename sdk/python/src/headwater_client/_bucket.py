@@ -7,17 +7,17 @@ from contextlib import aclosing
 from typing import Any
 
 from ._address import BUCKET_ID
-from ._changes import ChangeFeed
 from ._errors import HeadwaterError, ignoring
 from ._http import Request
-from ._listing import entries, pages
+from ._http.listing import entries, pages
 from ._messages import JSON
 from ._projection.follower import BucketFollower
 from ._projection.positions import Position, Positions
+from ._read.changes import ChangeFeed
 from ._results import BucketBatch, Changes, StreamEntry, SubscriptionInfo
 from ._session import Session
 from ._stream import AsyncStream
-from ._subscription import AsyncSubscription, list_subscriptions
+from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
 
 
 class AsyncBucket:

@@ -8,21 +8,21 @@ from typing import TYPE_CHECKING, Any
 import httpx
 
 from ._bucket import AsyncBucket
-from ._credentials import AsyncToken, Credentials
 from ._errors import log
 from ._http import Request, Response, Transport, json_request
+from ._http.credentials import AsyncToken, Credentials
+from ._http.listing import entries, pages
+from ._http.retries import NEVER
 from ._http.with_httpx import HttpxTransport
-from ._listing import entries, pages
 from ._messages import JSON, to_json
 from ._results import Key, SubscriptionInfo, Wake
-from ._retries import NEVER
 from ._revocation import revoke
 from ._runtime import Runtime
 from ._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
 from ._stream import AsyncStream
-from ._subscription import AsyncSubscription, list_subscriptions
-from ._wakes import Delays, ErrorHandler, Handler, WakeRun
-from ._webhooks import WebhookVerifier
+from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
+from ._subscriptions.wakes import Delays, ErrorHandler, Handler, WakeRun
+from ._subscriptions.webhooks import WebhookVerifier
 
 if TYPE_CHECKING:
     import aiohttp

@@ -8,19 +8,19 @@ from contextlib import suppress
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
-from ._credentials import Credentials
 from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
+from ._http.credentials import Credentials
 from ._http.foreign import judge
 from ._http.forms import foreign_error, has_form
 from ._http.probe import probe_confirms
 from ._http.redirects import Redirects
+from ._http.retries import Failures, Retries
 from ._messages import JSON
 from ._pin import INCARNATION, Pin
-from ._producers import ProducerPool
-from ._retries import Failures, Retries
 from ._runtime import Runtime
 from ._scheduler import GRACE_SECONDS, Scheduler
+from ._write.producers import ProducerPool
 
 T = TypeVar("T")
 

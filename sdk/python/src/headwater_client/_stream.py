@@ -7,26 +7,26 @@ from copy import copy
 from typing import Any
 
 from ._address import checked_offset, parse_address
-from ._append import Append
-from ._bootstrap import PLACEHOLDER, OpenBootstrap
-from ._bootstrap_reader import BootstrapReader
 from ._errors import ignoring
 from ._http import Request, Response, json_request, next_offset
+from ._http.retries import Retries
 from ._messages import encode
-from ._outbox import Outbox
 from ._pin import INCARNATION, Pin
-from ._producers import named_producer
-from ._reader import Reader, start_of
+from ._read.bootstrap import PLACEHOLDER, OpenBootstrap
+from ._read.bootstrap_reader import BootstrapReader
+from ._read.reader import Reader, start_of
 from ._results import Appended, AsyncBootstrap, Batch, Head, Link
-from ._retries import Retries
 from ._session import Session
-from ._shared_appends import store
-from ._snapshot_body import snapshot_body
 from ._state.decisions import Decide
 from ._state.definition import State, StateDefinition
 from ._state.handle import AsyncStateHandle
+from ._state.snapshot_body import snapshot_body
 from ._state.update import Update
-from ._writer import AsyncWriter
+from ._write.append import Append
+from ._write.outbox import Outbox
+from ._write.producers import named_producer
+from ._write.shared_appends import store
+from ._write.writer import AsyncWriter
 
 
 class AsyncStream:

@@ -10,26 +10,26 @@ from collections.abc import AsyncIterable, AsyncIterator, Coroutine, Mapping, Se
 from contextlib import aclosing, suppress
 from typing import Any
 
-from ._answer import make_drainable
-from ._bucket import AsyncBucket
-from ._chat_changes import Json, is_change, without
-from ._chat_events import (
+from ._ai.changes import Json, is_change, without
+from ._ai.events import (
     StoredChat,
     continued_message,
     request_key,
     to_stored_chat,
     with_last_state,
 )
-from ._chat_log import Announced, ChatLog, changes_after, now_ms
-from ._chat_repair import repair_messages
-from ._chat_snapshot import MIN_SAVED_BYTES, load_events, publish_snapshot
-from ._chat_turn import Turn, to_turn, versions_of
-from ._chat_writer import THROTTLE_SECONDS, ChunkWriter
+from ._ai.log import Announced, ChatLog, changes_after, now_ms
+from ._ai.repair import repair_messages
+from ._ai.snapshot import MIN_SAVED_BYTES, load_events, publish_snapshot
+from ._ai.turn import Turn, to_turn, versions_of
+from ._ai.writer import THROTTLE_SECONDS, ChunkWriter
+from ._answers.answer import make_drainable
+from ._bucket import AsyncBucket
 from ._errors import STREAM_ENDED, Conflict, HeadwaterError, ignoring
+from ._http.retries import LIVE, NEVER
 from ._results import Batch
-from ._retries import LIVE, NEVER
-from ._shared_appends import store
 from ._stream import AsyncStream
+from ._write.shared_appends import store
 
 __all__ = ["AsyncChatStore", "repair_messages"]
 

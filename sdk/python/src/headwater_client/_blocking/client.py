@@ -8,13 +8,13 @@ from functools import partial
 import httpx
 
 from .._client import AsyncHeadwater
-from .._credentials import Credentials
 from .._http import Response
+from .._http.credentials import Credentials
 from .._http.with_httpx import network_errors
 from .._messages import JSON
 from .._results import Key, SubscriptionInfo, Wake
 from .._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
-from .._wakes import ErrorHandler, Handler
+from .._subscriptions.wakes import ErrorHandler, Handler
 from .bucket import Bucket
 from .calls import iterate, run
 from .runtime import BlockingRuntime

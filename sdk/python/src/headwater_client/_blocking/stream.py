@@ -4,7 +4,7 @@ from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from .._bootstrap import OpenBootstrap
+from .._read.bootstrap import OpenBootstrap
 from .._results import Appended, Batch, Bootstrap, Head, Link
 from .._state.definition import State, StateDefinition
 from .._stream import AsyncStream

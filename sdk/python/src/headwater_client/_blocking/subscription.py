@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
 from .._results import SubscriptionInfo
-from .._subscription import AsyncSubscription
-from .._wakes import ErrorHandler, Handler
+from .._subscriptions.subscription import AsyncSubscription
+from .._subscriptions.wakes import ErrorHandler, Handler
 from .calls import run
 
 

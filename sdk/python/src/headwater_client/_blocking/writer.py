@@ -2,7 +2,7 @@
 
 from .._errors import Cancelled
 from .._messages import encode
-from .._writer import WriterPosition
+from .._write.writer import WriterPosition
 from .calls import run
 
 

@@ -4,10 +4,10 @@ from collections.abc import AsyncGenerator
 from contextlib import aclosing
 from typing import Any, NamedTuple
 
-from .._changes import ChangeFeed
 from .._errors import HeadwaterError, foreign
 from .._http import Request
-from .._retries import Retries
+from .._http.retries import Retries
+from .._read.changes import ChangeFeed
 from .._session import Session
 
 # An answer of the feed has no pages, so more streams than this come from the listing.

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from .._address import shared_path
 from .._errors import HeadwaterError
 from .._http import json_request
+from .._http.retries import NEVER, is_temporary
+from .._http.suspensions import Suspensions
+from .._read.shared_reads import MAX_STREAMS
 from .._results import BucketBatch, Gap
-from .._retries import NEVER, is_temporary
 from .._session import Session
-from .._shared_reads import MAX_STREAMS
-from .._suspensions import Suspensions
 from .feed import Entry
 
 MAX_GROUP_BYTES = 1 << 20

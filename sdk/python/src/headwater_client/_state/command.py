@@ -3,12 +3,12 @@
 from collections.abc import Awaitable, Callable
 from typing import Any, Generic, NamedTuple
 
-from .._append import Append
 from .._errors import Conflict, HeadwaterError
 from .._messages import JSON, decode, media_type
-from .._producers import named_producer
 from .._results import Appended
-from .._shared_appends import store
+from .._write.append import Append
+from .._write.producers import named_producer
+from .._write.shared_appends import store
 from .decisions import Decide, conflict_delays, decided_events
 from .definition import State
 from .stored_keys import Records, events_of, find_key

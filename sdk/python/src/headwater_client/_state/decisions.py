@@ -4,7 +4,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any
 
-from .._retries import backoff
+from .._http.retries import backoff
 from .._runtime import Runtime
 from .definition import State
 

@@ -5,7 +5,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Generic
 
 from .._errors import HeadwaterError, ignoring, log
-from .._retries import Retries
+from .._http.retries import Retries
 from .command import Command
 from .decisions import Decide
 from .definition import Loaded, State, StateDefinition, Updated

@@ -6,12 +6,12 @@ from contextlib import closing
 from functools import reduce
 from typing import TYPE_CHECKING, Any, Generic
 
-from .._bootstrap import OpenBootstrap
-from .._bootstrap_reader import BootstrapReader
 from .._errors import HeadwaterError, ignoring
-from .._reader import Reader
+from .._http.retries import Retries
+from .._read.bootstrap import OpenBootstrap
+from .._read.bootstrap_reader import BootstrapReader
+from .._read.reader import Reader
 from .._results import Batch
-from .._retries import Retries
 from .definition import State
 
 if TYPE_CHECKING:

@@ -6,11 +6,11 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic
 
-from .._bootstrap import OpenBootstrap
 from .._errors import HeadwaterError, ignoring
 from .._http import Request
+from .._http.retries import Retries
 from .._messages import JSON, to_json
-from .._retries import Retries
+from .._read.bootstrap import OpenBootstrap
 from .definition import State, StateDefinition
 from .loader import BEGINNING
 from .values import copy_of, is_same

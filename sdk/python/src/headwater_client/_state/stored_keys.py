@@ -5,8 +5,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from .._errors import Cancelled, HeadwaterError, ignoring, log
 from .._http import Request
-from .._producers import named_producer
-from .._retries import Retries, is_temporary
+from .._http.retries import Retries, is_temporary
+from .._write.producers import named_producer
 from .loader import Loader
 
 if TYPE_CHECKING:

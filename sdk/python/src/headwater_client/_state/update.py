@@ -4,8 +4,8 @@ from collections.abc import Callable
 from copy import deepcopy
 from typing import TYPE_CHECKING, Any
 
-from .._bootstrap import OpenBootstrap
 from .._errors import Conflict, HeadwaterError, log
+from .._read.bootstrap import OpenBootstrap
 from .decisions import Decide, conflict_delays, decided_events
 from .definition import State
 from .loader import Loader

@@ -6,9 +6,9 @@ from dataclasses import dataclass
 from functools import reduce
 from typing import TYPE_CHECKING, Any, Generic
 
-from .._bootstrap import OpenBootstrap
 from .._errors import HeadwaterError
-from .._retries import Retries
+from .._http.retries import Retries
+from .._read.bootstrap import OpenBootstrap
 from .definition import State, StateDefinition
 from .initial import detaching
 from .loader import Loader

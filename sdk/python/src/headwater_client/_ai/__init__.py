@@ -1,0 +1,1 @@
+"""The stored chats of `headwater_client.ai`."""

@@ -1,0 +1,1 @@
+"""The answer of a language model as a stream: its writer, and what ends it."""

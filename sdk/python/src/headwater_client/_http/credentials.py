@@ -1,0 +1,100 @@
+"""The token of each request."""
+
+import asyncio
+import math
+import re
+import time
+from collections.abc import Awaitable, Callable
+
+from .._errors import HeadwaterError
+from .._runtime import Runtime
+from .._scheduler import Scheduler
+
+AsyncToken = str | Callable[[], str | Awaitable[str | None] | None] | None
+
+# The least time between two calls of the token function that are caused by a 403.
+RECHECK_SECONDS = 1.0
+
+
+class Credentials:
+    """A fixed token, a function that is called for each request, or its cached result."""
+
+    def __init__(self, source: AsyncToken, is_cached: bool, runtime: Runtime) -> None:
+        self.is_per_request = callable(source) and not is_cached
+        self.is_renewable = callable(source) and is_cached
+        # Counts the tokens that the function has returned for the cache.
+        self.number = 0
+        self._source = source
+        self._runtime = runtime
+        self._cached: str | None = None
+        self._renewal: asyncio.Task[None] | None = None
+        self._rechecked_at = -math.inf
+        # Counts the calls of `forget`. A renewal that began before one of them has no effect.
+        self._generation = 0
+
+    async def get(self, scheduler: Scheduler, timeout: float) -> str:
+        """The token, which is empty for no credential."""
+        if not callable(source := self._source):
+            return source or ""
+        if self.is_per_request:
+            return await scheduler.run(self._runtime.call(source)) or ""
+        while self._cached is None:
+            if not (renewal := self._running_renewal(scheduler)):
+                renewal = self._renewal = scheduler.spawn(self._renew(source, scheduler, timeout))
+            await scheduler.join(renewal)
+            renewal.result()
+        return self._cached
+
+    def refuse(self, number: int) -> None:
+        """Drops the token with this number, unless a newer one has replaced it."""
+        if number == self.number:
+            self._cached = None
+
+    def forget(self) -> None:
+        self._generation += 1
+        self._cached = self._renewal = None
+        self._rechecked_at = -math.inf
+
+    async def has_other_than(self, number: int, scheduler: Scheduler, timeout: float) -> bool:
+        """Whether a request that has got 403 with this token can be sent with another one.
+
+        That is so after another user has signed in. If the function fails, the present token stays.
+        """
+        if not (self.is_renewable and callable(source := self._source)):
+            return False
+        if not self._is_replaced(number):
+            renewal = self._running_renewal(scheduler)
+            if not renewal and time.monotonic() - self._rechecked_at >= RECHECK_SECONDS:
+                self._rechecked_at = time.monotonic()
+                renewal = self._renewal = scheduler.spawn(self._renew(source, scheduler, timeout))
+            if renewal:
+                await scheduler.join(renewal)
+        return self._is_replaced(number)
+
+    def _is_replaced(self, number: int) -> bool:
+        return self._cached is None or number != self.number
+
+    def _running_renewal(self, scheduler: Scheduler) -> asyncio.Task[None] | None:
+        renewal = self._renewal
+        is_running = renewal and not renewal.done() and renewal.get_loop() is scheduler.loop
+        return renewal if is_running else None
+
+    async def _renew(
+        self, source: Callable[[], object], scheduler: Scheduler, timeout: float
+    ) -> None:
+        generation = self._generation
+        try:
+            token = await scheduler.run(self._runtime.call_shared(source), timeout)
+        except (Exception, asyncio.CancelledError) as error:
+            if isinstance(error, HeadwaterError) and error.status in (401, 403):
+                error._refused_token = error._forbidden_token = None
+                raise
+            raise HeadwaterError(
+                f"the token function has failed: {type(error).__name__}"
+            ) from error
+        token = "" if token is None else token
+        if not isinstance(token, str) or not re.fullmatch("[!-~]*", token):
+            raise HeadwaterError("the token function has returned something that is no token")
+        if generation == self._generation and token != self._cached:
+            self._cached = token
+            self.number += 1

@@ -1,0 +1,26 @@
+"""Listings that come in pages."""
+
+from collections.abc import AsyncGenerator, Callable
+from typing import Any, TypeVar
+
+from .._session import Session
+from . import Request
+
+T = TypeVar("T")
+
+
+async def pages(
+    session: Session, path: str, query: dict[str, str], member: str, parse: Callable[[Any], T]
+) -> AsyncGenerator[list[T], None]:
+    while True:
+        page = await session.json(Request("GET", path, query))
+        yield [parse(entry) for entry in page[member]]
+        if not page["has_more"]:
+            return
+        query = {**query, "after": page["next_cursor"]}
+
+
+async def entries(listing: AsyncGenerator[list[T], None]) -> AsyncGenerator[T, None]:
+    async for page in listing:
+        for entry in page:
+            yield entry

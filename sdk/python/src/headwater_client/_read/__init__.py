@@ -1,0 +1,1 @@
+"""Reads: pages, bootstraps, shared connections and change feeds."""

@@ -1,0 +1,164 @@
+"""Reads a stream: pages until it is up to date, then the shared connection or long-polls."""
+
+import json
+import math
+from collections.abc import Mapping
+from typing import Any
+
+from .._address import Address
+from .._errors import HeadwaterError, history_lost, incomplete, without_offset
+from .._http import Request, Response, next_offset
+from .._http.retries import Retries
+from .._messages import FRAMES, FrameParser, decode, json_array
+from .._pin import INCARNATION, Pin
+from .._results import Batch, Gap
+from .._scheduler import Scheduler
+from .._session import Session
+from .follower import Follower
+from .shared_reads import Connection, SharedReads
+
+OLDEST = "oldest"
+RECORDS = "application/vnd.durable-stream-records+ndjson"
+
+
+def start_of(offset: str, last: int | None, since_ms: int | None) -> dict[str, str]:
+    """The query of a reader's first page."""
+    if (offset != "-1") + (last is not None) + (since_ms is not None) > 1:
+        raise ValueError("a read starts at only one of offset, last and since_ms")
+    if last is not None:
+        return {"tail_records": str(last)}
+    return {"offset": offset} if since_ms is None else {"since": str(since_ms)}
+
+
+class Reader:
+    """A position in a stream, which advances only over whole messages."""
+
+    def __init__(
+        self,
+        session: Session,
+        address: Address,
+        pin: Pin,
+        start: dict[str, str],
+        retries: Retries,
+        *,
+        skip_gaps: bool | None,
+        times: bool = False,
+    ) -> None:
+        self._session = session
+        self._address = address
+        self._pin = pin
+        self._position = start
+        self._retries = retries
+        self._skip_gaps = start.get("offset") == OLDEST if skip_gaps is None else skip_gaps
+        self._times = times
+        self._cursor: str | None = None
+        # The first request never waits: a repeated wait at `now` would skip messages.
+        self._waits = False
+        self._joined: tuple[Connection, Follower] | None = None
+        self._scheduler: Scheduler | None = None
+
+    async def next_batch(self) -> Batch:
+        if self._scheduler is not self._session.scheduler:
+            # After a fork, the connection is the parent's.
+            self._scheduler, self._joined = self._session.scheduler, None
+        batch = await self._shared_batch()
+        batch = batch or await self._session.retry(self._own_batch, self._retries)
+        self._position, self._waits = {"offset": batch.offset}, batch.up_to_date
+        return batch
+
+    def close(self) -> None:
+        if self._joined:
+            connection, follower = self._joined
+            connection.remove(follower)
+            self._joined = None
+
+    async def _shared_batch(self) -> Batch | None:
+        session, offset = self._session, self._position.get("offset", "")
+        can_join = session.shares_requests and not self._times and offset.isdecimal()
+        if not self._joined and self._waits and can_join:
+            has_limit = self._retries.seconds < math.inf
+            follower = Follower(self._address.name, offset, self._pin.incarnation, has_limit)
+            if connection := session.part(SharedReads).join(self._address.bucket, follower):
+                self._joined = connection, follower
+        if not self._joined:
+            return None
+        follower = self._joined[1]
+        if not (batch := await follower.next_batch(session.scheduler)):
+            self._joined, self._waits = None, not follower.was_slow
+        return batch
+
+    async def _own_batch(self) -> Batch:
+        try:
+            return await self._page(self._position, self._waits)
+        except HeadwaterError as error:
+            if not (self._skip_gaps and error.code == "OFFSET_TRIMMED"):
+                raise
+        return await self._page({"offset": OLDEST}, waits=False)
+
+    async def _page(self, start: dict[str, str], waits: bool) -> Batch:
+        request = Request("GET", self._address.path, dict(start), {"Accept": FRAMES})
+        if self._times:
+            request.query["times"], request.headers["Accept"] = "true", RECORDS
+        if waits:
+            request.query["live"] = "long-poll"
+            request.headers |= self._session.prefer_wait
+            if self._cursor:
+                request.query["cursor"] = self._cursor
+        response = await self._session.send(request, self._pin)
+        headers, offset = response.headers, start.get("offset", "")
+        if (end := headers.get("Stream-Next-Offset")) is None:
+            raise without_offset(response.status)
+        messages: list[Any] = []
+        times: list[int | None] | None = [] if self._times else None
+        if response.status == 200 and self._times:
+            messages, times = _parse_records(response)
+        elif response.status == 200:
+            messages = _parse_frames(response, offset)
+        wanted = self._position.get("offset", "")
+        gap = gap_before(wanted, headers, self._skip_gaps) if offset == OLDEST else None
+        self._cursor = headers.get("Stream-Cursor")
+        # A route can drop that header, and only the end of a stream gives no progress.
+        up_to_date = "Stream-Up-To-Date" in headers or end == offset
+        closed = "Stream-Closed" in headers
+        return Batch(messages, end, up_to_date, closed, headers.get(INCARNATION), gap, times)
+
+
+def gap_before(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap | None:
+    """What is between the offset `wanted` and a response that begins at the retained offset."""
+    position = int(wanted) if wanted.isdecimal() else 0
+    retained = headers.get("Stream-Retained-Offset", "0")
+    if position >= int(retained):
+        return None
+    if not skip_gaps:
+        raise history_lost(retained)
+    return Gap(f"{position:020}", retained)
+
+
+def _parse_frames(response: Response, offset: str) -> list[Any]:
+    """A response without a length can break off and look complete, so the messages are counted."""
+    headers, parser = response.headers, FrameParser()
+    frames = parser.feed(response.body)
+    parser.end()
+    if is_json := "Stream-Record-Next" in headers:
+        _count_records(headers, len(frames))
+    else:
+        known = {"-1": "0", OLDEST: headers.get("Stream-Retained-Offset", "0")}
+        start, end = known.get(offset, offset), next_offset(headers)
+        if start.isdecimal() and int(start) + sum(map(len, frames)) < int(end):
+            raise incomplete("messages are missing")
+    return decode(frames, is_json)
+
+
+def _parse_records(response: Response) -> tuple[list[Any], list[int | None]]:
+    if "Stream-Record-Next" not in response.headers:
+        raise HeadwaterError("only messages of JSON streams have times", 400, "RECORDS_NEED_JSON")
+    lines = response.body.split(b"\n")[:-1]
+    _count_records(response.headers, len(lines))
+    records = json.loads(json_array(lines))
+    return [record["value"] for record in records], [record.get("time_ms") for record in records]
+
+
+def _count_records(headers: Mapping[str, str], count: int) -> None:
+    end = headers["Stream-Record-Next"]
+    if int(headers.get("Stream-Record-Start", end)) + count < int(end):
+        raise incomplete("messages are missing")

@@ -1,0 +1,1 @@
+"""Subscriptions, and the workers and webhooks that process their wakes."""

@@ -1,0 +1,129 @@
+"""The operations on a subscription."""
+
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, NoReturn
+
+from .._address import segment
+from .._http import Request, json_request
+from .._http.listing import entries, pages
+from .._results import SubscriptionInfo
+from .._session import Session
+from .wakes import ErrorHandler, Handler, parse_cursor, subscriptions_path
+from .worker import Worker
+
+
+class AsyncSubscription:
+    """Durable cursors on streams, from `AsyncBucket.subscription` or `AsyncHeadwater.subscription`.
+
+    Streams are named without their bucket, or without `v1/stream/`.
+    """
+
+    def __init__(self, session: Session, bucket: str | None, subscription_id: str) -> None:
+        self._session = session
+        self._bucket = bucket
+        self._id = subscription_id
+        self._path = f"{subscriptions_path(bucket)}/{segment(subscription_id)}"
+
+    async def create(
+        self,
+        *,
+        pattern: str | None = None,
+        streams: Sequence[str] = (),
+        wake_stream: str | None = None,
+        webhook_url: str | None = None,
+        lease_ms: int | None = None,
+        description: str | None = None,
+    ) -> None:
+        """Creates the subscription, unless it exists with this configuration.
+
+        It needs a `pattern` or `streams`, and either a `wake_stream` or a `webhook_url`.
+        The application creates the wake stream.
+        """
+        if (wake_stream is None) == (webhook_url is None):
+            raise ValueError("a subscription needs either a wake_stream or a webhook_url")
+        if isinstance(streams, str):
+            raise ValueError("streams is a list of names")
+        members = {
+            "type": "pull-wake" if webhook_url is None else "webhook",
+            "pattern": pattern,
+            "streams": list(streams) or None,
+            "wake_stream": wake_stream,
+            "webhook": None if webhook_url is None else {"url": webhook_url},
+            "lease_ttl_ms": lease_ms,
+            "description": description,
+        }
+        body = {name: value for name, value in members.items() if value is not None}
+        await self._session.request(json_request("PUT", self._path, body))
+
+    async def info(self) -> SubscriptionInfo:
+        """The state of the subscription, with the cursors of all its streams."""
+        page = await self._session.json(Request("GET", self._path))
+        info = _info(page)
+        streams = list(info.streams)
+        while page["has_more"]:
+            request = Request("GET", self._path, {"after": page["next_cursor"]})
+            page = await self._session.json(request)
+            streams += map(parse_cursor, page["streams"])
+        return replace(info, streams=streams)
+
+    async def pause(self) -> None:
+        """Stops new wakes. The cursors stay."""
+        await self._session.request(json_request("PATCH", self._path, {"paused": True}))
+
+    async def resume(self) -> None:
+        """Ends a pause."""
+        await self._session.request(json_request("PATCH", self._path, {"paused": False}))
+
+    async def seek(self, offsets: Mapping[str, str]) -> None:
+        """Sets the cursor of each named stream to an offset, `-1`, `oldest` or `now`."""
+        cursors = [{"stream": stream, "offset": offset} for stream, offset in offsets.items()]
+        await self._session.request(
+            json_request("POST", f"{self._path}/seek", {"cursors": cursors})
+        )
+
+    async def link(self, *streams: str) -> None:
+        """Adds streams. Those that exist start at their end."""
+        request = json_request("POST", f"{self._path}/streams", {"streams": streams})
+        await self._session.request(request)
+
+    async def unlink(self, stream: str) -> None:
+        """Removes a stream that was added by name."""
+        await self._session.request(Request("DELETE", f"{self._path}/streams/{segment(stream)}"))
+
+    async def delete(self) -> None:
+        """Deletes the subscription, if it exists."""
+        await self._session.request(Request("DELETE", self._path))
+
+    async def work(
+        self, handler: Handler, *, on_error: ErrorHandler | None = None, name: str | None = None
+    ) -> NoReturn:
+        """Calls `handler(stream_id, batch)` for new messages, at least once, until it is cancelled.
+
+        A batch is acknowledged when the handler returns. If it raises, the batch comes again after
+        a delay, and `on_error(stream_id, error)` is called. By default, the error is logged.
+        An exception in `on_error` ends the loop. `name` is shown as the subscription's `holder`.
+        """
+        await Worker(self._session, self._bucket, self._id, name).run(handler, on_error)
+
+
+def list_subscriptions(
+    session: Session, bucket: str | None
+) -> AsyncGenerator[SubscriptionInfo, None]:
+    return entries(pages(session, subscriptions_path(bucket), {}, "subscriptions", _info))
+
+
+def _info(answer: dict[str, Any]) -> SubscriptionInfo:
+    return SubscriptionInfo(
+        subscription_id=answer["subscription_id"],
+        status=answer["status"],
+        pattern=answer["pattern"],
+        wake_stream=answer["wake_stream"],
+        webhook_url=answer["webhook"]["url"] if answer["webhook"] else None,
+        lease_ms=answer["lease_ttl_ms"],
+        description=answer["description"],
+        pending_streams=answer["pending_streams"],
+        holder=answer["holder"],
+        last_error=answer["last_error"],
+        streams=[parse_cursor(element) for element in answer.get("streams", ())],
+    )

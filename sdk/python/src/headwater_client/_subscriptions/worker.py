@@ -1,0 +1,90 @@
+"""The loop that claims the wakes of a subscription."""
+
+import os
+import socket
+from contextlib import aclosing, suppress
+from typing import NoReturn
+
+from .._address import segment
+from .._errors import HeadwaterError, ignoring
+from .._http import Request, json_request
+from .._http.retries import FIRST_DELAY_SECONDS, LIVE
+from .._results import Wake
+from .._scheduler import Signal
+from .._session import Session
+from .wakes import (
+    Delays,
+    ErrorHandler,
+    Handler,
+    WakeRun,
+    linked_stream,
+    parse_cursor,
+    subscriptions_path,
+)
+
+CLAIM_SECONDS = 5.0
+
+
+class Worker:
+    def __init__(
+        self, session: Session, bucket: str | None, subscription_id: str, name: str | None
+    ) -> None:
+        self._session = session
+        self._bucket = bucket
+        self._id = subscription_id
+        self._path = f"{subscriptions_path(bucket)}/{segment(subscription_id)}"
+        self._name = name or f"{socket.gethostname()}-{os.getpid()}"
+        self._changed = Signal()
+        self._is_woken = False
+
+    async def run(self, handler: Handler, on_error: ErrorHandler | None) -> NoReturn:
+        session, scheduler, delays = self._session, self._session.scheduler, Delays()
+        info = await session.json(Request("GET", self._path, {"limit": "1"}), LIVE)
+        if not info["wake_stream"]:
+            raise ValueError(f"the subscription {self._id!r} has a webhook, and no wake stream")
+        watching = scheduler.spawn(self._watch(info["wake_stream"]))
+        try:
+            while True:
+                self._is_woken, seconds = False, CLAIM_SECONDS
+                if claimed := await self._claim():
+                    run = WakeRun(session, *claimed, handler, on_error, delays)
+                    await run.run()
+                    if run.has_progressed:
+                        continue
+                    seconds = min([seconds, *map(delays.seconds_left, run.postponed)])
+                    await scheduler.sleep(FIRST_DELAY_SECONDS)
+                await scheduler.until(self._changed, lambda: self._is_woken, seconds)
+        finally:
+            watching.cancel()
+
+    async def _claim(self) -> tuple[Wake, int] | None:
+        """The wake and its lease in milliseconds, if there is work."""
+        with ignoring("NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"):
+            request = json_request("POST", f"{self._path}/claim", {"worker": self._name})
+            claim = await self._session.json(request, LIVE)
+            streams = [parse_cursor(element) for element in claim["streams"]]
+            wake_id, generation, token = claim["wake_id"], claim["generation"], claim["token"]
+            wake = Wake(self._bucket, self._id, wake_id, generation, streams, token)
+            return wake, claim["lease_ttl_ms"]
+        return None
+
+    async def _watch(self, wake_stream: str) -> None:
+        """Claims work without the wake stream too, so its failures only add a delay."""
+        stream = linked_stream(self._session, self._bucket, wake_stream)
+        while True:
+            with suppress(HeadwaterError):
+                async with aclosing(stream.follow("now", skip_gaps=True)) as batches:
+                    # A wake can come between the first claim and this batch.
+                    await anext(batches)
+                    self._wake_up()
+                    async for batch in batches:
+                        if batch.gap or any(map(self._is_own, batch.messages)):
+                            self._wake_up()
+            await self._session.scheduler.sleep(CLAIM_SECONDS)
+
+    def _is_own(self, event: object) -> bool:
+        return not isinstance(event, dict) or event.get("subscription_id") == self._id
+
+    def _wake_up(self) -> None:
+        self._is_woken = True
+        self._changed.notify()

@@ -1,0 +1,140 @@
+"""One append: its request alone, and its part of a shared request."""
+
+import math
+import time
+from dataclasses import dataclass
+from typing import Any
+
+from .._address import Address
+from .._errors import refusal, without_offset
+from .._http import Request
+from .._messages import JSON, join_frames, json_array, media_type
+from .._pin import INCARNATION, Pin
+from .._results import Appended
+from .._session import Session
+from .producers import TEMPORARY, Producer
+
+
+@dataclass(slots=True)
+class Append:
+    """`numbers_each` is for a producer whose numbers count messages, as in `append-batch`."""
+
+    address: Address
+    content_type: str
+    messages: list[bytes]
+    pin: Pin
+    producer: Producer | None = None
+    expect_offset: str | None = None
+    closes: bool = False
+    numbers_each: bool = False
+    retry_for: float = math.inf
+    # When the first attempt began.
+    sent_at: float | None = None
+    # `append-batch` uses a producer number for each message, `/-/append` one for all.
+    # So the retries of a batch stay on its route, unless `/-/append` is refused.
+    must_go_alone: bool = False
+    was_shared: bool = False
+    attempts: int = 0
+    # Once it is stored on a JSON stream: its first record, and the one behind its last.
+    first_record: int | None = None
+    next_record: int | None = None
+
+    @property
+    def size(self) -> int:
+        return sum(map(len, self.messages))
+
+    @property
+    def is_batch(self) -> bool:
+        """Whether its request alone is `append-batch`."""
+        if len(self.messages) < 2:
+            return False
+        return self.numbers_each or media_type(self.content_type) != JSON
+
+    @property
+    def must_share(self) -> bool:
+        return self.was_shared and self.is_batch and not self.must_go_alone
+
+    async def send_alone(self, session: Session) -> Appended:
+        assert self.producer
+        headers = {
+            "Content-Type": self.content_type,
+            "Producer-Id": self.producer.id,
+            "Producer-Epoch": str(self.producer.epoch),
+            "Producer-Seq": str(self.producer.seq),
+        }
+        if self.expect_offset is not None:
+            headers["Stream-Expected-Offset"] = self.expect_offset
+        if self.closes:
+            headers["Stream-Closed"] = "true"
+        # The age must include the wait for the token.
+        token = await session.credentials.get(session.scheduler, session.timeout)
+        bearer = token if session.credentials.is_per_request else None
+        query = {name: str(age) for name, age in self._begin_attempt().items()}
+        is_json = media_type(self.content_type) == JSON
+        if not self.is_batch:
+            body = json_array(self.messages) if is_json else self.messages[0]
+            request = Request(
+                "POST", self.address.path, query, headers, body, bearer, retry_for=self.retry_for
+            )
+            response = await session.send(request, self.pin)
+            if (offset := response.headers.get("Stream-Next-Offset")) is None:
+                raise without_offset(response.status)
+            first_record = response.headers.get("Stream-Record-Start")
+            self.first_record = int(first_record) if first_record else None
+            next_record = response.headers.get("Stream-Record-Next")
+            self.next_record = int(next_record) if next_record else None
+            return Appended(offset, response.status == 204, response.headers.get(INCARNATION))
+        self.must_go_alone = True
+        frames = [json_array([each]) for each in self.messages] if is_json else self.messages
+        path = f"{self.address.resources}/append-batch"
+        request = Request("POST", path, query, headers, join_frames(frames), bearer)
+        results = (await session.send(request, self.pin)).json()
+        for result in results:
+            is_stored = self.was_shared and result.get("code") == "PRODUCER_FENCED"
+            if "code" in result and not is_stored:
+                raise refusal(result["error"], result["status"], result["code"])
+        previous, last = results[-2:]
+        self.next_record = last.get("stream_record_next")
+        # A frame that the server stores now ends behind the previous one.
+        is_duplicate = last["stream_next_offset"] == previous["stream_next_offset"]
+        return Appended(last["stream_next_offset"], is_duplicate, self.pin.incarnation)
+
+    def shared_entry(self) -> dict[str, object]:
+        """Its element of `appends`. Its messages follow as frames."""
+        assert self.producer
+        name, epoch, seq = self.producer
+        # If a batch is stored this way, the higher epoch fences an attempt by `append-batch`.
+        epoch += self.is_batch
+        self.was_shared = True
+        entry: dict[str, object] = {
+            "stream": self.address.name,
+            "frames": len(self.messages),
+            "content_type": self.content_type,
+            "producer": {"id": name, "epoch": epoch, "seq": seq, **self._begin_attempt()},
+        }
+        if self.pin.incarnation:
+            entry["incarnation"] = self.pin.incarnation
+        if self.expect_offset is not None:
+            entry["expected_offset"] = self.expect_offset
+        if self.closes:
+            entry["close"] = True
+        return entry
+
+    def shared_result(self, result: dict[str, Any]) -> Appended:
+        if result["status"] >= 400:
+            retry_after = int(result.get("retry_after", 0))
+            raise refusal(result["detail"], result["status"], result["code"], retry_after)
+        self.pin.check(result.get("incarnation"))
+        self.first_record = result.get("record_start")
+        self.next_record = result.get("record_next")
+        return Appended(result["next_offset"], "duplicate" in result, result.get("incarnation"))
+
+    def _begin_attempt(self) -> dict[str, int]:
+        """With the age of a retry, the server knows if it may have forgotten the producer."""
+        self.attempts += 1
+        now = time.monotonic()
+        if self.sent_at is None:
+            self.sent_at = now
+        elif self.producer and self.producer.id.startswith(TEMPORARY):
+            return {"retry_age_ms": int(1000 * (now - self.sent_at)) + 1}
+        return {}

@@ -1,0 +1,249 @@
+"""The queue of a writer, and the task that sends it."""
+
+import asyncio
+import os
+import sys
+import weakref
+from _thread import RLock
+from collections.abc import Callable
+from contextlib import suppress
+
+from .._address import Address
+from .._errors import Cancelled, ClientClosed, HeadwaterError, log
+from .._http import Request
+from .._http.retries import Retries
+from .._messages import LENGTH_BYTES
+from .._pin import Pin
+from .._scheduler import GRACE_SECONDS, Signal
+from .._session import Session
+from .append import Append
+from .duplicates import end_of_duplicate
+from .producers import Producer
+from .shared_appends import store
+
+MAX_QUEUED_MESSAGES = 4096
+MAX_QUEUED_BYTES = 1 << 20
+
+_forks = 0
+
+
+def _count_fork() -> None:
+    global _forks
+    _forks += 1
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_count_fork)
+
+
+class Outbox:
+    """Stores messages in order and once. Only `offer` and `unsent` work outside the event loop.
+
+    After a failure, nothing more is sent and each call raises the error.
+    """
+
+    def __init__(
+        self,
+        session: Session,
+        address: Address,
+        content_type: str,
+        pin: Pin,
+        producer: Producer | None,
+        retries: Retries,
+    ) -> None:
+        self.content_type = content_type
+        self.error: Exception | None = None
+        # Behind the last stored message, if that is known.
+        self.offset: str | None = None
+        self._session = session
+        self._address = address
+        self._pin = pin
+        self._producer = producer
+        self._retries = retries
+        self._needs_head = True
+        # Where the stream ended before the next append.
+        self._known_end: str | None = None
+        self._is_sending = False
+        self._report: weakref.finalize[..., Outbox] | None = None
+        self._empty()
+
+    @property
+    def incarnation(self) -> str | None:
+        return self._pin.incarnation
+
+    def unsent(self) -> list[bytes]:
+        if self._forks != _forks:
+            return []
+        with self._lock:
+            return self._taken + self._queue
+
+    def offer(self, data: bytes) -> bool:
+        """Queues a message unless the queue is full."""
+        self._check()
+        with self._lock:
+            if self.error:
+                raise self.error
+            if not self._has_room(data):
+                return False
+            self._queue.append(data)
+            self._queued_bytes += LENGTH_BYTES + len(data)
+            self._accepted += 1
+            if not self._is_sending:
+                self._session.runtime.start_writing(self, self._start)
+                self._is_sending = True
+            return True
+
+    async def put(self, data: bytes) -> None:
+        while not self.offer(data):
+            await self._wait(lambda: self._has_room(data))
+
+    async def flush(self) -> None:
+        """Waits for the messages that were queued before the call."""
+        if self._forks != _forks or self.error:
+            self._check()
+        accepted = self._accepted
+        if self._stored < accepted:
+            await self._wait(lambda: self._stored >= accepted)
+
+    def discard(self) -> None:
+        """Stops sending, for an owner that reports failures itself."""
+        self.error = self.error or Cancelled("the writer has ended")
+        if self._report:
+            self._report.detach()
+        if self._task:
+            self._task.cancel()
+
+    def _empty(self) -> None:
+        self._forks = _forks
+        # Unlike that of `threading`, it works between threads under gevent and eventlet.
+        self._lock = RLock()
+        self._changed = Signal()
+        # Those of the current request. After a failure, also those that were queued.
+        self._taken: list[bytes] = []
+        self._queue: list[bytes] = []
+        self._queued_bytes = self._accepted = self._stored = 0
+        self._is_sending = False
+        self._append: Append | None = None
+        self._task: asyncio.Task[None] | None = None
+
+    def _check(self) -> None:
+        if self._forks != _forks:
+            # The parent process sends what was queued before the fork.
+            self._empty()
+        if type(self._lock) is not RLock:
+            # A late patch of eventlet has replaced it by one that only works within a thread.
+            self._lock = RLock()
+        if self.error:
+            if self._report:
+                self._report.detach()
+            raise self.error
+        if self._session.is_closed:
+            raise ClientClosed
+
+    def _has_room(self, data: bytes) -> bool:
+        fits = self._queued_bytes + LENGTH_BYTES + len(data) <= MAX_QUEUED_BYTES
+        return not self._queue or (fits and len(self._queue) < MAX_QUEUED_MESSAGES)
+
+    async def _wait(self, condition: Callable[[], bool]) -> None:
+        # Ctrl-C can interrupt `offer` before it has started the task.
+        self._start()
+        await self._session.scheduler.until(self._changed, lambda: self.error or condition())
+        self._check()
+
+    def _start(self) -> None:
+        if self._task:
+            return
+        try:
+            scheduler = self._session.scheduler
+            self._task = scheduler.spawn(self._drain())
+        except RuntimeError as error:
+            self._fail(error)
+        else:
+            self._task.add_done_callback(self._end)
+            scheduler.finish_before_close(self._task)
+
+    async def _drain(self) -> None:
+        scheduler = self._session.scheduler
+        try:
+            await self._send_all()
+        except asyncio.CancelledError:
+            if self.error or scheduler.is_closed:
+                raise
+            # At its end, `asyncio.run` cancels all tasks, and then waits for them.
+            with suppress(asyncio.TimeoutError):
+                return await asyncio.wait_for(self._send_all(), GRACE_SECONDS)
+            raise
+
+    async def _send_all(self) -> None:
+        await self._fetch_incarnation()
+        # An append that was cancelled keeps its producer, so that the server stores it once.
+        while append := self._append or self._next_append():
+            self._append = append
+            await self._store(append)
+            self._append, count = None, len(append.messages)
+            if self._producer:
+                self._producer = self._producer._replace(seq=self._producer.seq + count)
+            self._stored += count
+
+    async def _store(self, append: Append) -> None:
+        appended = await store(self._session, append, self._retries)
+        end: str | None = appended.offset
+        if appended.duplicate:
+            end = await end_of_duplicate(self._session, append, self._known_end)
+        self.offset = end
+        self._known_end = end
+
+    def _next_append(self) -> Append | None:
+        if not (messages := self._take()):
+            return None
+        append = Append(self._address, self.content_type, messages, self._pin, self._producer)
+        append.numbers_each = self._producer is not None
+        return append
+
+    async def _fetch_incarnation(self) -> None:
+        """Pins the retries of the first append too, if the credential can read."""
+        needs_head, self._needs_head = self._needs_head, False
+        if needs_head and not self._pin.incarnation:
+            try:
+                head = Request("HEAD", self._address.path)
+                retries = Retries(self._retries.seconds)
+                response = await self._session.request(head, retries, self._pin)
+                self._known_end = response.headers.get("Stream-Next-Offset")
+            except HeadwaterError as error:
+                if error.status not in (401, 403, 404, 405, 410):
+                    raise
+
+    def _take(self) -> list[bytes]:
+        with self._lock:
+            messages, self._queue, self._queued_bytes = self._queue, [], 0
+            if not self.error:
+                self._taken = messages
+            if not messages:
+                self._is_sending, self._task = False, None
+                self._session.runtime.end_writing(self)
+        self._changed.notify()
+        return messages
+
+    def _end(self, task: asyncio.Task[None]) -> None:
+        if task.cancelled():
+            self._fail(ClientClosed("the client or its event loop has ended"))
+        elif isinstance(error := task.exception(), Exception):
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        with self._lock:
+            if not self.error and (lost := self._accepted - self._stored):
+                # It is logged when the writer or the program ends, unless a call has raised it.
+                text = f"{lost} queued messages may be missing in {self._address.path}: {error}"
+                if isinstance(error, ClientClosed) or self._session.runtime.is_exiting():
+                    log.error("%s", text)
+                else:
+                    self._report = weakref.finalize(self, log.error, "%s", text)
+                    if multiprocessing := sys.modules.get("multiprocessing.util"):
+                        # Its processes end without `atexit`.
+                        multiprocessing.Finalize(self, self._report, exitpriority=0)
+            self.error = self.error or error
+            self._taken = self._taken + self._queue
+            self._queue, self._queued_bytes, self._append = [], 0, None
+            self._session.runtime.end_writing(self)
+        self._changed.notify()
