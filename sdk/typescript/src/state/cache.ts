@@ -4,21 +4,21 @@ import type { Endpoint } from "../endpoint.js"
 import { hasCode } from "../errors.js"
 import type { Request } from "../http/connection.js"
 import { Pin } from "../pin.js"
-import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
+import { type Folded, firstOf, type Reducer, states } from "./fold.js"
 
 export class StateCache<T, S> {
-  #newest?: Loaded<S>
+  #newest?: Folded<S>
 
   constructor(
     readonly endpoint: Endpoint<T>,
     readonly reducer: Reducer<T, S>,
   ) {}
 
-  get newest(): Loaded<S> | undefined {
+  get newest(): Folded<S> | undefined {
     return this.#newest
   }
 
-  keep(loaded: Loaded<S>): Loaded<S> {
+  keep(loaded: Folded<S>): Folded<S> {
     const { incarnation, offset = "" } = this.#newest ?? {}
     const isNewer = loaded.incarnation !== incarnation || loaded.offset > offset
     // Without an incarnation, a later call could not tell that the stream is another one.
@@ -27,22 +27,22 @@ export class StateCache<T, S> {
   }
 
   /** For requests that hold only on the stream of this state. */
-  endpointOf({ incarnation }: Loaded<S>): Endpoint<T> {
+  endpointOf({ incarnation }: Folded<S>): Endpoint<T> {
     return { ...this.endpoint, pin: this.endpoint.pin ?? new Pin(incarnation) }
   }
 
   /** The state at the tail of the stream that has the name now. */
-  load(signal?: AbortSignal): Promise<Loaded<S>> {
+  load(signal?: AbortSignal): Promise<Folded<S>> {
     return firstOf(this.follow({ signal }))
   }
 
   /** The state at the tail of the same stream. */
-  catchUp(from: Loaded<S>, signal?: AbortSignal): Promise<Loaded<S>> {
+  catchUp(from: Folded<S>, signal?: AbortSignal): Promise<Folded<S>> {
     return firstOf(this.#statesAfter(from, { signal }))
   }
 
   /** Begins like `load`, and then stays on that stream. */
-  async *follow(request: Request): AsyncGenerator<Loaded<S>, void> {
+  async *follow(request: Request): AsyncGenerator<Folded<S>, void> {
     let mayStartAnew = !this.endpoint.pin
     try {
       for await (const loaded of this.#statesAfter(this.#newest, request)) {
@@ -57,9 +57,9 @@ export class StateCache<T, S> {
   }
 
   async *#statesAfter(
-    from: Loaded<S> | undefined,
+    from: Folded<S> | undefined,
     request: Request,
-  ): AsyncGenerator<Loaded<S>, void> {
+  ): AsyncGenerator<Folded<S>, void> {
     const endpoint = from ? this.endpointOf(from) : this.endpoint
     for await (const loaded of states(endpoint, this.reducer, from, request))
       yield this.keep(loaded)

@@ -1,22 +1,56 @@
 /** An application's definition of a state, and the snapshots of that state. */
 
-import { JSON_TYPE, jsonBody, parseJson } from "../codec.js"
+import { jsonBody, parseJson } from "../codec.js"
+import type { Endpoint } from "../endpoint.js"
 import { HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
-import type { Reducer } from "./fold.js"
+import type { Reducer, StateOrigin } from "./fold.js"
 import { detacherOf } from "./initial.js"
+import {
+  explainOwner,
+  haveTwoNames,
+  type Label,
+  labelOf,
+  parseLabel,
+  SNAPSHOT_TYPE_HEADER,
+} from "./label.js"
 import { clone, findDifference } from "./values.js"
 
 // biome-ignore lint/suspicious/noExplicitAny: as from `JSON.parse`
 type Json = any
 
-/** How events of type `T` add up to a state `S`. */
-export interface StateDefinition<T, S> {
+/**
+ * How events of type `T` add up to a state `S`. If `initial` is a function, the type is
+ * `StateDefinition<T, S, () => S>`.
+ *
+ * @example
+ * ```ts
+ * const account = bucket.stream<{ cents: number }>("account-1").state({
+ *   name: "balance",
+ *   version: 1,
+ *   immutable: true,
+ *   initial: { cents: 0 },
+ *   fold: (state, event) => ({ cents: state.cents + event.cents }),
+ * })
+ * console.log((await account.load()).state.cents)
+ * ```
+ */
+export interface StateDefinition<T, S, Initial = S> {
+  /** Snapshots carry this name, so that no other definition starts from them. Never change it. */
+  name?: string
   /** A whole number from 1. Raise it when `fold` or the shape of the state changes. */
   version: number
-  /** The state of an empty stream. */
-  initial: S
-  /** Returns the next state. It may change its argument, and can run twice for one event. */
+  /**
+   * Says that no code changes a state in place: neither `fold`, `decide` and `encode`, nor the
+   * code that gets a result. The handle then makes no copies.
+   */
+  immutable?: boolean
+  /** The state of an empty stream, or a function that returns it. */
+  initial: Initial
+  /**
+   * Returns the next state, also for an unknown event. It can run twice for one event.
+   * Without `immutable`, it may change its argument.
+   */
   fold(state: S, event: T): S
   /** Converts snapshots of other versions. Without an entry, the whole stream is folded. */
   migrate?: Record<number, (json: Json) => S>
@@ -26,58 +60,75 @@ export interface StateDefinition<T, S> {
   decode?(json: Json): S
 }
 
-export const SNAPSHOT_TYPE_HEADER = "stream-snapshot-content-type"
+/** A definition whose `initial` is a state or a function. */
+export type AnyStateDefinition<T, S> = StateDefinition<T, S, S | (() => S)>
 
-export const snapshotType = (version: number): string => `${JSON_TYPE}; state-version=${version}`
+const same = <S>(state: S): S => state
 
-/** A snapshot that was not published by a state handle has version 0. */
-export function versionOf(contentType: string): number {
-  return Number(/;\s*state-version\s*=\s*"?(\d+)"?\s*(;|$)/i.exec(contentType)?.[1] ?? 0)
+const copierOf = ({ immutable }: { immutable?: boolean }): typeof same =>
+  immutable === true ? same : clone
+
+/** Undefined for a definition without a name. */
+export function originOf<T, S>(
+  { path }: Endpoint<T>,
+  { name, version }: AnyStateDefinition<T, S>,
+): StateOrigin | undefined {
+  return name && typeof name === "string" ? { stream: path.name, name, version } : undefined
 }
 
-export function reducerOf<T, S>(definition: StateDefinition<T, S>): Reducer<T, S> {
+export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T, S> {
   const { version, initial } = definition
   if (!Number.isSafeInteger(version) || version < 1) {
     throw new TypeError("the version of a state is a whole number from 1")
   }
   if (typeof definition.fold !== "function") throw new TypeError("a state needs a function fold")
-  const detach = detacherOf(initial)
+  const label = labelOf(definition)
+  const copy = copierOf(definition)
+  const isFunction = typeof initial === "function"
+  const detach = isFunction || copy === same ? same : detacherOf(initial as S)
   return {
-    initial: () => clone(initial),
+    // A function can return a constant too.
+    initial: () => copy(isFunction ? (initial as () => S).call(definition) : initial),
     fold: (state, event) => definition.fold(detach(state), event),
-    copy: clone,
-    restore(snapshot, headers) {
+    copy,
+    reportsFaults: true,
+    restore(snapshot, headers, isHistoryDiscarded) {
       const type = headers.get(SNAPSHOT_TYPE_HEADER)
-      return type ? decodeSnapshot(definition, snapshot, versionOf(type)) : undefined
+      if (!type) return undefined
+      const found = parseLabel(type)
+      const isOwn = isHistoryDiscarded ? !haveTwoNames(label, found) : found.name === label.name
+      return isOwn ? decodeSnapshot(definition, snapshot, found.version) : undefined
     },
     unusableSnapshot(headers) {
-      const reason = explainMismatch(version, headers.get(SNAPSHOT_TYPE_HEADER))
+      const reason = explainMismatch(label, headers.get(SNAPSHOT_TYPE_HEADER))
       return new HeadwaterError(410, "OFFSET_TRIMMED", `history is discarded, and ${reason}`)
     },
   }
 }
 
 /** Throws unless a reader of the snapshot would get an equal state. */
-export function encodeSnapshot<T, S>(definition: StateDefinition<T, S>, state: S): Bytes {
-  const { body } = jsonBody(definition.encode ? definition.encode(clone(state)) : state)
+export function encodeSnapshot<T, S>(definition: AnyStateDefinition<T, S>, state: S): Bytes {
+  const { body } = jsonBody(
+    definition.encode ? definition.encode(copierOf(definition)(state)) : state,
+  )
   const path = findDifference(state, decode(definition, parseJson(body)))
   if (path === undefined) return body
   throw new TypeError(`state${path} does not survive JSON: convert it in encode and decode`)
 }
 
-function decode<T, S>(definition: StateDefinition<T, S>, json: Json): S {
+function decode<T, S>(definition: AnyStateDefinition<T, S>, json: Json): S {
   return definition.decode ? definition.decode(json) : json
 }
 
 function decodeSnapshot<T, S>(
-  definition: StateDefinition<T, S>,
+  definition: AnyStateDefinition<T, S>,
   snapshot: Uint8Array,
   version: number,
 ): S | undefined {
   try {
     if (version === definition.version) return decode(definition, parseJson(snapshot))
     // A migration can return parts of `initial`.
-    return clone(definition.migrate?.[version]?.(parseJson(snapshot)))
+    return copierOf(definition)(definition.migrate?.[version]?.(parseJson(snapshot)))
   } catch (cause) {
     const advice = "to ignore it, use a higher version without a migration"
     const message = `the snapshot of version ${version} cannot be read (${cause}): ${advice}`
@@ -85,9 +136,12 @@ function decodeSnapshot<T, S>(
   }
 }
 
-function explainMismatch(version: number, contentType: string | null): string {
+function explainMismatch(own: Label, contentType: string | null): string {
   if (!contentType) return `a proxy hides the snapshot's version: pass on ${SNAPSHOT_TYPE_HEADER}`
-  const found = versionOf(contentType)
-  const advice = found > version ? "run the newer code" : `add migrate[${found}] to convert it`
-  return `the snapshot has version ${found}, but this code has version ${version}: ${advice}`
+  const found = parseLabel(contentType)
+  if (haveTwoNames(own, found)) return explainOwner(own, found)
+  const { version } = found
+  const advice =
+    version > own.version ? "run the newer code" : `add migrate[${version}] to convert it`
+  return `the snapshot has version ${version}, but this code has version ${own.version}: ${advice}`
 }

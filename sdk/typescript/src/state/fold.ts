@@ -4,14 +4,38 @@ import { type Endpoint, pinned } from "../endpoint.js"
 import { hasCode } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
-import { batches } from "../read/reader.js"
+import { type Batch, batches } from "../read/reader.js"
+import { retainedOffset } from "../read/retention.js"
+import { annotate, describeEvent } from "./fold-error.js"
 
 /** The state after the events before `offset`. */
 export interface Loaded<S> {
+  /** A copy that the caller may change, unless the definition is `immutable`. */
   state: S
+  /** The offset after the last event that the state includes. */
   offset: string
   /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
   incarnation?: string
+  /** Lets `useStreamState` check a result from a backend. Only a definition with a name has it. */
+  origin?: StateOrigin
+}
+
+/** The stream and the definition that a state comes from. */
+export interface StateOrigin {
+  /** The stream's path, such as `demo/board-1`. */
+  stream: string
+  /** The definition's name. */
+  name: string
+  /** The definition's version. */
+  version: number
+}
+
+/** A state, with what a publisher has to know about the way to it. */
+export interface Folded<S> extends Loaded<S> {
+  /** The number of events since the restored snapshot or the beginning. */
+  eventCount?: number
+  /** Describes the first of these events for which `fold` has returned nothing. */
+  lostAt?: string
 }
 
 export interface Reducer<T, S> {
@@ -20,9 +44,15 @@ export interface Reducer<T, S> {
   /** Protects a state that was passed in or yielded from `fold`. */
   copy(state: S): S
   /** With `undefined`, the stream is folded from its beginning. */
-  restore(snapshot: Uint8Array, headers: Headers): S | undefined | Promise<S | undefined>
+  restore(
+    snapshot: Uint8Array,
+    headers: Headers,
+    isHistoryDiscarded: boolean,
+  ): S | undefined | Promise<S | undefined>
   /** The error if `restore` has declined a snapshot, and the beginning is discarded. */
   unusableSnapshot?(headers: Headers): Error
+  /** Names the event on which `fold` throws or returns nothing. */
+  reportsFaults?: boolean
   onBootstrap?(headers: Headers, snapshotBytes: number): void
 }
 
@@ -30,19 +60,19 @@ export interface Reducer<T, S> {
 export async function* states<T, S>(
   stream: Endpoint<T>,
   reducer: Reducer<T, S>,
-  from: Loaded<S> | undefined,
+  from: Folded<S> | undefined,
   request: Request,
-): AsyncGenerator<Loaded<S>, void> {
+): AsyncGenerator<Folded<S>, void> {
   const endpoint = pinned(stream)
   let declined = yield* foldFrom(endpoint, reducer, from, request)
   while (declined) {
-    let loaded: Loaded<S>
+    let loaded: Folded<S>
     try {
       loaded = await foldHistory(endpoint, reducer, request)
     } catch (error) {
       if (!hasCode(error, "OFFSET_TRIMMED")) throw error
-      // The trim may have followed a new snapshot that can be restored.
-      declined = yield* foldFrom(endpoint, reducer, undefined, request)
+      // The trim may have followed a new snapshot, and the reducer now accepts more snapshots.
+      declined = yield* foldFrom(endpoint, reducer, undefined, request, true)
       if (declined) throw reducer.unusableSnapshot?.(declined) ?? error
       return
     }
@@ -52,7 +82,7 @@ export async function* states<T, S>(
 }
 
 /** The state at the tail. */
-export async function firstOf<S>(states: AsyncIterable<Loaded<S>>): Promise<Loaded<S>> {
+export async function firstOf<S>(states: AsyncIterable<Folded<S>>): Promise<Folded<S>> {
   for await (const loaded of states) return loaded
   throw new Error("the read has ended before the tail")
 }
@@ -68,14 +98,53 @@ export function foldEncoded<T, S>(
   return encoded.reduce(step, reducer.copy(state))
 }
 
+/** Whether `fold` has returned nothing, although that is not the initial state. */
+export function isLost<T, S>(reducer: Reducer<T, S>, before: S, after: S): boolean {
+  if (after !== undefined || before === undefined) return false
+  return Boolean(reducer.reportsFaults) && reducer.initial() !== undefined
+}
+
+export const explainLoss = (event: string): string =>
+  `fold has returned nothing for ${event}, so the state is lost: return the state for each event`
+
+/** Folds a batch that begins at the offset of `from`. It may change the state of `from`. */
+function foldBatch<T, S>(
+  { codec, path }: Endpoint<T>,
+  reducer: Reducer<T, S>,
+  from: Folded<S>,
+  batch: Batch<T>,
+): Folded<S> {
+  let { state, lostAt, eventCount = 0 } = from
+  let index = 0
+  const describe = () =>
+    `${describeEvent(codec, Number(from.offset), batch, index)} of ${path.name}`
+  try {
+    for (const event of batch.messages) {
+      const next = reducer.fold(state, event)
+      if (!lostAt && isLost(reducer, state, next)) {
+        lostAt = describe()
+        console.warn(`headwater: ${explainLoss(lostAt)}`)
+      }
+      state = next
+      index++
+    }
+  } catch (error) {
+    if (reducer.reportsFaults) annotate(error, describe())
+    throw error
+  }
+  const { offset, incarnation } = batch
+  return { state, offset, incarnation, eventCount: eventCount + index, lostAt }
+}
+
 /** Ends early at a snapshot that the reducer declines, and returns its headers. */
 async function* foldFrom<T, S>(
   endpoint: Endpoint<T>,
   reducer: Reducer<T, S>,
-  from: Loaded<S> | undefined,
+  from: Folded<S> | undefined,
   request: Request,
-): AsyncGenerator<Loaded<S>, Headers | undefined> {
-  let state = from ? from.state : reducer.initial()
+  isHistoryDiscarded = false,
+): AsyncGenerator<Folded<S>, Headers | undefined> {
+  let folded = from ?? { state: reducer.initial(), offset: "0" }
   let isShared = from !== undefined
   let headers: Headers | undefined
   const onBootstrap = (received: Headers, snapshotBytes: number) => {
@@ -91,17 +160,19 @@ async function* foldFrom<T, S>(
   }
   for await (const batch of batches(endpoint, options, request)) {
     if (batch.snapshot && headers) {
-      const restored = await reducer.restore(batch.snapshot, headers)
-      if (restored === undefined) return headers
-      state = restored
+      isHistoryDiscarded ||= retainedOffset(headers) > 0
+      const state = await reducer.restore(batch.snapshot, headers, isHistoryDiscarded)
+      if (state === undefined) return headers
+      folded = { state, offset: headers.get("stream-snapshot-offset") ?? "0" }
     }
-    for (const event of batch.messages) {
-      state = reducer.fold(isShared ? reducer.copy(state) : state, event)
+    if (isShared && batch.messages.length > 0) {
+      folded = { ...folded, state: reducer.copy(folded.state) }
       isShared = false
     }
+    folded = foldBatch(endpoint, reducer, folded, batch)
     if (!batch.upToDate && !batch.closed) continue
     isShared = true
-    yield { state, offset: batch.offset, incarnation: batch.incarnation }
+    yield folded
   }
 }
 
@@ -110,13 +181,11 @@ async function foldHistory<T, S>(
   endpoint: Endpoint<T>,
   reducer: Reducer<T, S>,
   request: Request,
-): Promise<Loaded<S>> {
-  let state = reducer.initial()
-  let offset = "-1"
+): Promise<Folded<S>> {
+  let folded: Folded<S> = { state: reducer.initial(), offset: "0" }
   for await (const batch of batches(endpoint, {}, request)) {
-    for (const event of batch.messages) state = reducer.fold(state, event)
-    offset = batch.offset
+    folded = foldBatch(endpoint, reducer, folded, batch)
     if (batch.upToDate) break
   }
-  return { state, offset, incarnation: endpoint.pin?.incarnation }
+  return { ...folded, incarnation: endpoint.pin?.incarnation }
 }

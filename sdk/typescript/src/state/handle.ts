@@ -3,11 +3,10 @@ import type { CallOptions } from "../http/connection.js"
 import { type LiveOptions, live } from "../read/live.js"
 import { StateCache } from "./cache.js"
 import { Command, type Decide, type Updated, type UpdateOptions } from "./command.js"
-import { reducerOf, type StateDefinition } from "./definition.js"
-import type { Loaded } from "./fold.js"
+import { type AnyStateDefinition, originOf, reducerOf } from "./definition.js"
+import type { Folded, Loaded, StateOrigin } from "./fold.js"
 import { Publisher } from "./publisher.js"
 import { Turns } from "./turns.js"
-import { clone } from "./values.js"
 
 export interface StateOptions {
   /** Publishes a snapshot whenever the events behind the last one outweigh it. */
@@ -20,12 +19,15 @@ export interface StateOptions {
 export class StateHandle<T, S> {
   readonly #cache: StateCache<T, S>
   readonly #publisher?: Publisher<T, S>
+  readonly #origin?: StateOrigin
   readonly #turns = new Turns()
 
   /** @internal */
-  constructor(endpoint: Endpoint<T>, definition: StateDefinition<T, S>, options: StateOptions) {
-    if (options.snapshots) this.#publisher = new Publisher(endpoint, definition, options.onError)
+  constructor(endpoint: Endpoint<T>, definition: AnyStateDefinition<T, S>, options: StateOptions) {
+    if (options.snapshots)
+      this.#publisher = new Publisher(endpoint, definition, undefined, options.onError)
     const reducer = { ...reducerOf(definition), onBootstrap: this.#publisher?.onBootstrap }
+    this.#origin = originOf(endpoint, definition)
     this.#cache = new StateCache(endpoint, reducer)
   }
 
@@ -54,9 +56,11 @@ export class StateHandle<T, S> {
   }
 
   /** Waits for a snapshot that is due, so that a job can exit after any call. */
-  async #finish<R extends Loaded<S>>(result: R, signal?: AbortSignal): Promise<R> {
+  async #finish<R extends Folded<S>>(result: R, signal?: AbortSignal): Promise<R> {
     await this.#publisher?.protectFromRule(result, signal)
     await this.#publisher?.publishIfDue(result, signal)
-    return { ...result, state: clone(result.state) }
+    const { eventCount: _count, lostAt: _lostAt, ...members } = result
+    const origin = this.#origin && { origin: { ...this.#origin } }
+    return { ...members, ...origin, state: this.#cache.reducer.copy(result.state) } as R
   }
 }

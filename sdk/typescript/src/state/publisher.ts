@@ -1,4 +1,4 @@
-/** Publishes the snapshots of a state handle. It replaces only a snapshot whose version it knows. */
+/** Publishes the snapshots of a state handle. It replaces only a snapshot whose label it knows. */
 
 import type { Endpoint } from "../endpoint.js"
 import { HeadwaterError, hasCode } from "../errors.js"
@@ -8,14 +8,16 @@ import { Pin } from "../pin.js"
 import { discardsMessages, hasPlaceholder, publishEmptySnapshot } from "../read/retention.js"
 import { withDeadline } from "../signals.js"
 import { type SnapshotRule, snapshotThreshold } from "../snapshot-rule.js"
+import { type AnyStateDefinition, encodeSnapshot } from "./definition.js"
+import { explainLoss, type Folded } from "./fold.js"
 import {
-  encodeSnapshot,
+  explainOwner,
+  type Label,
+  labelOf,
+  parseLabel,
   SNAPSHOT_TYPE_HEADER,
-  type StateDefinition,
   snapshotType,
-  versionOf,
-} from "./definition.js"
-import type { Loaded } from "./fold.js"
+} from "./label.js"
 
 const RULE: SnapshotRule = { minBytes: 8 << 10, maxSizeRatio: 1 }
 /** A call waits so long for a request, plus the time of an upload at `UPLOAD_BYTES_PER_MS`. */
@@ -42,36 +44,45 @@ interface Info {
 
 export class Publisher<T, S> {
   readonly #endpoint: Endpoint<T>
-  readonly #definition: StateDefinition<T, S>
+  readonly #definition: AnyStateDefinition<T, S>
+  readonly #label: Label
+  readonly #maxEvents: number
   readonly #onError: (error: unknown) => void
   /** As last seen. Null if there is none, and undefined if a proxy hides the headers. */
   #visible?: Visible | null
-  /** During an attempt and after a failure, no snapshot is due before this offset. */
+  /** During an attempt and after a failure, bytes make no snapshot due before this offset. */
   #notBefore = 0
+  /** The `eventCount` of the state of the last attempt. */
+  #eventsAtAttempt = 0
+  #hasReportedOwner = false
   #mustCheckRule = false
   /** Null if the bootstrap has not named it. */
   #retentionRule: string | null = null
 
   constructor(
     endpoint: Endpoint<T>,
-    definition: StateDefinition<T, S>,
+    definition: AnyStateDefinition<T, S>,
+    maxEvents = Infinity,
     onError = (error: unknown) =>
       console.warn(`headwater: the snapshot of ${endpoint.path.name} is not published: ${error}`),
   ) {
     this.#endpoint = endpoint
     this.#definition = definition
+    this.#label = labelOf(definition)
+    this.#maxEvents = maxEvents
     this.#onError = onError
   }
 
   readonly onBootstrap = (headers: Headers, bytes: number): void => {
     this.#visible = visibleIn(headers, headers.get(SNAPSHOT_TYPE_HEADER), bytes)
     this.#notBefore = 0
+    this.#eventsAtAttempt = 0
     this.#mustCheckRule = this.#visible === null
     this.#retentionRule = headers.get("stream-retention")
   }
 
   /** Makes a retention rule wait for the first snapshot. Never rejects. */
-  async protectFromRule({ incarnation }: Loaded<S>, signal?: AbortSignal): Promise<void> {
+  async protectFromRule({ incarnation }: Folded<S>, signal?: AbortSignal): Promise<void> {
     if (!this.#mustCheckRule) return
     const request = { pin: new Pin(incarnation), retryForMs: 0, signal }
     try {
@@ -91,14 +102,19 @@ export class Publisher<T, S> {
   }
 
   /** Never rejects. */
-  async publishIfDue(loaded: Loaded<S>, signal?: AbortSignal): Promise<void> {
+  async publishIfDue(loaded: Folded<S>, signal?: AbortSignal): Promise<void> {
     const offset = Number(loaded.offset)
-    if (offset < this.#notBefore || !this.#isDue(offset)) return
+    const { eventCount = 0 } = loaded
+    const hasManyEvents = eventCount - this.#eventsAtAttempt >= this.#maxEvents
+    this.#reportOtherOwner()
+    if ((offset < this.#notBefore && !hasManyEvents) || !this.#isDue(offset, hasManyEvents)) return
+    this.#eventsAtAttempt = eventCount
     this.#notBefore = offset + this.#threshold
     const request = { pin: new Pin(loaded.incarnation), retryForMs: 0, signal }
     try {
       if (this.#visible === undefined) await this.#fetchVisible(request)
-      if (this.#isDue(offset)) await this.#publish(loaded, request)
+      if (this.#isDue(offset, hasManyEvents)) await this.#publish(loaded, request)
+      this.#reportOtherOwner()
       this.#notBefore = 0
     } catch (error) {
       if (!signal?.aborted) this.#report(error).catch(console.error)
@@ -109,22 +125,38 @@ export class Publisher<T, S> {
     return snapshotThreshold(this.#visible?.bytes ?? 0, RULE)
   }
 
-  #isDue(offset: number): boolean {
-    const visible = this.#visible
-    if (!visible) return offset >= this.#threshold
-    // A rule has discarded events, so no other reader can load the state.
-    if (visible.placeholder) return offset >= visible.offset
-    const version = versionOf(visible.content_type)
-    if (version > this.#definition.version) return false
-    const isOutdated = version < this.#definition.version && visible.bytes > 0
-    return offset - visible.offset >= (isOutdated ? 1 : this.#threshold)
+  /** The label of the visible snapshot, if that has the name of another state. */
+  get #otherOwner(): Label | undefined {
+    if (!this.#visible?.bytes) return undefined
+    const found = parseLabel(this.#visible.content_type)
+    return found.name && found.name !== this.#label.name ? found : undefined
   }
 
-  async #publish({ state, offset }: Loaded<S>, request: Request): Promise<void> {
+  #reportOtherOwner(): void {
+    const owner = !this.#hasReportedOwner && this.#otherOwner
+    if (!owner) return
+    this.#hasReportedOwner = true
+    this.#report(new Error(explainOwner(this.#label, owner))).catch(console.error)
+  }
+
+  #isDue(offset: number, hasManyEvents: boolean): boolean {
+    const visible = this.#visible
+    if (!visible) return hasManyEvents || offset >= this.#threshold
+    // A rule has discarded events, so no other reader can load the state.
+    if (visible.placeholder) return offset >= visible.offset
+    const own = this.#label
+    const { name, version } = parseLabel(visible.content_type)
+    if (version > own.version || this.#otherOwner) return false
+    const isOutdated = (version < own.version || name !== own.name) && visible.bytes > 0
+    return offset - visible.offset >= (isOutdated || hasManyEvents ? 1 : this.#threshold)
+  }
+
+  async #publish({ state, offset, lostAt }: Folded<S>, request: Request): Promise<void> {
+    if (lostAt) throw new TypeError(explainLoss(lostAt))
     const { connection, path } = this.#endpoint
     const body = encodeSnapshot(this.#definition, state)
     this.#notBefore = Number(offset) + snapshotThreshold(body.length, RULE)
-    const type = snapshotType(this.#definition.version)
+    const type = snapshotType(this.#label)
     const digest = this.#visible?.digest
     const condition = digest ? { "if-match": `"${digest}"` } : { "if-none-match": "*" }
     const put = { ...request, method: "PUT", headers: { "content-type": type, ...condition }, body }

@@ -1,0 +1,53 @@
+/** The name and version that say which definition a snapshot or a result belongs to. */
+
+import { JSON_TYPE, utf8 } from "../codec.js"
+
+export const SNAPSHOT_TYPE_HEADER = "stream-snapshot-content-type"
+/** A longer name is cut, so that the server accepts the content type. */
+const MAX_NAME_LENGTH = 128
+
+export interface Label {
+  /** Percent-encoded, and empty without a name. */
+  name: string
+  version: number
+}
+
+/** An application's definition can have a member `name` of any type. */
+export function labelOf({ name, version }: { name?: unknown; version: number }): Label {
+  const encoded = typeof name === "string" ? Array.from(utf8(name), encodeByte).join("") : ""
+  return { name: encoded.slice(0, MAX_NAME_LENGTH), version }
+}
+
+/** Capitals are escaped too, because the case of a content type does not count. */
+function encodeByte(byte: number): string {
+  const character = String.fromCharCode(byte)
+  return /[a-z0-9._-]/.test(character) ? character : `%${byte.toString(16).padStart(2, "0")}`
+}
+
+export function snapshotType({ name, version }: Label): string {
+  return `${JSON_TYPE}; state-version=${version}${name && `; state-name=${name}`}`
+}
+
+/** A snapshot that was not published by a state handle has version 0. */
+export function parseLabel(contentType: string): Label {
+  const name = /;\s*state-name\s*=\s*"?([^";\s]*)/i.exec(contentType)?.[1] ?? ""
+  const version = /;\s*state-version\s*=\s*"?(\d+)"?\s*(;|$)/i.exec(contentType)?.[1] ?? 0
+  return { name: name.toLowerCase(), version: Number(version) }
+}
+
+export const haveTwoNames = (a: Label, b: Label): boolean =>
+  a.name !== "" && b.name !== "" && a.name !== b.name
+
+export function explainOwner(own: Label, found: Label): string {
+  const ownName = own.name ? `is named ${quote(own.name)}` : "has no name"
+  return `the snapshot belongs to the state ${quote(found.name)}, but this definition ${ownName}`
+}
+
+function quote(name: string): string {
+  try {
+    return JSON.stringify(decodeURIComponent(name))
+  } catch {
+    // It was cut inside a character.
+    return `"${name}"`
+  }
+}
