@@ -32,11 +32,11 @@ fn a_new_stored_format_needs_a_new_version_of_the_program() {
         let (_, number) = source.lines().find(declares).expect(file).split_once("= ").expect(file);
         format!("{name} {}", number.trim_end_matches(';'))
     });
-    let row = format!("| {VERSION} | {} |", formats.join(", "));
+    let row = format!(" {VERSION} | {} |", formats.join(", "));
     assert!(
         read("docs/versions.md").contains(&row),
-        "docs/versions.md lacks the row {row}\nIf it has another row for {VERSION}, keep that \
-         one, raise the version of the program, and add a row."
+        "docs/versions.md lacks a row that ends with{row}\nIf it has another row for {VERSION}, \
+         keep that one, raise the version of the program, and add a row."
     );
 }
 
