@@ -64,7 +64,8 @@ class Completeness(unittest.TestCase):
     """What is new in today's version needs its record when that version is released."""
 
     def test_each_released_version_has_a_record(self):
-        today, *released = re.findall(r"^\| (\d+\.\d+\.\d+) \|", VERSIONS, re.MULTILINE)
+        rows = re.findall(r"^\| (\d[\d., ]+) \|", VERSIONS, re.MULTILINE)
+        *released, today = ", ".join(rows).split(", ")
         released += re.findall(r"^## From (\d+\.\d+\.\d+)$", STEPS, re.MULTILINE)
         self.assertIn(f'\nversion = "{today}"', (ROOT / "Cargo.toml").read_text())
         self.assertLessEqual(set(released), set(RELEASES))
@@ -128,4 +129,4 @@ class Behaviour(unittest.TestCase):
 
     def test_each_correction_has_its_upgrade_step(self):
         for correction in CORRECTIONS:
-            self.assertTrue(correction.quotation in STEPS, correction.quotation)
+            self.assertIn(correction.upgrade_step, re.findall(r'<a id="(.+?)">', STEPS))

@@ -21,14 +21,14 @@ import { startServer } from "../../../tests/support/server.mjs"
 import { COMMITS } from "./releases.mjs"
 
 /**
- * Each entry edits a released test as `step` tells applications to. `step` is a quotation from
+ * Each entry edits a released test as `step` tells applications to. `step` is an id in
  * docs/upgrade-steps.md. `edits` has pairs of old and new text.
  */
 const DIFFERENCES = [
   {
     releases: ["2aac027"],
     file: "network.test.mjs",
-    step: "If a proxy checks or logs the URLs of streams, turn `multiplex` off",
+    step: "multiplex",
     edits: [
       [
         "await proxied(t)\n  globalThis.document",
@@ -39,13 +39,13 @@ const DIFFERENCES = [
   {
     releases: ["2c10673"],
     file: "documents-local-content.test.mjs",
-    step: "after `close`, unsent updates are sent for 10 s",
+    step: "document-close",
     edits: [['await assert.rejects(flushed, { name: "AbortError" })', "await flushed"]],
   },
   {
     releases: ["2c10673"],
     file: "documents-seeded.test.mjs",
-    step: "`onError` can still be called",
+    step: "document-close",
     edits: [
       ["=> this.errors.push(error)", '=> error.code === "UNSENT" || this.errors.push(error)'],
       ["keep, onError,", "keep, onError, closeTimeoutMs: 0,"],
@@ -54,7 +54,7 @@ const DIFFERENCES = [
   {
     releases: ["2c10673"],
     file: "ai.test.mjs",
-    step: "A question goes behind the stored turns",
+    step: "chat-question-order",
     edits: [
       [
         'await shows([first, second], "streaming", "2", "two")',
@@ -66,7 +66,7 @@ const DIFFERENCES = [
   {
     releases: ["2c10673"],
     file: "ai.test.mjs",
-    step: "no POST if another tab has sent the same tool results",
+    step: "chat-question-order",
     edits: [
       [
         'await until(() => posts() === 4)\n    last.say("Go")',
@@ -79,7 +79,7 @@ const DIFFERENCES = [
   {
     releases: ["1aee3da"],
     file: "chat-history.test.mjs",
-    step: "accepts a list that has missed a removal or a tool result, and the change stays",
+    step: "chat-missed-change",
     edits: [
       [
         'question("2")])).status, 409)\n    const confirmed',
@@ -100,7 +100,7 @@ const DIFFERENCES = [
   {
     releases: ["1aee3da"],
     file: "chat-store.test.mjs",
-    step: "accepts a list that has missed a removal or a tool result, and the change stays",
+    step: "chat-missed-change",
     edits: [
       [
         "409)\n  assert.equal((await respond(messages.slice(1))).status, 200)",
@@ -116,7 +116,7 @@ const DIFFERENCES = [
   {
     releases: ["1aee3da"],
     file: "chat-seeded.test.mjs",
-    step: "Compare messages by value, not as JSON text",
+    step: "chat-member-order",
     edits: [
       [
         "const DEVICES",
@@ -137,7 +137,7 @@ const DIFFERENCES = [
   {
     releases: ["0fbbb513"],
     file: "intermediaries.test.mjs",
-    step: "The same holds for the stop of a chat's answer that a catch-all has answered",
+    step: "catch-all-warning",
     edits: [
       [
         'await assert.rejects(stop(json, json), { code: "FOREIGN_RESPONSE" })',
@@ -307,5 +307,6 @@ if (files.length > 0) {
   process.exitCode = status ?? 1
 }
 for (const { step } of DIFFERENCES) {
-  assert.ok(read(ROOT, "docs/upgrade-steps.md").includes(step), `no upgrade step has: ${step}`)
+  const anchor = `<a id="${step}">`
+  assert.ok(read(ROOT, "docs/upgrade-steps.md").includes(anchor), `no upgrade step has ${anchor}`)
 }
