@@ -8,7 +8,7 @@ from .servers import BUILD_NAMES, SERVERS
 from .table import UNITS, number, row, spread
 from .works import MEMORY, WORKS
 
-#: From here on other work on the machine is told beside the figures that it may have changed.
+#: From here on other work on the machine may have changed the figures, and causes a warning.
 OTHERS_CORES_MAX = 0.3
 
 BUSY_CLIENT = "none, its client is `bench/harness/busy_replay.py`"
@@ -18,6 +18,7 @@ LEADING = """# Benchmarks
 
 How fast is it? This page compares the throughput and latency of Headwater and its rivals, on the
 work by which you might choose a server. [More results]({details}) cover further loads and servers.
+Another page compares [event sourcing with PostgreSQL](reference/event-sourcing.md).
 
 The lead is the factor by which Headwater is ahead of the rival; below 1, it is behind. The spread
 names the lowest and the highest lead of the rounds. The CPU lead compares the processor time for
@@ -180,16 +181,18 @@ def _setups(results: Sequence[Measured]) -> Iterator[str]:
         yield row(f"`{setup.command}`", setup.date, setup.versions, setup.machine, length)
 
 
+def noise_warnings(results: Sequence[Measured]) -> list[str]:
+    """Names the works to measure again, because the machine was busy."""
+    return [
+        f"warning: other processes used {cores:.1f} cores while {name} ran {it.work}"
+        for it in results
+        for name in it.servers
+        if (cores := it.figure(name, "others_cores") or 0) >= OTHERS_CORES_MAX
+    ]
+
+
 def _notes(results: Sequence[Measured]) -> list[str]:
     """What a reader of the table has to know besides."""
     runs = [(measured, name) for measured in results for name in measured.servers]
     notes = [f"- {name} failed in {it.work}: {why}" for it, name in runs if (why := it.error(name))]
-    cores = [(it.figure(name, "others_cores") or 0, WORKS[it.work].title) for it, name in runs]
-    disturbed = {title: None for used, title in cores if used >= OTHERS_CORES_MAX}
-    if disturbed:
-        titles = ", ".join(f'"{title}"' for title in disturbed)
-        notes.append(
-            "- The hypervisor, kernel threads or other processes used up to "
-            f"{max(cores)[0]:.1f} cores during {titles}."
-        )
     return [*notes, ""] if notes else []

@@ -9,7 +9,7 @@ from xml.etree import ElementTree
 
 from bench.harness import busy_replay, readme
 from bench.harness.measure import turns
-from bench.harness.pages import details_page, leading_chart, leading_page, with_works
+from bench.harness.pages import details_page, leading_chart, leading_page, noise_warnings, with_works
 from bench.harness.results import Measured, Setup, load
 from bench.harness.servers import BUILD_NAMES, ROOT, SERVERS
 from bench.harness.table import comparison
@@ -124,7 +124,7 @@ class PageTest(unittest.TestCase):
         create = measured("create", {"redis": None}, error="it fell over", others_cores=1.5)
         for told in (first_page(create), second_page(create)):
             self.assertIn("- redis failed in create: it fell over", told)
-            self.assertIn('other processes used up to 1.5 cores during "Create streams"', told)
+        self.assertIn("used 1.5 cores while redis ran create", noise_warnings([create])[0])
 
     def test_every_work_has_the_command_that_repeats_it(self):
         told = (ROOT / "bench/README.md").read_text()
