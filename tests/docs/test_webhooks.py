@@ -119,6 +119,7 @@ class TypeScript(Receiver, Terminal):
         if clock_shift:
             code = f"const now = Date.now; Date.now = () => now() + {clock_shift}e3;\n{code}"
         (self.work / "receiver.mts").write_text(code)
+        self.use_typescript_package()
         # Node 20 cannot remove the types by itself.
         esbuild = ROOT / "conformance/node_modules/.bin/esbuild"
         (self.home / "bin/esbuild").symlink_to(esbuild)
@@ -133,6 +134,7 @@ class Python(Receiver, Terminal):
             code = f"import time; time.time = lambda now=time.time: now() + {clock_shift}\n{code}"
         (self.work / "receiver.py").write_text(code)
         self.use_python_packages()
+        self.environment["PYTHONPATH"] = str(ROOT / "sdk/python/src")
         return block(GUIDE, "python3")[0]
 
 
