@@ -15,12 +15,11 @@ type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// The imports that close a cycle in a client package and stay: the package, the importing module,
 /// the imported one, and the reason.
-const ALLOWED_IMPORTS: [(&str, &str, &str, &str); 5] = [
+const ALLOWED_IMPORTS: [(&str, &str, &str, &str); 4] = [
     ("rust", "session", "append", "a session holds the queues of its appends, whose tasks use it"),
     ("rust", "session", "follow", "a session holds its live connections, whose tasks use it"),
     ("rust", "session", "subscription", "a session caches webhook keys, and fetches them itself"),
     ("rust", "session", "request", "a session makes requests, which use its credentials"),
-    ("rust", "answer::task", "answer::drain", "a task registers for the drain that stops it"),
 ];
 
 /// Longer chains of re-exports are taken for a name that refers to another crate.

@@ -1,5 +1,4 @@
-//! The imports between the files of the TypeScript and Python packages. Imports of types alone do
-//! not count, since they have no effect when the package runs.
+//! The imports between the files of the TypeScript and Python packages, including those of types.
 
 use std::fs;
 use std::path::Path;
@@ -42,26 +41,14 @@ fn resolve(file: &str, relative: &str) -> String {
 }
 
 fn typescript_imports(text: &str) -> Vec<String> {
-    let mut imports = Vec::new();
-    let mut is_of_types = false;
-    for line in text.lines() {
-        if line.starts_with("import ") || line.starts_with("export ") {
-            is_of_types = line.split(' ').nth(1) == Some("type");
-        }
-        if let Some((_, source)) = line.split_once(" from \".")
-            && !is_of_types
-        {
-            imports.push(format!(".{}", source.trim_end_matches(".js\"")));
-        }
-    }
-    imports
+    let sources = text.lines().filter_map(|line| line.split_once(" from \"."));
+    sources.map(|(_, source)| format!(".{}", source.trim_end_matches(".js\""))).collect()
 }
 
-/// An import under `if TYPE_CHECKING` is indented, and so is left out.
 fn python_imports(text: &str) -> Vec<String> {
     let mut imports = Vec::new();
     for line in text.lines() {
-        let Some(import) = line.strip_prefix("from .") else { continue };
+        let Some(import) = line.trim_start().strip_prefix("from .") else { continue };
         let (module, names) = import.split_once(" import ").expect("an import");
         let name = module.trim_start_matches('.');
         let parents = "../".repeat(module.len() - name.len());
@@ -75,10 +62,10 @@ fn python_imports(text: &str) -> Vec<String> {
 }
 
 #[test]
-fn imports_of_values_are_found_and_those_of_types_are_not() {
+fn imports_of_values_and_of_types_are_found() {
     let typescript = "import type {\n  A,\n} from \"./a.js\"\nimport {\n  b,\n} from \"../b.js\"";
-    assert_eq!(typescript_imports(typescript), ["../b"]);
+    assert_eq!(typescript_imports(typescript), ["./a", "../b"]);
     let python = "from . import a, b\nfrom ..c.d import e\nif TYPE_CHECKING:\n    from .f import g";
-    assert_eq!(python_imports(python), ["a", "b", "../c/d"]);
+    assert_eq!(python_imports(python), ["a", "b", "../c/d", "f"]);
     assert_eq!(resolve("http/retry", "../b"), "b");
 }
