@@ -3,11 +3,25 @@ import { FetchError } from "@durable-streams/client"
 /** The codes for a stream that no longer exists. */
 export const STREAM_ENDED = ["STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLACED"]
 
-/** A failed request. `code` is the server's error code; `status` is 0 if there was no answer. */
+/**
+ * A failed request. `status` is the HTTP status, or 0 if there was no response.
+ *
+ * @example
+ * ```ts
+ * import { HeadwaterError } from "headwater-client"
+ *
+ * await stream.close().catch((error) => {
+ *   if (!(error instanceof HeadwaterError && error.code === "STREAM_NOT_FOUND")) throw error
+ * })
+ * ```
+ */
 export class HeadwaterError extends FetchError {
+  /** The name of the class. */
   override name = "HeadwaterError"
+  /** The error code of the server or of the client, such as `STREAM_CLOSED` or `UNREACHABLE`. */
   readonly code: string
 
+  /** `detail` is an explanation for people, and `headers` are those of the response. */
   constructor(status: number, code: string, detail: string, headers = new Headers()) {
     // Without the URL: it can contain a signed link, and errors are logged.
     super(status, detail, undefined, Object.fromEntries(headers), "", `${code}: ${detail}`)
@@ -17,6 +31,7 @@ export class HeadwaterError extends FetchError {
 
 /** The condition of an append did not hold, because another writer came first. */
 export class Conflict extends HeadwaterError {
+  /** The name of the class. */
   override name = "Conflict"
 }
 

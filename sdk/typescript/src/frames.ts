@@ -1,5 +1,6 @@
 /** Frames: each message follows its length (4 bytes, big-endian). */
 
+/** Bytes that `fetch` accepts as a body. */
 export type Bytes = Uint8Array<ArrayBuffer>
 
 export const FRAMES_TYPE = "application/vnd.headwater.frames"
@@ -20,14 +21,14 @@ export function concat(parts: readonly Uint8Array[]): Bytes {
   return joined
 }
 
-/** Puts the length in front of a message. */
+/** Puts the length in front of a message, in four big-endian bytes. */
 export function frame(message: Uint8Array): Bytes {
   const framed = concat([new Uint8Array(PREFIX_BYTES), message])
   new DataView(framed.buffer).setUint32(0, message.length)
   return framed
 }
 
-/** Splits chunks of any size into messages. */
+/** Reverses `frame`: splits chunks of any size into messages. */
 export class Unframer {
   #chunks: Uint8Array[] = []
   #missing = PREFIX_BYTES

@@ -4,6 +4,7 @@ export type { Bucket, Changes, StreamEntry } from "./bucket.js"
 export type { Replica, SharedLog, SharedLogOptions } from "./documents/shared-log.js"
 export { openSharedLog } from "./documents/shared-log.js"
 export { Conflict, HeadwaterError } from "./errors.js"
+export type { Bytes } from "./frames.js"
 export { frame, Unframer } from "./frames.js"
 export type { RequestOptions } from "./headwater.js"
 export { Headwater } from "./headwater.js"
@@ -12,7 +13,8 @@ export type { Token } from "./http/credential.js"
 export { silenceWriteWarning } from "./http/foreign.js"
 export type { Key, KeyOptions, Keys } from "./keys.js"
 export { signLink } from "./link.js"
-export type { BucketBatch } from "./projection/follow.js"
+export type { BucketBatch, BucketFollowOptions } from "./projection/follow.js"
+export type { LiveOptions } from "./read/live.js"
 export type { Position } from "./read/positions.js"
 export type { Batch, FollowOptions, ReadOptions } from "./read/reader.js"
 export type { Gap } from "./read/retention.js"
@@ -29,6 +31,7 @@ export type {
   Link,
   Stream,
   StreamHead,
+  StreamOptions,
 } from "./stream.js"
 export type {
   Subscription,

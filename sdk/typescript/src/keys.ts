@@ -1,22 +1,28 @@
-/** API keys. All methods need the scope `*:admin`. */
-
 import { jsonBody } from "./codec.js"
 import { hasCode, ignore } from "./errors.js"
 import type { CallOptions, Connection } from "./http/connection.js"
 import { readJson } from "./http/exchange.js"
 import { encodeSegment } from "./path.js"
 
+/** What a new API key may do, and for how long. */
 export interface KeyOptions extends CallOptions {
-  /** For example `["demo/doc-*:read,append"]`. */
+  /** What the key may do, for example `["demo/doc-*:read,append"]`. */
   scopes: string[]
+  /** A text by which operators recognise the key. */
   label?: string
+  /** The key's lifetime. By default, it is valid until it is revoked. */
   expiresInSeconds?: number
 }
 
+/** An API key, without its secret token. */
 export interface Key {
+  /** The public id, which `revoke` takes. */
   id: string
+  /** What the key may do. */
   scopes: string[]
+  /** A text by which operators recognise the key. */
   label: string
+  /** When the key expires, in milliseconds since 1970. Null if it does not. */
   expiresAtMs: number | null
 }
 
@@ -29,6 +35,7 @@ interface WireKey {
   other_clusters?: string[]
 }
 
+/** The server's API keys, as `headwater.keys`. All methods need the scope `*:admin`. */
 export class Keys {
   readonly #connection: Connection
 
@@ -38,8 +45,14 @@ export class Keys {
   }
 
   /**
-   * Only this result has the token. It is not retried, because a retry would create a second key.
-   * After a split, `otherClusters` have buckets of its scopes, but do not accept it.
+   * Creates a key. Only this result has its `token`. The request is not retried, because a retry
+   * would create a second key. After a split, `otherClusters` names the clusters that have buckets
+   * of its scopes, but do not accept it.
+   *
+   * @example
+   * ```ts
+   * const { token } = await headwater.keys.create({ scopes: ["shop:read"], label: "reports" })
+   * ```
    */
   async create(options: KeyOptions): Promise<Key & { token: string; otherClusters?: string[] }> {
     const { scopes, label, expiresInSeconds, signal } = options
@@ -50,12 +63,13 @@ export class Keys {
     return { ...toKey(key), token: key.token, ...(otherClusters && { otherClusters }) }
   }
 
+  /** Returns all keys, without their tokens. */
   async list({ signal }: CallOptions = {}): Promise<Key[]> {
     const page = await this.#connection.open("/-/keys", { signal }, readJson<{ keys: WireKey[] }>)
     return page.keys.map(toKey)
   }
 
-  /** Also succeeds if the key does not exist. Warns if another cluster may still accept it. */
+  /** Revokes a key, if it exists. Warns if another cluster may still accept it. */
   async revoke(id: string, options: CallOptions = {}): Promise<void> {
     for (const store of await this.revokeInCluster(id, options)) {
       console.warn(`headwater: the key ${id} may still be valid in ${store}: revoke it there too`)
@@ -63,7 +77,7 @@ export class Keys {
   }
 
   /**
-   * Returns the stores of the other clusters that may have a copy of the key since a split.
+   * Revokes a key, and returns the stores of the clusters that may have a copy since a split.
    * Fails at once with `BUCKET_MOVED` if only another cluster can have it.
    */
   async revokeInCluster(id: string, { signal }: CallOptions = {}): Promise<string[]> {

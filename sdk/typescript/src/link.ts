@@ -5,7 +5,17 @@ import { parsePath } from "./path.js"
 export const LINK_PREFIX = "hwl_"
 export const LINK_SECONDS = 900
 
-/** Signs a token for `?token=` that reads one stream. Needs an API key, and sends no request. */
+/**
+ * Signs a token that reads one stream, by default for 15 minutes. It sends no request.
+ * A reader passes the token to its client, or as `?token=`. `key` has to be an API key.
+ *
+ * @example
+ * ```ts
+ * import { signLink } from "headwater-client"
+ *
+ * const linkTo = (apiKey: string) => signLink(apiKey, "/shop/order-1", { expiresInSeconds: 60 })
+ * ```
+ */
 export function signLink(key: string, path: string, { expiresInSeconds = LINK_SECONDS } = {}) {
   const keyId = /^hw_([0-9a-f]{16})_/.exec(key)?.[1]
   if (!keyId) throw new TypeError("only an API key (hw_…) can sign a link")

@@ -19,12 +19,13 @@ const START_MS = 60_000
 const WATCHDOG =
   'while read -r line; do pid=$line; done; [ -z "$pid" ] || kill -9 "$pid"; rm -rf "$0"'
 
+/** The options of `TemporaryServer.create`. */
 export interface ServerOptions {
   /** Requests need a credential. */
   auth?: boolean
   /** Further flags of `headwater serve`. */
   args?: string[]
-  /** By default that of the npm package `headwater`, or else `headwater` on the PATH. */
+  /** The program. By default that of the npm package `headwater`, or `headwater` on the PATH. */
   binary?: string
 }
 
@@ -48,7 +49,19 @@ export class TemporaryServer {
     this.#watchdog.unref()
   }
 
-  /** Resolves when the server takes requests. */
+  /**
+   * Starts a server, and resolves when it takes requests.
+   *
+   * @example
+   * ```ts
+   * import { TemporaryServer } from "headwater-client/testing"
+   *
+   * const server = await TemporaryServer.create()
+   * const orders = await server.newBucket()
+   * await orders.stream("order-1").create()
+   * await server.close()
+   * ```
+   */
   static async create(options: ServerOptions = {}): Promise<TemporaryServer> {
     const server = new TemporaryServer(options)
     try {
@@ -60,11 +73,12 @@ export class TemporaryServer {
     }
   }
 
+  /** The server's URL, which stays the same after a restart. */
   get url(): string {
     return this.#url
   }
 
-  /** It has all permissions. */
+  /** A client with all permissions. */
   get client(): Headwater {
     this.#client ??= new Headwater(this.#url, this.token)
     return this.#client

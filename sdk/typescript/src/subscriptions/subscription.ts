@@ -9,27 +9,39 @@ import type { Session } from "../session.js"
 import { type Cursor, toCursor, type Wake, type WireCursor } from "./wake.js"
 import { type Handler, type ProcessOptions, Worker, type WorkOptions } from "./worker.js"
 
+/** Which streams a subscription covers, and how the server wakes its consumer. */
 export interface SubscriptionOptions extends CallOptions {
-  /** `*` matches within a segment of a name, `**` any number of segments. */
+  /** Selects streams by id. `*` matches within a segment, and `**` any number of segments. */
   pattern?: string
+  /** The ids of streams to cover, in addition to those that match `pattern`. */
   streams?: string[]
-  /** Either this: the id of an existing JSON stream, whose events wake `work`. */
+  /** For `work`: the id of an existing JSON stream, to which the server appends each wake. */
   wakeStream?: string
-  /** Or this: where the server sends each wake. */
+  /** Instead of `wakeStream`: the URL to which the server sends each wake. */
   webhookUrl?: string
-  /** Default: 30,000. */
+  /** How long a wake stays reserved for a consumer that has gone silent. Default: 30,000. */
   leaseMs?: number
+  /** A text for operators. */
   description?: string
 }
 
+/** The configuration and the status of a subscription. */
 export interface SubscriptionInfo {
+  /** The subscription's id in its bucket. */
   id: string
+  /** The pattern that selects its streams. */
   pattern: string | null
+  /** The id of the stream that gets its wakes. Null for a webhook. */
   wakeStream: string | null
+  /** The URL that gets its wakes. Null if it has a wake stream. */
   webhookUrl: string | null
+  /** How long a wake stays reserved for a consumer that has gone silent. */
   leaseMs: number
+  /** `failed` means that deliveries fail, or that the subscription is at its limit of streams. */
   status: "active" | "paused" | "failed"
+  /** Why the status is `failed`. */
   lastError: string | null
+  /** The number of streams with messages that are not acknowledged. */
   pendingStreams: number
 }
 
@@ -48,6 +60,7 @@ interface WireSubscription {
 const routeOf = (scope: string) =>
   scope ? `/-/subscriptions${scope}` : "/v1/stream/__ds/subscriptions"
 
+/** A durable consumer: the server stores its offsets, and wakes it when there are new messages. */
 export class Subscription {
   readonly #connection: Session
   readonly #path: string
@@ -60,7 +73,17 @@ export class Subscription {
     this.#worker = new Worker(connection, { path: this.#path, bucket: scope.slice(1), id })
   }
 
-  /** Also succeeds if it exists with the same configuration. Existing streams start at their tails. */
+  /**
+   * Creates the subscription. Also succeeds if it exists with the same configuration.
+   * Of streams that exist already, it delivers only later messages.
+   *
+   * @example
+   * ```ts
+   * await bucket.stream("wakes").create({ retentionRule: "max-age=1h" })
+   * await bucket.subscription("mailer").create({ pattern: "mail-*", wakeStream: "wakes" })
+   * ```
+   * @throws `SUBSCRIPTION_ALREADY_EXISTS` if it has another configuration.
+   */
   async create(options: SubscriptionOptions): Promise<this> {
     const { pattern, streams, wakeStream, webhookUrl, leaseMs, description } = options
     await this.#send("PUT", "", options, {
@@ -75,11 +98,13 @@ export class Subscription {
     return this
   }
 
+  /** Returns the configuration and the status. */
   async info({ signal }: CallOptions = {}): Promise<SubscriptionInfo> {
     const request = { query: { limit: 1 }, signal, form: { members: INFO_MEMBERS } }
     return toInfo(await this.#connection.open(this.#path, request, readJson<WireSubscription>))
   }
 
+  /** Yields the consumer's position in each stream. */
   async *cursors({ signal }: CallOptions = {}): AsyncGenerator<Cursor, void> {
     type Cursors = { streams: WireCursor[] }
     for await (const page of listingPages<Cursors>(this.#connection, this.#path, { signal })) {
@@ -87,10 +112,12 @@ export class Subscription {
     }
   }
 
+  /** Stops the wakes. New messages stay pending until `resume`. */
   async pause(options: CallOptions = {}): Promise<void> {
     await this.#send("PATCH", "", options, { paused: true })
   }
 
+  /** Ends a pause, and wakes the consumer if messages are pending. */
   async resume(options: CallOptions = {}): Promise<void> {
     await this.#send("PATCH", "", options, { paused: false })
   }
@@ -101,29 +128,51 @@ export class Subscription {
     await this.#send("POST", "/seek", options, { cursors })
   }
 
+  /** Adds streams by their ids. */
   async link(streams: string[], options: CallOptions = {}): Promise<void> {
     await this.#send("POST", "/streams", options, { streams })
   }
 
+  /** Removes a stream that was added by its id. It stays if it also matches the pattern. */
   async unlink(stream: string, options: CallOptions = {}): Promise<void> {
     const name = stream.split("/").map(encodeSegment).join("/")
     await this.#send("DELETE", `/streams/${name}`, options)
   }
 
-  /** Also succeeds if it does not exist. */
+  /** Deletes the subscription with its cursors. Also succeeds if it does not exist. */
   async delete(options: CallOptions = {}): Promise<void> {
     await this.#send("DELETE", "", options)
   }
 
   /**
    * Passes each pending batch to `handler` and then acknowledges it, until `signal` is aborted.
-   * Delivery is at least once. Many processes can run it; one has the subscription at a time.
+   * If the handler throws, the batch comes again, so delivery is at least once.
+   * Many processes can call `work`; one of them has the subscription at a time.
+   *
+   * @example
+   * ```ts
+   * await bucket.subscription("mailer").work(({ id, messages }) => console.log(id, messages))
+   * ```
    */
   work<T = unknown>(handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
     return this.#worker.work(handler, options)
   }
 
-  /** Like `work`, for the wake of one webhook: see `Headwater.verifyWebhook`. */
+  /**
+   * Like `work`, for the wake of one webhook. Do not respond to that webhook with `{"done":true}`,
+   * which would also acknowledge the batches whose handler has failed.
+   *
+   * @example
+   * ```ts
+   * async function receive(request: Request) {
+   *   const signature = request.headers.get("webhook-signature")
+   *   const wake = await headwater.verifyWebhook(await request.text(), signature)
+   *   await bucket.subscription("indexer").process(wake, ({ messages }) => console.log(messages))
+   *   return new Response()
+   * }
+   * ```
+   * @throws `TypeError` if the wake belongs to another subscription.
+   */
   process<T = unknown>(wake: Wake, handler: Handler<T>, options: ProcessOptions = {}) {
     return this.#worker.processWebhook(wake, handler, options)
   }

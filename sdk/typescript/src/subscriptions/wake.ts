@@ -2,26 +2,35 @@
 
 import type { Gap } from "../read/retention.js"
 
+/** A subscription's position in one stream. */
 export interface Cursor {
   /** The stream's id in its bucket, or its path below `/v1/stream/`. */
   id: string
   /** The messages before this offset are processed. */
   offset: string
+  /** The offset at which the stream ends. */
   tail: string
+  /** Whether the stream has messages after `offset`. */
   isPending: boolean
+  /** Tells this stream from an earlier or later one with the same id. */
   incarnation?: string
   /** Messages that were discarded before they were processed. */
   gap?: Gap
 }
 
+/** The notice that a subscription has new messages. */
 export interface Wake {
-  /** Missing for streams below `/v1/stream`. */
+  /** The subscription's bucket. Missing for streams below `/v1/stream`. */
   bucket?: string
+  /** The subscription's id. */
   subscription: string
+  /** The id of this wake. */
   id: string
+  /** Grows with each wake. The server refuses the acknowledgements of earlier generations. */
   generation: number
   /** Permits the acknowledgements of this wake. */
   token: string
+  /** The subscription's positions when the wake began. */
   streams: Cursor[]
 }
 

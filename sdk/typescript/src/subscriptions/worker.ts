@@ -20,11 +20,12 @@ const DEFAULT_LEASE_MS = 30_000
 const NOTHING_TO_CLAIM = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"]
 const WAKE_ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID"]
 
-/** `signal` is aborted when the worker stops or has lost its lease. */
+/** Processes a batch of stream `id`. `signal` aborts when the worker stops or loses its lease. */
 export type Handler<T> = (batch: Batch<T> & { id: string }, signal: AbortSignal) => unknown
 
+/** The options of `Subscription.process`. */
 export interface ProcessOptions extends CallOptions {
-  /** As in `stream(id, { contentType })`. */
+  /** The content type of the streams. Default: JSON. */
   contentType?: string
   /**
    * Gets the handler's exceptions, whose messages come again, and each `FOREIGN_RESPONSE` to a
@@ -35,8 +36,9 @@ export interface ProcessOptions extends CallOptions {
   leaseMs?: number
 }
 
+/** The options of `Subscription.work`. */
 export interface WorkOptions extends Omit<ProcessOptions, "leaseMs"> {
-  /** Shown as the holder of the lease. */
+  /** The name that the server shows as the holder of the lease. Default: a random id. */
   worker?: string
 }
 
