@@ -11,6 +11,14 @@ export const isolatesRequests = "WebSocketPair" in globalThis || "EdgeRuntime" i
 export const hasFewConnections = () =>
   "XMLHttpRequest" in globalThis || "importScripts" in globalThis
 
+/** Whether the program can serve several users, unlike one in a browser or on React Native. */
+export function isBackend(): boolean {
+  if (isolatesRequests || !hasFewConnections()) return true
+  // Some libraries give Node.js an `XMLHttpRequest`.
+  const isNode = Boolean(Reflect.get(globalThis, "process")?.versions?.node)
+  return isNode && !globalThis.document && globalThis.navigator?.product !== "ReactNative"
+}
+
 type Scheduler = (task: () => void) => object
 
 /** `setImmediate` of server runtimes, as it was before a test could replace it. */

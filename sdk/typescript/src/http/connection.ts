@@ -4,30 +4,50 @@ import { hasCode, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { LINK_PREFIX } from "../link.js"
 import type { Pin } from "../pin.js"
-import { hasResponseStreams, requireStandardUrl } from "../runtime.js"
+import { hasResponseStreams, isBackend, requireStandardUrl } from "../runtime.js"
 import { sleep, throwIfAborted } from "../signals.js"
 import { Credential, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange, type Incoming, readAll } from "./exchange.js"
 import { type Form, formOf, routeOf } from "./forms.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
+import { warnOnce } from "./warnings.js"
 
 /** A live reader fails when the server has refused so many new tokens in a row. */
 const MAX_REFUSED_TOKENS = 3
 
+const HEADERS_WARNING =
+  "the option headers is ignored, because it is a function. Pass an object. " +
+  "To send each caller's own token, pass a token function and cacheToken: false"
+
+/** Whether a live reader is connected, tries to reconnect, or has lost its stream. */
 export type ConnectionState = "live" | "retrying" | "gone"
 
+/** Headers or query parameters. Those that are `false`, `null` or `undefined` are left out. */
 export type Fields = Record<string, string | number | boolean | null | undefined>
 
+/** The options of `new Headwater()`. */
 export interface ClientOptions {
+  /**
+   * With true, the default, all calls use one result of the token function. With false, each request
+   * calls the function in its caller's async context, so that a backend can act for its current user.
+   */
+  cacheToken?: boolean
   /** How long a request is retried. Default: 60,000. Live readers retry without a limit. */
   retryForMs?: number
   /** How long a connection may be silent before it counts as broken. Default: 40,000. */
   timeoutMs?: number
-  /** Replaces the global `fetch`, for example to send cookies or to use a proxy. */
+  /**
+   * Replaces the global `fetch`, for example to send cookies or to use a proxy. In a backend, it may
+   * add each caller's own credential, provided that the client has no token.
+   */
   fetch?: (url: URL, init: RequestInit) => Promise<Response>
-  /** Sent with each request. */
+  /** Sent with each request. They must be the same for all callers. */
   headers?: Fields
-  /** With false, streams share no requests, and only their own URLs are used. */
+  /**
+   * By default, concurrent calls share requests, unless a backend's credential can differ by call.
+   * With true, appends and loads share them even then, so all callers must have the same rights.
+   * With false, streams share no requests, and only their own URLs are used.
+   */
   multiplex?: boolean
   /** If the response to a write is not the server's, sends a probe, and fails unless that is refused. */
   strictWrites?: boolean
@@ -35,6 +55,7 @@ export interface ClientOptions {
   onRetry?: (error: unknown) => void
 }
 
+/** The options of a call that sends requests. */
 export interface CallOptions {
   /** Ends the call, which then throws the signal's reason. A write may have been applied. */
   signal?: AbortSignal
@@ -70,6 +91,11 @@ export class Connection {
   readonly retryForMs: number
   readonly timeoutMs: number
   readonly hasOwnFetch: boolean
+  /**
+   * Whether the credential can differ by call. Each request then has to start in its caller's async
+   * context, and no caller may get what the request of another has returned.
+   */
+  readonly credentialVaries: boolean
   /** Whether `fetch` yields a body while it arrives. Undefined until a response has shown that. */
   hasStreamingFetch?: boolean
   readonly #options: ClientOptions
@@ -89,7 +115,10 @@ export class Connection {
     this.hasOwnFetch = Boolean(options.fetch)
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
     this.#options = options
-    this.#credential = new Credential(token, this.timeoutMs)
+    this.#credential = new Credential(token, this.timeoutMs, options.cacheToken)
+    const leavesItToFetch = Boolean(options.fetch) && !token
+    this.credentialVaries = isBackend() && (this.#credential.isPerRequest || leavesItToFetch)
+    if (typeof options.headers === "function") warnOnce(HEADERS_WARNING)
   }
 
   /** Live readers retry as after a network failure, and so get a new token. */

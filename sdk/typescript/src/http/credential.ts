@@ -1,16 +1,19 @@
 /** The token of a client, and its renewal. */
 
 import { ForeignResponse, HeadwaterError, hasStatus } from "../errors.js"
-import { isolatesRequests } from "../runtime.js"
+import { isBackend, isolatesRequests } from "../runtime.js"
 import { childController, unlessAborted } from "../signals.js"
 import { SingleFlight } from "../single-flight.js"
+import { warnOnce } from "./warnings.js"
 
 /**
- * An API key, a JWT or the token of a signed link. A function is called again after a 401 or a 403,
- * and after `forgetToken`.
+ * An API key, a JWT, the token of a signed link, or a function that returns one. The client uses a
+ * function's result for all calls, until a 401, a 403 or `forgetToken`. If the result depends on the
+ * current user of a backend, pass `cacheToken: false`.
  */
 export type Token = string | (() => MaybeToken | Promise<MaybeToken>)
 
+/** The result of a token function. If it is empty, the client sends no credential. */
 export type MaybeToken = string | null | undefined
 type Send<R> = (token: MaybeToken) => Promise<R>
 
@@ -19,6 +22,11 @@ const BEARER_TOKEN = /^[\w.~+/-]*=*$/
 
 /** The least time between two calls of the token function that are caused by a 403. */
 const RECHECK_INTERVAL_MS = 1000
+
+const REUSE_WARNING =
+  "a client uses one result of its token function for all callers. " +
+  "If the token depends on the current user, pass cacheToken: false. " +
+  "If it is the same for all, pass cacheToken: true"
 
 /** The token function has failed, which counts as a network failure. */
 export class TokenFailure extends HeadwaterError {
@@ -33,17 +41,28 @@ export class TokenFailure extends HeadwaterError {
 }
 
 export class Credential {
+  /** Whether each request calls the token function. */
+  readonly isPerRequest: boolean
   readonly #source: Token | null | undefined
   readonly #timeoutMs: number
+  readonly #warnsOfReuse: boolean
+  #wasUsed = false
   /** `forget` replaces it, which discards the result of a call that still runs. */
   #renewal = new SingleFlight<{ token: MaybeToken }>()
   #held?: { token: MaybeToken }
   /** The last call that a 403 has caused. */
   #recheck?: { startedAt: number; ended: Promise<unknown> }
 
-  constructor(source: Token | null | undefined, timeoutMs: number) {
+  constructor(source: Token | null | undefined, timeoutMs: number, cacheToken?: boolean) {
     this.#source = source
     this.#timeoutMs = timeoutMs
+    this.isPerRequest = this.isRenewable && cacheToken === false
+    this.#warnsOfReuse = this.isRenewable && typeof cacheToken !== "boolean" && isBackend()
+  }
+
+  /** Whether there is a token that all requests carry. */
+  get hasOneToken(): boolean {
+    return Boolean(this.isRenewable ? this.#held?.token : this.#source)
   }
 
   get isRenewable(): boolean {
@@ -54,10 +73,16 @@ export class Credential {
     this.#renewal = new SingleFlight()
     this.#held = undefined
     this.#recheck = undefined
+    this.#wasUsed = false
   }
 
   /** Sends with a valid token, and after a 403 once more if there is another one. */
   async use<R>(send: Send<R>, signal?: AbortSignal): Promise<R> {
+    if (this.isPerRequest && typeof this.#source === "function") {
+      return send(await unlessAborted(this.#callUncached(this.#source), signal))
+    }
+    if (this.#warnsOfReuse && this.#wasUsed) warnOnce(REUSE_WARNING)
+    this.#wasUsed = true
     let forbidden: { token: MaybeToken } | undefined
     const sendFirst = (token: MaybeToken) =>
       send(token).catch((error) => {
@@ -77,7 +102,7 @@ export class Credential {
    * another user has signed in. If the token function fails, the present token stays.
    */
   async hasOtherThan(token: MaybeToken, signal?: AbortSignal): Promise<boolean> {
-    if (typeof this.#source !== "function") return false
+    if (typeof this.#source !== "function" || this.isPerRequest) return false
     const isReplaced = () => !this.#held || this.#held.token !== token
     if (isReplaced()) return true
     const now = performance.now()
@@ -127,22 +152,39 @@ export class Credential {
 
   async #call(source: Exclude<Token, string>) {
     const renewal = this.#renewal
-    const deadline = childController()
-    const timer = setTimeout(() => deadline.abort(new TypeError("timed out")), this.#timeoutMs)
     try {
-      const result = await unlessAborted(Promise.resolve(source()), deadline.signal)
-      const token = typeof result === "string" ? result.trim() : result
-      if (token && (typeof token !== "string" || /[^ -~]/.test(token))) {
-        throw new TypeError("its result is not a token")
-      }
-      const held = { token }
+      const held = { token: toToken(await this.#callWithTimeout(source)) }
       if (renewal === this.#renewal) this.#held = held
       return held
     } catch (error) {
       const isRefusal = error instanceof HeadwaterError && !(error instanceof ForeignResponse)
       throw isRefusal ? error : new TokenFailure(error)
+    }
+  }
+
+  /** Only a failure of the network is retried. Other exceptions, such as a redirect, are final. */
+  async #callUncached(source: Exclude<Token, string>): Promise<MaybeToken> {
+    const result = await this.#callWithTimeout(source).catch((error) => {
+      throw error instanceof TypeError ? new TokenFailure(error) : error
+    })
+    return toToken(result)
+  }
+
+  async #callWithTimeout(source: Exclude<Token, string>): Promise<MaybeToken> {
+    const deadline = childController()
+    const timer = setTimeout(() => deadline.abort(new TypeError("timed out")), this.#timeoutMs)
+    try {
+      return await unlessAborted(Promise.resolve(source()), deadline.signal)
     } finally {
       clearTimeout(timer)
     }
   }
+}
+
+function toToken(result: MaybeToken): MaybeToken {
+  const token = typeof result === "string" ? result.trim() : result
+  if (token && (typeof token !== "string" || /[^ -~]/.test(token))) {
+    throw new TypeError("the function's result is not a token")
+  }
+  return token
 }

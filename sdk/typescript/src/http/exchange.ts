@@ -5,7 +5,7 @@ import { parseJson } from "../codec.js"
 import { ForeignResponse, refusal, unreachable } from "../errors.js"
 import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
-import { errorCodeIn, isPage, isProblem, warnOnce } from "./foreign.js"
+import { errorCodeIn, isPage, isProblem, warnOfLostWrites } from "./foreign.js"
 import { type Form, headFits, isAnsweredLikeGet, needsNoJson, showsNoEffect } from "./forms.js"
 import { isExempt, probeConfirms, type Sent } from "./probe.js"
 import { type Init, Redirects } from "./redirects.js"
@@ -105,7 +105,7 @@ async function judge(response: Response, incoming: Incoming, call: Call): Promis
     throw await foreign(mismatch, incoming)
   }
   if (/^(GET|HEAD) /.test(route)) return
-  if (!call.strictWrites || isExempt(response)) warnOnce()
+  if (!call.strictWrites || isExempt(response)) warnOfLostWrites()
   else if (!(await probeConfirms(response, call))) throw await foreign(mismatch, incoming)
 }
 

@@ -1,6 +1,7 @@
 /** Successes without the server's form: those that are errors, and the warning for the others. */
 
 import { STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "@durable-streams/client"
+import { warnOnce } from "./warnings.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3
@@ -8,19 +9,18 @@ const MIN_PAGE_BYTES = 3
 const PROBLEM_TYPE = /urn:headwater:error:(\w*)/
 const BODY_BYTES = 1024
 const WARNING =
-  "headwater: writes may be lost, because the response to one is not the server's. " +
+  "writes may be lost, because the response to one is not the server's. " +
   "Check the URL. If your route or mock answers in its own way, call silenceWriteWarning()"
 
 let isSilent = false
 
-/** Turns off the warning `writes may be lost` for all clients of this process or page. */
+/** Turns off the warning `writes may be lost` for all clients of this process or browser tab. */
 export function silenceWriteWarning(): void {
   isSilent = true
 }
 
-export function warnOnce(): void {
-  if (!isSilent) console.warn(WARNING)
-  isSilent = true
+export function warnOfLostWrites(): void {
+  if (!isSilent) warnOnce(WARNING)
 }
 
 /** A web page, or a page of messages in answer to a write. */

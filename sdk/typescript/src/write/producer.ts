@@ -9,9 +9,23 @@ export interface Producer {
   isTemporary?: boolean
 }
 
+const LONE_SURROGATE = /[\ud800-\udfff]/u
+
+/** An idempotency key as text. A number counts as its digits, and `null` as no key. */
+export function keyOf(key: unknown): string | undefined {
+  if (key === undefined || key === null) return undefined
+  const isNumber = Number.isFinite(key) || typeof key === "bigint"
+  const isText = typeof key === "string" || key instanceof String
+  if (!isNumber && !isText) throw new TypeError("a key must be a string or a finite number")
+  const text = String(key)
+  if (LONE_SURROGATE.test(text)) throw new TypeError("a key must not contain half of a character")
+  return text
+}
+
 /** The producer of an append with an idempotency key. */
-export function keyed(key?: string): Producer | undefined {
-  return key === undefined ? undefined : { id: key, epoch: 0, sequence: 0 }
+export function keyed(key: unknown): Producer | undefined {
+  const id = keyOf(key)
+  return id === undefined ? undefined : { id, epoch: 0, sequence: 0 }
 }
 
 /** Escapes as the Python and Rust clients do, so that a key is the same in all three. */
