@@ -32,13 +32,13 @@ export class StateCache<T, S> {
   }
 
   /** The state at the tail of the stream that has the name now. */
-  load(signal?: AbortSignal): Promise<Folded<S>> {
-    return firstOf(this.follow({ signal }))
+  load(request: Request): Promise<Folded<S>> {
+    return firstOf(this.follow(request))
   }
 
   /** The state at the tail of the same stream. */
-  catchUp(from: Folded<S>, signal?: AbortSignal): Promise<Folded<S>> {
-    return firstOf(this.#statesAfter(from, { signal }))
+  catchUp(from: Folded<S>, request: Request): Promise<Folded<S>> {
+    return firstOf(this.#statesAfter(from, request))
   }
 
   /** Begins like `load`, and then stays on that stream. */

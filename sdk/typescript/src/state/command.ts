@@ -1,13 +1,14 @@
 /** One update of a state handle: decide, append on a condition, and repeat after a conflict. */
 
+import { formatOffset } from "../codec.js"
 import { Conflict, hasCode } from "../errors.js"
 import type { Bytes } from "../frames.js"
-import type { CallOptions } from "../http/connection.js"
+import type { CallOptions, Request } from "../http/connection.js"
 import { append } from "../write/append.js"
 import { keyed } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 import type { StateCache } from "./cache.js"
-import { foldEncoded, type Loaded } from "./fold.js"
+import { type Folded, foldEncoded, isLost, type Loaded, warnOfLoss } from "./fold.js"
 import type { Publisher } from "./publisher.js"
 import { findKey, type StoredKey, storedMessages } from "./stored-key.js"
 import { MAX_ATTEMPTS } from "./update.js"
@@ -15,16 +16,29 @@ import { MAX_ATTEMPTS } from "./update.js"
 /** Returns the events to append. It refuses the command with no events, or by throwing. */
 export type Decide<T, S> = (state: S) => readonly T[] | Promise<readonly T[]>
 
+/** The options of a handle's `update`. */
 export interface UpdateOptions extends CallOptions {
   /** Idempotency key: a later update with the same key stores nothing. */
   key?: string
 }
 
+/** The result of a handle's `update`. A refused command has no `events` and is no `duplicate`. */
 export interface Updated<T, S> extends Loaded<S> {
   /** The stored events. For a duplicate, those of the first time, if they can still be read. */
   events: T[]
-  /** The `key` was stored already: by an earlier update, or by an attempt whose answer was lost. */
+  /** The `key` was stored already: by an earlier update, or by an attempt whose response was lost. */
   duplicate: boolean
+}
+
+/** What the commands of a handle share. */
+export interface Context<T, S> {
+  cache: StateCache<T, S>
+  publisher?: Publisher<T, S>
+  create?: (signal?: AbortSignal) => Promise<void>
+}
+
+interface Outcome<T, S> extends Pick<Updated<T, S>, "events" | "duplicate"> {
+  after: Folded<S>
 }
 
 interface Accepted<T, S> {
@@ -32,6 +46,8 @@ interface Accepted<T, S> {
   encoded: Bytes[]
   /** The state after the events. */
   state: S
+  /** `fold` has returned nothing for one of the events. */
+  losesState: boolean
 }
 
 /** Without `error`, `decide` has returned no events. */
@@ -40,92 +56,154 @@ interface Refused {
 }
 
 export class Command<T, S> {
+  readonly #cache: StateCache<T, S>
+  #request: Pick<Request, "signal" | "retryForMs"> = {}
   #conflicts = 0
+  #refusal?: unknown
 
   constructor(
-    readonly cache: StateCache<T, S>,
+    readonly context: Context<T, S>,
     readonly decide: Decide<T, S>,
     readonly options: UpdateOptions,
-    readonly publisher?: Publisher<T, S>,
-  ) {}
-
-  async run(): Promise<Updated<T, S>> {
-    const { cache, options } = this
-    let updated = cache.newest && (await this.#attempt(cache.newest, false))
-    while (!updated) updated = await this.#attempt(await cache.load(options.signal), true)
-    return updated
+  ) {
+    this.#cache = context.cache
   }
 
-  /** Undefined after a conflict. `isCurrent` says that this command has read the state. */
-  async #attempt(before: Loaded<S>, isCurrent: boolean): Promise<Updated<T, S> | undefined> {
+  async run(retryForMs: number): Promise<Outcome<T, S>> {
+    this.#request = { signal: this.options.signal, retryForMs }
+    const { newest, endpoint } = this.#cache
+    // The remembered state can have been read with another caller's credential.
+    const remembered = endpoint.connection.credentialVaries ? undefined : newest
+    let outcome = remembered && (await this.#attemptOnRemembered(remembered))
+    while (!outcome) outcome = await this.#attempt(await this.#load())
+    return outcome
+  }
+
+  isRefusal(error: unknown): boolean {
+    return error === this.#refusal
+  }
+
+  /** Undefined for a missing stream that the command may create. */
+  async #load(): Promise<Folded<S> | undefined> {
+    try {
+      return await this.#cache.load(this.#request)
+    } catch (error) {
+      if (!this.#mayCreateAfter(error)) throw error
+    }
+  }
+
+  #mayCreateAfter(error: unknown): boolean {
+    if (!this.context.create || this.#cache.endpoint.pin?.incarnation) return false
+    return hasCode(error, "STREAM_NOT_FOUND")
+  }
+
+  /** Each kind of attempt returns undefined after a conflict. */
+  async #attempt(current?: Folded<S>): Promise<Outcome<T, S> | undefined> {
+    if (!current) return this.#attemptOnMissing()
+    const decision = await this.#decideOn(current.state)
+    return "events" in decision ? this.#append(current, decision) : this.#refuse(current, decision)
+  }
+
+  /** A refusal holds only if the state is still the current one. */
+  async #attemptOnRemembered(before: Folded<S>): Promise<Outcome<T, S> | undefined> {
     const decision = await this.#decideOn(before.state)
     if ("events" in decision) return this.#append(before, decision)
-    const current = isCurrent ? before : await this.cache.load(this.options.signal)
-    const isSame = current.offset === before.offset && current.incarnation === before.incarnation
-    return isSame ? this.#refuse(current, decision) : this.#attempt(current, true)
+    const current = await this.#load()
+    const isSame = current?.offset === before.offset && current.incarnation === before.incarnation
+    return isSame ? this.#refuse(current, decision) : this.#attempt(current)
+  }
+
+  async #attemptOnMissing(): Promise<Outcome<T, S> | undefined> {
+    const empty = { state: this.#cache.reducer.initial(), offset: formatOffset(0) }
+    const decision = await this.#decideOn(empty.state)
+    if (!("events" in decision)) return refusal(empty, decision)
+    await this.context.create?.(this.options.signal)
+    // This shows the retention rule, and whether another writer came first.
+    const created = await this.#cache.load(this.#request)
+    return created.offset === empty.offset
+      ? this.#append(created, decision)
+      : this.#attempt(created)
   }
 
   /** It folds before the append, so that an event on which `fold` throws is never stored. */
   async #decideOn(state: S): Promise<Accepted<T, S> | Refused> {
-    const { reducer, endpoint } = this.cache
     try {
-      const events = await this.decide(reducer.copy(state))
+      const events = await this.decide(this.#cache.reducer.copy(state))
       if (!Array.isArray(events)) throw new TypeError("decide returns an array of events")
-      if (events.length === 0) return {}
-      const encoded = events.map((event) => endpoint.codec.encode(event))
-      return { events, encoded, state: foldEncoded(endpoint, reducer, state, encoded) }
+      return events.length === 0 ? {} : this.#fold(state, events)
     } catch (error) {
+      this.#refusal = error
       return { error }
     }
   }
 
-  async #append(before: Loaded<S>, accepted: Accepted<T, S>): Promise<Updated<T, S> | undefined> {
+  #fold(before: S, events: T[]): Accepted<T, S> {
+    const { reducer, endpoint } = this.#cache
+    const encoded = events.map((event) => endpoint.codec.encode(event))
+    let losesState = false
+    const fold = (state: S, event: T) => {
+      const next = reducer.fold(state, event)
+      losesState ||= isLost(reducer, state, next)
+      return next
+    }
+    const state = foldEncoded(endpoint, { ...reducer, fold }, before, encoded)
+    return { events, encoded, state, losesState }
+  }
+
+  async #append(before: Folded<S>, accepted: Accepted<T, S>): Promise<Outcome<T, S> | undefined> {
     const { key, signal } = this.options
-    await this.publisher?.protectFromRule(before, signal)
+    await this.context.publisher?.protectFromRule(before, signal)
     let mayBeStored = false
     const onRetry = () => {
       mayBeStored = true
     }
-    const request = { expectOffset: before.offset, signal, onRetry }
+    const request = { expectOffset: before.offset, onRetry, ...this.#request }
     let appended: Appended
     try {
-      appended = await append(this.cache.endpointOf(before), accepted.encoded, request, keyed(key))
+      appended = await append(this.#cache.endpointOf(before), accepted.encoded, request, keyed(key))
     } catch (error) {
       if (hasCode(error, "STREAM_CLOSED")) return this.#refuse(before, { error })
-      const isStale =
-        error instanceof Conflict || (hasCode(error, "STREAM_REPLACED") && !mayBeStored)
+      const hasEnded = hasCode(error, "STREAM_REPLACED") || this.#mayCreateAfter(error)
+      const isStale = error instanceof Conflict || (hasEnded && !mayBeStored)
       if (isStale && ++this.#conflicts < MAX_ATTEMPTS) return undefined
       throw error
     }
     if (appended.isDuplicate && key !== undefined) return this.#duplicate(before, appended)
     const after = await this.#stateAfter(before, accepted, appended.offset)
-    return { ...after, events: accepted.events, duplicate: false }
+    return { after, events: accepted.events, duplicate: false }
   }
 
-  /** The answer to a retry has the tail, which can be behind the events of other writers. */
   async #stateAfter(
-    before: Loaded<S>,
-    { encoded, state }: Accepted<T, S>,
+    before: Folded<S>,
+    { encoded, state, losesState }: Accepted<T, S>,
     offset: string,
-  ): Promise<Loaded<S>> {
-    const { cache, options } = this
-    const end = Number(before.offset) + cache.endpoint.codec.lengthOf(encoded)
-    if (Number(offset) === end) return cache.keep({ ...before, state, offset })
-    return cache.catchUp(before, options.signal)
+  ): Promise<Folded<S>> {
+    const end = Number(before.offset) + this.#cache.endpoint.codec.lengthOf(encoded)
+    // The response to a retry has the tail, which can be after the events of other writers.
+    if (Number(offset) !== end) return this.#cache.catchUp(before, this.#request)
+    const eventCount = (before.eventCount ?? 0) + encoded.length
+    let { lostAt } = before
+    if (losesState)
+      lostAt ??= warnOfLoss(
+        `an event after offset ${before.offset} of ${this.#cache.endpoint.path.name}`,
+      )
+    return this.#cache.keep({ ...before, state, offset, eventCount, lostAt })
   }
 
   /** The events of its own first time can be the reason why a command is refused. */
-  async #refuse(current: Loaded<S>, refused: Refused): Promise<Updated<T, S>> {
-    const { key, signal } = this.options
-    const stored = key && (await findKey(this.cache.endpointOf(current), key, signal))
-    if (stored) return this.#duplicate(current, stored)
-    if ("error" in refused) throw refused.error
-    return { ...current, events: [], duplicate: false }
+  async #refuse(current: Folded<S>, refused: Refused): Promise<Outcome<T, S>> {
+    const { key } = this.options
+    const stored = key && (await findKey(this.#cache.endpointOf(current), key, this.#request))
+    return stored ? this.#duplicate(current, stored) : refusal(current, refused)
   }
 
-  async #duplicate(before: Loaded<S>, stored: StoredKey): Promise<Updated<T, S>> {
-    const { signal } = this.options
-    const events = await storedMessages(this.cache.endpointOf(before), stored, signal)
-    return { ...(await this.cache.catchUp(before, signal)), events, duplicate: true }
+  async #duplicate(before: Folded<S>, stored: StoredKey): Promise<Outcome<T, S>> {
+    const events = await storedMessages(this.#cache.endpointOf(before), stored, this.options.signal)
+    return { after: await this.#cache.catchUp(before, this.#request), events, duplicate: true }
   }
+}
+
+function refusal<T, S>(current: Folded<S>, refused: Refused): Outcome<T, S> {
+  if ("error" in refused) throw refused.error
+  return { after: current, events: [], duplicate: false }
 }

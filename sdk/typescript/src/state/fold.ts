@@ -107,6 +107,11 @@ export function isLost<T, S>(reducer: Reducer<T, S>, before: S, after: S): boole
 export const explainLoss = (event: string): string =>
   `fold has returned nothing for ${event}, so the state is lost: return the state for each event`
 
+export function warnOfLoss(event: string): string {
+  console.warn(`headwater: ${explainLoss(event)}`)
+  return event
+}
+
 /** Folds a batch that begins at the offset of `from`. It may change the state of `from`. */
 function foldBatch<T, S>(
   { codec, path }: Endpoint<T>,
@@ -121,10 +126,7 @@ function foldBatch<T, S>(
   try {
     for (const event of batch.messages) {
       const next = reducer.fold(state, event)
-      if (!lostAt && isLost(reducer, state, next)) {
-        lostAt = describe()
-        console.warn(`headwater: ${explainLoss(lostAt)}`)
-      }
+      if (!lostAt && isLost(reducer, state, next)) lostAt = warnOfLoss(describe())
       state = next
       index++
     }
@@ -155,7 +157,7 @@ async function* foldFrom<T, S>(
     offset: from?.offset,
     bootstrap: true,
     skipGaps: false,
-    sharesLoad: true,
+    sharesLoad: !endpoint.connection.credentialVaries,
     onBootstrap,
   }
   for await (const batch of batches(endpoint, options, request)) {

@@ -1,66 +1,125 @@
 import type { Endpoint } from "../endpoint.js"
 import type { CallOptions } from "../http/connection.js"
 import { type LiveOptions, live } from "../read/live.js"
+import { type CreateOptions, create } from "../write/create.js"
 import { StateCache } from "./cache.js"
-import { Command, type Decide, type Updated, type UpdateOptions } from "./command.js"
-import { type AnyStateDefinition, originOf, reducerOf } from "./definition.js"
-import type { Folded, Loaded, StateOrigin } from "./fold.js"
+import { Command, type Context, type Decide, type Updated, type UpdateOptions } from "./command.js"
+import { type AnyStateDefinition, reducerOf } from "./definition.js"
+import type { Folded, Loaded } from "./fold.js"
 import { Publisher } from "./publisher.js"
-import { Turns } from "./turns.js"
+import { Results } from "./results.js"
+import { UpdateQueue } from "./update-queue.js"
 
+/** The options of `stream.state`. */
 export interface StateOptions {
-  /** Publishes a snapshot whenever the events behind the last one outweigh it. */
+  /** Publishes a snapshot whenever the events after the last one are as large as that snapshot. */
   snapshots?: boolean
+  /** Also publishes a snapshot after this many events. It turns `snapshots` on, unless that is false. */
+  snapshotEvery?: number
+  /**
+   * Lets `update` create a missing stream, with these options of `stream.create`. A refused command
+   * creates nothing. `load` and `follow` still fail on a missing stream.
+   */
+  create?: boolean | Omit<CreateOptions, "signal" | "ifMissing">
   /** Gets the reason why a snapshot was not published. Default: `console.warn`. */
   onError?: (error: unknown) => void
 }
 
-/** The state of one stream. The handle remembers it between calls, and hands out copies. */
+/** The state of one stream. The handle remembers it between calls, and reads only later events. */
 export class StateHandle<T, S> {
-  readonly #cache: StateCache<T, S>
-  readonly #publisher?: Publisher<T, S>
-  readonly #origin?: StateOrigin
-  readonly #turns = new Turns()
+  readonly #context: Context<T, S>
+  readonly #results: Results<T, S>
+  readonly #updates: UpdateQueue
 
   /** @internal */
   constructor(endpoint: Endpoint<T>, definition: AnyStateDefinition<T, S>, options: StateOptions) {
-    if (options.snapshots)
-      this.#publisher = new Publisher(endpoint, definition, undefined, options.onError)
-    const reducer = { ...reducerOf(definition), onBootstrap: this.#publisher?.onBootstrap }
-    this.#origin = originOf(endpoint, definition)
-    this.#cache = new StateCache(endpoint, reducer)
+    const publisher = publisherOf(endpoint, definition, options)
+    const reducer = { ...reducerOf(definition), onBootstrap: publisher?.onBootstrap }
+    const cache = new StateCache(endpoint, reducer)
+    this.#context = { cache, publisher, create: creatorOf(endpoint, options) }
+    this.#results = new Results(endpoint, definition)
+    this.#updates = new UpdateQueue(endpoint.connection)
   }
 
-  /** Returns the current state. */
+  /**
+   * Returns the current state. Throws `STREAM_NOT_FOUND` for a missing stream, and `OFFSET_TRIMMED`
+   * if history is discarded and the snapshot does not fit the definition.
+   *
+   * @example
+   * ```ts
+   * const visits = stream.state({ name: "visits", version: 1, initial: 0, fold: (n) => n + 1 })
+   * const { state, offset } = await visits.load()
+   * console.log(state, offset)
+   * ```
+   */
   async load({ signal }: CallOptions = {}): Promise<Loaded<S>> {
-    return this.#finish(await this.#cache.load(signal), signal)
+    const folded = await this.#context.cache.load({ signal })
+    await this.#publish(folded, signal)
+    return this.#results.of(folded)
   }
 
   /**
    * Appends the events of `decide`, and returns the new state. If another writer came first,
-   * `decide` runs again, up to 1,000 times. Concurrent updates take turns.
+   * `decide` runs again; after 1,000 attempts, the call throws `Conflict`. It also throws what
+   * `decide` throws. Updates through one handle run one at a time.
+   *
+   * @example
+   * ```ts
+   * const account = bucket.stream<number>("account-1").state(
+   *   { name: "balance", version: 1, initial: 0, fold: (sum, cents) => sum + cents },
+   *   { create: true, snapshots: true },
+   * )
+   * await account.update((balance) => (balance >= 80 ? [-80] : []), { key: "payment-7" })
+   * ```
    */
   async update(decide: Decide<T, S>, options: UpdateOptions = {}): Promise<Updated<T, S>> {
     const { signal } = options
-    const command = new Command(this.#cache, decide, options, this.#publisher)
-    return this.#finish(await this.#turns.take(() => command.run(), signal), signal)
+    const command = new Command(this.#context, decide, options)
+    const { after, ...outcome } = await this.#updates.add(command, signal)
+    await this.#publish(after, signal)
+    return Object.assign(this.#results.deferred(after), outcome)
   }
 
-  /** Yields the current state and each new one, until the stream is closed. Reconnects by itself. */
+  /**
+   * Yields the current state and each new one, until the stream is closed. Reconnects by itself.
+   *
+   * @example
+   * ```ts
+   * const visits = stream.state({ name: "visits", version: 1, initial: 0, fold: (n) => n + 1 })
+   * for await (const { state } of visits.follow()) console.log(state)
+   * ```
+   */
   async *follow(options: LiveOptions = {}): AsyncGenerator<Loaded<S>, void> {
     let offset: string | undefined
-    for await (const loaded of live(options, (request) => this.#cache.follow(request))) {
-      if (loaded.offset !== offset) yield this.#finish(loaded, options.signal)
-      offset = loaded.offset
+    for await (const folded of live(options, (request) => this.#context.cache.follow(request))) {
+      if (folded.offset === offset) continue
+      offset = folded.offset
+      await this.#publish(folded, options.signal)
+      yield this.#results.of(folded)
     }
   }
 
   /** Waits for a snapshot that is due, so that a job can exit after any call. */
-  async #finish<R extends Folded<S>>(result: R, signal?: AbortSignal): Promise<R> {
-    await this.#publisher?.protectFromRule(result, signal)
-    await this.#publisher?.publishIfDue(result, signal)
-    const { eventCount: _count, lostAt: _lostAt, ...members } = result
-    const origin = this.#origin && { origin: { ...this.#origin } }
-    return { ...members, ...origin, state: this.#cache.reducer.copy(result.state) } as R
+  async #publish(folded: Folded<S>, signal?: AbortSignal): Promise<void> {
+    await this.#context.publisher?.protectFromRule(folded, signal)
+    await this.#context.publisher?.publishIfDue(folded, signal)
   }
+}
+
+function publisherOf<T, S>(
+  endpoint: Endpoint<T>,
+  definition: AnyStateDefinition<T, S>,
+  options: StateOptions,
+) {
+  const { snapshotEvery, snapshots = snapshotEvery !== undefined, onError } = options
+  if (snapshotEvery !== undefined && !(Number.isSafeInteger(snapshotEvery) && snapshotEvery > 0)) {
+    throw new TypeError("snapshotEvery is a whole number from 1")
+  }
+  return snapshots ? new Publisher(endpoint, definition, snapshotEvery, onError) : undefined
+}
+
+function creatorOf<T>(endpoint: Endpoint<T>, options: StateOptions) {
+  if (!options.create) return undefined
+  const settings = options.create === true ? {} : options.create
+  return (signal?: AbortSignal) => create(endpoint, { ...settings, ifMissing: true, signal })
 }

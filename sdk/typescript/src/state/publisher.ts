@@ -1,7 +1,7 @@
 /** Publishes the snapshots of a state handle. It replaces only a snapshot whose label it knows. */
 
 import type { Endpoint } from "../endpoint.js"
-import { HeadwaterError, hasCode } from "../errors.js"
+import { HeadwaterError, hasCode, hasStatus } from "../errors.js"
 import type { Request } from "../http/connection.js"
 import { readJson } from "../http/exchange.js"
 import { Pin } from "../pin.js"
@@ -96,7 +96,9 @@ export class Publisher<T, S> {
       this.#mustCheckRule = false
     } catch (error) {
       const isRefused = error instanceof HeadwaterError && REFUSED_STATUSES.includes(error.status)
-      if (isRefused) this.#mustCheckRule = false
+      // The next caller's credential may allow it.
+      const isCallersFault = this.#endpoint.connection.credentialVaries && hasStatus(error, 403)
+      if (isRefused && !isCallersFault) this.#mustCheckRule = false
       if (!signal?.aborted) this.#report(error).catch(console.error)
     }
   }

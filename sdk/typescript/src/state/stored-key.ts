@@ -1,16 +1,21 @@
 /** Finds the messages that an earlier append with an idempotency key has stored. */
 
+import { PRODUCER_ID_HEADER } from "@durable-streams/client"
 import type { Endpoint } from "../endpoint.js"
-import { HeadwaterError, hasCode, ignore, STREAM_ENDED } from "../errors.js"
-import { readAll, readJson } from "../http/exchange.js"
+import { HeadwaterError, hasCode, hasStatus, ignore, STREAM_ENDED } from "../errors.js"
+import { FRAMES_TYPE } from "../frames.js"
+import type { Request } from "../http/connection.js"
+import { type Incoming, readJson } from "../http/exchange.js"
 import { isTemporary } from "../http/retry.js"
 import { type ReadOptions, read } from "../read/reader.js"
-import { withDeadline } from "../signals.js"
+import { childController, throwIfAborted, withDeadline } from "../signals.js"
 import { encodeId } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 
-/** A route may never answer a request that it does not know. */
+/** A proxy may never respond to a request that it does not know. */
 const DEADLINE_MS = 3000
+/** If `/producers` fails so often while the server can be reached, a proxy does not pass it on. */
+const MAX_ROUNDS = 3
 
 /** Without `records`, the server does not say where the messages are. */
 export type StoredKey = Pick<Appended, "records">
@@ -19,37 +24,75 @@ interface Producers {
   producers: { producer_id: string; record_start?: number | null; record_next?: number | null }[]
 }
 
-/** Undefined if the key is not stored, or if the credential or a route does not let us ask. */
+/**
+ * Undefined if the key is not stored, or if the credential or a proxy does not let us ask.
+ * Throws in an outage. Each round asks `/producers`, and after a failure a bootstrap.
+ */
 export async function findKey<T>(
   endpoint: Endpoint<T>,
   key: string,
-  signal?: AbortSignal,
+  request: Pick<Request, "signal" | "retryForMs">,
 ): Promise<StoredKey | undefined> {
-  const { connection, path, pin } = endpoint
-  const attempt = async (isRetry: boolean) => {
-    // Each route passes on a read. If that works, a further failure is not an outage.
-    const emptyRead = { pin, signal, query: { offset: "now" } }
-    if (isRetry) await connection.attempt(path.encoded, emptyRead, readAll)
-    try {
-      return await withDeadline(DEADLINE_MS, signal, (deadline) => lookUp(endpoint, key, deadline))
-    } catch (error) {
-      if (isRetry && !signal?.aborted && lacksServerCode(error)) return undefined
-      throw error
+  const { signal } = request
+  let isStored: boolean | undefined
+  let rounds = 0
+  const afterFailure = async (error: unknown): Promise<StoredKey | undefined> => {
+    throwIfAborted(signal)
+    if (!isFailedLookup(error)) throw error
+    if (hasStatus(error, 403) && hasServerCode(error)) return isStored ? {} : undefined
+    isStored ??= await askBootstrap(endpoint, key, signal)
+    if (isStored === false) return undefined
+    if (isTemporary(error)) {
+      // Also for a stored key, since only `/producers` says where its messages are.
+      if (hasServerCode(error) || ++rounds < MAX_ROUNDS) throw error
+      if (!isStored) warnOfProxy(endpoint, error)
     }
+    return isStored ? {} : undefined
   }
+  const round = () =>
+    withDeadline(DEADLINE_MS, signal, (deadline) => askProducers(endpoint, key, deadline)).catch(
+      afterFailure,
+    )
   try {
-    return await connection.retry({ signal, isOptional: true }, attempt)
+    return await endpoint.connection.retry({ ...request, isOptional: true }, round)
   } catch (error) {
-    const isRefused = error instanceof HeadwaterError && !isTemporary(error)
-    if (isRefused && !hasCode(error, ...STREAM_ENDED)) return undefined
+    if (isStored && isTemporary(error)) return {}
     throw error
   }
 }
 
-const lacksServerCode = (error: unknown): boolean =>
-  error instanceof HeadwaterError && hasCode(error, "UNREACHABLE", `HTTP_${error.status}`)
+const isFailedLookup = (error: unknown): error is HeadwaterError =>
+  error instanceof HeadwaterError && !hasCode(error, ...STREAM_ENDED)
 
-async function lookUp<T>(
+const hasServerCode = (error: HeadwaterError): boolean =>
+  !hasCode(error, "UNREACHABLE", `HTTP_${error.status}`)
+
+function warnOfProxy<T>({ path }: Endpoint<T>, error: unknown): void {
+  const problem = `a refused command on ${path.name} may be a duplicate (${error})`
+  console.warn(`headwater: ${problem}: let your proxy pass on GET {stream}/producers`)
+}
+
+/** Whether the key is stored. Undefined if the response does not say, or the request is refused. */
+async function askBootstrap<T>(
+  { connection, path, pin }: Endpoint<T>,
+  key: string,
+  signal?: AbortSignal,
+): Promise<boolean | undefined> {
+  const download = childController(signal)
+  const headers = { accept: FRAMES_TYPE, [PRODUCER_ID_HEADER]: encodeId(key) }
+  const request = { signal: download.signal, pin, headers }
+  const readHeader = async (incoming: Incoming) => incoming.headers.get("producer-expected-seq")
+  try {
+    const next = await connection.attempt(`${path.resources}/bootstrap`, request, readHeader)
+    return next === null ? undefined : Number(next) > 0
+  } catch (error) {
+    if (!isFailedLookup(error) || isTemporary(error)) throw error
+  } finally {
+    download.abort()
+  }
+}
+
+async function askProducers<T>(
   { connection, path, pin }: Endpoint<T>,
   key: string,
   signal: AbortSignal,

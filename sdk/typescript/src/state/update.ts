@@ -83,7 +83,7 @@ async function messagesOfKey<T, S>(
 ): Promise<T[] | undefined> {
   if (key === undefined) return undefined
   const stored = await withDeadline(LOOKUP_DEADLINE_MS, signal, (deadline) =>
-    findKey(endpoint, key, deadline),
+    findKey(endpoint, key, { signal: deadline }),
   ).catch(() => throwIfAborted(signal))
   return stored ? storedMessages(endpoint, stored, signal) : undefined
 }

@@ -1,0 +1,47 @@
+/** The request that creates a stream. */
+
+import { STREAM_TTL_HEADER } from "@durable-streams/client"
+import { asciiJson } from "../codec.js"
+import type { Endpoint } from "../endpoint.js"
+import { hasCode } from "../errors.js"
+import type { CallOptions } from "../http/connection.js"
+
+/** The options of `stream.create`. */
+export interface CreateOptions extends CallOptions {
+  /** The stream's attributes, as a JSON object. */
+  attrs?: object
+  /** The stream expires after so many seconds without a read or a write. */
+  ttlSeconds?: number
+  /** For example `max-age=7d, max-bytes=1GiB`. */
+  retentionRule?: string
+  /** With false, a new stream does not get its bucket's rule. An existing one keeps its rule. */
+  inheritRule?: boolean
+  /** Accepts any existing stream and leaves it as it is, also a closed one. */
+  ifMissing?: boolean
+}
+
+export async function create<T>(endpoint: Endpoint<T>, options: CreateOptions): Promise<void> {
+  const { connection, path, codec, pin } = endpoint
+  const { retentionRule, inheritRule = true, ifMissing, signal } = options
+  const headers = { "content-type": codec.contentType, ...configuration(options) }
+  const put = (more = {}) =>
+    connection.send(path.encoded, { method: "PUT", pin, headers: { ...headers, ...more }, signal })
+  const declinesRule = !inheritRule && retentionRule === undefined
+  try {
+    await put(declinesRule ? { "stream-retention": "none" } : {})
+  } catch (error) {
+    if (!hasCode(error, "STREAM_EXISTS")) throw error
+    if (ifMissing) return
+    if (!declinesRule) throw error
+    // Compares the configuration without the rule, and never creates.
+    await put({ "if-match": "*" })
+  }
+}
+
+export function configuration({ attrs, ttlSeconds, retentionRule }: CreateOptions) {
+  return {
+    "stream-attrs": attrs && asciiJson(attrs),
+    "stream-retention": retentionRule,
+    [STREAM_TTL_HEADER]: ttlSeconds,
+  }
+}
