@@ -5,7 +5,7 @@ import { Conflict, hasCode } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { CallOptions, Request } from "../http/connection.js"
 import { append } from "../write/append.js"
-import { keyed } from "../write/producer.js"
+import { keyed, keyOf } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 import type { StateCache } from "./cache.js"
 import { type Folded, foldEncoded, isLost, type Loaded, warnOfLoss } from "./fold.js"
@@ -151,8 +151,8 @@ export class Command<T, S> {
   }
 
   async #append(before: Folded<S>, accepted: Accepted<T, S>): Promise<Outcome<T, S> | undefined> {
-    const { key, signal } = this.options
-    await this.context.publisher?.protectFromRule(before, signal)
+    const key = keyOf(this.options.key)
+    await this.context.publisher?.protectFromRule(before, this.options.signal)
     let mayBeStored = false
     const onRetry = () => {
       mayBeStored = true
@@ -192,7 +192,7 @@ export class Command<T, S> {
 
   /** The events of its own first time can be the reason why a command is refused. */
   async #refuse(current: Folded<S>, refused: Refused): Promise<Outcome<T, S>> {
-    const { key } = this.options
+    const key = keyOf(this.options.key)
     const stored = key && (await findKey(this.#cache.endpointOf(current), key, this.#request))
     return stored ? this.#duplicate(current, stored) : refusal(current, refused)
   }

@@ -2,7 +2,7 @@
 
 import { PRODUCER_ID_HEADER } from "@durable-streams/client"
 import type { Endpoint } from "../endpoint.js"
-import { HeadwaterError, hasCode, hasStatus, ignore, STREAM_ENDED } from "../errors.js"
+import { HeadwaterError, hasCode, hasStatus, ignore, isTimeout, STREAM_ENDED } from "../errors.js"
 import { FRAMES_TYPE } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/exchange.js"
@@ -16,6 +16,8 @@ import type { Appended } from "../write/shared-append.js"
 const DEADLINE_MS = 3000
 /** If `/producers` fails so often while the server can be reached, a proxy does not pass it on. */
 const MAX_ROUNDS = 3
+/** A stored key is worth more rounds, since only `/producers` says where its messages are. */
+const MAX_ROUNDS_IF_STORED = 6
 
 /** Without `records`, the server does not say where the messages are. */
 export type StoredKey = Pick<Appended, "records">
@@ -43,8 +45,8 @@ export async function findKey<T>(
     isStored ??= await askBootstrap(endpoint, key, signal)
     if (isStored === false) return undefined
     if (isTemporary(error)) {
-      // Also for a stored key, since only `/producers` says where its messages are.
-      if (hasServerCode(error) || ++rounds < MAX_ROUNDS) throw error
+      const maxRounds = isStored && !isTimeout(error) ? MAX_ROUNDS_IF_STORED : MAX_ROUNDS
+      if (hasServerCode(error) || ++rounds < maxRounds) throw error
       if (!isStored) warnOfProxy(endpoint, error)
     }
     return isStored ? {} : undefined

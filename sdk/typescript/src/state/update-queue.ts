@@ -2,6 +2,7 @@
 
 import { hasStatus } from "../errors.js"
 import type { Connection } from "../http/connection.js"
+import { TokenFailure } from "../http/credential.js"
 import { isTemporary } from "../http/retry.js"
 import { Turns } from "./turns.js"
 
@@ -43,8 +44,10 @@ export class UpdateQueue {
       return result
     } catch (error) {
       if (signal?.aborted) throw error
-      const isCallersQuota = this.connection.credentialVaries && hasStatus(error, 429)
-      const isOutage = isTemporary(error) && !update.isRefusal(error) && !isCallersQuota
+      const isOfCredential = hasStatus(error, 429) || error instanceof TokenFailure
+      const isOfCaller =
+        update.isRefusal(error) || (this.connection.credentialVaries && isOfCredential)
+      const isOutage = isTemporary(error) && !isOfCaller
       this.#outage = isOutage ? { since, error } : undefined
       throw error
     }

@@ -7,7 +7,7 @@ import { Conflict, HeadwaterError, hasCode } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { throwIfAborted, withDeadline } from "../signals.js"
 import { append } from "../write/append.js"
-import { keyed } from "../write/producer.js"
+import { keyed, keyOf } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
 import { findKey, storedMessages, take } from "./stored-key.js"
@@ -16,6 +16,7 @@ export const MAX_ATTEMPTS = 1000
 /** Outlasts a restart. A mock that was written for `update` looks like an endless outage. */
 const LOOKUP_DEADLINE_MS = 4000
 
+/** The options of `stream.update`. Its successor is the handle that `stream.state` returns. */
 export interface Update<T, S> {
   /**
    * The state of an empty stream. `fold` gets a copy of its objects, arrays, maps and sets, but not
@@ -27,11 +28,13 @@ export interface Update<T, S> {
    * `undefined`, such as for an older shape, `update` folds the stream from its beginning.
    */
   restore?: (snapshot: Uint8Array) => S | undefined | Promise<S | undefined>
+  /** Returns the state after a message. */
   fold: (state: S, message: T) => S
   /** Returns the messages to append. Runs again after a conflict, up to 1,000 times. */
   decide: (state: S) => T[] | Promise<T[]>
   /** Idempotency key: a later update with the same key stores nothing. */
   key?: string
+  /** Ends the call, which then throws the signal's reason. The messages may have been stored. */
   signal?: AbortSignal
 }
 
@@ -66,7 +69,7 @@ export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>)
       if (hasCode(error, "STREAM_CLOSED")) return throwUnlessStored(error)
       throw error
     }
-    if (key === undefined || appended.isDuplicate === false) return messages
+    if (keyOf(key) === undefined || appended.isDuplicate === false) return messages
     if (endpoint.codec.isJson) return storedMessages(endpoint, appended, signal)
     // Other streams do not show where the first append went, only whether it was this one.
     const found = await take(endpoint, { offset, signal }, messages.length)
@@ -81,10 +84,14 @@ async function messagesOfKey<T, S>(
   endpoint: Endpoint<T>,
   { key, signal }: Update<T, S>,
 ): Promise<T[] | undefined> {
+  const find = async (deadline: AbortSignal) => {
+    const id = keyOf(key)
+    return id === undefined ? undefined : findKey(endpoint, id, { signal: deadline })
+  }
   if (key === undefined) return undefined
-  const stored = await withDeadline(LOOKUP_DEADLINE_MS, signal, (deadline) =>
-    findKey(endpoint, key, { signal: deadline }),
-  ).catch(() => throwIfAborted(signal))
+  const stored = await withDeadline(LOOKUP_DEADLINE_MS, signal, find).catch(() =>
+    throwIfAborted(signal),
+  )
   return stored ? storedMessages(endpoint, stored, signal) : undefined
 }
 
