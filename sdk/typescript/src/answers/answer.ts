@@ -10,12 +10,21 @@ export { drainAnswers } from "./drain.js"
 export { finishInterrupted } from "./interrupted.js"
 export type { EndReason }
 
+/** A message in the stream of a plain answer. */
 export type AnswerEvent = { type: "start" } | { type: "token"; text: string } | End
 
 /**
  * Writes an answer to an empty stream, and closes it. Throws `Conflict` if another writer has
  * started. If `tokens` throws, the answer ends with `error`, and the error is thrown again.
  * If `tokens` is a function, it gets a signal that is aborted when the answer ends.
+ *
+ * @example
+ * ```ts
+ * import { type AnswerEvent, writeAnswer } from "headwater-client"
+ *
+ * const answer = await bucket.stream<AnswerEvent>("answer-1").create()
+ * await writeAnswer(answer, ["It is ", "shipped."])
+ * ```
  */
 export function writeAnswer(
   stream: Stream<AnswerEvent>,

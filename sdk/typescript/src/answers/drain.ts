@@ -36,8 +36,8 @@ export function drainable<T, R>(
 }
 
 /**
- * Waits for the answers that this process writes to the bucket. After `timeoutMs` (default 25,000),
- * it ends the rest with `interrupted`, and waits at most two seconds for that.
+ * Waits for the answers and runs that this process writes to the bucket. After `timeoutMs` (default
+ * 25,000), it ends the rest with `interrupted`, and waits at most two seconds for that.
  */
 export async function drainAnswers(
   bucket: Bucket,

@@ -4,6 +4,7 @@
  * A heartbeat sets the attributes of an empty stream beside the answer, because programs count the
  * answer's events, and its own attributes cannot be changed without a race with the application.
  * A writer that cannot create that stream appends an empty token, which all readers accept.
+ * A run has its heartbeats in its own stream, where a reader with a signed link sees them.
  */
 
 import { STREAM_CLOSED_HEADER, STREAM_TTL_HEADER } from "@durable-streams/client"
@@ -16,6 +17,8 @@ import { childController, sleep } from "../signals.js"
 export const HEARTBEAT_SUFFIX = ".hw-alive"
 /** The time between two heartbeats, and the timeout of each. */
 const INTERVAL_MS = 2000
+/** The second start of a thread waits for a heartbeat of the open run before it is refused. */
+const RUN_INTERVAL_MS = 1000
 /** Longer than an outage through which `finishInterrupted` retries. */
 const TTL_SECONDS = 120
 /** With `--conceal`, a missing scope is a 404. */
@@ -31,9 +34,10 @@ export class Heartbeat<T> {
   readonly #answer: Endpoint<T>
   readonly #path: string
   readonly #ended = childController()
-  #form?: "stream" | "token"
+  #form?: "stream" | "token" | "run"
 
-  constructor(answer: Endpoint<T>) {
+  constructor(answer: Endpoint<T>, form?: "run") {
+    this.#form = form
     this.#answer = answer
     this.#path = answer.path.encoded + HEARTBEAT_SUFFIX
   }
@@ -52,7 +56,7 @@ export class Heartbeat<T> {
   async #run(countStored: () => number) {
     for (;;) {
       const stored = countStored()
-      await sleep(INTERVAL_MS, this.#ended.signal)
+      await sleep(this.#form === "run" ? RUN_INTERVAL_MS : INTERVAL_MS, this.#ended.signal)
       // The next heartbeat is the retry.
       if (countStored() === stored) await this.#beat().catch(() => {})
     }
@@ -71,7 +75,7 @@ export class Heartbeat<T> {
     const { path, pin } = this.#answer
     await this.#send(path.encoded, {
       method: "POST",
-      ...jsonBody({ type: "token", text: "" }),
+      ...jsonBody(this.#form === "run" ? { type: "heartbeat" } : { type: "token", text: "" }),
       pin,
     })
   }

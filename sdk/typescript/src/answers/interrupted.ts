@@ -1,18 +1,15 @@
 /** Finds and ends the answers whose writer has died. */
 
 import type { Bucket, StreamEntry } from "../bucket.js"
-import { ignore, STREAM_ENDED, unreachable } from "../errors.js"
+import { ignore, STREAM_ENDED } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
-import { sleep } from "../signals.js"
 import { HEARTBEAT_SUFFIX } from "./heartbeat.js"
 import type { End } from "./relay.js"
+import { PROBE_MS, SILENCE_MS, staysSilent } from "./silence.js"
 
-const SILENCE_MS = 10_000
-/** The time between two probes of the server. A probe that takes longer counts as an outage. */
-const PROBE_MS = 1000
-const MAX_OUTAGES = 10
 const MAX_CONCURRENT_ENDS = 256
 
+/** The options of `finishInterrupted`. */
 export interface InterruptedOptions extends CallOptions {
   /** Default: 10,000. Below 6,000, a living writer may have no heartbeat in that time. */
   silenceMs?: number
@@ -22,6 +19,13 @@ export interface InterruptedOptions extends CallOptions {
  * Ends the started, open answers whose ids begin with `prefix`, and whose writer shows no sign of
  * life for `silenceMs`. It takes that time once, for any number of answers. It then goes on checking
  * the other ones in the background, until they have ended or a request fails for good.
+ *
+ * @example
+ * ```ts
+ * import { finishInterrupted } from "headwater-client"
+ *
+ * await finishInterrupted(bucket, "answer-")
+ * ```
  */
 export async function finishInterrupted(
   bucket: Bucket,
@@ -91,21 +95,15 @@ async function survey(bucket: Bucket, prefix: string, signal?: AbortSignal) {
   return { open, heartbeats }
 }
 
-/**
- * Waits until the server has been available for `silenceMs` in a row, since no writer can show
- * life during an outage. Returns the answers without those in which a probe has found a change.
- */
+/** Waits for `silenceMs`. Returns the answers without those in which a probe has found a change. */
 async function watch(bucket: Bucket, open: StreamEntry[], silenceMs: number, signal?: AbortSignal) {
   const silent = [...open]
-  let [leftMs, outages] = [silenceMs, 0]
-  for (let probed = silent.at(-1); probed && leftMs > 0; probed = silent.at(-1)) {
-    await sleep(Math.min(leftMs, PROBE_MS), signal)
-    const startedAt = performance.now()
-    if (await hasChanged(bucket, probed, signal)) silent.pop()
-    if (performance.now() - startedAt < PROBE_MS) leftMs -= PROBE_MS
-    else if (++outages <= MAX_OUTAGES) leftMs = silenceMs
-    else throw unreachable("the server fails too often to tell which writers live")
+  async function haveAllChanged() {
+    const probed = silent.at(-1)
+    if (probed && (await hasChanged(bucket, probed, signal))) silent.pop()
+    return silent.length === 0
   }
+  if (silent.length > 0) await staysSilent(haveAllChanged, { silenceMs, signal })
   return silent
 }
 

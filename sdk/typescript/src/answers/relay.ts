@@ -9,8 +9,14 @@ const SILENCE_MS = 1000
 /** After an abort, the caller waits this long for the end to be stored. */
 const GRACE_MS = 2000
 
+/**
+ * Why an answer or a run has ended: its source was exhausted (`complete`) or has thrown (`error`),
+ * somebody has `stopped` it, or its process has died or shut down (`interrupted`).
+ */
 export type EndReason = "complete" | "stopped" | "error" | "interrupted"
+/** The last message of an answer or a run. */
 export type End = { type: "end"; reason: EndReason }
+/** The output of a model or an agent. */
 export type Source<T> = AsyncIterable<T> | Iterable<T>
 
 type Outcome = "complete" | "stopped"
@@ -31,6 +37,8 @@ interface Relay<T, E> {
   toEvent: (item: T) => E
   /** Appended while the model is silent, so that readers can tell when the writer has died. */
   heartbeat?: E
+  /** Replaces `SILENCE_MS`. A stop reaches a silent model within twice this time. */
+  checkEveryMs?: number
   /** Gets a function that counts the events which the server has acknowledged. */
   onStart?: (countStored: () => number) => void
   /** Stops the model. */
@@ -69,7 +77,7 @@ export function withGrace(
 
 /** Throws `STREAM_CLOSED` if another process has ended the stream. */
 export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>): Promise<Outcome> {
-  const { toEvent, heartbeat, abandon } = options
+  const { toEvent, heartbeat, abandon, checkEveryMs = SILENCE_MS } = options
   const request = { retryForMs: Infinity, signal: abandon }
   const writer = stream.writer(request)
   const model = childController(options.signal)
@@ -97,7 +105,7 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
   async function watchSilence() {
     for (;;) {
       isSilent = true
-      await sleep(SILENCE_MS, signal)
+      await sleep(checkEveryMs, signal)
       if (!isSilent || writer.unsent > 0) continue
       if (heartbeat) append(heartbeat)
       else if (await hasEnded(stream, signal)) model.abort()
@@ -142,12 +150,15 @@ function isGone<E>(stream: Stream<E>, signal: AbortSignal): Promise<boolean> {
   return stream.attrs({ signal }).then(() => false, isEnded)
 }
 
+export function iteratorOf<T>(source: Source<T>): AsyncIterator<T> | Iterator<T> {
+  return Symbol.asyncIterator in Object(source)
+    ? (source as AsyncIterable<T>)[Symbol.asyncIterator]()
+    : (source as Iterable<T>)[Symbol.iterator]()
+}
+
 /** Does not wait for a silent source: a generator ends only at its next `yield`. */
 async function* untilAborted<T>(source: Source<T>, signal: AbortSignal): AsyncGenerator<T, void> {
-  const items =
-    Symbol.asyncIterator in Object(source)
-      ? (source as AsyncIterable<T>)[Symbol.asyncIterator]()
-      : (source as Iterable<T>)[Symbol.iterator]()
+  const items = iteratorOf(source)
   try {
     for (;;) {
       signal.throwIfAborted()

@@ -1,0 +1,99 @@
+import type { EndReason } from "../answers/relay.js"
+import { ignore, STREAM_ENDED } from "../errors.js"
+import type { CallOptions } from "../http/connection.js"
+import type { LiveOptions } from "../read/live.js"
+import type { FollowOptions } from "../read/reader.js"
+import { abortError, throwIfAborted, unlessAborted } from "../signals.js"
+import type { Link, Stream } from "../stream.js"
+import { endOf, isBare, type RunItem, readTail, reasonOf } from "./format.js"
+import { followWhileAlive } from "./liveness.js"
+
+/** The options of `Run.follow`. */
+export interface RunFollowOptions extends LiveOptions {
+  /**
+   * Waits for a stream of bare events that does not exist yet. It has no effect on a run of
+   * `RunStore.start`, which is missing only if it has expired or was deleted.
+   */
+  waitForCreation?: boolean
+}
+
+/**
+ * One turn of an agent, from a `RunStore`. Reading a run that has expired or was deleted throws
+ * `STREAM_NOT_FOUND`.
+ */
+export class Run<E = unknown> {
+  /** Identifies the run in its bucket: see `RunStore.get`. */
+  readonly id: string
+  readonly #stream: Stream
+  readonly #writing?: Promise<void>
+
+  /** @internal */
+  constructor(id: string, stream: Stream, writing?: Promise<void>) {
+    this.id = id
+    this.#stream = stream
+    this.#writing = writing
+  }
+
+  /**
+   * Yields all events from the first one on, waits for new ones, and then yields the end. If the
+   * worker has died, that end is `interrupted`. Leaving the loop does not stop the run.
+   *
+   * @example
+   * ```ts
+   * import { RunStore } from "headwater-client"
+   *
+   * const run = await new RunStore(bucket).newest("support-7")
+   * for await (const item of run?.follow() ?? []) {
+   *   console.log(item.type === "event" ? item.event : item.reason)
+   * }
+   * ```
+   */
+  async *follow(options: RunFollowOptions = {}): AsyncGenerator<RunItem<E>, void> {
+    for await (const batch of this.#batches(options)) {
+      const items = this.#eventsOf(endOf(batch) ? batch.messages.slice(0, -1) : batch.messages)
+      if (batch.closed) items.push({ type: "end", reason: reasonOf(batch, this.id) })
+      for (const item of items) {
+        if (options.signal?.aborted) return
+        yield item
+      }
+    }
+  }
+
+  /** Waits until the run has ended, and returns why. */
+  async wait({ signal }: CallOptions = {}): Promise<EndReason> {
+    if (this.#writing) await unlessAborted(this.#writing, signal)
+    for await (const batch of this.#batches({ last: 1, signal })) {
+      if (batch.closed) return reasonOf(batch, this.id)
+    }
+    throwIfAborted(signal)
+    throw abortError()
+  }
+
+  /** Returns why the run has ended, or `open`. It does not check whether the worker lives. */
+  async status({ signal }: CallOptions = {}): Promise<EndReason | "open"> {
+    const tail = await readTail(this.#stream, { last: 1, signal })
+    return tail.closed ? reasonOf(tail, this.id) : "open"
+  }
+
+  /** Ends the run if it is open. Its worker aborts the agent's signal within two seconds. */
+  async stop({ signal }: CallOptions = {}): Promise<void> {
+    await this.#stream
+      .close({ type: "end", reason: "stopped" }, { signal })
+      .catch(ignore("STREAM_CLOSED", ...STREAM_ENDED))
+  }
+
+  /** Has the server sign a link. A client with the link's `token` can read only this run. */
+  link(options?: CallOptions & { expiresInSeconds?: number }): Promise<Link> {
+    return this.#stream.link(options)
+  }
+
+  #batches(options: FollowOptions) {
+    if (isBare(this.id)) return this.#stream.follow(options)
+    return followWhileAlive(this.#stream, { ...options, waitForCreation: false })
+  }
+
+  #eventsOf(messages: unknown[]): RunItem<E>[] {
+    if (isBare(this.id)) return messages.map((event) => ({ type: "event", event: event as E }))
+    return messages.filter((message) => Object(message).type === "event") as RunItem<E>[]
+  }
+}

@@ -1,0 +1,68 @@
+/** Writes the events of a run that has claimed its thread. */
+
+import { drainable } from "../answers/drain.js"
+import { Heartbeat } from "../answers/heartbeat.js"
+import { iteratorOf, relay, type Source, withGrace } from "../answers/relay.js"
+import { hasCode, STREAM_ENDED } from "../errors.js"
+import type { Stream } from "../stream.js"
+
+/** Leaves a second of the two in which a stop has to reach a silent tool. */
+const STOP_CHECK_MS = 500
+
+/**
+ * The JSON events of an agent. A function is called only if the thread is free, and gets a signal
+ * that is aborted when the run ends.
+ */
+export type RunSource<E> = Source<E> | ((signal: AbortSignal) => Source<E> | PromiseLike<Source<E>>)
+
+export function requireSource(events: unknown): void {
+  const isIterable = [Symbol.asyncIterator, Symbol.iterator].some((key) => key in Object(events))
+  if (typeof events === "function" || (typeof events === "object" && isIterable)) return
+  throw new TypeError("the events of a run are an iterable, or a function that returns one")
+}
+
+/** Ends a source that no run will read. */
+export async function discard<E>(events: RunSource<E>): Promise<void> {
+  if (typeof events !== "function") await iteratorOf(events).return?.()
+}
+
+/** Throws the error of the agent or of the stream, unless the run was deleted. */
+export async function writeRun<E>(run: Stream, events: RunSource<E>): Promise<void> {
+  const heartbeat = new Heartbeat(run.endpoint, "run")
+  try {
+    await drainable(run, undefined, (stop) =>
+      withGrace(stop, run.retryForMs, (abandon) =>
+        relay(run, {
+          source: (signal) => (typeof events === "function" ? awaited(events(signal)) : events),
+          toEvent,
+          checkEveryMs: STOP_CHECK_MS,
+          onStart: (countStored) => heartbeat.start(countStored),
+          signal: stop,
+          abandon,
+        }).finally(() => heartbeat.stop()),
+      ),
+    )
+  } catch (error) {
+    // The run is still open if the server has refused an event, for example for its size.
+    const refusal = await run.close({ type: "end", reason: "error" }).catch((cause) => cause)
+    if (!hasCode(refusal, ...STREAM_ENDED)) throw error
+  }
+}
+
+/** Not a generator, which would pass `return` on only after the source's next event. */
+function awaited<E>(source: Source<E> | PromiseLike<Source<E>>): AsyncIterable<E> {
+  const items = Promise.resolve(source).then(iteratorOf)
+  return {
+    [Symbol.asyncIterator]: () => ({
+      next: async () => (await items).next(),
+      return: async () => (await items).return?.() ?? { done: true, value: undefined },
+    }),
+  }
+}
+
+function toEvent(event: unknown) {
+  if (["undefined", "function", "symbol"].includes(typeof event) || ArrayBuffer.isView(event)) {
+    throw new TypeError("an event of a run must be a JSON value")
+  }
+  return { type: "event", event }
+}
