@@ -1,8 +1,9 @@
 import type { LoroDoc, PeerID } from "loro-crdt"
 import { Backlog } from "./documents/backlog.js"
+import type { Binding } from "./documents/binding.js"
 import { idsBefore, isTooOld, LoroHistory } from "./documents/loro-history.js"
 import { Ranges, span } from "./documents/ranges.js"
-import { type Binding, SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
+import { SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
 import type { Stream } from "./stream.js"
 
 /** Loro has no event for an import that is detached, or that leaves the state as it was. */
@@ -11,6 +12,18 @@ const IMPORT_POLL_MS = 250
 /**
  * Syncs a Loro document through a binary stream. Content that the document imports, before or
  * later, is sent if the stream lacks it.
+ *
+ * @example
+ * ```ts
+ * import { syncLoroDoc } from "headwater-client/loro"
+ * import { LoroDoc } from "loro-crdt"
+ *
+ * const doc = new LoroDoc()
+ * const binary = { contentType: "application/octet-stream" }
+ * syncLoroDoc(doc, bucket.stream<Uint8Array>("doc-1", binary), { create: true })
+ * doc.getText("text").insert(0, "Hello")
+ * doc.commit()
+ * ```
  */
 export function syncLoroDoc(
   doc: LoroDoc,

@@ -7,7 +7,8 @@ import {
   transact,
 } from "yjs"
 import { Backlog } from "./documents/backlog.js"
-import { type Binding, SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
+import type { Binding } from "./documents/binding.js"
+import { SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
 import { encodeIds, idsOfDocument, idsOfTransaction, idsOfUpdate } from "./documents/yjs-ids.js"
 import type { Stream } from "./stream.js"
 
@@ -17,6 +18,20 @@ export { type EditorSchema, guardSchema } from "./documents/schema-guard.js"
 /**
  * Syncs a Yjs document through a binary stream, until `close` or `doc.destroy`. Content from a
  * local copy or another provider is sent if the stream lacks it.
+ *
+ * @example
+ * ```ts
+ * import { syncYDoc } from "headwater-client/yjs"
+ * import { Doc } from "yjs"
+ *
+ * const doc = new Doc()
+ * const binary = { contentType: "application/octet-stream" }
+ * const log = syncYDoc(doc, bucket.stream<Uint8Array>("doc-1", binary), { create: true })
+ * await log.whenLoaded
+ * doc.getText("text").insert(0, "Hello")
+ * await log.flush()
+ * log.close()
+ * ```
  */
 export function syncYDoc(doc: Doc, stream: Stream<Uint8Array>, options: SharedLogOptions = {}) {
   return new SharedLog<Uint8Array>(stream, options, (log) => bind(doc, log))

@@ -11,7 +11,8 @@ import {
   removeAwarenessStates,
 } from "y-protocols/awareness"
 import type { Stream } from "../stream.js"
-import { type Binding, SharedLog, type SharedLogOptions } from "./shared-log.js"
+import type { Binding } from "./binding.js"
+import { SharedLog, type SharedLogOptions } from "./shared-log.js"
 
 const THROTTLE_MS = 100
 const SNAPSHOT_BYTES = 32 << 10

@@ -1,6 +1,7 @@
 /** Keeps a ProseMirror editor, such as Tiptap, from deleting shared content that it cannot show. */
 
 import { isParentOf, type Transaction, XmlElement, type XmlFragment, XmlText } from "yjs"
+import { SharedLog } from "./shared-log.js"
 
 type Attributes = Record<string, unknown>
 type NodeOrMark = { attrs: Attributes }
@@ -11,15 +12,32 @@ const MARK_HASH = /--[a-zA-Z0-9+/=]{8}$/
 
 /** The `Schema` of ProseMirror. */
 export interface EditorSchema {
-  nodes: Record<string, { contentMatch: { validEnd: boolean } }>
-  node(name: string, attributes: Attributes, children: unknown): NodeOrMark
-  mark(name: string, attributes: Attributes): NodeOrMark
-  text(text: string, marks: unknown): NodeOrMark
+  /** The types of nodes, by their name. */
+  nodes: Record<
+    string,
+    {
+      contentMatch: { validEnd: boolean }
+      create?(attributes: Record<string, unknown>): { attrs: Record<string, unknown> }
+    }
+  >
+  /** Creates a node, and throws if its type is unknown or does not allow the children. */
+  node(
+    name: string,
+    attributes: Record<string, unknown>,
+    children: unknown,
+  ): { attrs: Record<string, unknown> }
+  /** Creates a mark, and throws if its type is unknown. */
+  mark(name: string, attributes: Record<string, unknown>): { attrs: Record<string, unknown> }
+  /** Creates a text node. */
+  text(text: string, marks: unknown): { attrs: Record<string, unknown> }
 }
 
 /**
  * Destroys the document, which ends its sync, as soon as `fragment` gets content that does not fit
  * `schema`, and then calls `onMismatch`. Call it before the document has content.
+ *
+ * An unknown node, mark or attribute never fits. Wrong nesting counts only if somebody inserts it
+ * after the document has loaded. Otherwise the editor removes the node that has the wrong children.
  */
 export function guardSchema(
   fragment: XmlFragment,
@@ -28,11 +46,15 @@ export function guardSchema(
 ): void {
   const { doc } = fragment
   if (!doc) throw new TypeError("guardSchema needs a fragment of a document")
+  let log: SharedLog<unknown> | undefined
   // The editor's binding deletes such content in its observer.
   doc.on("beforeObserverCalls", (transaction) => {
+    if (transaction.origin instanceof SharedLog) log = transaction.origin
     if (transaction.local) return
+    // Concurrent edits can also leave wrong nesting, so a reload has to get past it.
+    const mustFit = (element: XmlElement) => !!log?.loaded && hasNewContent(element, transaction)
     try {
-      for (const type of changedTypes(fragment, transaction)) toNodes(type, schema)
+      for (const type of changedTypes(fragment, transaction)) toNodes(type, schema, mustFit)
     } catch (cause) {
       // The closed log may still have to send content that the binding is about to delete.
       doc.gc = false
@@ -52,16 +74,37 @@ function changedTypes(fragment: XmlFragment, { changed }: Transaction): unknown[
     .map((type) => (type instanceof XmlText ? type.parent : type))
 }
 
-/** Throws if the editor would lose something. */
-function toNodes(type: unknown, schema: EditorSchema): NodeOrMark[] {
+/** Whether the transaction has added a child to the element, or changed its text. */
+function hasNewContent(element: XmlElement, { beforeState, changed }: Transaction): boolean {
+  const types: ReadonlyMap<unknown, unknown> = changed
+  return element.toArray().some((child) => {
+    const id = child._item?.id
+    const isNew = !!id && id.clock >= (beforeState.get(id.client) ?? 0)
+    return isNew || (child instanceof XmlText && types.has(child))
+  })
+}
+
+/** Throws for content of another schema. Returns nothing for a node that the binding may remove. */
+function toNodes(
+  type: unknown,
+  schema: EditorSchema,
+  mustFit: (element: XmlElement) => boolean,
+): NodeOrMark[] {
   if (type instanceof XmlText) return type.toDelta().map((run: TextRun) => toText(run, schema))
   if (!(type instanceof XmlElement)) return []
-  const children = type.toArray().flatMap((child) => toNodes(child, schema))
-  // Concurrent deletions can empty a list. No version can show that, and the binding may remove it.
-  const needsChildren = schema.nodes[type.nodeName]?.contentMatch.validEnd === false
-  if (needsChildren && children.length === 0) return []
+  const children = type.toArray().flatMap((child) => toNodes(child, schema, mustFit))
+  const nodeType = schema.nodes[type.nodeName]
+  // Concurrent deletions can empty a list. No version can show that.
+  if (nodeType?.contentMatch.validEnd === false && children.length === 0) return []
   const attributes = type.getAttributes()
-  return [requireAttributes(schema.node(type.nodeName, attributes, children), attributes)]
+  try {
+    return [requireAttributes(schema.node(type.nodeName, attributes, children), attributes)]
+  } catch (error) {
+    if (!nodeType?.create || mustFit(type)) throw error
+    // `create` does not check the children, so this passes only if they were the cause.
+    requireAttributes(nodeType.create(attributes), attributes)
+    return []
+  }
 }
 
 function toText({ insert, attributes = {} }: TextRun, schema: EditorSchema): NodeOrMark {

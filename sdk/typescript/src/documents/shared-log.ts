@@ -3,14 +3,17 @@
 import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse, hasCode, hasStatus } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
-import type { Batch } from "../read/reader.js"
 import { protectFromRule } from "../read/retention.js"
 import { childController, onAbort } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES, page } from "../write/page-exit.js"
 import { CLOSE_TIMEOUT_MS, unsentError, type Writer, type WriterOptions } from "../write/writer.js"
+import type { Binding } from "./binding.js"
 import { createIfMissing } from "./creation.js"
+import type { SharedLogOptions, Status } from "./options.js"
 import { Snapshots } from "./snapshots.js"
+
+export type { SharedLogOptions, Status }
 
 /** How long the request of `sendLast` can outlast `close`. */
 const LAST_UPDATE_MS = 2000
@@ -24,70 +27,29 @@ export interface Replica<T> {
    * alone. An update that fails then is reported and skipped.
    */
   apply: (updates: T[]) => void
+  /** Returns the whole state, in the form that `load` takes. */
   makeSnapshot: () => Uint8Array
 }
 
 /**
- * `live` means that the replica has reached the tail, since the start or the last outage, and that
- * no update waits for a retry.
+ * Keeps a replica of your own in sync through a stream, until `close` is called.
+ *
+ * @example
+ * ```ts
+ * import { openSharedLog } from "headwater-client"
+ *
+ * const tags = new Set<string>()
+ * const add = (more: string[]) => more.forEach((tag) => tags.add(tag))
+ * const log = openSharedLog(bucket.stream<string>("tags"), {
+ *   create: true,
+ *   apply: add,
+ *   load: (snapshot) => add(JSON.parse(new TextDecoder().decode(snapshot))),
+ *   makeSnapshot: () => new TextEncoder().encode(JSON.stringify([...tags])),
+ * })
+ * tags.add("urgent")
+ * log.send("urgent")
+ * ```
  */
-export type Status = "connecting" | ConnectionState | "closed"
-
-export interface SharedLogOptions {
-  /**
-   * Creates the stream if it is missing when the log starts, and the credential may do that.
-   * The stream gets the retention rule of its bucket only with `skipGaps`.
-   */
-  create?: boolean
-  /**
-   * Bytes of updates after which one of the clients that write publishes a snapshot.
-   * Default: 256 KiB, or a quarter of the snapshot's size if that is more.
-   */
-  snapshotEvery?: number
-  /** History to keep behind a new snapshot. Default: back to the `previous` snapshot. */
-  keep?: "all" | "previous" | "none"
-  /** For state that needs no history, such as presence: a rule may discard its updates. */
-  skipGaps?: boolean
-  /** Closes the log, as `close` does. */
-  signal?: AbortSignal
-  /** How long a closed log goes on sending what is unsent. Default: 10,000. */
-  closeTimeoutMs?: number
-  onStatus?: (status: Status) => void
-  /**
-   * Failures that retries cannot fix, skipped updates, and exceptions of callbacks. It is also
-   * called after `close`, if unsent updates could not be stored.
-   */
-  onError?: (error: unknown) => void
-}
-
-/** @internal What a log needs from one kind of state. */
-export interface Binding<T> {
-  /** Its updates are worthless once the log is closed. */
-  isEphemeral?: boolean
-  /**
-   * Reports and skips bad updates. An exception closes the log. A log that closed with a backlog
-   * before it had loaded calls it for the comparison: the state must not change then.
-   */
-  merge(batch: Batch<T>): void
-  makeSnapshot(): Uint8Array
-  /** Pending updates to append again: those that only the snapshot has, or that it lacks. */
-  appendBeforeSnapshot?(): T[]
-  onSend?(update: T): void
-  /** Called before the application's `onStatus`. */
-  onReaderStatus?(status: Status): void
-  /** Whether the state has content that is neither stored nor queued. */
-  hasBacklog?(): boolean
-  /** Waits until that content is queued, or the log is closed. */
-  flushBacklog?(): Promise<void>
-  /** Returns that content as an update for the queue, unless it is too large. */
-  takeBacklog?(maxBytes: number): T | undefined
-  /** Sends edits that the state has not reported yet. Called before a close, or a hidden page. */
-  commit?(): void
-  /** Called when a closed log has sent its last update. */
-  free?(): void
-}
-
-/** Follows a stream until `close` is called. */
 export function openSharedLog<T>(stream: Stream<T>, options: Replica<T> & SharedLogOptions) {
   return new SharedLog<T>(stream, options, (log) => ({
     merge({ snapshot, messages }) {
@@ -107,6 +69,7 @@ function applyOrSkip<T>(log: SharedLog<T>, updates: T[], apply: (updates: T[]) =
   }
 }
 
+/** The running sync of a document or another replica. */
 export class SharedLog<T> {
   /** Resolves when the replica first has the stored content. Rejects if it closes before that. */
   readonly whenLoaded: Promise<void>
@@ -173,6 +136,7 @@ export class SharedLog<T> {
     else this.#removeListeners.push(onAbort(options.signal, () => this.close()))
   }
 
+  /** The state of the connection. The option `onStatus` reports each change. */
   get status(): Status {
     return this.#status
   }

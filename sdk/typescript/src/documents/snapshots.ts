@@ -1,5 +1,5 @@
 /**
- * Publishes the snapshots of a shared log. Behind the stream's snapshot, every `snapshotEvery`th
+ * Publishes the snapshots of a shared log. After the stream's snapshot, every `snapshotEvery`th
  * byte is a mark. The author of the newest mark publishes at once. Other writers wait for a random
  * time, and publish only if the stream still has the same snapshot.
  *
@@ -7,7 +7,7 @@
  * already publishes with its first update.
  */
 
-import { type Codec, utf8 } from "../codec.js"
+import { type Codec, formatOffset, utf8 } from "../codec.js"
 import { hasStatus, ignore } from "../errors.js"
 import { isTemporary } from "../http/retry.js"
 import type { Batch } from "../read/reader.js"
@@ -15,8 +15,9 @@ import { childController, unlessAborted } from "../signals.js"
 import { snapshotThreshold } from "../snapshot-rule.js"
 import type { Stream } from "../stream.js"
 import { CLOSE_TIMEOUT_MS } from "../write/writer.js"
+import type { Binding } from "./binding.js"
+import type { SharedLogOptions } from "./options.js"
 import type { Range } from "./ranges.js"
-import type { Binding, SharedLog, SharedLogOptions } from "./shared-log.js"
 
 const EVERY_BYTES = 256 << 10
 /** Without `snapshotEvery`, a snapshot is at most this many times as large as its new updates. */
@@ -28,11 +29,22 @@ const UPLOAD_BYTES_PER_MS = 200
 const SPREAD = 2
 /** The longest that `flush` waits for a snapshot, whatever `closeTimeoutMs` is. */
 const MAX_FIRST_PUBLISH_MS = 60_000
+/** From this size on, a job asks whether it may publish before it uploads. */
+const ASK_FIRST_BYTES = 16 << 10
+const BEYOND_ANY_TAIL = Number.MAX_SAFE_INTEGER
+
+/** What the snapshots need from their log. */
+interface Log<T> {
+  readonly signal: AbortSignal
+  offer(update: T): void
+  flushUpdates(): Promise<void>
+  report(error: unknown): void
+}
 
 export class Snapshots<T> {
   /** Set by the first update of a loaded log. It never rejects. */
   firstPublish?: Promise<void>
-  readonly #log: SharedLog<T>
+  readonly #log: Log<T>
   readonly #binding: Binding<T>
   readonly #options: SharedLogOptions
   readonly #every: number
@@ -54,17 +66,14 @@ export class Snapshots<T> {
   #isRunning = false
   #timer?: ReturnType<typeof setTimeout>
   #isOverdue = false
-  /** The size of the updates that the log has loaded behind the snapshot. */
+  /** The size of the updates that the log has loaded after the snapshot. */
   #loadedBytes = 0
   #hasLoaded = false
   #hasSent = false
+  /** The server's 403, if the first publish has found that the credential may not publish. */
+  #refusal?: unknown
 
-  constructor(
-    log: SharedLog<T>,
-    stream: Stream<T>,
-    binding: Binding<T>,
-    options: SharedLogOptions,
-  ) {
+  constructor(log: Log<T>, stream: Stream<T>, binding: Binding<T>, options: SharedLogOptions) {
     this.#log = log
     this.#stream = stream
     this.#binding = binding
@@ -146,7 +155,7 @@ export class Snapshots<T> {
     this.#isRunning = true
     this.firstPublish = this.#publishFirst(timeout.signal)
       // The updates do not depend on it. A log that stays open tries again, and reports a failure.
-      .catch(() => {})
+      .catch((error) => this.#warn(error))
       .then(() => {
         clearTimeout(timer)
         this.#isRunning = false
@@ -161,7 +170,29 @@ export class Snapshots<T> {
     if (!snapshot) return
     await this.#readHead(signal)
     if (Number(offset) - Number(this.#previous) < this.#neededBytes(0)) return
+    if (snapshot.length >= ASK_FIRST_BYTES) await this.#requirePermission(signal)
     await this.#upload(offset, snapshot, signal)
+  }
+
+  /** The server checks the credential first, and then refuses this offset, so nothing changes. */
+  async #requirePermission(signal: AbortSignal): Promise<void> {
+    try {
+      await this.#stream.publishSnapshot(formatOffset(BEYOND_ANY_TAIL), new Uint8Array(), {
+        signal,
+      })
+    } catch (error) {
+      if (!hasStatus(error, 403)) return
+      this.#refusal = error
+      throw error
+    }
+  }
+
+  /** Not for `onError`, since a job whose edits are stored has succeeded. */
+  #warn(error: unknown): void {
+    const remedy = hasStatus(error, 403)
+      ? ' Allow the action "snapshot", or "publish" with keep: "all", or set snapshotEvery: Infinity.'
+      : ""
+    console.warn(`headwater: a document was not compacted by a snapshot (${error}).${remedy}`)
   }
 
   async #publishIfDue() {
@@ -173,8 +204,9 @@ export class Snapshots<T> {
         this.#hasWritten = false
         await this.#readHead()
         if (!this.#isDue) break
-        if (this.#isOverdue || this.#wroteMark) await this.#publish(this.#isWorthUploading)
-        else this.#wait()
+        if (!this.#isOverdue && !this.#wroteMark) this.#wait()
+        else if (this.#refusal) throw this.#refusal
+        else await this.#publish(this.#isWorthUploading)
       }
     } catch (error) {
       this.#stopWaiting()

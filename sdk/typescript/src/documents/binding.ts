@@ -1,0 +1,29 @@
+import type { Batch } from "../read/reader.js"
+import type { Status } from "./options.js"
+
+/** What a log needs from one kind of state. */
+export interface Binding<T> {
+  /** Its updates are worthless once the log is closed. */
+  isEphemeral?: boolean
+  /**
+   * Reports and skips bad updates. An exception closes the log. A log that closed with a backlog
+   * before it had loaded calls it for the comparison: the state must not change then.
+   */
+  merge(batch: Batch<T>): void
+  makeSnapshot(): Uint8Array
+  /** Pending updates to append again: those that only the snapshot has, or that it lacks. */
+  appendBeforeSnapshot?(): T[]
+  onSend?(update: T): void
+  /** Called before the application's `onStatus`. */
+  onReaderStatus?(status: Status): void
+  /** Whether the state has content that is neither stored nor queued. */
+  hasBacklog?(): boolean
+  /** Waits until that content is queued, or the log is closed. */
+  flushBacklog?(): Promise<void>
+  /** Returns that content as an update for the queue, unless it is too large. */
+  takeBacklog?(maxBytes: number): T | undefined
+  /** Sends edits that the state has not reported yet. Called before a close, or a hidden page. */
+  commit?(): void
+  /** Called when a closed log has sent its last update. */
+  free?(): void
+}
