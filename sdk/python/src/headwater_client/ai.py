@@ -54,9 +54,27 @@ class AsyncChatStore:
 
     With the action `publish`, it also makes snapshots of answers.
     Check that the user may use a chat before each call. A malformed id raises `ValueError`.
-    `ttl_seconds` deletes a chat that is not used for so long.
-    One preliminary output of a tool call is stored in `throttle_seconds`; 0 stores each.
-    `throttle_data` does the same to data parts with an `id`, so that `onData` misses some.
+
+    ```python
+    from headwater_client.ai import AsyncChatStore
+
+
+    async def model():
+        yield {"type": "text-start", "id": "0"}
+        yield {"type": "text-delta", "id": "0", "delta": "Hello"}
+        yield {"type": "text-end", "id": "0"}
+
+
+    chats = AsyncChatStore(bucket)
+    question = {"id": "1", "role": "user", "parts": [{"type": "text", "text": "Hi"}]}
+    response_body = await chats.respond("support-7", [question], model())
+    ```
+
+    Args:
+        bucket: It has to exist before the first question.
+        ttl_seconds: Deletes a chat that is not used for so long.
+        throttle_seconds: Stores one preliminary output of a tool call in this time. 0 stores each.
+        throttle_data: Does the same to data parts with an `id`, so that `onData` misses some.
     """
 
     def __init__(

@@ -2,6 +2,7 @@
 
 import type { UIMessage } from "ai"
 
+/** How an answer has ended. It is `interrupted` if its backend has died or was drained. */
 export type AnswerState = "complete" | "stopped" | "failed" | "interrupted"
 
 /**

@@ -171,5 +171,5 @@ function open<T>(first: Address, renew: () => Promise<Address | null>): Stream<T
     return address.token
   }
   const [, server = "", path = ""] = /^(.*)(\/[^/]+\/[^/]+)$/.exec(first.url) ?? []
-  return new Headwater(server, token).stream(path)
+  return new Headwater(server, token, { cacheToken: true }).stream(path)
 }

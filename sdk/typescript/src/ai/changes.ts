@@ -7,14 +7,19 @@ type Part = UIMessage["parts"][number]
 
 /** The members of a tool's part that `addToolOutput` and `addToolApprovalResponse` set. */
 export interface ToolResult {
+  /** The call that this result belongs to. */
   toolCallId: string
+  /** The new state of the part, such as `output-available`. */
   state: string
+  /** What the tool has returned. */
   output?: unknown
+  /** Why the tool has failed. */
   errorText?: string
+  /** The user's decision, if the call needs one. */
   approval?: { id: string; approved?: boolean; reason?: string }
 }
 
-/** `id` names a message. A change has no effect if it is applied again. */
+/** What a page has changed in the message `id`. It has no effect if it is applied again. */
 export type Change =
   | { type: "remove"; id: string }
   | { type: "insert"; id: string; message: UIMessage; before?: string }
@@ -231,6 +236,6 @@ function areParts(parts: unknown): boolean {
   return Array.isArray(parts) && parts.every(isPart)
 }
 
-function isObject(value: unknown): value is Record<string, unknown> {
+export function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === "object" && value !== null
 }

@@ -2,6 +2,8 @@
 
 import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
 import { copy } from "../copy.js"
+import { addAsyncTools } from "./async-tools.js"
+import { isEqual } from "./changes.js"
 
 /** The SDK copies its whole message for each chunk, so it gets only so many parts at once. */
 const PARTS_AT_ONCE = 8
@@ -65,7 +67,8 @@ export async function toMessage(chunks: UIMessageChunk[], continued?: UIMessage)
   for (let index = 0; index < groups.length; index += PARTS_AT_ONCE) {
     parts.push(...(await read(groups.slice(index, index + PARTS_AT_ONCE).flat())).parts)
   }
-  while (parts.at(-1)?.type === "step-start") parts.pop()
+  if (ofContinued !== ofParts) addAsyncTools(parts, ofParts, continued?.parts.length ?? 0)
+  while (isEqual(parts.at(-1), { type: "step-start" })) parts.pop()
   return { ...(continued ?? empty), id, metadata, parts }
 }
 

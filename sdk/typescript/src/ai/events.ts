@@ -8,6 +8,7 @@ import { apply, type Change } from "./changes.js"
 import { joinDeltas, toMessage } from "./chunks.js"
 
 /**
+ * A message in the stream of an answer.
  * `start` has the whole conversation up to the question, so the newest answer is all a page needs.
  * `changes` are those that pages make while the answer runs.
  */

@@ -1,7 +1,6 @@
 /** The chunks of the application's model, and the wait for its end. */
 
 import type { UIMessageChunk } from "ai"
-import type { Source } from "../answers/relay.js"
 import { sleep } from "../signals.js"
 import { within } from "./within.js"
 
@@ -10,7 +9,9 @@ const CONFIRMATION_MS = 1000
 /** The limit on the application's `onFinish` after a stop. */
 const FINISH_MS = 30_000
 
-export type Chunks = Source<UIMessageChunk> | ReadableStream<UIMessageChunk>
+/** The chunks of an answer, such as the result of `toUIMessageStream`. */
+export type Chunks =
+  AsyncIterable<UIMessageChunk> | Iterable<UIMessageChunk> | ReadableStream<UIMessageChunk>
 
 type Step = IteratorResult<UIMessageChunk, unknown>
 

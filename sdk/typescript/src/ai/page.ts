@@ -8,10 +8,15 @@ const POLL_MS = 250
 
 /** The result of `useChat`, or an instance of `Chat`. */
 export interface SyncedChat<M extends UIMessage = UIMessage> {
+  /** The id of the chat. */
   id: string
+  /** The messages that the page shows. */
   messages?: M[]
+  /** Replaces the messages. Without it, the sync assigns to `messages`. */
   setMessages?: (messages: M[]) => void
+  /** The sync calls it to show an answer that this browser tab has not asked for. */
   sendMessage: (message: undefined, options: { metadata: unknown }) => Promise<void>
+  /** Resets the error of the chat. */
   clearError?: () => void
 }
 

@@ -4,33 +4,100 @@
  */
 
 import type { UIMessage } from "ai"
+import { hasItemId, type ProviderPart, withoutItemId } from "./item-ids.js"
 
 const INTERRUPTED = "The tool call was interrupted. It may or may not have taken effect."
 
 /** The members that the rules read, of all kinds of parts. */
-interface Part {
+interface Part extends ProviderPart {
   type: string
   state?: string
   text?: string
-  providerMetadata?: unknown
-  toolCallId?: string
-  providerExecuted?: boolean
+  input?: unknown
+  rawInput?: unknown
   approval?: { approved?: boolean }
   preliminary?: boolean
   output?: unknown
   errorText?: string
+  /** On a `step-start`: the calls of which the model was told that they go on running. */
+  runningToolResults?: { toolCallId: string }[]
 }
 
 /**
  * Returns the messages for the model's prompt. A stop or a crash can leave tool calls without a
  * result and reasoning without an answer, which models refuse. The argument is not changed.
+ *
+ * @example
+ * ```ts
+ * import { convertToModelMessages, type UIMessage } from "ai"
+ * import { repairMessages } from "headwater-client/ai"
+ *
+ * const toPrompt = (messages: UIMessage[]) => convertToModelMessages(repairMessages(messages))
+ * ```
  */
 export function repairMessages<M extends Omit<UIMessage, "id">>(messages: M[]): M[] {
   return messages.flatMap((message, index) => {
     if (message.role !== "assistant") return [message]
     const isContinued = index === messages.length - 1
-    const parts = withoutLoneReasoning(message.parts.flatMap((part) => repair(part, isContinued)))
+    const parts = stepsOf(message.parts).flatMap((step) => repairStep(step, isContinued))
     return parts.every(({ type }) => type === "step-start") ? [] : [{ ...message, parts }]
+  })
+}
+
+/** A step has the parts of one response of the provider. */
+function stepsOf(parts: Part[]): Part[][] {
+  const steps: Part[][] = [[]]
+  for (const part of parts) {
+    if (part.type === "step-start") steps.push([])
+    steps.at(-1)?.push(part)
+  }
+  return steps
+}
+
+function repairStep(step: Part[], isContinued: boolean): Part[] {
+  const waiting = new Set(isContinued ? waitingCalls(step) : [])
+  const parts = step.flatMap((part) => (waiting.has(part) ? [part] : repair(part, isContinued)))
+  const isBroken =
+    step.some((part) => isCut(part) && !waiting.has(part)) ||
+    withoutLoneReasoning(step).length < step.length
+  return withoutLoneReasoning(isBroken && step.some(hasItemId) ? withoutReferences(parts) : parts)
+}
+
+/** The calls that rightly lack a result when the model goes on with their message. */
+function waitingCalls(step: Part[]): Part[] {
+  const running = new Set<unknown>(step[0]?.runningToolResults?.map((call) => call.toolCallId))
+  // A provider pauses its own calls until it has the results of the application's tools.
+  const bringsResult = step.some((part) => isOwnCall(part) && repair(part, true).length > 0)
+  return step.filter(
+    ({ state, providerExecuted, toolCallId }) =>
+      state === "input-available" && (providerExecuted ? bringsResult : running.has(toolCallId)),
+  )
+}
+
+/** Whether the response has ended within this part. */
+function isCut(part: Part): boolean {
+  const { state, providerExecuted, preliminary } = part
+  if (providerExecuted && (state === "input-available" || preliminary)) return true
+  return state === "streaming" || state === "input-streaming" || hasCutInput(part)
+}
+
+/** The SDK keeps JSON that it cannot parse as a string. Other strings are the input of their tool. */
+function hasCutInput({ state, input, rawInput }: Part): boolean {
+  const text = input ?? rawInput
+  if (state !== "output-error" || typeof text !== "string" || !/^\s*(\{|$)/.test(text)) return false
+  try {
+    JSON.parse(text)
+    return false
+  } catch {
+    return true
+  }
+}
+
+/** Keeps what a prompt can have by its content. The items of a broken response may not be stored. */
+function withoutReferences(parts: Part[]): Part[] {
+  return parts.flatMap((part) => {
+    if (isContent(part) && !part.providerExecuted) return [withoutItemId(part)]
+    return part.providerExecuted || hasItemId(part) ? [] : [part]
   })
 }
 
@@ -43,6 +110,10 @@ function repair(part: Part, isContinued: boolean): Part[] {
 }
 
 function repairToolCall(part: Part, isContinued: boolean): Part[] {
+  if (hasCutInput(part)) {
+    const { rawInput: _, ...failed } = part
+    return part.providerExecuted ? [] : [{ ...failed, input: {} }]
+  }
   const { output: _, preliminary, ...call } = part
   if (call.state?.startsWith("output-") && !preliminary) return [part]
   // This request is the one that brings the user's decision.
@@ -57,15 +128,13 @@ function repairToolCall(part: Part, isContinued: boolean): Part[] {
 }
 
 /** Keeps reasoning only if its step goes on with content. */
-function withoutLoneReasoning(parts: Part[]): Part[] {
-  const kept: Part[] = []
-  let contentFollows = false
-  for (const part of [...parts].reverse()) {
-    if (part.type === "step-start") contentFollows = false
-    contentFollows ||= isContent(part)
-    if (contentFollows || !part.type.startsWith("reasoning")) kept.push(part)
-  }
-  return kept.reverse()
+function withoutLoneReasoning(step: Part[]): Part[] {
+  const lastContent = step.map(isContent).lastIndexOf(true)
+  return step.filter(({ type }, index) => index < lastContent || !type.startsWith("reasoning"))
+}
+
+function isOwnCall({ toolCallId, providerExecuted }: Part): boolean {
+  return toolCallId !== undefined && !providerExecuted
 }
 
 function isContent({ type, text, toolCallId }: Part): boolean {

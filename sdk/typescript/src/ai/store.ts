@@ -46,6 +46,7 @@ const MAX_KEY_LENGTH = 300
 /** Serverless platforms limit a response. A page reads a longer beginning from Headwater. */
 const MAX_START_LENGTH = 2_000_000
 
+/** The options of `ChatStore`. */
 export interface ChatStoreOptions extends ThrottleOptions {
   /** Deletes a chat that is not used for so long. */
   ttlSeconds?: number
@@ -59,11 +60,30 @@ export interface ChatStoreOptions extends ThrottleOptions {
  * Chats in a bucket, for `HeadwaterChatTransport`. The client needs an API key with the actions
  * `read`, `create`, `append` and `delete`, and `publish` for snapshots. Check that the user may use
  * a chat before each call.
+ *
+ * @example
+ * ```ts
+ * import { convertToModelMessages, type LanguageModel, streamText } from "ai"
+ * import { ChatStore, repairMessages } from "headwater-client/ai"
+ *
+ * declare const model: LanguageModel
+ * const chats = new ChatStore(bucket)
+ * export const { handle: GET, handle: PATCH, handle: DELETE } = chats
+ *
+ * export async function POST(request: Request) {
+ *   const { id, messages } = await request.json()
+ *   const prompt = await convertToModelMessages(repairMessages(messages))
+ *   return chats.respond(id, messages, (abortSignal) =>
+ *     streamText({ model, prompt, abortSignal }).toUIMessageStream(),
+ *   )
+ * }
+ * ```
  */
 export class ChatStore {
   readonly #bucket: Bucket
   readonly #options: ChatStoreOptions
 
+  /** Sends no request. The bucket has to exist before the first question. */
   constructor(bucket: Bucket, options: ChatStoreOptions = {}) {
     const { throttleMs = 0 } = options
     if (!(Number.isFinite(throttleMs) && throttleMs >= 0)) {
@@ -74,7 +94,7 @@ export class ChatStore {
   }
 
   /**
-   * Answers the POST of the transport, and writes the chunks of `generate` in the background.
+   * Responds to the POST of the transport, and writes the chunks of `generate` in the background.
    * It stops an earlier answer of the chat. The signal is aborted when this answer ends.
    * The response is 409 if `messages` would drop a turn that their page has not seen.
    */
@@ -119,7 +139,7 @@ export class ChatStore {
     }
   }
 
-  /** Answers the GET, PATCH and DELETE of the transport. The chat is in the query parameter `id`. */
+  /** Responds to the transport's GET, PATCH and DELETE. The chat is in the query parameter `id`. */
   readonly handle = async (request: Request): Promise<Response> => {
     const query = new URL(request.url).searchParams
     const { id, answer, silentAt, known, announce, first, pending } = Object.fromEntries(query)

@@ -20,6 +20,7 @@ import { PREVIOUS_WRITE_MS, REFUSAL_DELAY_MS, Writes } from "./writes.js"
 /** How often the sync looks whether the page is ready for the stored messages. */
 const POLL_MS = 20
 
+/** The options of `transport.sync` and `useChatSync`. */
 export interface SyncOptions {
   /** Called when the chat has the stored messages: at first, and again after `onError`. */
   onLoaded?: () => void

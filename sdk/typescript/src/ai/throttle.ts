@@ -8,6 +8,7 @@ const INTERVAL_MS = 500
 /** No held chunk may come later than one of these. */
 const BOUNDARIES = ["finish-step", "reset-step", "finish", "abort", "error"]
 
+/** How many chunks that replace each other a `ChatStore` stores. */
 export interface ThrottleOptions {
   /** Stores one preliminary output of a tool call in this time. 0 stores each. Default: 500. */
   throttleMs?: number

@@ -10,9 +10,6 @@ import { Attachment, ChatSync, type SyncOptions } from "./sync.js"
 import { UnsyncedPage } from "./unsynced.js"
 
 type Send<M extends UIMessage> = Parameters<ChatTransport<M>["sendMessages"]>[0]
-type Reconnect = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0] & {
-  abortSignal?: AbortSignal
-}
 type Chunks = ReadableStream<UIMessageChunk>
 /** `ended` resolves when `useChat` takes no more chunks, and a stop has reached the backend. */
 type Reading = { chunks: Chunks; ended: Promise<void> }
@@ -42,14 +39,31 @@ function stopOf(chatId: string, signal?: AbortSignal): Stop {
 }
 
 /**
- * Replaces `DefaultChatTransport`, and takes its options. The route at `api` uses `ChatStore`.
+ * Replaces `DefaultChatTransport`, and takes its options. The endpoint at `api` uses `ChatStore`.
  * Create it once, outside of components.
+ *
+ * @example
+ * ```ts
+ * import { useChat } from "@ai-sdk/react"
+ * import { HeadwaterChatTransport } from "headwater-client/ai"
+ * import { useChatSync } from "headwater-client/react"
+ *
+ * const transport = new HeadwaterChatTransport({ api: "/api/chat" })
+ *
+ * function useStoredChat(id: string) {
+ *   const chat = useChat({ id, transport })
+ *   useChatSync(transport, chat)
+ *   return chat
+ * }
+ * ```
  */
 export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends HttpChatTransport<M> {
+  /** Tells the AI SDK that a resumed answer begins with its first chunk. */
   readonly resumeStreamIsReplay = true
   /** The answer whose reader `useChat` has ended for a resume. It may end before that begins. */
   #unfinished?: string
 
+  /** The option `prepareReconnectToStreamRequest` has no effect. */
   constructor(options: ConstructorParameters<typeof HttpChatTransport<M>>[0] = {}) {
     super({ ...options, fetch: withCheckedPost(options.fetch) })
   }
@@ -79,7 +93,10 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     }
   }
 
-  override async sendMessages(options: Send<M>): Promise<Chunks> {
+  /** Called by `useChat`. Posts the messages to the backend, and returns the chunks of the answer. */
+  override async sendMessages(
+    options: Parameters<ChatTransport<M>["sendMessages"]>[0],
+  ): Promise<ReadableStream<UIMessageChunk>> {
     const { chatId, messages, messageId, metadata, abortSignal } = options
     const backend = this.#backend(chatId, options.headers)
     const stop = stopOf(chatId, abortSignal)
@@ -117,7 +134,12 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     return (await unlessAborted(reading, abortSignal)).chunks
   }
 
-  override async reconnectToStream(options: Reconnect): Promise<Chunks | null> {
+  /** Called by `useChat`. Returns the running answer, or null if there is none or a sync shows it. */
+  override async reconnectToStream(
+    options: Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0] & {
+      abortSignal?: AbortSignal
+    },
+  ): Promise<ReadableStream<UIMessageChunk> | null> {
     const { chatId, abortSignal: signal } = options
     const stop = stopOf(chatId, signal)
     markSwitching(chatId)
@@ -131,7 +153,7 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     return this.#read(backend, answer, stop, { isResume: true }).chunks
   }
 
-  /** The response to the POST is JSON, which `#ask` parses. */
+  /** The response to the POST is JSON, which `#post` parses. */
   protected processResponseStream(body: ReadableStream): Chunks {
     return body
   }

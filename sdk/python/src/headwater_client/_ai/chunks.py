@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from copy import deepcopy
+from itertools import dropwhile
 from typing import Any
 
 from .changes import Json, without
@@ -76,6 +77,8 @@ class _Builder:
         elif kind == "start-step":
             self._parts.append({"type": "step-start"})
             self._calls_of_step.clear()
+        elif kind == "finish-step":
+            self._add_async_tools(chunk)
         elif kind == "reset-step":
             while self._parts and self._parts[-1]["type"] != "step-start":
                 self._parts.pop()
@@ -91,9 +94,22 @@ class _Builder:
     def finish(self) -> Json:
         for part, deltas in self._all_texts:
             part["text"] = "".join(deltas)
-        while self._parts and self._parts[-1]["type"] == "step-start":
+        while self._parts and self._parts[-1] == {"type": "step-start"}:
             self._parts.pop()
         return self._message
+
+    def _add_async_tools(self, chunk: Json) -> None:
+        """AI SDK 7 lets a tool go on running while the model makes further steps."""
+        for result in chunk.get("runningToolResults") or ():
+            if step := self._step_of(self._tools.get(result.get("toolCallId"))):
+                step.setdefault("runningToolResults", []).append(result)
+        late = chunk.get("lateToolCallIds")
+        if late and self._parts and (step := self._step_of(self._parts[-1])):
+            step.setdefault("lateToolCallIds", []).extend(late)
+
+    def _step_of(self, wanted: Json | None) -> Json | None:
+        earlier = dropwhile(lambda part: part is not wanted, reversed(self._parts))
+        return next((part for part in earlier if part["type"] == "step-start"), None)
 
     def _add_text(self, chunk: Json) -> None:
         kind, _, step = chunk["type"].partition("-")

@@ -1,8 +1,10 @@
 """Makes a conversation with interrupted answers acceptable to a model, as `ai/repair.ts` does."""
 
+import json
 from collections.abc import Sequence
 
 from .changes import Json, without
+from .item_ids import has_item_id, without_item_id
 
 INTERRUPTED = "The tool call was interrupted. It may or may not have taken effect."
 
@@ -19,11 +21,77 @@ def repair_messages(messages: Sequence[Json]) -> list[Json]:
             repaired.append(message)
             continue
         is_continued = index == len(messages) - 1
-        parts = [kept for part in message["parts"] if (kept := _repair(part, is_continued))]
-        parts = _without_lone_reasoning(parts)
+        parts = [
+            part for step in _steps(message["parts"]) for part in _repair_step(step, is_continued)
+        ]
         if any(part["type"] != "step-start" for part in parts):
             repaired.append(message | {"parts": parts})
     return repaired
+
+
+def _steps(parts: list[Json]) -> list[list[Json]]:
+    """A step has the parts of one response of the provider."""
+    steps: list[list[Json]] = []
+    for part in parts:
+        if part["type"] == "step-start" or not steps:
+            steps.append([])
+        steps[-1].append(part)
+    return steps
+
+
+def _repair_step(step: list[Json], is_continued: bool) -> list[Json]:
+    waiting = _waiting_calls(step) if is_continued else []
+    repaired = (part if part in waiting else _repair(part, is_continued) for part in step)
+    parts = [part for part in repaired if part]
+    has_cut_part = any(_is_cut(part) and part not in waiting for part in step)
+    is_broken = has_cut_part or len(_without_lone_reasoning(step)) < len(step)
+    if is_broken and any(map(has_item_id, step)):
+        parts = _without_references(parts)
+    return _without_lone_reasoning(parts)
+
+
+def _waiting_calls(step: list[Json]) -> list[Json]:
+    """The calls that rightly lack a result when the model goes on with their message."""
+    running = {call["toolCallId"] for call in step[0].get("runningToolResults") or ()}
+    # A provider pauses its own calls until it has the results of the application's tools.
+    brings_result = any(_is_own_call(part) and _repair(part, True) for part in step)
+    return [
+        part
+        for part in step
+        if part.get("state") == "input-available"
+        and (brings_result if part.get("providerExecuted") else part.get("toolCallId") in running)
+    ]
+
+
+def _is_cut(part: Json) -> bool:
+    """Whether the response has ended within this part."""
+    state = part.get("state")
+    if part.get("providerExecuted") and (state == "input-available" or part.get("preliminary")):
+        return True
+    return state in ("streaming", "input-streaming") or _has_cut_input(part)
+
+
+def _has_cut_input(part: Json) -> bool:
+    """The SDK keeps JSON that it cannot parse as a string. Other strings are a tool's input."""
+    text = part.get("rawInput") if part.get("input") is None else part["input"]
+    if part.get("state") != "output-error" or not isinstance(text, str):
+        return False
+    if text.lstrip()[:1] not in ("{", ""):
+        return False
+    try:
+        json.loads(text)
+    except (ValueError, RecursionError):
+        return True
+    return False
+
+
+def _without_references(parts: list[Json]) -> list[Json]:
+    """What a prompt can have by its content. The items of a broken response may not be stored."""
+    return [
+        without_item_id(part)
+        for part in parts
+        if not part.get("providerExecuted") and (_is_content(part) or not has_item_id(part))
+    ]
 
 
 def _repair(part: Json, is_continued: bool) -> Json | None:
@@ -36,6 +104,8 @@ def _repair(part: Json, is_continued: bool) -> Json | None:
 
 
 def _repair_tool_call(part: Json, is_continued: bool) -> Json | None:
+    if _has_cut_input(part):
+        return None if part.get("providerExecuted") else without(part, "rawInput") | {"input": {}}
     state = part.get("state", "")
     if state.startswith("output-") and not part.get("preliminary"):
         return part
@@ -55,17 +125,19 @@ def _repair_tool_call(part: Json, is_continued: bool) -> Json | None:
     return call | {"state": "output-error", "errorText": INTERRUPTED}
 
 
-def _without_lone_reasoning(parts: list[Json]) -> list[Json]:
+def _without_lone_reasoning(step: list[Json]) -> list[Json]:
     """Keeps reasoning only if its step goes on with content."""
     kept = []
     content_follows = False
-    for part in reversed(parts):
-        if part["type"] == "step-start":
-            content_follows = False
+    for part in reversed(step):
         content_follows = content_follows or _is_content(part)
         if content_follows or not part["type"].startswith("reasoning"):
             kept.append(part)
     return kept[::-1]
+
+
+def _is_own_call(part: Json) -> bool:
+    return "toolCallId" in part and not part.get("providerExecuted")
 
 
 def _is_content(part: Json) -> bool:
