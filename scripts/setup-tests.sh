@@ -8,8 +8,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 PARTS=(
-  azurite conformance deploy editing identity import injection lint minio node python runtimes site
-  stock
+  azurite conformance deploy editing identity import injection lint minio node providers python
+  reference runtimes site stock
 )
 
 # vitest 4, which runs the conformance suite, needs it. Debian has it from release 13 on.
@@ -91,6 +91,10 @@ for part; do
       ;;
     minio) conda_packages tests/stores/conda-packages.txt .cache/stores ;;
     node) conda_packages .ci/conda-packages.txt .cache/node ;;
+    providers | reference)
+      npm_packages "tests/$part"
+      install pypi "tests/$part/requirements.txt" ".cache/$part"
+      ;;
     python) install pypi tests/python/requirements.txt .venv ;;
     site) conda_packages scripts/site-packages.txt .cache/site ;;
     *) echo "error: no part '$part'; the parts are ${PARTS[*]}" >&2 && exit 2 ;;
