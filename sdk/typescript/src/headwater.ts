@@ -1,36 +1,54 @@
 import { Bucket } from "./bucket.js"
-import type { ClientOptions, Request } from "./http/connection.js"
+import type { CallOptions, ClientOptions, Request } from "./http/connection.js"
 import type { Token } from "./http/credential.js"
 import { toResponse } from "./http/exchange.js"
 import { Keys } from "./keys.js"
 import { Session } from "./session.js"
+import { throwIfAborted, unlessAborted } from "./signals.js"
 import { Stream, type StreamOptions } from "./stream.js"
 import { Subscription } from "./subscriptions/subscription.js"
 import type { Wake } from "./subscriptions/wake.js"
 import { WebhookVerifier } from "./subscriptions/webhook.js"
 
+/** The options of `Headwater.request`. */
 export type RequestOptions = Pick<
   Request,
   "method" | "query" | "headers" | "body" | "signal" | "retryForMs"
 >
 
-/** A client for one server. Create it once and share it. */
+/**
+ * A client for one server. Create it once and share it. All calls act with one credential, unless
+ * you pass a token function and `cacheToken: false`, or your own `fetch` and no token.
+ *
+ * @example
+ * ```ts
+ * const client = new Headwater("http://127.0.0.1:4437")
+ * const notes = await client.bucket("demo").stream<{ text: string }>("notes").create()
+ * await notes.append([{ text: "hello" }])
+ * ```
+ */
 export class Headwater {
+  /** Creates, lists and revokes API keys. */
   readonly keys: Keys
   readonly #connection: Session
   readonly #webhooks: WebhookVerifier
 
+  /** Sends no request. A server without `--auth` needs no `token`. */
   constructor(url: string | URL, token?: Token | null, options: ClientOptions = {}) {
     this.#connection = new Session(url, token, options)
     this.keys = new Keys(this.#connection)
     this.#webhooks = new WebhookVerifier(this.#connection)
   }
 
+  /** Returns a handle for a bucket, without a request. */
   bucket(id: string): Bucket {
     return new Bucket(this.#connection, id)
   }
 
-  /** `path` is not percent-encoded: `/demo/a`, `/ds/demo/a` or `/v1/stream/any/depth`. */
+  /**
+   * Returns a handle for a stream, without a request. `path` is not percent-encoded: `/demo/a`,
+   * `/ds/demo/a` or `/v1/stream/any/depth`.
+   */
   stream<T = unknown>(path: string, options: StreamOptions = {}): Stream<T> {
     return new Stream(this.#connection, path, options)
   }
@@ -42,24 +60,48 @@ export class Headwater {
 
   /**
    * Call it when a user signs out. The next request calls the token function again, and live reads
-   * reconnect with its result.
+   * reconnect with its result. With `useStreamState`, also call `discardUnsent`.
    */
   forgetToken(): void {
     this.#connection.forgetToken()
+    this.#connection.unsent.onForgetToken()
+  }
+
+  /** The number of events from `useStreamState` that wait for a response, on all streams. */
+  get unsent(): number {
+    return this.#connection.unsent.events
+  }
+
+  /**
+   * Takes back the events that `unsent` counts, and rejects their calls with `UNSENT`. Call it when
+   * a user signs out, so that none is sent as the next user. A request that has left may be stored.
+   */
+  discardUnsent(): void {
+    this.#connection.unsent.discard()
   }
 
   /**
    * Returns the wake of a webhook, given its exact body and its header `Webhook-Signature`.
    * Throws `INVALID_SIGNATURE` unless the server has signed it within five minutes.
    */
-  verifyWebhook(body: string | Uint8Array, signature?: string | null): Promise<Wake> {
-    return this.#webhooks.verify(body, signature ?? "")
+  async verifyWebhook(
+    body: string | Uint8Array,
+    signature?: string | null,
+    { signal }: CallOptions = {},
+  ): Promise<Wake> {
+    throwIfAborted(signal)
+    return unlessAborted(this.#webhooks.verify(body, signature ?? ""), signal)
   }
 
   /**
    * Sends any request of the HTTP interface with this client's credential, and throws
    * `HeadwaterError` unless it succeeds. `path` is percent-encoded. By default, only GET and HEAD
    * are retried.
+   *
+   * @example
+   * ```ts
+   * const { scopes } = await (await headwater.request("/-/me")).json()
+   * ```
    */
   request(path: string, options: RequestOptions = {}): Promise<Response> {
     if (!/^\/[^?#]*$/.test(path)) throw new TypeError("expected a path like /-/me, without a query")

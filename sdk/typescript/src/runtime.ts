@@ -7,6 +7,9 @@
  */
 export const isolatesRequests = "WebSocketPair" in globalThis || "EdgeRuntime" in globalThis
 
+/** These runtimes count a response as open until its body is read to the end, or cancelled. */
+export const needsEndOfBody = isolatesRequests || "Deno" in globalThis
+
 /** Browsers, their workers and React Native open about six HTTP/1.1 connections to a server. */
 export const hasFewConnections = () =>
   "XMLHttpRequest" in globalThis || "importScripts" in globalThis

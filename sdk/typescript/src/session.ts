@@ -4,12 +4,14 @@ import { LiveRequests } from "./http/live-requests.js"
 import { Suspensions } from "./http/suspensions.js"
 import { SharedLoads } from "./read/shared-load.js"
 import { SharedReads } from "./read/shared-read.js"
+import { Unsent } from "./state/unsent.js"
 import { ProducerPool } from "./write/producer.js"
 import { SharedAppends } from "./write/shared-append.js"
 
 /** What all handles of a client share. */
 export class Session extends Connection {
   readonly producers = new ProducerPool()
+  readonly unsent = new Unsent()
   readonly suspended: Suspensions
   readonly live: LiveRequests
   readonly reads: SharedReads
@@ -20,7 +22,7 @@ export class Session extends Connection {
     super(url, token, options)
     this.suspended = new Suspensions(options.multiplex === false)
     this.live = new LiveRequests(this)
-    this.reads = new SharedReads(this.live, this.suspended)
+    this.reads = new SharedReads(this.live, this.suspended, this.credentialVaries)
     this.loads = new SharedLoads(this, this.suspended)
     this.appends = new SharedAppends(this, this.suspended)
   }

@@ -9,6 +9,7 @@ const listeners = new WeakMap<AbortSignal, Set<() => void>>()
  * it. A signal gets one event listener for all calls, because Node.js warns from eleven on.
  */
 export function onAbort(signal: AbortSignal | null | undefined, listener: () => void): () => void {
+  requireSignal(signal)
   if (signal?.aborted) listener()
   if (!signal || signal.aborted) return () => {}
   const all = listeners.get(signal) ?? new Set()
@@ -22,6 +23,12 @@ export function onAbort(signal: AbortSignal | null | undefined, listener: () => 
   return () => all.delete(listener)
 }
 
+export function requireSignal(signal?: AbortSignal | null): void {
+  if (signal && typeof signal.addEventListener !== "function") {
+    throw new TypeError("the option signal must be an AbortSignal")
+  }
+}
+
 /** React Native has no `DOMException`. */
 export function abortError(message = "This operation was aborted"): Error {
   if (globalThis.DOMException) return new DOMException(message, "AbortError")
@@ -33,6 +40,7 @@ const reasonOf = (signal: AbortSignal) => ("reason" in signal ? signal.reason : 
 
 /** For a signal of the application. Those of `childController` have this as a method. */
 export function throwIfAborted(signal?: AbortSignal | null): void {
+  requireSignal(signal)
   if (signal?.aborted) throw reasonOf(signal)
 }
 
@@ -64,8 +72,9 @@ export function childController(parent?: AbortSignal | null): AbortController {
 export function unlessAborted<T>(step: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (!signal) return step
   return new Promise((resolve, reject) => {
-    const remove = onAbort(signal, () => reject(reasonOf(signal)))
-    step.then(resolve, reject).finally(remove)
+    // A failure of `step` needs its handler also if `onAbort` throws.
+    const settled = step.then(resolve, reject)
+    void settled.then(onAbort(signal, () => reject(reasonOf(signal))))
   })
 }
 

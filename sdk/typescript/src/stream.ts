@@ -1,7 +1,7 @@
-import { STREAM_CLOSED_HEADER, STREAM_TTL_HEADER } from "@durable-streams/client"
-import { asciiJson, Codec, JSON_TYPE, jsonBody, parseJson } from "./codec.js"
+import { STREAM_CLOSED_HEADER } from "@durable-streams/client"
+import { Codec, JSON_TYPE, jsonBody, parseJson } from "./codec.js"
 import { type Endpoint, nextOffset, pinned } from "./endpoint.js"
-import { hasCode, ignore } from "./errors.js"
+import { ignore } from "./errors.js"
 import type { CallOptions, Request } from "./http/connection.js"
 import { LINK_SECONDS } from "./link.js"
 import { encodeSegment, parsePath } from "./path.js"
@@ -10,35 +10,30 @@ import { live } from "./read/live.js"
 import { type Batch, batches, type FollowOptions, type ReadOptions, read } from "./read/reader.js"
 import { hasPlaceholder } from "./read/retention.js"
 import type { Session } from "./session.js"
-import type { StateDefinition } from "./state/definition.js"
+import type { AnyStateDefinition } from "./state/definition.js"
 import { StateHandle, type StateOptions } from "./state/handle.js"
 import { snapshotBody } from "./state/snapshot-body.js"
 import { type Update, update } from "./state/update.js"
 import { append } from "./write/append.js"
+import { type CreateOptions, configuration, create } from "./write/create.js"
 import { keyed } from "./write/producer.js"
 import { Writer, type WriterOptions } from "./write/writer.js"
 
+/** The options of a stream's handle. */
 export interface StreamOptions {
   /** Messages are values for JSON (the default), strings for `text/*`, else `Uint8Array`. */
   contentType?: string
 }
 
-export interface CreateOptions extends CallOptions {
-  attrs?: object
-  ttlSeconds?: number
-  /** For example `max-age=7d, max-bytes=1GiB`. */
-  retentionRule?: string
-  /** With false, a new stream does not get its bucket's rule. An existing one keeps its rule. */
-  inheritRule?: boolean
-  /** Accepts any existing stream and leaves it as it is, also a closed one. */
-  ifMissing?: boolean
-}
+export type { CreateOptions }
 
+/** The options of `Stream.fork`. */
 export interface ForkOptions extends Omit<CreateOptions, "inheritRule" | "ifMissing"> {
   /** The fork has the messages before this offset. Default: the tail. */
   offset?: string
 }
 
+/** The options of `Stream.append`. */
 export interface AppendOptions {
   /** Throws `Conflict` unless the stream ends at this offset. */
   expectOffset?: string
@@ -46,36 +41,55 @@ export interface AppendOptions {
   expectRecord?: number
   /** Idempotency key: a later append with the same key succeeds and stores nothing. */
   key?: string
+  /** Ends the call, which then throws the signal's reason. The messages may still be stored. */
   signal?: AbortSignal
 }
 
+/** The options of `Stream.close`. */
 export interface CloseOptions extends Pick<AppendOptions, "expectOffset" | "signal"> {
   /** Replaces the client's option for this call. */
   retryForMs?: number
 }
 
+/** The metadata of a stream. */
 export interface StreamHead {
-  /** The tail. */
+  /** The tail: the offset after the last message. */
   offset: string
+  /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
   incarnation?: string
+  /** Whether the stream refuses further messages. */
   closed: boolean
+  /** The content type with which the stream was created. */
   contentType: string | null
+  /** The latest snapshot covers the messages before this offset. */
   snapshotOffset: string | null
   /** The snapshot is the empty one of a retention rule, and holds no state. */
   snapshotIsPlaceholder?: boolean
+  /** The messages before this offset are discarded. */
   retainedOffset: string | null
+  /** The stream's retention rule, such as `max-age=7d`. */
   retentionRule: string | null
 }
 
-/** On a server without `--auth`, `token` and `expiresAtMs` are null. */
+/** The options of `Stream.link`. */
+export interface LinkOptions extends CallOptions {
+  /** How long the link is valid. Default: 900. */
+  expiresInSeconds?: number
+}
+
+/** A signed link, with which anybody can read one stream until it expires. */
 export interface Link {
+  /** The stream's URL, with the token in its query. */
   url: string
+  /** A token for `new Headwater()`. It is null on a server without `--auth`. */
   token: string | null
+  /** In Unix milliseconds. It is null on a server without `--auth`. */
   expiresAtMs: number | null
 }
 
 /** A stream with messages of type `T`. Received messages are not validated against `T`. */
 export class Stream<T = unknown> {
+  /** The URL of the stream, without a credential. */
   readonly url: string
   readonly #path: string
   readonly #endpoint: Endpoint<T>
@@ -116,25 +130,28 @@ export class Stream<T = unknown> {
     return new Stream(connection, this.#path, codec, incarnation ? new Pin(incarnation) : pin)
   }
 
-  /** Also succeeds if the stream exists with the same configuration. */
+  /**
+   * Creates the stream. If it exists with another configuration, or is closed, the call throws
+   * `STREAM_EXISTS`, unless it has `ifMissing`.
+   *
+   * @example
+   * ```ts
+   * const notes = await bucket.stream("notes").create({ ifMissing: true })
+   * ```
+   */
   async create(options: CreateOptions = {}): Promise<this> {
-    const { retentionRule, inheritRule = true, ifMissing, signal } = options
-    const headers = { "content-type": this.#endpoint.codec.contentType, ...configuration(options) }
-    const put = (more = {}) => this.#send("PUT", "", { headers: { ...headers, ...more }, signal })
-    const declinesRule = !inheritRule && retentionRule === undefined
-    try {
-      await put(declinesRule ? { "stream-retention": "none" } : {})
-    } catch (error) {
-      if (!hasCode(error, "STREAM_EXISTS")) throw error
-      if (ifMissing) return this
-      if (!declinesRule) throw error
-      // Compares the configuration without the rule, and never creates.
-      await put({ "if-match": "*" })
-    }
+    await create(this.#endpoint, options)
     return this
   }
 
-  /** Creates a stream that begins with this one's messages. `to` is a path, as in `stream`. */
+  /**
+   * Creates a stream that begins with this one's messages. `to` is a path, as in `Headwater.stream`.
+   *
+   * @example
+   * ```ts
+   * const draft = await stream.fork("/demo/draft")
+   * ```
+   */
   async fork(to: string, options: ForkOptions = {}): Promise<Stream<T>> {
     const { connection, path, codec, pin } = this.#endpoint
     // The request for a fork cannot name the incarnation of its source.
@@ -146,6 +163,7 @@ export class Stream<T = unknown> {
     return fork
   }
 
+  /** Returns the stream's metadata. Throws an error with the status 404 if the stream is missing. */
   async head({ signal }: CallOptions = {}): Promise<StreamHead> {
     const { headers } = await this.#send("HEAD", "", { signal })
     return {
@@ -160,6 +178,7 @@ export class Stream<T = unknown> {
     }
   }
 
+  /** Returns the stream's attributes. */
   async attrs({ signal }: CallOptions = {}): Promise<Record<string, unknown>> {
     return parseJson((await this.#send("GET", "/attrs", { signal })).body)
   }
@@ -170,8 +189,15 @@ export class Stream<T = unknown> {
   }
 
   /**
-   * Stores the messages once, also through retries. Returns an offset behind them. Calls that are
+   * Stores the messages once, also through retries, and returns an offset after them. Calls that are
    * not awaited can be stored in any order: `writer` keeps the order.
+   * Throws `STREAM_NOT_FOUND`, `STREAM_CLOSED`, or `Conflict` if a condition does not hold.
+   *
+   * @example
+   * ```ts
+   * const offset = await stream.append([{ type: "placed" }], { key: "request-17" })
+   * await stream.append([{ type: "paid" }], { expectOffset: offset })
+   * ```
    */
   async append(messages: readonly T[], options: AppendOptions = {}): Promise<string> {
     if (!Array.isArray(messages)) throw new TypeError("append takes an array of messages")
@@ -182,28 +208,62 @@ export class Stream<T = unknown> {
   }
 
   /**
-   * Reads, decides, and appends unless another writer came first. Returns the stored messages:
-   * for a repeated `key`, those of the first time.
+   * Its successor is `stream.state(definition).update(decide)`, which also remembers the state and
+   * can publish snapshots: see {@link Stream.state}.
+   *
+   * This method reads, decides, and appends unless another writer came first. It returns the stored
+   * messages: for a repeated `key`, those of the first time.
    */
   update<S>(options: Update<T, S>): Promise<T[]> {
     return update(pinned(this.#endpoint), options)
   }
 
-  /** A handle that loads, updates and follows the state to which the messages add up. */
-  state<S>(definition: StateDefinition<T, S>, options: StateOptions = {}): StateHandle<T, S> {
+  /**
+   * Returns a handle that loads, updates and follows the state to which the messages add up.
+   *
+   * @example
+   * ```ts
+   * const balance = bucket.stream<number>("account-7").state({
+   *   name: "balance",
+   *   version: 1,
+   *   initial: 0,
+   *   fold: (cents, amount) => cents + amount,
+   * })
+   * const { state } = await balance.update((cents) => (cents >= 500 ? [-500] : []))
+   * ```
+   */
+  state<S>(definition: AnyStateDefinition<T, S>, options: StateOptions = {}): StateHandle<T, S> {
     return new StateHandle(this.#endpoint, definition, options)
   }
 
+  /**
+   * Returns a writer, which appends in the background and keeps the order. Its messages share
+   * requests, so use it for one user only.
+   *
+   * @example
+   * ```ts
+   * const writer = stream.writer()
+   * for (const text of ["one", "two"]) writer.append({ text })
+   * await writer.close()
+   * ```
+   */
   writer(options: WriterOptions = {}): Writer<T> {
     return new Writer(this.#endpoint, options)
   }
 
-  /** Reads up to the tail. */
+  /**
+   * Reads up to the tail. Throws `STREAM_NOT_FOUND`, or `OFFSET_TRIMMED` if messages are discarded.
+   *
+   * @example
+   * ```ts
+   * for await (const { messages } of stream.read({ last: 20 })) console.log(messages)
+   * ```
+   */
   read(options: ReadOptions = {}): AsyncGenerator<Batch<T>, void> {
     return read(this.#endpoint, options)
   }
 
-  /** Reads the snapshot and the messages behind it, as they arrive. */
+  /** Reads the snapshot and the messages after it, up to the tail. */
   bootstrap({
     signal,
     skipGaps,
@@ -211,7 +271,16 @@ export class Stream<T = unknown> {
     return this.read({ bootstrap: true, skipGaps, signal })
   }
 
-  /** Reads and waits for new messages, until the stream is closed. Reconnects by itself. */
+  /**
+   * Reads and waits for new messages, until the stream is closed. Reconnects by itself. Throws as
+   * `read` does, and `STREAM_REPLACED` if another stream takes the name.
+   *
+   * @example
+   * ```ts
+   * const signal = AbortSignal.timeout(60_000)
+   * for await (const { messages, offset } of stream.follow({ signal })) console.log(messages, offset)
+   * ```
+   */
   follow(options: FollowOptions = {}): AsyncGenerator<Batch<T>, void> {
     return live(options, (request) => batches(this.#endpoint, options, request))
   }
@@ -240,10 +309,7 @@ export class Stream<T = unknown> {
   }
 
   /** Has the server sign a link that reads this stream. */
-  async link({
-    expiresInSeconds = LINK_SECONDS,
-    signal,
-  }: CallOptions & { expiresInSeconds?: number } = {}): Promise<Link> {
+  async link({ expiresInSeconds = LINK_SECONDS, signal }: LinkOptions = {}): Promise<Link> {
     const { connection, path } = this.#endpoint
     const request = jsonBody({ path: path.encoded, expires_in_seconds: expiresInSeconds })
     const { body } = await connection.send("/-/links", { method: "POST", ...request, signal })
@@ -273,13 +339,5 @@ export class Stream<T = unknown> {
     const { connection, path, pin } = this.#endpoint
     const target = resource ? path.resources + resource : path.encoded
     return connection.send(target, { method, pin, ...request })
-  }
-}
-
-function configuration({ attrs, ttlSeconds, retentionRule }: CreateOptions) {
-  return {
-    "stream-attrs": attrs && asciiJson(attrs),
-    "stream-retention": retentionRule,
-    [STREAM_TTL_HEADER]: ttlSeconds,
   }
 }

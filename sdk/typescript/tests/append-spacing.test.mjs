@@ -15,7 +15,7 @@ function stalledClient(t) {
       const refuse = () => resolve(new Response("", { status: 503 }))
       requests.push({ sentAt: Date.now(), refuse })
     })
-  const client = new Headwater("http://127.0.0.1:1", null, { fetch, retryForMs: 0 })
+  const client = new Headwater("http://127.0.0.1:1", "key", { fetch, retryForMs: 0 })
   async function appendEvery(stepMs, totalMs, path = "demo/chat") {
     const stream = client.stream(path)
     for (let elapsedMs = 0; elapsedMs < totalMs; elapsedMs += stepMs) {
@@ -42,16 +42,29 @@ test("a client opens 32 requests until the first one times out", async (t) => {
   assert.equal(requests.length, 32)
 })
 
-test("a browser opens four requests, and the next one when a response arrives", async (t) => {
+test("a browser opens four requests, and the next one at a response or after 250 ms", async (t) => {
   globalThis.XMLHttpRequest = class {}
   t.after(() => delete globalThis.XMLHttpRequest)
   const { requests, appendEvery } = stalledClient(t)
   await appendEvery(50, 100, "other/chat")
-  await appendEvery(50, 9000)
+  await appendEvery(50, 250)
   assert.equal(requests.length, 4)
-  requests[3].refuse()
+  requests[2].refuse()
   await appendEvery(1, 20)
   assert.equal(requests.length, 5)
+  await appendEvery(50, 250)
+  assert.equal(requests.length, 6)
+})
+
+test("lost requests cause no pause after one that has got a response", async (t) => {
+  const { requests, appendEvery } = stalledClient(t)
+  await appendEvery(50, 20_000)
+  const lost = requests.length
+  for (let count = 1; count <= 5; count++) {
+    requests.at(-1).refuse()
+    await appendEvery(1, 1)
+    assert.equal(requests.length, lost + count)
+  }
 })
 
 test("appends of separate tasks share a request once that has worked", async (t) => {

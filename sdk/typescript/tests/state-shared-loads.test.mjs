@@ -14,8 +14,8 @@ afterEach(() => mock.restoreAll())
 const sumsOf = (streams, definition = SUM) =>
   Promise.all(streams.map(async (stream) => (await stream.state(definition).load()).state))
 
-/** Streams with their numbers as events, on a client whose appends have shared a request. */
-async function accounts(count, { surface, sharedRead = fetch, ...options } = {}) {
+/** Streams with their numbers as events. */
+async function accounts(count, { surface, token = "key", sharedRead = fetch, ...options } = {}) {
   const reads = []
   const observed = (url, init) => {
     const kind = /\/(bootstrap|read)\b/.exec(url.pathname)?.[1]
@@ -23,7 +23,7 @@ async function accounts(count, { surface, sharedRead = fetch, ...options } = {})
     return (kind === "read" ? sharedRead : fetch)(url, init)
   }
   mock.method(globalThis, "fetch", observed)
-  const client = new Headwater(server.url, null, options)
+  const client = new Headwater(server.url, token, options)
   const streams = await Promise.all(
     range(count).map(() => client.stream(newPath(surface)).create()),
   )
@@ -93,9 +93,27 @@ for (const [name, sharedRead] of Object.entries(ROUTES)) {
   })
 }
 
+const ownFetch = (...all) => globalThis.fetch(...all)
+
+const ONE_IDENTITY = {
+  "a cached token": { token: () => "key", cacheToken: true },
+  "a token and its own fetch": { fetch: ownFetch },
+  "multiplex and no token": { token: null, multiplex: true },
+}
+for (const [name, options] of Object.entries(ONE_IDENTITY)) {
+  test(`a client with ${name} shares loads`, async () => {
+    const { streams, reads } = await accounts(2, options)
+    assert.deepEqual(await sumsOf(streams), [0, 1])
+    assert.deepEqual(reads, ["read"])
+  })
+}
+
 const OPTIONS = {
   "without multiplex": { multiplex: false },
-  "with a fetch that may add its caller's key": { fetch: (...all) => globalThis.fetch(...all) },
+  "with a fetch that may add its caller's key": { token: null, fetch: ownFetch },
+  "without a token": { token: null },
+  "with a function that returns no token": { token: () => null, cacheToken: true },
+  "with a token for each request": { token: () => "key", cacheToken: false },
 }
 for (const [name, options] of Object.entries(OPTIONS)) {
   test(`${name}, each load has its own request`, async () => {
@@ -111,7 +129,7 @@ test("no load or append waits for timers that were faked before the import", asy
     mock.timers.enable({ apis: ["setImmediate"] })
     const { Headwater } = await import("headwater-client")
     mock.timers.reset()
-    const stream = await new Headwater("${server.url}").stream("${newPath()}").create()
+    const stream = await new Headwater("${server.url}", "key").stream("${newPath()}").create()
     await Promise.all([stream.append([1]), stream.append([2])])
     const sum = { initial: 0, fold: (sum, amount) => sum + amount }
     console.log(String(await stream.update({ ...sum, decide: (total) => [total] })))`

@@ -4,11 +4,12 @@ import { hasCode, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { LINK_PREFIX } from "../link.js"
 import type { Pin } from "../pin.js"
-import { hasResponseStreams, isBackend, requireStandardUrl } from "../runtime.js"
+import { hasResponseStreams, isBackend, isolatesRequests, requireStandardUrl } from "../runtime.js"
 import { sleep, throwIfAborted } from "../signals.js"
 import { Credential, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange, type Incoming, readAll } from "./exchange.js"
 import { type Form, formOf, routeOf } from "./forms.js"
+import { RequestLimit } from "./request-limit.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
 import { warnOnce } from "./warnings.js"
 
@@ -45,7 +46,7 @@ export interface ClientOptions {
   headers?: Fields
   /**
    * By default, concurrent calls share requests, unless a backend's credential can differ by call.
-   * With true, appends and loads share them even then, so all callers must have the same rights.
+   * With true, appends share them even then, so all callers must have the same rights.
    * With false, streams share no requests, and only their own URLs are used.
    */
   multiplex?: boolean
@@ -62,14 +63,21 @@ export interface CallOptions {
 }
 
 export interface Request extends CallOptions {
+  /** The HTTP method. Default: `GET`. */
   method?: string
+  /** The query parameters, which the client encodes. */
   query?: Fields
+  /** Sent in addition to the client's headers. */
   headers?: Fields
+  /** The body. Give its content type in `headers`. */
   body?: Bytes
   pin?: Pin
   keepalive?: boolean
+  /** How long this request is retried. */
   retryForMs?: number
   onRetry?: (error: unknown) => void
+  /** Replaces the wait between two attempts. */
+  pause?: typeof sleep
   /** Replaces the client's credential. */
   token?: string
   /** A shorter timeout for the beginning of the response. */
@@ -90,7 +98,6 @@ export class Connection {
   readonly url: string
   readonly retryForMs: number
   readonly timeoutMs: number
-  readonly hasOwnFetch: boolean
   /**
    * Whether the credential can differ by call. Each request then has to start in its caller's async
    * context, and no caller may get what the request of another has returned.
@@ -100,6 +107,7 @@ export class Connection {
   hasStreamingFetch?: boolean
   readonly #options: ClientOptions
   readonly #credential: Credential
+  readonly #limit?: RequestLimit
   /** Breaks the connections of the live reads that have the client's credential. */
   readonly #liveRequests = new Set<() => void>()
   /** Until then, the URL may be wrong. */
@@ -112,13 +120,23 @@ export class Connection {
     this.url = origin + pathname.replace(/\/+$/, "")
     this.retryForMs = options.retryForMs ?? 60_000
     this.timeoutMs = options.timeoutMs ?? 40_000
-    this.hasOwnFetch = Boolean(options.fetch)
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs, options.cacheToken)
     const leavesItToFetch = Boolean(options.fetch) && !token
     this.credentialVaries = isBackend() && (this.#credential.isPerRequest || leavesItToFetch)
+    if (!this.sharesAppends && !isolatesRequests) this.#limit = new RequestLimit(this.timeoutMs)
     if (typeof options.headers === "function") warnOnce(HEADERS_WARNING)
+  }
+
+  /** Whether the credential lets the appends of different calls share a request. */
+  get sharesAppends(): boolean {
+    return !this.credentialVaries || this.#options.multiplex === true
+  }
+
+  /** The same for loads. Without a token, a wrapper of the global `fetch` may add each caller's. */
+  get sharesLoads(): boolean {
+    return this.#credential.hasOneToken || this.#options.multiplex === true
   }
 
   /** Live readers retry as after a network failure, and so get a new token. */
@@ -141,7 +159,13 @@ export class Connection {
     return this.retry(request, () => this.attempt(path, request, consume))
   }
 
-  async attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
+  attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
+    // A live read stays open, so a limit would keep further readers out.
+    if (!this.#limit || request.query?.live) return this.#attempt(path, request, consume)
+    return this.#limit.run(path, request, () => this.#attempt(path, request, consume))
+  }
+
+  async #attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
     const send = (token?: string | null) => this.#exchange(path, request, token)
     const { token, signal } = request
     const result = await consume(await (token ? send(token) : this.#credential.use(send, signal)))
@@ -150,7 +174,7 @@ export class Connection {
   }
 
   async retry<R>(request: Request, attempt: (isRetry: boolean) => Promise<R>): Promise<R> {
-    const { signal, retryForMs = this.retryForMs } = request
+    const { signal, retryForMs = this.retryForMs, pause = sleep } = request
     const deadline = performance.now() + retryForMs
     const backoff = new Backoff()
     for (let isRetry = false, refusedTokens = 0; ; isRetry = true) {
@@ -169,7 +193,7 @@ export class Connection {
         }
         request.onRetry?.(error)
         this.#options.onRetry?.(error)
-        await sleep(Math.min(pauseMs, MAX_RETRY_AFTER_MS) + backoff.next(), signal)
+        await pause(Math.min(pauseMs, MAX_RETRY_AFTER_MS) + backoff.next(), signal)
       }
     }
   }

@@ -4,10 +4,10 @@ const SUSPENSION_MS = 60_000
 export class Suspensions {
   /** In the order of their ends. */
   readonly #ends = new Map<string, number>()
-  readonly #hasAll: boolean
+  readonly hasAll: boolean
 
   constructor(hasAll = false) {
-    this.#hasAll = hasAll
+    this.hasAll = hasAll
   }
 
   add(route: string): void {
@@ -20,6 +20,6 @@ export class Suspensions {
       if (end > performance.now()) break
       this.#ends.delete(oldest)
     }
-    return this.#hasAll || this.#ends.has(route)
+    return this.hasAll || this.#ends.has(route)
   }
 }

@@ -4,7 +4,7 @@
  */
 
 import { ForeignResponse, Timeout, unreachable } from "../errors.js"
-import { isolatesRequests } from "../runtime.js"
+import { needsEndOfBody } from "../runtime.js"
 import { onAbort, standardController } from "../signals.js"
 
 export interface TransferOptions {
@@ -66,8 +66,7 @@ export class Transfer {
         yield value
       }
     } finally {
-      // Workers may count a connection as open until its body is read to the end, or cancelled.
-      if (missingBytes === 0 && !isolatesRequests) this.#release()
+      if (missingBytes === 0 && !needsEndOfBody) this.#release()
       else this.cancel()
     }
   }

@@ -11,6 +11,8 @@ import { throwIfAborted } from "../signals.js"
 const MAX_LISTING = 10_000
 /** Until the first page, a failure can also mean that a proxy does not pass on listings. */
 const FIRST_PAGE_RETRY_MS = 5000
+/** A reader that is so far behind its feed opens it again, and gets all changes in one event. */
+const MAX_BACKLOG_MS = 250
 
 export interface WireEntry {
   stream_id: string
@@ -43,9 +45,10 @@ export async function* feedPages(
   const path = `/-/changes${bucketPath}`
   let maxListing: number | undefined = MAX_LISTING
   const current = () => ({ ...request, query: { prefix, after, max_listing: maxListing } })
+  const open = () => session.live.answers<WireChanges>(path, current)
   for (;;) {
     try {
-      for await (const feed of session.live.answers<WireChanges>(path, current)) {
+      for await (const feed of withoutBacklog(open)) {
         after = feed.next
         yield { streams: feed.streams, beginsListing: feed.complete, endsListing: feed.complete }
       }
@@ -61,6 +64,23 @@ export async function* feedPages(
     } catch {
       throwIfAborted(request.signal)
       after = maxListing = undefined
+    }
+  }
+}
+
+/** The feed sends up to 50 events a second, and each of them costs the reader a round trip. */
+async function* withoutBacklog<T>(open: () => AsyncIterable<T>): AsyncGenerator<T, void> {
+  for (;;) {
+    // An estimate: the reader's work adds to it, and its waits for the feed take from it.
+    let backlogMs = 0
+    let askedAt = performance.now()
+    for await (const event of open()) {
+      const receivedAt = performance.now()
+      backlogMs = Math.max(backlogMs - (receivedAt - askedAt), 0)
+      yield event
+      askedAt = performance.now()
+      backlogMs += askedAt - receivedAt
+      if (backlogMs > MAX_BACKLOG_MS) break
     }
   }
 }

@@ -9,9 +9,14 @@ import type { Session } from "../session.js"
 import { childController } from "../signals.js"
 import { Stream } from "../stream.js"
 import { type FeedPage, feedPages, type WireEntry } from "./feed.js"
-import { groups, readGroup, type Unread } from "./group.js"
+import { GroupReader, groups, type Unread } from "./group.js"
 
+/** After so many further failures of a group's request, its streams are read one by one. */
+const MAX_GROUP_RETRIES = 3
+
+/** The new messages of one stream of a bucket. */
 export interface BucketBatch<T> extends Batch<T> {
+  /** The id of the stream in its bucket. */
   id: string
   /** The first batch of a new stream with this id: drop the results of the earlier one. */
   replaced?: boolean
@@ -19,7 +24,9 @@ export interface BucketBatch<T> extends Batch<T> {
   deleted?: boolean
 }
 
+/** The options of `Bucket.follow`. */
 export interface BucketFollowOptions extends LiveOptions {
+  /** Selects the streams whose ids begin with this text. */
   prefix?: string
   /** By stream id, `offset` and `incarnation` of the last batch that was processed. */
   positions?: Record<string, string | Position>
@@ -29,6 +36,18 @@ export interface BucketFollowOptions extends LiveOptions {
   skipGaps?: boolean
   /** Yields an empty batch with `deleted` for each stream that has a position and is gone. */
   deletions?: boolean
+  /**
+   * Called when the loop has processed all that the bucket had at its start, even if that was
+   * nothing. It is then called whenever the loop has again processed all known changes. The loop
+   * waits for a promise that the function returns.
+   *
+   * @example
+   * ```ts
+   * const onCaughtUp = () => console.log("the table is current")
+   * for await (const { id, messages } of bucket.follow({ onCaughtUp })) console.log(id, messages)
+   * ```
+   */
+  onCaughtUp?: () => unknown
 }
 
 export class BucketFollower<T> {
@@ -36,16 +55,20 @@ export class BucketFollower<T> {
   readonly #path: string
   readonly #options: BucketFollowOptions
   readonly #positions: Positions
+  readonly #groups: GroupReader
   /** During a listing: the streams with a position that it has not shown yet. */
   #unlisted?: Set<string>
   /** The group that the server reads while the application processes the one before. */
-  #ahead?: Promise<Unread<T>[]>
+  #ahead?: { group: Unread<T>[]; read: Promise<{ canRetry: boolean }> }
+  /** Whether `onCaughtUp` was called after the last batch. */
+  #hasReported = false
 
   constructor(session: Session, bucketPath: string, options: BucketFollowOptions) {
     this.#session = session
     this.#path = bucketPath
     this.#options = options
     this.#positions = new Positions(options.positions)
+    this.#groups = new GroupReader(session, bucketPath)
   }
 
   /** Yields lists of batches, because each step of an asynchronous generator takes time. */
@@ -56,18 +79,26 @@ export class BucketFollower<T> {
     try {
       for await (const page of pages) {
         // Only the pages of one listing never repeat a stream, so only they may overlap.
-        if (page.beginsListing || page.endsListing) yield* this.#catchUp()
+        if (page.beginsListing || page.endsListing) yield* this.#catchUp(reads.signal)
         for (const id of this.#gone(page)) yield this.#delete(id)
         for (const group of groups(this.#unread(page.streams))) {
-          const read = readGroup(this.#session, this.#path, group, reads.signal)
-          yield* this.#catchUp()
-          this.#ahead = read.then(() => group)
+          const read = this.#groups.read(group, reads.signal)
+          yield* this.#catchUp(reads.signal)
+          this.#ahead = { group, read }
         }
-        if (!this.#unlisted) yield* this.#catchUp()
+        if (this.#unlisted) continue
+        yield* this.#catchUp(reads.signal)
+        await this.#reportCaughtUp()
       }
     } finally {
       reads.abort()
     }
+  }
+
+  async #reportCaughtUp(): Promise<void> {
+    if (this.#hasReported || this.#options.signal?.aborted) return
+    this.#hasReported = true
+    await this.#options.onCaughtUp?.()
   }
 
   *#gone({ streams, beginsListing, endsListing }: FeedPage): Generator<string, void> {
@@ -102,15 +133,21 @@ export class BucketFollower<T> {
   }
 
   /** Yields the group that was read ahead, if there is one. */
-  async *#catchUp(): AsyncGenerator<BucketBatch<T>[], void> {
-    const group = (await this.#ahead) ?? []
+  async *#catchUp(signal: AbortSignal): AsyncGenerator<BucketBatch<T>[], void> {
+    if (!this.#ahead) return
+    const { group, read } = this.#ahead
     this.#ahead = undefined
+    let retries = (await read).canRetry ? MAX_GROUP_RETRIES : 0
     const ready: BucketBatch<T>[] = []
-    for (const stream of group) {
+    for (const [index, stream] of group.entries()) {
       if (stream.batch) ready.push(this.#advance(stream, stream.batch))
       if (stream.batch?.upToDate) continue
       yield ready.splice(0)
       yield* this.#readAlone(stream)
+      if (retries === 0) continue
+      // The retries of that stream have waited for the end of an outage.
+      const { canRetry } = await this.#groups.read(group.slice(index + 1), signal)
+      retries = canRetry ? retries - 1 : 0
     }
     yield ready
   }
@@ -137,11 +174,13 @@ export class BucketFollower<T> {
     this.#positions.set(entry.stream_id, batch)
     stream.offset = batch.offset
     stream.replaced = false
+    this.#hasReported = false
     return { id: entry.stream_id, replaced, ...batch }
   }
 
   #delete(id: string): BucketBatch<T>[] {
     if (!(this.#positions.delete(id) && this.#options.deletions)) return []
+    this.#hasReported = false
     return [{ id, deleted: true, messages: [], offset: "-1", upToDate: true, closed: false }]
   }
 }

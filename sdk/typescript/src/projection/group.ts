@@ -1,9 +1,10 @@
 /** Reads the new messages of many streams in one request, `POST /-/read`. */
 
 import { Codec, JSON_TYPE, jsonBody } from "../codec.js"
-import { isTimeout } from "../errors.js"
+import { hasStatus, isTimeout } from "../errors.js"
 import { readJson } from "../http/exchange.js"
 import { isTemporary } from "../http/retry.js"
+import { Suspensions } from "../http/suspensions.js"
 import type { Entry } from "../read/follower.js"
 import { type Batch, toBatch } from "../read/reader.js"
 import type { Gap } from "../read/retention.js"
@@ -14,8 +15,12 @@ import type { WireEntry } from "./feed.js"
 const MAX_GROUP_BYTES = 1 << 20
 /** With small pages or slow storage, a group needs several requests. */
 const MAX_GROUP_REQUESTS = 32
+/** A proxy that has consumed the body leaves the server waiting for it, as `express.json()` does. */
+const FIRST_RESPONSE_MS = 5000
 
 const JSON_CODEC = new Codec(JSON_TYPE)
+
+type Entries = { streams: Entry[] }
 
 /** A stream of which the application lacks something. */
 export interface Unread<T> {
@@ -46,29 +51,50 @@ export function* groups<T>(streams: Iterable<Unread<T>>): Generator<Unread<T>[],
   yield group
 }
 
-/** Fills `batch` where it can. A stream's own request then gets the rest, or the error. */
-export async function readGroup<T>(
-  session: Session,
-  bucketPath: string,
-  group: Unread<T>[],
-  signal?: AbortSignal,
-): Promise<void> {
-  const route = `/-/read${bucketPath}`
-  // A proxy can refuse these long bodies, and still pass on those of live readers.
-  const suspension = `${route} for groups`
-  if (session.suspended.has(suspension)) return
-  let wanted = group.filter(({ start }) => start)
-  try {
+/** The shared requests of one projection. */
+export class GroupReader {
+  readonly #session: Session
+  readonly #route: string
+  readonly #suspended: Suspensions
+  #hasSucceeded = false
+
+  constructor(session: Session, bucketPath: string) {
+    this.#session = session
+    this.#route = `/-/read${bucketPath}`
+    // The refusal of one caller must not slow down the others.
+    const { credentialVaries, suspended } = session
+    this.#suspended = credentialVaries ? new Suspensions(suspended.hasAll) : suspended
+  }
+
+  /**
+   * Fills `batch` where it can. A stream's own request then gets the rest, or the error.
+   * Returns whether a failure has ended it that is worth another attempt.
+   */
+  async read<T>(group: Unread<T>[], signal: AbortSignal): Promise<{ canRetry: boolean }> {
+    // A proxy can refuse these long bodies, and still pass on those of live readers.
+    const suspension = `${this.#route} for groups`
+    try {
+      if (!this.#suspended.has(suspension)) await this.#fill(group, signal)
+    } catch (error) {
+      const hasStalled = isTimeout(error) || hasStatus(error, 408)
+      if (isTemporary(error) && !hasStalled) return { canRetry: true }
+      if (!signal.aborted) this.#suspended.add(suspension)
+    }
+    return { canRetry: false }
+  }
+
+  async #fill<T>(group: Unread<T>[], signal: AbortSignal): Promise<void> {
+    let wanted = group.filter(({ start }) => start)
     for (let count = 0; count < MAX_GROUP_REQUESTS && wanted.length > 1; count++) {
-      const request = { method: "POST", ...jsonBody({ streams: positionsOf(wanted) }), signal }
-      const { streams } = await session.attempt(route, request, readJson<{ streams: Entry[] }>)
-      const results = new Map(streams.map((result) => [result.stream, result]))
+      const firstChunkMs = this.#hasSucceeded ? undefined : FIRST_RESPONSE_MS
+      const body = jsonBody({ streams: positionsOf(wanted) })
+      const request = { method: "POST", firstChunkMs, signal, ...body }
+      const response = await this.#session.attempt(this.#route, request, readJson<Entries>)
+      this.#hasSucceeded = true
+      const results = new Map(response.streams.map((result) => [result.stream, result]))
       for (const stream of wanted) receive(stream, results.get(stream.entry.stream_id))
       wanted = wanted.filter((stream) => missingBytes(stream) > 0)
     }
-  } catch (error) {
-    if (signal?.aborted) return
-    if (!isTemporary(error) || isTimeout(error)) session.suspended.add(suspension)
   }
 }
 

@@ -1,6 +1,7 @@
 import { hasCode, hasStatus } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
 
+/** The options of a loop that waits for new messages or changes. */
 export interface LiveOptions {
   /** Ends the loop, without an error. */
   signal?: AbortSignal

@@ -5,7 +5,9 @@ const DELETED_IDS = 100_000
 
 /** An offset, and the stream that it belongs to. */
 export interface Position {
+  /** The `offset` of the last batch that was processed. */
   offset: string
+  /** The `incarnation` of that batch. */
   incarnation?: string
 }
 

@@ -21,12 +21,13 @@ import { type Gap, gapBetween, hasPlaceholder, historyLost, retainedOffset } fro
 /** How often a reader asks for a missing stream if it has no shared connection. */
 const CREATION_POLL_MS = 1000
 
+/** The messages that a reader has received together. */
 export interface Batch<T> {
   /** Only in a bootstrap. It stands for everything before `messages`. */
   snapshot?: Uint8Array
   /** Messages before `messages` are missing, and no `snapshot` stands for them. */
   gap?: Gap
-  /** Can be empty. */
+  /** The messages in the order of the stream. There can be none. */
   messages: T[]
   /** With the option `times`: when each message was appended, in Unix milliseconds. */
   times?: (number | null)[]
@@ -34,10 +35,13 @@ export interface Batch<T> {
   offset: string
   /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
   incarnation?: string
+  /** Whether the batch ends at the tail that the stream had when it was read. */
   upToDate: boolean
+  /** Whether the stream is closed and this is its last batch. */
   closed: boolean
 }
 
+/** The options of `Stream.read`. */
 export interface ReadOptions {
   /** The `offset` of an earlier batch, `oldest` or `now`. Default: the beginning. */
   offset?: string
@@ -52,10 +56,11 @@ export interface ReadOptions {
   /** Begins with the snapshot if there is no `offset`, and whenever the offset was discarded. */
   bootstrap?: boolean
   /**
-   * Continues behind discarded messages with a `gap`, instead of throwing `OFFSET_TRIMMED`.
+   * Continues after discarded messages with a `gap`, instead of throwing `OFFSET_TRIMMED`.
    * Default: true with `oldest` or `bootstrap`. Code that folds state passes false.
    */
   skipGaps?: boolean
+  /** Ends the loop. `read` then throws the signal's reason, and `follow` returns. */
   signal?: AbortSignal
   /** @internal Called before the first batch of each bootstrap. */
   onBootstrap?: (headers: Headers, snapshotBytes: number) => void
@@ -63,6 +68,7 @@ export interface ReadOptions {
   sharesLoad?: boolean
 }
 
+/** The options of `Stream.follow`. */
 export interface FollowOptions extends ReadOptions, LiveOptions {
   /** Waits for a stream that does not exist yet, instead of throwing `STREAM_NOT_FOUND`. */
   waitForCreation?: boolean
@@ -202,8 +208,7 @@ async function sharedBootstrap<T>(
   { pin, signal }: Request,
 ): Promise<Batch<T> | undefined> {
   const { connection, path, codec } = endpoint
-  const mayShare = sharesLoad && connection.appends.sharesAcrossTasks
-  if (!mayShare || offset || !codec.isJson) return undefined
+  if (!sharesLoad || !connection.sharesLoads || offset || !codec.isJson) return undefined
   const entry = await unlessAborted(connection.loads.firstPage(path), signal)
   if (!entry || !pin?.matches(entry.incarnation)) return undefined
   const rule = entry.retention_rule ?? "none"

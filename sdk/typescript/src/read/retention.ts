@@ -7,7 +7,9 @@ import type { Request } from "../http/connection.js"
 
 /** The messages between these offsets were discarded before the reader got them. */
 export interface Gap {
+  /** The reader's offset. */
   from: string
+  /** The offset at which the remaining messages begin. */
   to: string
 }
 

@@ -2,6 +2,7 @@
 
 import { jsonBody } from "../codec.js"
 import { copy } from "../copy.js"
+import { hasStatus } from "../errors.js"
 import type { Request } from "../http/connection.js"
 import type { LiveRequests } from "../http/live-requests.js"
 import type { Suspensions } from "../http/suspensions.js"
@@ -25,8 +26,11 @@ export class SharedReads {
   readonly #live: LiveRequests
   readonly #suspended: Suspensions
   readonly #groups = new Map<string, Group[]>()
+  /** Each reader gets a group of its own, whose requests all start in that reader's context. */
+  readonly #separatesReaders: boolean
 
-  constructor(live: LiveRequests, suspended: Suspensions) {
+  constructor(live: LiveRequests, suspended: Suspensions, credentialVaries: boolean) {
+    this.#separatesReaders = credentialVaries || isolatesRequests
     this.#live = live
     this.#suspended = suspended
   }
@@ -52,7 +56,7 @@ export class SharedReads {
   }
 
   #groupFor(route: string, id: string): Group {
-    if (isolatesRequests) return this.#newGroup(route, () => {})
+    if (this.#separatesReaders) return this.#newGroup(route, () => {})
     const groups = this.#groups.get(route) ?? []
     const found = groups.find((group) => group.has(id)) ?? groups.find((group) => group.hasRoom)
     if (found) return found
@@ -87,6 +91,7 @@ class Group {
   #running?: AbortController
   #reopening?: ReturnType<typeof setTimeout>
   #openedAt = -Infinity
+  #hasAnswered = false
 
   constructor(owner: GroupOwner) {
     this.#owner = owner
@@ -147,6 +152,7 @@ class Group {
     try {
       for await (const { streams } of this.#owner.answers(current)) {
         signal.throwIfAborted()
+        this.#hasAnswered = true
         if (streams.length === 0) this.#releaseIdle()
         for (const entry of streams) this.#deliver(entry, requested.get(entry.stream))
       }
@@ -169,6 +175,8 @@ class Group {
       retryForMs: Infinity,
       isOptional: true,
       onRetry: (error) => {
+        // A proxy withholds the body, so the readers need requests of their own.
+        if (hasStatus(error, 408) && !this.#hasAnswered) throw error
         for (const follower of this.#followers()) follower.reportRetry(error)
       },
     }

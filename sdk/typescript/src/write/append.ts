@@ -16,8 +16,14 @@ import { replaced } from "../pin.js"
 import { encodeId, type Producer } from "./producer.js"
 import { type Appended, MAX_SHARED_BYTES } from "./shared-append.js"
 
+/** A proxy may break off a request with a huge name or key, which would fail all its appends. */
+const MAX_SHARED_TEXT = 1024
+
 export interface AppendRequest
-  extends Pick<Request, "signal" | "retryForMs" | "onRetry" | "showsRetries" | "keepalive"> {
+  extends Pick<
+    Request,
+    "signal" | "retryForMs" | "onRetry" | "showsRetries" | "keepalive" | "pause"
+  > {
   expectOffset?: string
   expectRecord?: number
   close?: boolean
@@ -101,13 +107,20 @@ class Append<T> {
 
   #canShare(): boolean {
     const { keepalive, alone, expectRecord } = this.#request
-    if (alone) return false
+    if (alone || !this.#endpoint.connection.sharesAppends || !this.#hasShortTexts()) return false
     const bytes = byteLength(this.#messages)
     if (keepalive || expectRecord !== undefined || !(bytes > 0 && bytes <= MAX_SHARED_BYTES)) {
       return false
     }
     // The numbers of a key or a named producer must not depend on the form.
     return !this.isBatch || this.#producer === null || Boolean(this.#producer.isTemporary)
+  }
+
+  #hasShortTexts(): boolean {
+    const { path, codec, pin } = this.#endpoint
+    const { expectOffset } = this.#request
+    const texts = [path.id, codec.contentType, pin?.incarnation, expectOffset, this.#producer?.id]
+    return texts.every((text) => isShortText(text ?? ""))
   }
 
   #keep(form: "alone" | "shared") {
@@ -140,7 +153,7 @@ class Append<T> {
     }
   }
 
-  #sendAlone(): Promise<Appended> {
+  async #sendAlone(): Promise<Appended> {
     const { connection, path, codec, pin } = this.#endpoint
     const { expectOffset, expectRecord, close, signal, keepalive, retryForMs } = this.#request
     const [producer, messages] = [this.#producer, this.#messages]
@@ -153,7 +166,13 @@ class Append<T> {
       [PRODUCER_EPOCH_HEADER]: producer?.epoch,
       [PRODUCER_SEQ_HEADER]: producer?.sequence,
     }
-    const query = { retry_age_ms: this.#retryAgeMs() }
+    const retryAgeMs = () => this.#retryAgeMs()
+    const query = {
+      // The request may first wait for a connection or a token.
+      get retry_age_ms() {
+        return retryAgeMs()
+      },
+    }
     const post = { method: "POST", headers, query, pin, signal, keepalive, retryForMs }
     this.#keep("alone")
     if (this.isBatch) {
@@ -165,6 +184,8 @@ class Append<T> {
     return connection.attempt(path.encoded, { ...post, body }, readAppended)
   }
 }
+
+const isShortText = (text: unknown) => typeof text === "string" && text.length <= MAX_SHARED_TEXT
 
 export function jsonArray(elements: Bytes[]): Bytes {
   const comma = utf8(",")

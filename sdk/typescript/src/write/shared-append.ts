@@ -39,7 +39,7 @@ export interface Attempt {
   messages: Bytes[]
   /** Its element in the request, made when that is sent. */
   element: () => object
-  /** Sends it to the stream's own URL. */
+  /** Sends it to the stream's own URL. It must not throw, because no caller is on the stack. */
   alone: () => Promise<Appended>
   /** It goes alone only if the server refuses the shared request. */
   keepsSharedForm: boolean
@@ -55,7 +55,7 @@ interface Waiting extends Attempt {
 interface Queue {
   waiting: Waiting[]
   inFlight: number
-  /** When the newest request began. */
+  /** When the newest request began, as long as it is open. */
   sentAt: number
   timer?: ReturnType<typeof setTimeout>
 }
@@ -83,11 +83,8 @@ export class SharedAppends {
   readonly #queues = new Map<string, Queue>()
   /** The requests of all queues. */
   #inFlight = 0
-  /**
-   * False until a shared request has succeeded, since a route may know only the URLs of streams.
-   * It stays false with the application's `fetch`, which may add each caller's own credential.
-   */
-  sharesAcrossTasks = false
+  /** False until a shared request has succeeded, since a proxy may know only the URLs of streams. */
+  #sharesAcrossTasks = false
 
   constructor(connection: Connection, suspended: Suspensions) {
     this.#connection = connection
@@ -106,7 +103,7 @@ export class SharedAppends {
 
   /** Appends of the same task join the request, and if possible those of the loop's other tasks. */
   #flushSoon(route: string) {
-    const schedule = (this.sharesAcrossTasks && afterPendingIo) || queueMicrotask
+    const schedule = (this.#sharesAcrossTasks && afterPendingIo) || queueMicrotask
     schedule(() => this.#flush(route))
   }
 
@@ -126,10 +123,13 @@ export class SharedAppends {
       const sent = this.#sendBatch(route, batch)
       // Only the appends of one turn are sure to belong to one request, so none may wait for another.
       if (isolatesRequests) continue
-      queue.sentAt = performance.now()
+      const sentAt = performance.now()
+      queue.sentAt = sentAt
       queue.inFlight++
       this.#inFlight++
       void sent.then(() => {
+        // The older requests may be lost, and must not slow down those that get a response.
+        if (queue.sentAt === sentAt) queue.sentAt = -Infinity
         queue.inFlight--
         this.#inFlight--
         this.#flushSoon(route)
@@ -160,7 +160,7 @@ export class SharedAppends {
     })
     try {
       const results = await this.#connection.attempt(route, request, consume)
-      this.sharesAcrossTasks = !this.#connection.hasOwnFetch
+      this.#sharesAcrossTasks = true
       return results
     } catch (error) {
       if (!isTemporary(error) && !hasStatus(error, 400, 413)) this.#suspended.add(route)

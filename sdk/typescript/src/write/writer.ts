@@ -3,7 +3,7 @@ import { type Endpoint, pinned } from "../endpoint.js"
 import { HeadwaterError, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
-import { childController } from "../signals.js"
+import { childController, requireSignal } from "../signals.js"
 import { type AppendRequest, append } from "./append.js"
 import { endOfDuplicate } from "./duplicate.js"
 import { type Batch, costOf, sendCopy } from "./keepalive-copy.js"
@@ -15,6 +15,7 @@ const BATCH_BYTES = 1 << 20
 const QUEUE_BYTES = 32 << 20
 export const CLOSE_TIMEOUT_MS = 10_000
 
+/** The options of `Stream.writer`. */
 export interface WriterOptions {
   /** Fences off writers with this id and a lower epoch. With `null`, retries can store twice. */
   producerId?: string | null
@@ -22,12 +23,13 @@ export interface WriterOptions {
   epoch?: number
   /** `append` throws `QUEUE_FULL` beyond this many unsent bytes. Default: 32 MiB. */
   maxQueueBytes?: number
-  /** Lets each request outlive its page. Browsers allow 64 KiB. */
+  /** Lets each request outlive its browser tab. Browsers allow 64 KiB. */
   keepalive?: boolean
+  /** How long each request is retried. Default: the client's option. */
   retryForMs?: number
   /** Cancels at once, which is a failure if messages are queued. `close` sends them first. */
   signal?: AbortSignal
-  /** Gets the writer's failure, and `UNSENT` if the page closes with more than it can send. */
+  /** Gets the writer's failure, and `UNSENT` if a browser tab closes with more than it can send. */
   onError?: (error: unknown) => void
   /** @internal Whether a closing page may repeat messages although there is no producer. */
   allowsDuplicates?: boolean
@@ -38,8 +40,8 @@ export interface WriterOptions {
 }
 
 /**
- * Appends messages in the background, in order. After a failure, every call throws it. A page that
- * is hidden or closed sends up to 60 KiB of the queue in a request that outlives it.
+ * Appends messages in the background, in order. After a failure, every call throws it. A browser tab
+ * that is hidden or closed sends up to 60 KiB of the queue in a request that outlives it.
  */
 export class Writer<T> {
   readonly #endpoint: Endpoint<T>
@@ -64,6 +66,7 @@ export class Writer<T> {
   /** @internal */
   constructor(endpoint: Endpoint<T>, options: WriterOptions) {
     const { producerId: id, epoch = Date.now() } = options
+    requireSignal(options.signal)
     this.#endpoint = pinned(endpoint)
     this.#options = options
     this.#producer = typeof id === "string" ? { id, epoch, sequence: 0 } : id
@@ -86,7 +89,7 @@ export class Writer<T> {
   }
 
   /**
-   * After `flush`, the offset behind this writer's last message. Messages of other writers can be
+   * After `flush`, the offset after this writer's last message. Messages of other writers can be
    * before it, and a snapshot at it has to include them. It is undefined before the first message,
    * and if the end of a retried append cannot be found.
    */
@@ -99,6 +102,7 @@ export class Writer<T> {
     return this.#endpoint.pin?.incarnation
   }
 
+  /** Queues a message. Throws `QUEUE_FULL`, `WRITER_CLOSED`, or the writer's earlier failure. */
   append(message: T): void {
     if (this.#failure) throw this.#failure.error
     if (this.#isClosed) throw new HeadwaterError(0, "WRITER_CLOSED", "close() was called")
@@ -124,7 +128,12 @@ export class Writer<T> {
    * Ends the writer, not the stream. Like `flush`, but fails with `UNSENT` after `timeoutMs`
    * (default: 10,000). With `onError`, the result need not be awaited.
    */
-  close({ timeoutMs = CLOSE_TIMEOUT_MS }: { timeoutMs?: number } = {}): Promise<void> {
+  close({
+    timeoutMs = CLOSE_TIMEOUT_MS,
+  }: {
+    /** How long the writer goes on sending. */
+    timeoutMs?: number
+  } = {}): Promise<void> {
     this.#isClosed = true
     const giveUp = () => this.#requests?.abort(unsentError("the time for closing has ended"))
     const timer = timeoutMs < Infinity ? setTimeout(giveUp, timeoutMs) : undefined
