@@ -1,4 +1,4 @@
-"""A table of all orders in SQLite, which continues after a crash."""
+"""A table of all orders in SQLite, which continues after a crash and can run in two copies."""
 
 import os
 import sqlite3
@@ -14,10 +14,19 @@ CREATE TABLE IF NOT EXISTS positions (id TEXT PRIMARY KEY, offset TEXT, incarnat
 
 
 def project(bucket: Bucket, db: sqlite3.Connection) -> None:
-    positions = {row[0]: row[1:] for row in db.execute("SELECT * FROM positions")}
-    for batch in bucket.follow(prefix="order-", positions=positions, deletions=True):
-        with db:  # one transaction
-            apply(batch, db)
+    while True:
+        positions = {row[0]: row[1:] for row in db.execute("SELECT * FROM positions")}
+        for batch in bucket.follow(prefix="order-", positions=positions, deletions=True):
+            end = None if batch.deleted else (batch.offset, batch.incarnation)
+            with db:  # one transaction
+                db.execute("BEGIN IMMEDIATE")
+                query = "SELECT offset, incarnation FROM positions WHERE id = ?"
+                saved = db.execute(query, [batch.stream_id]).fetchone()
+                if saved == positions.get(batch.stream_id):
+                    apply(batch, db)
+                elif saved != end:
+                    break  # Another copy has saved other events, so continue from its positions.
+            positions[batch.stream_id] = end
 
 
 def apply(batch: BucketBatch, db: sqlite3.Connection) -> None:

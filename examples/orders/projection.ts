@@ -29,7 +29,10 @@ function remove(view: View, id: string) {
   delete view.positions[id]
 }
 
-/** `save` must store the view in one transaction. Each event then counts once. */
+/**
+ * `save` must replace the whole view, with its positions, in one transaction. Each event then counts
+ * once, also while two copies run. To save single rows, compare positions as projection.py does.
+ */
 export async function project(
   bucket: Bucket,
   view: View,
