@@ -74,6 +74,7 @@ const REPLACED = ["fetch", "FormData", "Headers", "Request", "Response"]
 const getRandomValues = crypto.getRandomValues.bind(crypto)
 for (const name of [...LACKING, ...REPLACED]) delete globalThis[name]
 Object.assign(globalThis, { AbortController, AbortSignal, Blob, FileReader, XMLHttpRequest })
+Object.defineProperty(globalThis, "navigator", { value: { product: "ReactNative" } })
 await import("whatwg-fetch")
 
 // The application's polyfills are this one, and Node's `URL` and `TextDecoder`.

@@ -9,7 +9,7 @@ import { join } from "node:path"
 import { json } from "node:stream/consumers"
 import { after, test } from "node:test"
 import { promisify } from "node:util"
-import { openProxy, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
+import { hang, openProxy, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
 import { startServer } from "../support/server.mjs"
 import { EXPECTED } from "./scenario.mjs"
 import { bundle, HERE, needs, temporaryFolder } from "./support.mjs"
@@ -50,6 +50,12 @@ for (const [name, command] of Object.entries(PROCESSES)) {
     assert.deepEqual(JSON.parse(results), EXPECTED)
   })
 }
+
+test("no call leaves a resource open in a test of Deno", needs(DENO), async (t) => {
+  const flags = ["--no-lock", "--no-check", "--allow-net=127.0.0.1", "--allow-env"]
+  const report = await output(t, [DENO, "test", ...flags, "deno-resources.mjs", "--", server.url])
+  assert.match(report, /[1-9]\d* passed \| 0 failed/)
+})
 
 const WITHOUT_POLYFILL = {
   TextDecoder: "delete globalThis.TextDecoder",
@@ -93,27 +99,57 @@ const BROWSERS = {
   },
 }
 
-for (const [name, argumentsFor] of Object.entries(BROWSERS)) {
-  test(`the scenario runs on ${name}`, { ...needs(name), timeout: HANG_MS }, async (t) => {
-    const script = await bundle(`
-      import { scenario } from "./scenario.mjs"
-      const results = await scenario("${server.url}", "${name}", "${front.url}").catch(String)
-      await fetch("/", { method: "POST", body: JSON.stringify(results) })`)
-    const site = createServer(async (request, response) => {
-      if (request.method === "POST") site.emit("results", await json(request))
-      const isScript = request.url === "/main.js"
-      response.setHeader("content-type", isScript ? "text/javascript" : "text/html")
-      response.end(isScript ? script : '<script type="module" src="/main.js"></script>')
-    })
-    await once(site.listen(0, "127.0.0.1"), "listening")
-    t.after(() => site.close().closeAllConnections())
+/** Runs a module in a browser, and returns its constant `results`. */
+async function resultsIn(t, name, source) {
+  const script = await bundle(`${source}
+    await fetch("/", { method: "POST", body: JSON.stringify(results) })`)
+  const site = createServer(async (request, response) => {
+    if (request.method === "POST") site.emit("results", await json(request))
+    const isScript = request.url === "/main.js"
+    response.setHeader("content-type", isScript ? "text/javascript" : "text/html")
+    response.end(isScript ? script : '<script type="module" src="/main.js"></script>')
+  })
+  await once(site.listen(0, "127.0.0.1"), "listening")
+  t.after(() => site.close().closeAllConnections())
 
-    // Before the removal of the profile, and with all processes that write to it.
-    t.after(() => process.kill(-browser.pid, "SIGKILL"))
-    const profile = temporaryFolder(t)
-    const args = ["--headless", ...argumentsFor(profile), `http://127.0.0.1:${site.address().port}`]
-    const env = { ...process.env, HOME: profile, TMPDIR: profile }
-    const browser = spawn(name, args, { env, stdio: "ignore", detached: true })
-    assert.deepEqual(await once(site, "results"), [EXPECTED])
+  // Before the removal of the profile, and with all processes that write to it.
+  t.after(() => process.kill(-browser.pid, "SIGKILL"))
+  const profile = temporaryFolder(t)
+  const args = ["--headless", ...BROWSERS[name](profile), `http://127.0.0.1:${site.address().port}`]
+  const env = { ...process.env, HOME: profile, TMPDIR: profile }
+  const browser = spawn(name, args, { env, stdio: "ignore", detached: true })
+  return (await once(site, "results"))[0]
+}
+
+for (const name of Object.keys(BROWSERS)) {
+  test(`the scenario runs on ${name}`, { ...needs(name), timeout: HANG_MS }, async (t) => {
+    const source = `
+      import { scenario } from "./scenario.mjs"
+      const results = await scenario("${server.url}", "${name}", "${front.url}").catch(String)`
+    assert.deepEqual(await resultsIn(t, name, source), EXPECTED)
   })
 }
+
+const IN_CHROMIUM = { ...needs("chromium"), timeout: HANG_MS }
+
+test("Chromium shares appends, and does not wait for lost ones", IN_CHROMIUM, async (t) => {
+  const proxy = await openProxy(t, server.url)
+  proxy.always(/^POST \/demo\/lost/, hang)
+  const source = `
+    import { Headwater } from "headwater-client"
+    const options = { fetch: (url, init) => fetch(url, init), timeoutMs: ${HANG_MS} }
+    const bucket = new Headwater("${proxy.url}", null, options).bucket("demo")
+    const stream = await bucket.stream("after-lost").create()
+    for (let count = 0; count < 4; count++) {
+      bucket.stream("lost").append([0])
+      await new Promise((resolve) => setTimeout(resolve, 50))
+    }
+    const start = performance.now()
+    for (let count = 0; count < 5; count++) await Promise.all([stream.append([1]), stream.append([2])])
+    const results = performance.now() - start`
+  const elapsedMs = await resultsIn(t, "chromium", source)
+  t.diagnostic(`five rounds took ${Math.round(elapsedMs)} ms`)
+  assert.equal(proxy.matching(/^POST \/-\/append/).length, 5)
+  // The longest pause between two requests is 10 s.
+  assert.ok(elapsedMs < 30_000)
+})

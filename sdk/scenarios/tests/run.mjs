@@ -3,6 +3,7 @@
 import { after, describe, test } from "node:test"
 import answers from "./answers.mjs"
 import appending from "./appending.mjs"
+import callers from "./callers.mjs"
 import cancellation from "./cancellation.mjs"
 import { newContext, newServer } from "./context.mjs"
 import credentials from "./credentials.mjs"
@@ -23,6 +24,7 @@ const TABLE = {
   appending,
   writers,
   credentials,
+  callers,
   cancellation,
   intermediaries,
 }

@@ -10,6 +10,24 @@ import {
 
 const clients = new Map()
 const running = new Map()
+const handles = new Map()
+
+const EVENTS = { name: "events", version: 1, initial: [], fold: (all, event) => [...all, event] }
+
+/** The token of the request's `caller`. Browsers have no async context, and no such scenario. */
+const asyncHooks = globalThis.process?.getBuiltinModule("node:async_hooks")
+const caller = asyncHooks && new asyncHooks.AsyncLocalStorage()
+
+function fetchAsCaller(url, init) {
+  const headers = new Headers(init.headers)
+  if (caller.getStore()) headers.set("authorization", `Bearer ${caller.getStore()}`)
+  return fetch(url, { ...init, headers })
+}
+
+const PER_CALLER = {
+  token: [() => caller.getStore(), { cacheToken: false }],
+  http: [null, { fetch: fetchAsCaller }],
+}
 
 const fromBase64 = (text) => Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0))
 const toBytes = (data) => (typeof data === "string" ? new TextEncoder().encode(data) : data)
@@ -33,7 +51,8 @@ function connect({ client, url, token, token_url, headers, multiplex, ...rest })
   }
   const { retry_for_ms: retryForMs, timeout_ms: timeoutMs, strict_writes: strictWrites } = rest
   const options = { retryForMs, timeoutMs, headers, multiplex, strictWrites }
-  clients.set(client, new Headwater(url, token_url ? renew : token, options))
+  const [source, more] = PER_CALLER[rest.per_caller] ?? [token_url ? renew : token]
+  clients.set(client, new Headwater(url, source, { cacheToken: true, ...options, ...more }))
 }
 
 function operations(request, signal, emit) {
@@ -92,6 +111,21 @@ function operations(request, signal, emit) {
       const [fold, decide] = [(count) => count + 1, (count) => [{ seat: count + 1 }]]
       const stored = await stream.update({ initial: 0, fold, decide, key: request.key })
       return Math.max(0, ...stored.map(({ seat }) => seat))
+    },
+    async state_update() {
+      const name = `${request.client} ${path}`
+      if (!handles.has(name)) handles.set(name, stream.state(EVENTS))
+      function decide(state) {
+        emit(state)
+        return request.messages
+      }
+      return (await handles.get(name).update(decide, { signal })).state
+    },
+    async project() {
+      const options = { prefix: request.prefix, onCaughtUp: () => emit("caught_up"), signal }
+      for await (const { id, messages } of client.bucket(request.bucket).follow(options)) {
+        emit({ stream: id, messages })
+      }
     },
     fork: async () => void (await stream.fork(request.to, { offset: request.offset })),
     close: () => stream.close(),
@@ -166,7 +200,8 @@ export async function run(request, print) {
   const cancel = new AbortController()
   running.set(id, cancel)
   try {
-    const value = await operations(request, cancel.signal, (item) => reply({ item }))[op]()
+    const operation = operations(request, cancel.signal, (item) => reply({ item }))[op]
+    const value = await (request.caller ? caller.run(request.caller, operation) : operation())
     reply({ value: value ?? null })
   } catch (error) {
     reply({ error: { status: error.status, code: error.code, detail: error.stack } })

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
 import { Headwater } from "headwater-client"
-import { all, BINARY, range, setUp } from "./support.mjs"
+import { all, BINARY, range, setUp, until } from "./support.mjs"
 
 const ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
 process.env.HEADWATER_ROOT_KEY = ROOT_KEY
@@ -123,6 +124,90 @@ for (const [name, answer] of Object.entries(WITHOUT_ROUTE)) {
     const batches = follow({}, { route: (url) => (isShared(url) ? answer() : undefined) })
     assert.deepEqual(summary(await take(batches, 2)), ["s0000 0", "s0001 1"])
     assert.equal(urls.filter(isShared).length, 1)
+  })
+}
+
+for (const [failures, expected] of [
+  [1, [2, 1]],
+  [Infinity, [4, 30]],
+]) {
+  test(`a group is requested again after a 502, of which there are ${failures}`, async (t) => {
+    const { urls, follow } = await filled(t, 30)
+    const fails = (url) => isShared(url) && urls.filter(isShared).length <= failures
+    const route = (url) => (fails(url) ? new Response(null, { status: 502 }) : undefined)
+    assert.deepEqual(
+      summary(await take(follow({}, { route }), 30)),
+      range(30).map((n) => `${idOf(n)} ${n}`),
+    )
+    assert.deepEqual([urls.filter(isShared).length, urls.filter(isOwn).length], expected)
+  })
+}
+
+const WITHOUT_BODY = {
+  "a 408": () => new Response(null, { status: 408 }),
+  "no response": () => new Promise(() => {}),
+}
+for (const [name, answer] of Object.entries(WITHOUT_BODY)) {
+  test(`later groups do not wait for /-/read after ${name}`, async (t) => {
+    const { urls, follow } = await filled(t, 6, () => ["x".repeat(400_000)])
+    await take(follow({}, { route: (url) => (isShared(url) ? answer() : undefined) }), 6)
+    // The second group is requested together with the first.
+    assert.ok(urls.filter(isShared).length <= 2)
+  })
+}
+
+test("a live reader uses its stream's URL if /-/read only gets 408", async (t) => {
+  const { name, bucket } = await filled(t, 1)
+  const route = async (url, init) => (isShared(url) ? WITHOUT_BODY["a 408"]() : fetch(url, init))
+  const reader = new Headwater(server.url, ROOT_KEY, { fetch: route })
+  const batches = reader.bucket(name).stream("s0000").follow()
+  t.after(() => batches.return())
+  await batches.next()
+  await bucket.stream("s0000").append([1])
+  assert.deepEqual((await batches.next()).value.messages, [1])
+})
+
+test("a reader that was busy gets all changes of that time in one group", async (t) => {
+  const { bucket, urls, follow } = await filled(t, 20)
+  const batches = follow()
+  await take(batches, 20)
+  for (const number of range(20)) {
+    await bucket.stream(idOf(number)).append([1])
+    // So each change is an event of the feed.
+    await sleep(25)
+  }
+  urls.length = 0
+  await take(batches, 20)
+  assert.deepEqual([urls.filter(isShared).length, urls.filter(isOwn).length], [1, 0])
+})
+
+const STARTS = {
+  "an empty bucket": { count: 0, unread: 0 },
+  "nothing unread": { count: 1, unread: 0, positions: { s0000: "2" } },
+  "a listing in pages": { count: 5, unread: 5, route: shortListings },
+}
+for (const [name, { count, unread, positions, route }] of Object.entries(STARTS)) {
+  test(`a reader learns each time that it has caught up, from ${name}`, async (t) => {
+    const { bucket, follow } = await filled(t, count)
+    const [controller, reports] = [new AbortController(), []]
+    let processed = 0
+    const onCaughtUp = () => reports.push(processed)
+    async function project() {
+      for await (const _ of follow(
+        { positions, onCaughtUp, signal: controller.signal },
+        { route },
+      )) {
+        await sleep(1)
+        if (++processed === unread + 2) controller.abort()
+      }
+    }
+    const running = project()
+    for (const reported of [1, 2]) {
+      await until(() => reports.length === reported)
+      await (await bucket.stream("later").create()).append([1])
+    }
+    await running
+    assert.deepEqual(reports, [unread, unread + 1])
   })
 }
 

@@ -1,0 +1,72 @@
+// A bad argument fails its own call only. The test runner fails on any uncaught exception.
+
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { Headwater } from "headwater-client"
+import { messagesOf, newPath, setUp } from "./support.mjs"
+
+const { server } = await setUp()
+const SUM = { name: "sum", version: 1, initial: 0, fold: (sum, amount) => sum + amount }
+const HALF_EMOJI = "\u{1f600}".slice(0, 1)
+const VALUES = [
+  7,
+  7n,
+  NaN,
+  null,
+  true,
+  {},
+  Object.create(null),
+  Symbol(),
+  "",
+  "a\nü",
+  HALF_EMOJI,
+  "x".repeat(2000),
+]
+
+const newClient = () => new Headwater(server.url, "key", { retryForMs: 0 })
+
+function write(stream, options) {
+  const writer = stream.writer(options)
+  writer.append(1)
+  return writer.close()
+}
+
+const CALLS = {
+  key: (stream, key) => stream.append([1], { key }),
+  messages: (stream, message) => stream.append([message]),
+  expectOffset: (stream, expectOffset) => stream.append([1], { expectOffset }),
+  expectRecord: (stream, expectRecord) => stream.append([1], { expectRecord }),
+  signal: (stream, signal) => stream.append([1], { signal }),
+  incarnation: (stream, value) => stream.withIncarnation(value).append([1]),
+  "an update's key": (stream, key) => stream.state(SUM).update(() => [1], { key }),
+  "an update's signal": (stream, signal) => stream.state(SUM).update(() => [1], { signal }),
+  "a load's signal": (stream, signal) => stream.state(SUM).load({ signal }),
+  "a load's stream": (_, id, client) => client.bucket("demo").stream(id).state(SUM).load(),
+  "a writer's producerId": (stream, producerId) => write(stream, { producerId }),
+  "a writer's epoch": (stream, epoch) => write(stream, { producerId: "one", epoch }),
+  "a writer's signal": (stream, signal) => write(stream, { signal }),
+}
+
+for (const [name, call] of Object.entries(CALLS)) {
+  test(`no value of ${name} fails another call`, async () => {
+    const [path, otherPath] = [newPath(), newPath()]
+    for (const each of [path, otherPath]) await newClient().stream(each).create()
+    for (const value of VALUES) {
+      const client = newClient()
+      const other = client.stream(otherPath)
+      const attempt = async () => call(client.stream(path), value, client)
+      await attempt().catch(() => {})
+      await Promise.all([attempt().catch(() => {}), other.append([1]), other.state(SUM).load()])
+    }
+    assert.equal((await newClient().stream(otherPath).state(SUM).load()).state, VALUES.length)
+  })
+}
+
+test("a number is the same key as its digits, null is none, and other keys are refused", async () => {
+  const stream = await newClient().stream(newPath()).create()
+  for (const key of [7, "7", 7n, null, null]) await stream.append([`${key}`], { key })
+  for (const key of [NaN, {}, HALF_EMOJI]) {
+    await assert.rejects(stream.append([0], { key }), { name: "TypeError", message: /key/ })
+  }
+  assert.deepEqual(await messagesOf(stream.read()), ["7", "null", "null"])
+})
