@@ -6,6 +6,7 @@ import sqlite3
 from headwater_client import Bucket, BucketBatch, Headwater
 
 SCHEMA = """
+PRAGMA busy_timeout = 60000;
 PRAGMA journal_mode = WAL;
 PRAGMA synchronous = NORMAL;
 CREATE TABLE IF NOT EXISTS orders (id TEXT PRIMARY KEY, item TEXT, cents INTEGER, status TEXT);
