@@ -5,7 +5,7 @@ import unittest
 from tests.docs.terminal import Terminal, block, code_blocks, set_up
 
 (LINK,) = code_blocks("docs/access.md", "python")
-(JWT,) = code_blocks("docs/users.md", "python")
+_, JWT = code_blocks("docs/users.md", "python")
 SERVE = "headwater serve --data-dir data --auth --bucket demo"
 
 

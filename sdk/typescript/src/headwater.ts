@@ -1,5 +1,5 @@
 import { Bucket } from "./bucket.js"
-import type { CallOptions, ClientOptions, Request } from "./http/connection.js"
+import type { CallOptions, ClientOptions, RequestOptions } from "./http/connection.js"
 import type { Token } from "./http/credential.js"
 import { toResponse } from "./http/exchange.js"
 import { Keys } from "./keys.js"
@@ -10,11 +10,7 @@ import { Subscription } from "./subscriptions/subscription.js"
 import type { Wake } from "./subscriptions/wake.js"
 import { WebhookVerifier } from "./subscriptions/webhook.js"
 
-/** The options of `Headwater.request`. */
-export type RequestOptions = Pick<
-  Request,
-  "method" | "query" | "headers" | "body" | "signal" | "retryForMs"
->
+export type { RequestOptions }
 
 /**
  * A client for one server. Create it once and share it. All calls act with one credential, unless

@@ -62,7 +62,8 @@ export interface CallOptions {
   signal?: AbortSignal
 }
 
-export interface Request extends CallOptions {
+/** The options of `Headwater.request`. */
+export interface RequestOptions extends CallOptions {
   /** The HTTP method. Default: `GET`. */
   method?: string
   /** The query parameters, which the client encodes. */
@@ -71,10 +72,13 @@ export interface Request extends CallOptions {
   headers?: Fields
   /** The body. Give its content type in `headers`. */
   body?: Bytes
-  pin?: Pin
-  keepalive?: boolean
   /** How long this request is retried. */
   retryForMs?: number
+}
+
+export interface Request extends RequestOptions {
+  pin?: Pin
+  keepalive?: boolean
   onRetry?: (error: unknown) => void
   /** Replaces the wait between two attempts. */
   pause?: typeof sleep
