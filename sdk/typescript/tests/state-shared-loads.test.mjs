@@ -83,6 +83,9 @@ test("a shared load makes a retention rule wait for the first snapshot", async (
 const ROUTES = {
   "refuses it, like an older server": async () => new Response("", { status: 400 }),
   "answers with other JSON": async () => Response.json({ streams: 1 }),
+  "is a stub that throws": () => assert.fail("unexpected URL"),
+  "is a catch-all": async () =>
+    new Response("<p>Hi</p>", { headers: { "content-type": "text/html" } }),
   "never answers": () => new Promise(() => {}),
 }
 for (const [name, sharedRead] of Object.entries(ROUTES)) {
@@ -97,7 +100,7 @@ const ownFetch = (...all) => globalThis.fetch(...all)
 
 const ONE_IDENTITY = {
   "a cached token": { token: () => "key", cacheToken: true },
-  "a token and its own fetch": { fetch: ownFetch },
+  "multiplex and its own fetch": { fetch: ownFetch, multiplex: true },
   "multiplex and no token": { token: null, multiplex: true },
 }
 for (const [name, options] of Object.entries(ONE_IDENTITY)) {
@@ -111,6 +114,7 @@ for (const [name, options] of Object.entries(ONE_IDENTITY)) {
 const OPTIONS = {
   "without multiplex": { multiplex: false },
   "with a fetch that may add its caller's key": { token: null, fetch: ownFetch },
+  "with a fetch that may replace the token": { fetch: ownFetch },
   "without a token": { token: null },
   "with a function that returns no token": { token: () => null, cacheToken: true },
   "with a token for each request": { token: () => "key", cacheToken: false },

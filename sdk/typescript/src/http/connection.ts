@@ -138,9 +138,13 @@ export class Connection {
     return !this.credentialVaries || this.#options.multiplex === true
   }
 
-  /** The same for loads. Without a token, a wrapper of the global `fetch` may add each caller's. */
+  /**
+   * The same for loads. The application's `fetch` may replace the token by each caller's, and
+   * without a token, a wrapper of the global `fetch` may add one.
+   */
   get sharesLoads(): boolean {
-    return this.#credential.hasOneToken || this.#options.multiplex === true
+    const { multiplex, fetch } = this.#options
+    return multiplex === true || (this.#credential.hasOneToken && !fetch)
   }
 
   /** Live readers retry as after a network failure, and so get a new token. */
