@@ -2,26 +2,44 @@
 
 /** Hooks for React. They send no request on the server, and read nothing after an unmount. */
 
-import { useEffect, useRef, useState, useSyncExternalStore } from "react"
+import {
+  useCallback,
+  useEffect,
+  useInsertionEffect,
+  useRef,
+  useState,
+  useSyncExternalStore,
+} from "react"
 import type { ConnectionState } from "./http/connection.js"
 import type { Batch, FollowOptions } from "./read/reader.js"
 import type { Gap } from "./read/retention.js"
-import type { StateDefinition } from "./state/definition.js"
-import { type LiveState, OptimisticState } from "./state/optimistic.js"
-import { clone } from "./state/values.js"
+import type { Session } from "./session.js"
+import type { AnyStateDefinition } from "./state/definition.js"
+import { labelOf } from "./state/label.js"
+import {
+  idleState,
+  type LiveState,
+  type UseStreamStateOptions,
+  type UseStreamStateResult,
+} from "./state/live-state.js"
+import { OptimisticState } from "./state/optimistic.js"
 import type { Stream } from "./stream.js"
 
-export type { LiveState }
+export type { CommandAttempt, CommandOptions } from "./state/live-state.js"
+export type { LiveState, UseStreamStateOptions, UseStreamStateResult }
 
+/** The options of `useStream`. */
 export interface UseStreamOptions
   extends Pick<FollowOptions, "offset" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"> {
   /** Keeps only so many of the newest messages. Default: all. */
   maxMessages?: number
 }
 
+/** The result of `useStream`. */
 export interface StreamState<T> {
+  /** The messages that have been read, oldest first. */
   messages: T[]
-  /** The offset behind `messages`, once a batch has arrived. */
+  /** The offset after `messages`, once a batch has arrived. */
   offset?: string
   /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
   incarnation?: string
@@ -103,38 +121,99 @@ function afterBatch<T>(state: StreamState<T>, batch: Batch<T>, maxMessages: numb
 }
 
 /**
- * Follows the state of a stream while the component is mounted. Both arguments may be created on
- * each render: the hook starts again only if the URL, the incarnation or the version changes.
+ * Follows the state of a stream while the component is mounted, and shows the user's own events at
+ * once. All arguments may be created on each render: the hook starts again only if the stream, the
+ * definition's name or version, or `waitForCreation` changes.
+ *
+ * @example
+ * ```ts
+ * import { useStreamState } from "headwater-client/react"
+ *
+ * const likes = { name: "likes", version: 1, initial: 0, fold: (sum: number, n: number) => sum + n }
+ *
+ * function useLikes(id: string) {
+ *   const { state, append } = useStreamState(bucket.stream<number>(id), likes)
+ *   return { count: state, like: () => append([1]) }
+ * }
+ * ```
  */
 export function useStreamState<T, S>(
   stream: Stream<T> | null | undefined,
-  definition: StateDefinition<T, S>,
-): LiveState<T, S> {
-  const key = JSON.stringify([stream?.url, Boolean(stream?.endpoint.pin), definition.version])
+  definition: AnyStateDefinition<T, S>,
+  options: UseStreamStateOptions<NoInfer<S>> = {},
+): UseStreamStateResult<T, S> {
+  const store = useStore(stream, definition, options)
+  const client = useClient(stream?.endpoint.connection, store)
+  // This runs before the effects of children, which may append.
+  useInsertionEffect(() => client && store.setClient(client), [store, client])
+  const subscribe = useCallback(
+    (onChange: () => void) => (client ? store.subscribe(onChange) : () => {}),
+    [store, client],
+  )
+  return useSyncExternalStore(subscribe, store.view, store.serverView)
+}
+
+type Store<T, S> = Pick<OptimisticState<T, S>, "subscribe" | "setClient" | "view" | "serverView">
+
+function useStore<T, S>(
+  stream: Stream<T> | null | undefined,
+  definition: AnyStateDefinition<T, S>,
+  options: UseStreamStateOptions<S>,
+): Store<T, S> {
+  const key = JSON.stringify([
+    stream?.url,
+    Boolean(stream?.endpoint.pin),
+    labelOf(definition),
+    Boolean(options.waitForCreation),
+  ])
   const open = () => ({
     key,
     stream,
-    store: stream ? new OptimisticState(stream.endpoint, definition) : idleStore(definition),
+    store: stream
+      ? new OptimisticState(stream.endpoint, definition, options)
+      : idleStore(definition),
   })
   const [current, setCurrent] = useState(open)
   // A handle from `withIncarnation()` learns its incarnation with the first response.
   const isOther = stream?.incarnation && stream.incarnation !== current.stream?.incarnation
   const next = current.key !== key || isOther ? open() : current
   if (next !== current) setCurrent(next)
-  const { subscribe, view } = next.store
-  return useSyncExternalStore(subscribe, view, view)
+  return next.store
 }
 
-function idleStore<T, S>({ initial }: StateDefinition<T, S>) {
-  const append = () => Promise.reject(new TypeError("append needs a stream"))
-  const idle: LiveState<T, S> = { state: clone(initial), status: "idle", unsent: 0, append }
-  return { subscribe: () => () => {}, view: () => idle }
+function idleStore<T, S>(definition: AnyStateDefinition<T, S>): Store<T, S> {
+  const idle = idleState(definition)
+  return { subscribe: () => () => {}, setClient() {}, view: () => idle, serverView: () => idle }
 }
 
-type ChatSyncStatus = { isLoaded: boolean; error?: unknown }
+/**
+ * The client that `store` has to use. A new client counts if it is still the same when React repeats
+ * the render. Otherwise the component creates one in each render, and the store keeps its first.
+ */
+function useClient(given: Session | undefined, store: object): Session | undefined {
+  type Choice = { store: object; client?: Session; candidate?: Session; isFinal?: boolean }
+  const [choice, setChoice] = useState<Choice>({ store, client: given })
+  if (choice.store !== store || (given && given === choice.candidate)) {
+    setChoice({ store, client: given })
+  } else if (given !== choice.client && !choice.isFinal) {
+    setChoice({ ...choice, candidate: given, isFinal: Boolean(choice.candidate) })
+  }
+  return choice.client
+}
 
-interface ChatSyncOptions {
+/** The result of `useChatSync`. */
+export type ChatSyncStatus = {
+  /** True once the chat has its stored messages. */
+  isLoaded: boolean
+  /** Why the chat was not loaded, or why a change was not stored. */
+  error?: unknown
+}
+
+/** What `useChatSync` passes to its transport. */
+export interface ChatSyncOptions {
+  /** Called once the chat has its stored messages. */
   onLoaded: () => void
+  /** Called if the chat was not loaded, or a change was not stored. */
   onError: (error: unknown) => void
 }
 

@@ -1,161 +1,329 @@
 /** The store behind `useStreamState`: the followed state, with the page's own events on top. */
 
 import { type Endpoint, pinned } from "../endpoint.js"
-import type { ConnectionState } from "../http/connection.js"
+import { hasCode, STREAM_ENDED } from "../errors.js"
+import type { ConnectionState, Request } from "../http/connection.js"
+import { Pin } from "../pin.js"
 import { live } from "../read/live.js"
+import { batches } from "../read/reader.js"
+import type { Session } from "../session.js"
 import { childController } from "../signals.js"
-import { append } from "../write/append.js"
-import { unsentError } from "../write/writer.js"
-import { reducerOf, type StateDefinition } from "./definition.js"
-import { foldEncoded, type Loaded, type Reducer, states } from "./fold.js"
-import { type OwnAppend, OwnEvents } from "./own-events.js"
-import { Turns } from "./turns.js"
+import { type AnyStateDefinition, reducerOf } from "./definition.js"
+import { type Loaded, type Reducer, states } from "./fold.js"
+import type { UseStreamStateOptions, UseStreamStateResult } from "./live-state.js"
+import { Outbox, type Subscriber } from "./outbox.js"
+import { Overlay } from "./overlay.js"
+import {
+  type Call,
+  isAbsentAt,
+  isForIncarnation,
+  isIncludedAt,
+  type OwnCommand,
+  offsetOf,
+  SpanScanner,
+} from "./own-events.js"
+import { isUsable } from "./preloaded.js"
 
-export interface LiveState<T, S> {
-  /** It includes the events of `append` at once. Until the stream is loaded, it has only those. */
-  state: S
-  /** As in `useStream`. It is also `retrying` while an append is. */
-  status: "idle" | "connecting" | ConnectionState | "closed" | "failed"
-  /** Why the status is `gone` or `failed`, or why events were taken back since the last `append`. */
-  error?: unknown
-  /** The number of own events that the server has not acknowledged. */
-  unsent: number
-  /** Stores events in the order of the calls. The result need not be awaited. */
-  append(events: readonly T[]): Promise<void>
-}
+type View<T, S> = UseStreamStateResult<T, S>
+type Status = View<unknown, unknown>["status"]
 
-export class OptimisticState<T, S> {
-  readonly #endpoint: Endpoint<T>
+export class OptimisticState<T, S> implements Subscriber<T> {
+  readonly #definition: AnyStateDefinition<T, S>
   readonly #reducer: Reducer<T, S>
-  readonly #own: OwnEvents<T>
-  readonly #turns = new Turns()
-  /** The follower's newest state. */
+  readonly #overlay: Overlay<T, S>
+  readonly #empty: Loaded<S>
+  readonly #preloaded?: Loaded<S>
+  readonly #waitsForCreation?: boolean
+  /** The pin of the application's handle, which also holds after a restart. */
+  readonly #givenPin?: Pin
+  #endpoint: Endpoint<T>
+  #outbox?: Outbox<T>
+  /** The reader's newest state. */
   #followed?: Loaded<S>
-  /** The follower's newest state that is known to have none of `#own`. */
+  /** The newest state of which it is known which own events it includes. */
   #confirmed?: Loaded<S>
-  #connection: Pick<LiveState<T, S>, "status" | "error"> = { status: "connecting" }
-  #isAppendRetrying = false
-  /** Appends are retried while the component is mounted, and for the client's usual time after. */
-  #retriesEndAt = Infinity
+  /** Where `#followed` comes from, until the server has let this client continue from it. */
+  #takenFrom?: "earlier load" | "other client"
+  #connection: { status: Status; error?: unknown } = { status: "connecting" }
   #refusal?: unknown
-  #view?: LiveState<T, S>
+  #following?: AbortController
   #onChange?: () => void
+  #view?: View<T, S>
+  #serverView?: View<T, S>
+  #isViewStale = true
 
-  constructor(endpoint: Endpoint<T>, definition: StateDefinition<T, S>) {
+  /** It changes nothing outside the store, since it runs in a render, also on a server. */
+  constructor(
+    endpoint: Endpoint<T>,
+    definition: AnyStateDefinition<T, S>,
+    { preloaded, waitForCreation }: UseStreamStateOptions<S>,
+  ) {
+    const reducer = reducerOf(definition)
+    this.#definition = definition
+    this.#overlay = new Overlay(reducer, definition.immutable === true)
+    this.#reducer = { ...reducer, fold: this.#overlay.fold }
+    this.#empty = { state: reducer.initial(), offset: "0" }
+    this.#waitsForCreation = waitForCreation
+    this.#givenPin = endpoint.pin
     this.#endpoint = pinned(endpoint)
-    this.#reducer = reducerOf(definition)
-    this.#own = new OwnEvents(endpoint.codec)
+    this.#outbox = Outbox.find(endpoint)
+    if (preloaded && isUsable(preloaded, endpoint, definition) && this.#fitsPin(preloaded)) {
+      this.#preloaded = { ...preloaded, state: reducer.copy(preloaded.state) }
+    }
+    const start = this.#chooseStart()
+    if (start) this.#startFrom(start)
   }
 
   /** Follows the stream for one listener, until the result is called. */
-  readonly subscribe = (onChange: () => void): (() => void) => {
-    const following = childController()
+  subscribe(onChange: () => void): () => void {
     this.#onChange = onChange
-    this.#retriesEndAt = Infinity
-    void this.#follow(following.signal)
+    this.#join().refresh()
+    void this.#follow()
     return () => {
-      following.abort()
+      this.#following?.abort()
       this.#onChange = undefined
-      this.#retriesEndAt = performance.now() + this.#endpoint.connection.retryForMs
+      this.#outbox?.unsubscribe(this)
     }
+  }
+
+  /** Later calls and subscriptions use this client. */
+  setClient(connection: Session): void {
+    if (connection === this.#endpoint.connection) return
+    this.#endpoint = { ...this.#endpoint, connection }
+    this.#takenFrom = "other client"
   }
 
   /** Returns the same object until something changes. */
-  readonly view = (): LiveState<T, S> => {
+  readonly view = (): View<T, S> => {
+    if (this.#view && !this.#isViewStale) return this.#view
     const { status, error = this.#refusal } = this.#connection
-    this.#view ??= {
-      state: this.#foldOwn(),
+    const next = {
+      state: this.#overlay.show(this.#base.state, this.#callsOnTop()),
       status: status === "live" ? this.#liveStatus : status,
       error,
-      unsent: this.#own.unsent,
-      append: this.#append,
+      unsent: this.#outbox?.unsent ?? 0,
+      ...this.#actions,
     }
+    const last = this.#view ?? this.#serverView
+    this.#view = last && haveSameMembers(last, next) ? last : next
+    this.#isViewStale = false
     return this.#view
   }
 
-  readonly #append = (events: readonly T[]): Promise<void> => {
-    const stored = this.#store(events)
-    stored.catch((error) => {
-      if (!this.#onChange) console.error(error)
-      this.#refusal = error
-      this.#changed()
-    })
-    return stored
+  /** For a server's render and its hydration, which have to be equal. */
+  readonly serverView = (): View<T, S> => {
+    this.#serverView ??= {
+      state: this.#overlay.show((this.#preloaded ?? this.#empty).state, []),
+      status: "connecting",
+      error: undefined,
+      unsent: 0,
+      ...this.#actions,
+    }
+    return this.#serverView
   }
 
-  async #store(events: readonly T[]): Promise<void> {
-    if (!Array.isArray(events)) throw new TypeError("append takes an array of events")
-    if (events.length === 0) return
-    const encoded = events.map((event) => this.#endpoint.codec.encode(event))
-    // An event on which `fold` throws would stop all readers.
-    foldEncoded(this.#endpoint, this.#reducer, this.view().state, encoded)
-    const own = this.#own.add(encoded)
-    this.#refusal = undefined
-    this.#changed()
-    await this.#turns.take(() => this.#send(own))
-    this.#changed()
+  get isReading(): boolean {
+    return this.#connection.status !== "gone" && this.#connection.status !== "failed"
   }
 
-  async #send(own: OwnAppend): Promise<void> {
-    const onRetry = () => {
-      if (performance.now() > this.#retriesEndAt) throw unsentError("their component is gone")
-      this.#isAppendRetrying = true
-      this.#changed()
-    }
-    try {
-      this.#own.onSend(own)
-      const request = { retryForMs: Infinity, onRetry }
-      this.#own.onStored(own, await append(this.#endpoint, own.encoded, request))
-    } catch (error) {
-      this.#own.appends.delete(own)
-      throw error
-    } finally {
-      this.#isAppendRetrying = false
-    }
+  hasRead(call: Call<T>): boolean {
+    return !this.#concerns(call) || isIncludedAt(call, offsetOf(this.#base))
   }
 
-  async #follow(signal: AbortSignal): Promise<void> {
-    const reducer = this.#own.observe(this.#reducer)
-    const show = (status: LiveState<T, S>["status"], error?: unknown) => {
-      if (signal.aborted) return
-      this.#connection = { status, error }
-      this.#changed()
-    }
-    const onState = (status: ConnectionState) => status === "live" || show(status)
-    const followed = live({ signal, onState }, (request) =>
-      states(this.#endpoint, reducer, this.#followed, request),
-    )
-    try {
-      for await (const loaded of followed) {
-        this.#followed = loaded
-        show("live")
-      }
-      show("closed")
-    } catch (error) {
-      show(this.#connection.status === "gone" ? "gone" : "failed", error)
-    }
+  setRefusal(error: unknown): void {
+    this.#refusal = error
   }
 
-  #changed(): void {
-    const followed = this.#followed
-    if (followed && this.#own.confirm(Number(followed.offset))) this.#confirmed = followed
-    this.#view = undefined
+  refresh(): void {
+    if (this.#followed && this.#isCertain(this.#followed)) this.#confirmed = this.#followed
+    if (this.#confirmed && this.isReading)
+      this.#outbox?.states.set(this.#definition, this.#confirmed)
+    else if (!this.isReading) this.#outbox?.states.delete(this.#definition)
+    this.#isViewStale = true
     this.#onChange?.()
   }
 
-  get #liveStatus(): LiveState<T, S>["status"] {
-    if (this.#isAppendRetrying) return "retrying"
+  readonly #actions: Pick<View<T, S>, "append" | "command" | "restart"> = {
+    append: (events) => this.#call(events),
+    command: (expected, send, options) => this.#call(expected, { ...options, send }),
+    restart: () => {
+      if (this.isReading || !this.#onChange) return
+      // A new snapshot can lead past an event on which `fold` has thrown.
+      this.#followed = undefined
+      if (this.#connection.status === "gone") this.#startFrom(undefined)
+      else this.#takenFrom = "earlier load"
+      this.#show("connecting")
+      void this.#follow()
+    },
+  }
+
+  #call<R>(events: readonly T[], command?: OwnCommand<T>): Promise<R> {
+    let result: Promise<unknown>
+    try {
+      result = this.#enqueue(events, command)
+    } catch (error) {
+      if (!this.#onChange) console.error(error)
+      this.#refusal = error
+      this.refresh()
+      result = Promise.reject(error)
+    }
+    // The view has the error, so the caller need not handle it.
+    result.catch(() => {})
+    return result as Promise<R>
+  }
+
+  #enqueue(events: readonly T[], command?: OwnCommand<T>): Promise<unknown> {
+    if (!Array.isArray(events)) {
+      throw new TypeError(`${command ? "command" : "append"} takes an array of events`)
+    }
+    if (command && typeof command.send !== "function") {
+      throw new TypeError("command takes a function that sends it")
+    }
+    if (!command && events.length === 0) return Promise.resolve()
+    const endpoint = this.#endpoint
+    const call = { endpoint, command, encoded: events.map((event) => endpoint.codec.encode(event)) }
+    // An event on which `fold` throws would stop all readers.
+    this.#overlay.add(this.#base.state, this.#callsOnTop(), call)
+    return this.#join().add(call)
+  }
+
+  /** After a change of the client, the store keeps its outbox until that is empty, for the order. */
+  #join(): Outbox<T> {
+    const outbox = this.#outbox?.calls.size ? this.#outbox : Outbox.open(this.#endpoint)
+    if (outbox !== this.#outbox) this.#outbox?.unsubscribe(this)
+    this.#outbox = outbox
+    if (this.#onChange) outbox.subscribe(this)
+    const newest = this.#followed ?? this.#confirmed
+    if (newest) outbox.onReached(newest.incarnation, offsetOf(newest))
+    return outbox
+  }
+
+  /** While own events wait, the page has a state that fits them, and `preloaded` may not. */
+  #chooseStart(): Loaded<S> | undefined {
+    const preloaded = this.#preloaded
+    const kept = this.#outbox?.states.get(this.#definition) as Loaded<S> | undefined
+    if (!kept?.incarnation || !this.#outbox?.calls.size || !this.#fitsPin(kept)) return preloaded
+    const isBetter = preloaded && offsetOf(preloaded) > offsetOf(kept) && this.#isCertain(preloaded)
+    return isBetter ? preloaded : kept
+  }
+
+  #fitsPin({ incarnation }: Loaded<S>): boolean {
+    return !this.#givenPin || this.#givenPin.incarnation === incarnation
+  }
+
+  #startFrom(start: Loaded<S> | undefined): void {
+    this.#followed = this.#confirmed = start
+    this.#takenFrom = start && "earlier load"
+    this.#endpoint = { ...this.#endpoint, pin: this.#givenPin ?? new Pin(start?.incarnation) }
+  }
+
+  async #follow(): Promise<void> {
+    this.#following = childController()
+    const { signal } = this.#following
+    let isGone = false
+    const onState = (status: ConnectionState) => {
+      isGone = status === "gone"
+      if (status === "retrying") this.#show(status)
+    }
+    try {
+      for await (const loaded of live({ signal, onState }, (request) => this.#states(request))) {
+        if (signal.aborted) return
+        this.#followed = loaded
+        this.#takenFrom = undefined
+        this.#show("live")
+      }
+      if (!signal.aborted) this.#show("closed")
+    } catch (error) {
+      if (!signal.aborted) this.#show(isGone ? "gone" : "failed", error)
+    }
+  }
+
+  /** Loads the stream anew if it cannot continue a state from elsewhere, or had to wait for it. */
+  async *#states(request: Request): AsyncGenerator<Loaded<S>, void> {
+    try {
+      return yield* this.#scannedStates(request)
+    } catch (error) {
+      request.signal?.throwIfAborted()
+      if (this.#takenFrom) {
+        this.#dropTakenState(error)
+        return yield* this.#states(request)
+      }
+      const hasExisted = this.#followed?.incarnation ?? this.#givenPin?.incarnation
+      const mayWait = this.#waitsForCreation && !hasExisted
+      if (!(mayWait && hasCode(error, "STREAM_NOT_FOUND"))) throw error
+    }
+    yield* this.#untilCreated(request)
+    yield* this.#scannedStates(request)
+  }
+
+  #dropTakenState(error: unknown): void {
+    const mayStayVisible = this.#takenFrom === "earlier load" && !hasCode(error, ...STREAM_ENDED)
+    if (!mayStayVisible) this.#startFrom(undefined)
+    this.#followed = this.#takenFrom = undefined
+    this.refresh()
+  }
+
+  async *#untilCreated(request: Request): AsyncGenerator<Loaded<S>, void> {
+    const options = { offset: "oldest", waitForCreation: true }
+    for await (const { offset } of batches(
+      { ...this.#endpoint, pin: undefined },
+      options,
+      request,
+    )) {
+      if (offset !== "-1") return
+      yield this.#empty
+    }
+  }
+
+  async *#scannedStates(request: Request): AsyncGenerator<Loaded<S>, void> {
+    const from = this.#followed === this.#empty ? undefined : this.#followed
+    const scanner = new SpanScanner(offsetOf(from), () => {
+      const call = this.#outbox?.lastSent
+      return call && this.#concerns(call) ? call.span : undefined
+    })
+    for await (const loaded of states(
+      this.#endpoint,
+      scanner.observe(this.#reducer),
+      from,
+      request,
+    )) {
+      scanner.onReached(offsetOf(loaded))
+      yield loaded
+    }
+  }
+
+  #show(status: Status, error?: unknown): void {
+    this.#connection = { status, error }
+    this.#join().refresh()
+  }
+
+  get #liveStatus(): Status {
+    if (this.#outbox?.isRetrying) return "retrying"
     return this.#confirmed ? "live" : "connecting"
   }
 
-  #foldOwn(): S {
-    const confirmed = this.#confirmed ? this.#confirmed.state : this.#reducer.initial()
-    const encoded = [...this.#own.appends].flatMap((own) => own.encoded)
-    try {
-      return foldEncoded(this.#endpoint, this.#reducer, confirmed, encoded)
-    } catch {
-      // They no longer fit behind the events of others. If they are stored, the follower reports it.
-      return this.#reducer.copy(confirmed)
-    }
+  get #base(): Loaded<S> {
+    return this.#confirmed ?? this.#empty
+  }
+
+  #concerns(call: Call<T>): boolean {
+    return isForIncarnation(call, this.#endpoint.pin?.incarnation)
+  }
+
+  #calls(): Call<T>[] {
+    return [...(this.#outbox?.calls ?? [])].filter((call) => this.#concerns(call))
+  }
+
+  #callsOnTop(): Call<T>[] {
+    const offset = offsetOf(this.#base)
+    return this.#calls().filter((call) => isAbsentAt(call, offset) && !isIncludedAt(call, offset))
+  }
+
+  #isCertain(loaded: Loaded<S>): boolean {
+    const offset = offsetOf(loaded)
+    return this.#calls().every((call) => isAbsentAt(call, offset) || isIncludedAt(call, offset))
   }
 }
+
+const haveSameMembers = <V extends object>(a: V, b: V): boolean =>
+  Object.entries(b).every(([name, value]) => Object.is(value, a[name as keyof V]))

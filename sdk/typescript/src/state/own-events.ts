@@ -1,86 +1,87 @@
-/** The appends of a page that its confirmed state does not have yet, in their order. */
+/**
+ * The events of a page's calls, and where the stream has them. An event can be read before the
+ * response says where it is, so for some time nobody knows whether a state includes it.
+ */
 
-import type { Codec } from "../codec.js"
-import { HeadwaterError } from "../errors.js"
-import { type Bytes, byteLength } from "../frames.js"
-import type { Appended } from "../write/shared-append.js"
-import type { Reducer } from "./fold.js"
+import type { Endpoint } from "../endpoint.js"
+import type { Bytes } from "../frames.js"
+import type { Loaded, Reducer } from "./fold.js"
+import type { CommandAttempt, CommandOptions } from "./live-state.js"
 
-const MAX_APPENDS = 1000
-const MAX_BYTES = 32 << 20
-
-export interface OwnAppend {
-  encoded: Bytes[]
-  /** From its first attempt on: its first event, as `JSON.stringify` shows it to a reader. */
-  firstEvent?: string
-  /** Since then, the follower has read an equal event, or a snapshot. */
-  mayBeRead?: boolean
-  /** Once it is stored, it lies between these offsets. */
-  range?: { start: number; end: number }
+export interface OwnCommand<T> extends CommandOptions<T> {
+  send(attempt: CommandAttempt): PromiseLike<unknown>
 }
 
-export class OwnEvents<T> {
-  readonly appends = new Set<OwnAppend>()
+/** Where the events of one request are. Both bounds narrow with what the page learns. */
+export interface Span<T> {
+  /** A state up to this offset has none of them. */
+  start: number
+  /** A state from this offset on has all that were stored. Infinite until the response. */
+  end: number
+  /** Whether an event of the stream can be their first. */
+  matches(event: T): boolean
+}
 
-  constructor(readonly codec: Codec<T>) {}
+/** A call of `append` or `command`. */
+export interface Call<T> {
+  readonly endpoint: Endpoint<T>
+  readonly encoded: Bytes[]
+  readonly command?: OwnCommand<T>
+  /** From its first attempt on. */
+  span?: Span<T>
+}
 
-  /** The number of events that the server has not acknowledged. */
-  get unsent(): number {
-    return [...this.appends].reduce(
-      (sum, { range, encoded }) => sum + (range ? 0 : encoded.length),
-      0,
-    )
+export const offsetOf = (loaded?: Loaded<unknown>): number => Number(loaded?.offset ?? 0)
+
+export const isAbsentAt = <T>({ span }: Call<T>, offset: number): boolean =>
+  !span || offset <= span.start
+
+export const isIncludedAt = <T>({ span }: Call<T>, offset: number): boolean =>
+  span !== undefined && offset >= span.end
+
+/** An incarnation that is not known yet can be any. */
+export function isForIncarnation<T>({ endpoint }: Call<T>, incarnation?: string): boolean {
+  const own = endpoint.pin?.incarnation
+  return !own || !incarnation || own === incarnation
+}
+
+/** Moves the start of a span past the events of other writers that one reader folds. */
+export class SpanScanner<T> {
+  readonly #matched = new WeakSet<Span<T>>()
+  readonly #current: () => Span<T> | undefined
+  /** The reader has folded each event after this offset. */
+  #from: number
+
+  constructor(from: number, current: () => Span<T> | undefined) {
+    this.#from = from
+    this.#current = current
   }
 
-  add(encoded: Bytes[]): OwnAppend {
-    const bytes = [...this.appends].reduce((sum, own) => sum + byteLength(own.encoded), 0)
-    if (this.appends.size >= MAX_APPENDS || bytes >= MAX_BYTES) {
-      throw new HeadwaterError(0, "QUEUE_FULL", "too many appends wait for the server")
-    }
-    const own = { encoded }
-    this.appends.add(own)
-    return own
-  }
-
-  onSend(own: OwnAppend): void {
-    const [first] = own.encoded
-    own.firstEvent = JSON.stringify(first && this.codec.decode(first))
-  }
-
-  onStored(own: OwnAppend, { offset, isDuplicate }: Appended): void {
-    const end = Number(offset)
-    // The answer to a duplicate has the tail, and only an append of JSON is one step.
-    const isExact = !isDuplicate && this.codec.isJson
-    own.range = { start: isExact ? end - this.codec.lengthOf(own.encoded) : 0, end }
-  }
-
-  /** The reducer for the follower, which notes what may be an own event. */
   observe<S>(reducer: Reducer<T, S>): Reducer<T, S> {
     const fold = (state: S, event: T) => {
-      this.#markRead((firstEvent) => firstEvent === JSON.stringify(event))
+      const span = this.#current()
+      if (span && canMatch(span, event)) this.#matched.add(span)
       return reducer.fold(state, event)
     }
-    return { ...reducer, fold, onBootstrap: () => this.#markRead(() => true) }
+    const onBootstrap = (headers: Headers) => {
+      this.#from = Math.max(this.#from, Number(headers.get("stream-snapshot-offset")))
+    }
+    return { ...reducer, fold, onBootstrap }
   }
 
-  #markRead(matches: (firstEvent: string) => boolean): void {
-    for (const own of this.appends) {
-      if (own.firstEvent === undefined) return
-      own.mayBeRead ||= matches(own.firstEvent)
-    }
+  onReached(offset: number): void {
+    const span = this.#current()
+    const hasMatched = span && this.#matched.delete(span)
+    if (span && !hasMatched && this.#from <= span.start) span.start = Math.max(span.start, offset)
+    this.#from = offset
   }
+}
 
-  /**
-   * Forgets the appends that the follower's state at `offset` has. Returns false, and changes
-   * nothing, if that is not certain yet: an event can arrive before the answer to its append.
-   */
-  confirm(offset: number): boolean {
-    const next = [...this.appends].find(({ range }) => !range || range.end > offset)
-    if (next?.mayBeRead && offset > (next.range?.start ?? 0)) return false
-    for (const own of this.appends) {
-      if (own === next) break
-      this.appends.delete(own)
-    }
+/** An application's `matches` can throw on an event of a type that it does not expect. */
+function canMatch<T>(span: Span<T>, event: T): boolean {
+  try {
+    return span.matches(event)
+  } catch {
     return true
   }
 }

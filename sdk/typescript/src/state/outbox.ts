@@ -1,0 +1,291 @@
+/**
+ * The queue of a client's calls for one stream. It sends them in order, and keeps each until the
+ * mounted components have read its events. It exists while it has a component or an unsent call.
+ */
+
+import type { Endpoint } from "../endpoint.js"
+import { HeadwaterError } from "../errors.js"
+import { byteLength } from "../frames.js"
+import type { Request } from "../http/connection.js"
+import type { Session } from "../session.js"
+import { childController, sleep, unlessAborted } from "../signals.js"
+import { append } from "../write/append.js"
+import { unsentError } from "../write/writer.js"
+import type { Loaded } from "./fold.js"
+import type { Call, OwnCommand, Span } from "./own-events.js"
+import {
+  type Batch,
+  firstBatch,
+  firstEventMatcher,
+  maySplit,
+  type Outcome,
+  offsetIn,
+  probeTail,
+  readTail,
+  sendCommand,
+} from "./own-requests.js"
+import { countEvents, type UnsentCall } from "./unsent.js"
+
+const MAX_CALLS = 10_000
+const MAX_BYTES = 32 << 20
+
+/** The store of a mounted component. */
+export interface Subscriber<T> {
+  readonly isReading: boolean
+  hasRead(call: Call<T>): boolean
+  /** Gets the reason why a call was taken back, and `undefined` at each new call. */
+  setRefusal(error: unknown): void
+  refresh(): void
+}
+
+interface Queued<T> extends Call<T>, UnsentCall {
+  readonly sending: AbortController
+  settle(outcome: Outcome): void
+}
+
+const outboxes = new WeakMap<Session, Map<string, unknown>>()
+const keyOf = <T>({ path, codec }: Endpoint<T>) => JSON.stringify([path.name, codec.contentType])
+
+export class Outbox<T> {
+  readonly calls = new Set<Call<T>>()
+  /** The last confirmed state of each definition, for a component that returns during an outage. */
+  readonly states = new WeakMap<object, Loaded<unknown>>()
+  /** The first call of the latest request. */
+  lastSent?: Call<T>
+  isRetrying = false
+  readonly #unsent = new Set<Queued<T>>()
+  readonly #subscribers = new Set<Subscriber<T>>()
+  /** The highest known offset of each incarnation. `undefined` stands for the latest one. */
+  readonly #tails = new Map<string | undefined, number>()
+  readonly #lifetime = childController()
+  #bytes = 0
+  #isSending = false
+  #leftAt = performance.now()
+
+  static find<T>(endpoint: Endpoint<T>): Outbox<T> | undefined {
+    return outboxes.get(endpoint.connection)?.get(keyOf(endpoint)) as Outbox<T> | undefined
+  }
+
+  /** The caller has to subscribe or to add a call. */
+  static open<T>(endpoint: Endpoint<T>): Outbox<T> {
+    return Outbox.find(endpoint) ?? new Outbox(endpoint)
+  }
+
+  private constructor(endpoint: Endpoint<T>) {
+    const ofClient = outboxes.get(endpoint.connection) ?? new Map()
+    outboxes.set(endpoint.connection, ofClient.set(keyOf(endpoint), this))
+    this.#lifetime.signal.addEventListener("abort", () => ofClient.delete(keyOf(endpoint)))
+  }
+
+  /** The number of events that wait for a response. */
+  get unsent(): number {
+    return countEvents(this.#unsent)
+  }
+
+  subscribe(subscriber: Subscriber<T>): void {
+    this.#subscribers.add(subscriber)
+  }
+
+  unsubscribe(subscriber: Subscriber<T>): void {
+    if (!this.#subscribers.delete(subscriber)) return
+    this.#leftAt = performance.now()
+    // React subscribes a component's successor in the same task.
+    void Promise.resolve().then(() => this.#freeIfUnused())
+  }
+
+  /** Notes that each call which is sent from now on is stored after this offset. */
+  onReached(incarnation: string | undefined, offset: number): void {
+    const tail = Math.max(offset, this.#tails.get(incarnation) ?? 0)
+    this.#tails.set(incarnation, tail).set(undefined, tail)
+  }
+
+  add(call: Call<T>): Promise<unknown> {
+    if (this.calls.size >= MAX_CALLS || this.#bytes >= MAX_BYTES) {
+      throw new HeadwaterError(0, "QUEUE_FULL", "too many appends wait for the server")
+    }
+    return new Promise((resolve, reject) => {
+      const queued: Queued<T> = Object.assign(call, {
+        isTokenForgotten: false,
+        sending: childController(),
+        discard: () => this.#discard(call.endpoint.connection),
+        settle: (end: Outcome) => ("error" in end ? reject(end.error) : resolve(end.result)),
+      })
+      this.calls.add(call)
+      this.#bytes += byteLength(call.encoded)
+      this.#unsent.add(queued)
+      call.endpoint.connection.unsent.calls.add(queued)
+      for (const subscriber of this.#subscribers) subscriber.setRefusal(undefined)
+      if (!this.#isSending) void this.#sendAll()
+      this.refresh()
+    })
+  }
+
+  /** Updates the components, and forgets the calls that they have read. */
+  refresh(): void {
+    const subscribers = [...this.#subscribers]
+    for (const subscriber of subscribers) subscriber.refresh()
+    const readers = subscribers.filter(({ isReading }) => isReading)
+    if (readers.length === 0) return
+    for (const call of this.calls) {
+      if (!call.span || call.span.end === Infinity) break
+      if (readers.every((reader) => reader.hasRead(call))) this.#remove(call)
+    }
+  }
+
+  async #sendAll(): Promise<void> {
+    this.#isSending = true
+    // The calls of one event handler share a request.
+    await undefined
+    while (this.#unsent.size > 0)
+      await this.#send(firstBatch([...this.#unsent] as Batch<Queued<T>>))
+    this.#isSending = false
+    this.#freeIfUnused()
+  }
+
+  /** Settles the calls. It halves a refused batch until it has found the refused calls. */
+  async #send(batch: Batch<Queued<T>>): Promise<void> {
+    const [first] = batch
+    try {
+      await (first.command ? this.#command(first, first.command) : this.#append(batch))
+    } catch (error) {
+      if (batch.length > 1 && (await maySplit(first, error, this.isRetrying))) {
+        return this.#sendHalves(batch)
+      }
+      for (const call of batch) this.#takeBack(call, error)
+    }
+    this.isRetrying = false
+    this.refresh()
+  }
+
+  async #sendHalves(batch: Queued<T>[]): Promise<void> {
+    for (const call of batch) call.span = undefined
+    this.isRetrying = false
+    this.refresh()
+    const middle = batch.length >> 1
+    await this.#send(batch.slice(0, middle) as Batch<Queued<T>>)
+    await this.#send(batch.slice(middle) as Batch<Queued<T>>)
+  }
+
+  async #append(batch: Batch<Queued<T>>): Promise<void> {
+    const [first] = batch
+    const { codec } = first.endpoint
+    const span = this.#openSpan(batch, firstEventMatcher(first))
+    const encoded = batch.flatMap((call) => call.encoded)
+    // A request that is shared with other streams could not be aborted at a sign-out.
+    const request = { ...this.#requestOf(first), alone: true }
+    const { offset, isDuplicate } = await append(first.endpoint, encoded, request)
+    this.#closeSpan(first, Number(offset))
+    // The response to a duplicate has the tail, and only an append of JSON is one step.
+    if (!isDuplicate && codec.isJson) {
+      span.start = Math.max(span.start, span.end - codec.lengthOf(encoded))
+    }
+    for (const call of batch) this.#settle(call, { result: undefined })
+  }
+
+  /** A failed command may be stored too. Whatever it has stored is before the tail at its end. */
+  async #command(call: Queued<T>, command: OwnCommand<T>): Promise<void> {
+    const { endpoint, sending } = call
+    this.#openSpan([call], command.matches ?? (() => true))
+    const outcome = await sendCommand(endpoint, command, this.#requestOf(call))
+    try {
+      const given = "result" in outcome ? offsetIn(outcome.result, endpoint) : undefined
+      const end = given ?? (await probeTail(endpoint, sending.signal))
+      if (end !== undefined) this.#closeSpan(call, end)
+      else if ("result" in outcome) void this.#closeSpanAfterOutage(call)
+      else this.#remove(call)
+    } catch {
+      // The stream is missing or cannot be read, which its reader reports.
+      this.#remove(call)
+    }
+    this.#settle(call, outcome)
+  }
+
+  async #closeSpanAfterOutage(call: Queued<T>): Promise<void> {
+    const request = {
+      signal: this.#lifetime.signal,
+      retryForMs: Infinity,
+      pause: sleepInBackground,
+    }
+    await readTail(call.endpoint, request).then(
+      (tail) => this.#closeSpan(call, tail),
+      () => this.#remove(call),
+    )
+    this.refresh()
+  }
+
+  #openSpan(batch: Batch<Call<T>>, matches: Span<T>["matches"]): Span<T> {
+    this.lastSent = batch[0]
+    const start = this.#tails.get(batch[0].endpoint.pin?.incarnation) ?? 0
+    const span = { start, end: Infinity, matches }
+    for (const call of batch) call.span = span
+    return span
+  }
+
+  #closeSpan({ span, endpoint }: Call<T>, end: number): void {
+    if (span) span.end = end
+    this.onReached(endpoint.pin?.incarnation, end)
+  }
+
+  /**
+   * Retries have no limit. Once no component has been mounted for the client's `retryForMs`, they
+   * let a Node.js process exit, and they end if the user may have changed.
+   */
+  #requestOf(call: Queued<T>): Request {
+    const pause: typeof sleep = (ms, signal) => {
+      this.isRetrying = true
+      this.refresh()
+      const unusedMs = this.#subscribers.size > 0 ? 0 : performance.now() - this.#leftAt
+      if (unusedMs <= call.endpoint.connection.retryForMs) return sleep(ms, signal)
+      if (call.isTokenForgotten) throw unsentError("their component is gone")
+      return sleepInBackground(ms, signal)
+    }
+    return { signal: call.sending.signal, retryForMs: Infinity, pause }
+  }
+
+  /** Takes back all unsent calls of a client. The next user must not see an `error` for that. */
+  #discard(client: Session): void {
+    const error = unsentError("they were discarded")
+    for (const call of this.#unsent) {
+      if (call.endpoint.connection !== client) continue
+      call.sending.abort(error)
+      call.settle({ error })
+      this.#dequeue(call)
+      this.#remove(call)
+    }
+    this.refresh()
+  }
+
+  #takeBack(call: Queued<T>, error: unknown): void {
+    this.#remove(call)
+    this.#settle(call, { error })
+  }
+
+  #settle(call: Queued<T>, outcome: Outcome): void {
+    if (!this.#dequeue(call)) return
+    call.settle(outcome)
+    if (!("error" in outcome)) return
+    if (this.#subscribers.size === 0) console.error(outcome.error)
+    for (const subscriber of this.#subscribers) subscriber.setRefusal(outcome.error)
+  }
+
+  #dequeue(call: Queued<T>): boolean {
+    call.endpoint.connection.unsent.calls.delete(call)
+    return this.#unsent.delete(call)
+  }
+
+  #remove(call: Call<T>): void {
+    if (this.calls.delete(call)) this.#bytes -= byteLength(call.encoded)
+    if (call === this.lastSent) this.lastSent = undefined
+  }
+
+  #freeIfUnused(): void {
+    if (this.#isSending || this.#subscribers.size > 0) return
+    this.calls.clear()
+    this.#lifetime.abort()
+  }
+}
+
+/** Unlike `sleep`, it does not keep a Node.js process alive. */
+function sleepInBackground(ms: number, signal?: AbortSignal): Promise<void> {
+  return unlessAborted(new Promise((resolve) => Object(setTimeout(resolve, ms)).unref?.()), signal)
+}

@@ -1,0 +1,120 @@
+/** The requests for a page's appends and commands. */
+
+import { type Endpoint, nextOffset } from "../endpoint.js"
+import {
+  HeadwaterError,
+  hasCode,
+  hasStatus,
+  isTimeout,
+  STREAM_ENDED,
+  unreachable,
+} from "../errors.js"
+import { byteLength } from "../frames.js"
+import type { Request } from "../http/connection.js"
+import { isFromProxy, isTemporary } from "../http/retry.js"
+import { childController, onAbort, unlessAborted, withDeadline } from "../signals.js"
+import { randomId } from "../write/producer.js"
+import { type Call, isAbsentAt, type OwnCommand } from "./own-events.js"
+
+const MAX_BATCH_BYTES = 256 << 10
+/** How long the next call, or the end of a refused command, waits to learn the tail. */
+const TAIL_DEADLINE_MS = 3000
+
+export type Batch<C> = [C, ...C[]]
+export type Outcome = { result: unknown } | { error: unknown }
+
+/** The first calls that can share a request. Only JSON is stored completely or not at all. */
+export function firstBatch<T, C extends Call<T>>([first, ...others]: Batch<C & Call<T>>): Batch<C> {
+  const { connection, codec, pin } = first.endpoint
+  const batch: Batch<C> = [first]
+  if (first.command || !codec.isJson) return batch
+  let bytes = byteLength(first.encoded)
+  for (const call of others) {
+    const { endpoint, encoded, command } = call
+    bytes += byteLength(encoded)
+    const isAlike =
+      endpoint.connection === connection && endpoint.pin?.incarnation === pin?.incarnation
+    if (command || !isAlike || bytes > MAX_BATCH_BYTES) break
+    batch.push(call)
+  }
+  return batch
+}
+
+/**
+ * Whether parts of a refused batch are worth sending, and cannot be stored twice. After a retry,
+ * the earlier attempts have stored nothing if the content is refused, or if the stream lacks it.
+ */
+export async function maySplit<T>(first: Call<T>, error: unknown, wasRetried: boolean) {
+  if (!(error instanceof HeadwaterError && error.status >= 400)) return false
+  if (hasCode(error, ...STREAM_ENDED, "STREAM_CLOSED") || hasStatus(error, 401)) return false
+  if (!wasRetried || hasStatus(error, 400, 413, 422)) return true
+  const tail = await probeTail(first.endpoint).catch(() => undefined)
+  return tail !== undefined && isAbsentAt(first, tail)
+}
+
+/** Recognises the first event of an append, as a reader gets it. */
+export function firstEventMatcher<T>({ endpoint, encoded: [first] }: Call<T>) {
+  const text = JSON.stringify(first && endpoint.codec.decode(first))
+  return (event: T) => JSON.stringify(event) === text
+}
+
+/**
+ * Calls `send`. Retries go on while the page cannot reach the server either, and for the client's
+ * `retryForMs` otherwise, since a `TypeError` can also be a mistake in `send`.
+ */
+export function sendCommand<T>(
+  endpoint: Endpoint<T>,
+  { send, retry }: OwnCommand<T>,
+  request: Request,
+): Promise<Outcome> {
+  const { connection } = endpoint
+  const key = randomId()
+  const call = (deadline: AbortSignal) => callWithKey(send, key, deadline)
+  let onlineSince = performance.now()
+  return connection.retry<Outcome>(request, async () => {
+    try {
+      return { result: await withDeadline(connection.timeoutMs, request.signal, call) }
+    } catch (error) {
+      if (!retry || !(isTypeError(error) || isTimeout(error))) return { error }
+      const probed = await probeTail(endpoint, request.signal).catch(() => 0)
+      if (probed === undefined) onlineSince = performance.now()
+      else if (performance.now() - onlineSince > connection.retryForMs) return { error }
+      throw unreachable(error)
+    }
+  })
+}
+
+/** The signal of `send` does not abort after its end, since a result can be an unread response. */
+async function callWithKey<T>(send: OwnCommand<T>["send"], key: string, deadline: AbortSignal) {
+  const attempt = childController()
+  const detach = onAbort(deadline, () => attempt.abort(deadline.reason))
+  const sent = Promise.resolve(send({ key, signal: attempt.signal }))
+  return unlessAborted(sent, deadline).finally(detach)
+}
+
+/** Unlike `instanceof`, it suits jsdom. */
+const isTypeError = (error: unknown) => (error as Error | undefined)?.name === "TypeError"
+
+export async function readTail<T>({ connection, path, pin }: Endpoint<T>, request: Request) {
+  const query = { offset: "now" }
+  const { headers } = await connection.send(path.encoded, { ...request, query, pin })
+  return Number(nextOffset(headers))
+}
+
+/** One short attempt of `readTail`. Undefined in an outage. */
+export async function probeTail<T>(endpoint: Endpoint<T>, parent?: AbortSignal) {
+  try {
+    const read = (signal: AbortSignal) => readTail(endpoint, { signal, retryForMs: 0 })
+    return await withDeadline(TAIL_DEADLINE_MS, parent, read)
+  } catch (error) {
+    if (isTemporary(error) || isFromProxy(error)) return undefined
+    throw error
+  }
+}
+
+/** The offset in a result of `send` that has the position of an update of this stream. */
+export function offsetIn<T>(result: unknown, { pin }: Endpoint<T>): number | undefined {
+  const { offset, incarnation } = Object(result)
+  const isPosition = incarnation && incarnation === pin?.incarnation && /^\d+$/.test(offset)
+  return isPosition ? Number(offset) : undefined
+}
