@@ -1,5 +1,5 @@
 // Bundles the pages that `headwater dev` serves into dist/pages, the chat's page into dist/chat,
-// and its backend into dist/backend.js.
+// and its backend into dist/backend.js. The board goes into dist/board and dist/board.js.
 
 import { build } from "esbuild"
 
@@ -20,7 +20,14 @@ await build({
 })
 await build({
   ...options,
-  entryPoints: ["chat/backend.ts"],
+  entryPoints: ["board/page.tsx", "style.css"],
+  entryNames: "[name]",
+  minify: true,
+  outdir: "dist/board",
+})
+await build({
+  ...options,
+  entryPoints: { backend: "chat/backend.ts", board: "board/backend.tsx" },
   platform: "node",
   packages: "external",
   outdir: "dist",

@@ -19,7 +19,9 @@ export async function place(order: Stream<OrderEvent>, item: string, cents: numb
 }
 
 const orderStatus: StateDefinition<OrderEvent, Status | null> = {
+  name: "order-status",
   version: 1,
+  immutable: true,
   initial: null,
   fold: (_status, event) => event.type,
 }

@@ -1,10 +1,7 @@
 // Runs the projection in the page, with `localStorage` as its database.
 
 import { Headwater } from "headwater-client"
-import { createElement } from "react"
-import { createRoot } from "react-dom/client"
 import { byId, element, showStatus } from "../dom"
-import { type NoteEvent, Notes } from "./notes"
 import { advance, NEXT_STEPS, place, type Step } from "./orders"
 import { emptyView, project, type Row, type View } from "./projection"
 
@@ -48,8 +45,5 @@ byId("rebuild").onclick = () => {
 
 const view: View = JSON.parse(localStorage.getItem("orders") ?? "null") ?? emptyView()
 saveAndShow(view)
-
-const stream = await bucket.stream<NoteEvent>("warehouse-notes").create({ ifMissing: true })
-createRoot(byId("notes")).render(createElement(Notes, { stream }))
 
 await project(bucket, view, saveAndShow, showStatus)

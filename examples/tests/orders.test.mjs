@@ -27,28 +27,6 @@ test("one of eight payments is stored through kill -9; a stale page cannot cance
   for (const each of [page, stale]) await shows(each, "#totals", "Orders: 1 · Revenue: €19.99")
 })
 
-test("notes show at once, keep their order through kill -9, and go if refused", async (t) => {
-  const { server, open, bucket } = await setUp(t)
-  const [page, other] = [await open("orders/"), await open("orders/")]
-  const add = async (text) => {
-    await page.getByLabel("Note").fill(text)
-    await page.getByRole("button", { name: "Add note" }).click()
-  }
-  const texts = ["tape", "boxes", "labels", "pallets"]
-  await page.locator("#notes [aria-busy=false]").waitFor({ state: "attached" })
-  await server.crash(async () => {
-    for (const text of texts) await add(text)
-    await shows(page, "li span", ...texts)
-  })
-  await shows(other, "li span", ...texts)
-  await other.getByRole("button", { name: "Done" }).first().click()
-  await shows(page, "li span", ...texts.slice(1))
-  await bucket.stream("warehouse-notes").close()
-  await add("too late")
-  await page.getByText("STREAM_CLOSED").waitFor()
-  await shows(page, "li span", ...texts.slice(1))
-})
-
 test("a restarted projection reads only new events, and equals a rebuilt one", async (t) => {
   const { server, open } = await setUp(t)
   const [shop, office] = [await open("orders/"), await open("orders/")]
