@@ -11,8 +11,8 @@ import urllib.request
 
 from tests.docs.terminal import ROOT, Terminal, block, blocks, code_blocks, set_up
 
-PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events")]
-EXCERPTS = ("ts", "python")
+PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events", "board")]
+EXCERPTS = ("ts", "tsx", "python")
 GUIDES = "".join((ROOT / page).read_text() for page in PAGES)
 
 
@@ -34,7 +34,7 @@ class Guides(Terminal):
                 self.assertTrue(excerpt in source or indented in source, code)
 
     def test_the_examples_start_and_have_the_pages_that_the_guides_name(self):
-        build, (dev,), (key, serve), (node,), (_, fastapi) = blocks("examples/README.md")
+        build, (dev,), (key, serve), (node,), (_, fastapi), *board = blocks("examples/README.md")
         self.assertIn("\n".join(build), (ROOT / "examples/test").read_text())
         self.assertTrue((ROOT / "examples/dist").is_dir(), "run examples/test first")
         for name in ("examples/dist", "examples/chat", "sdk/python/.venv"):
@@ -43,14 +43,23 @@ class Guides(Terminal):
         self.leave_open(dev, "listening on")
         self.leave_open(serve, "listening on")
         backend = self.leave_open(node.replace("hw_…", token), "running on")
+        self.start_board(*board)
         pages = re.findall(r"<(http://127\S+)>", GUIDES)
-        for url, title in zip(pages, ("Chat", "Editor", "Orders"), strict=True):
+        for url, title in zip(pages, ("Chat", "Editor", "Orders", "Board"), strict=True):
             self.assertIn(f"<title>{title} ", fetch(url))
         self.assertIn('"hwl_', fetch(f"{pages[0]}api/token"))
         backend.kill()
         backend.wait()
         self.leave_open(fastapi.replace("hw_…", token) + " 2>&1", "running on")
         self.assertIn('"hwl_', fetch(f"{pages[0]}api/token"))
+
+    def start_board(self, server_commands, backend_commands):
+        *keys, serve = server_commands
+        (backend,) = backend_commands
+        for key in keys:
+            backend = backend.replace("hw_…", self.token(key), 1)
+        self.leave_open(serve, "listening on")
+        self.leave_open(backend, "running on")
 
     def test_the_five_lines_of_the_readme_create_append_and_follow(self):
         (install,) = block("README.md", "npm install")

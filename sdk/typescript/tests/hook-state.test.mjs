@@ -141,6 +141,8 @@ test("after failed, restart loads the snapshot that leads past a bad event", asy
 /** An event replaces cards, and moves them to the front. */
 const toFront = (cards, changed) => [...changed, ...cards.filter(({ id }) => id !== changed[0].id)]
 
+const Card = memo(({ card, rendered }) => void rendered.add(card))
+
 const BOARDS = {
   immutable: { ...IMMUTABLE, fold: toFront },
   pure: { ...MUTABLE, fold: toFront },
@@ -152,8 +154,8 @@ for (const [name, definition] of Object.entries(BOARDS)) {
     const { stream, other } = await connect(server)
     await other.append([range(2000).map((id) => ({ id, tags: [] }))])
     const rendered = new Set()
-    const Card = memo(({ card }) => void rendered.add(card))
-    const draw = ({ state }) => state.map((card) => createElement(Card, { key: card.id, card }))
+    const draw = ({ state }) =>
+      state.map((card) => createElement(Card, { key: card.id, card, rendered }))
     const page = await mountLive(t, { stream, definition, draw })
     rendered.clear()
     await page.hook.append([[{ id: 1500, tags: ["mine"] }]])

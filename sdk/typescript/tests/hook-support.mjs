@@ -65,22 +65,23 @@ export async function connect(server, options) {
   return { client, clientOf, path, stream: client.stream(path), other, network, sent, stored }
 }
 
+function Component({ page, stream, definition = MUTABLE, draw, ...options }) {
+  const given = typeof stream === "function" ? stream() : stream
+  page.hook = useStreamState(given, definition, options)
+  const { state, status } = page.hook
+  if (draw) return draw(page.hook)
+  if (page.states.at(-1) !== state.join("")) page.states.push(state.join(""))
+  return `${status} ${state.join("")}`.trim()
+}
+
 /**
  * Renders the hook on the server, and hydrates it under StrictMode. `stream` can be a function,
  * which runs in each render. The result has the newest `hook`, and the `states` of all renders.
  */
 export function mount(t, first) {
   const page = { states: [] }
-  function Component({ stream, definition = MUTABLE, draw, ...options }) {
-    const given = typeof stream === "function" ? stream() : stream
-    page.hook = useStreamState(given, definition, options)
-    const { state, status } = page.hook
-    if (draw) return draw(page.hook)
-    if (page.states.at(-1) !== state.join("")) page.states.push(state.join(""))
-    return `${status} ${state.join("")}`.trim()
-  }
   const element = (props) =>
-    createElement(StrictMode, null, props && createElement(Component, { ...first, ...props }))
+    createElement(StrictMode, null, props && createElement(Component, { page, ...first, ...props }))
   const container = document.createElement("div")
   container.innerHTML = page.html = renderToString(element({}))
   const errors = []
