@@ -18,7 +18,7 @@ export const LIST = {
  * A new stream, through two clients. `network` lists the requests of `stream`, such as
  * `GET bootstrap` or `POST`, and has them handled by `intercept`. `other` is not affected.
  */
-export async function openStream(server, { surface, contentType } = {}) {
+export async function openStream(server, { surface, contentType, retryForMs } = {}) {
   const path = newPath(surface)
   const network = { requests: [], intercept: (_request, send) => send() }
   const observed = async (url, init) => {
@@ -27,7 +27,9 @@ export async function openStream(server, { surface, contentType } = {}) {
     network.requests.push(request)
     return network.intercept(request, () => fetch(url, init))
   }
-  const stream = new Headwater(server.url, null, { fetch: observed }).stream(path, { contentType })
+  // With a token, a client with its own `fetch` is one identity.
+  const client = new Headwater(server.url, "token", { fetch: observed, retryForMs })
+  const stream = client.stream(path, { contentType })
   const other = await new Headwater(server.url).stream(path, { contentType }).create()
   return { stream, other, network }
 }

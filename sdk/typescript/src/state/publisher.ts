@@ -8,8 +8,8 @@ import { Pin } from "../pin.js"
 import { discardsMessages, hasPlaceholder, publishEmptySnapshot } from "../read/retention.js"
 import { withDeadline } from "../signals.js"
 import { type SnapshotRule, snapshotThreshold } from "../snapshot-rule.js"
-import { type AnyStateDefinition, encodeSnapshot } from "./definition.js"
-import { explainLoss, type Folded } from "./fold.js"
+import { type AnyStateDefinition, encodeSnapshot, reducerOf } from "./definition.js"
+import { explainLoss, type Folded, firstOf, states } from "./fold.js"
 import {
   explainOwner,
   type Label,
@@ -55,6 +55,7 @@ export class Publisher<T, S> {
   /** The `eventCount` of the state of the last attempt. */
   #eventsAtAttempt = 0
   #hasReportedOwner = false
+  #hasLostRace = false
   #mustCheckRule = false
   /** Null if the bootstrap has not named it. */
   #retentionRule: string | null = null
@@ -115,7 +116,9 @@ export class Publisher<T, S> {
     const request = { pin: new Pin(loaded.incarnation), retryForMs: 0, signal }
     try {
       if (this.#visible === undefined) await this.#fetchVisible(request)
-      if (this.#isDue(offset, hasManyEvents)) await this.#publish(loaded, request)
+      if (this.#isDue(offset, hasManyEvents)) {
+        await this.#publish(await this.#stateToPublish(loaded, request), request)
+      }
       this.#reportOtherOwner()
       this.#notBefore = 0
     } catch (error) {
@@ -153,6 +156,18 @@ export class Publisher<T, S> {
     return offset - visible.offset >= (isOutdated || hasManyEvents ? 1 : this.#threshold)
   }
 
+  /**
+   * Somebody else's snapshot can be a repair, such as one without a secret. The handle's state does
+   * not descend from it, and would undo that.
+   */
+  async #stateToPublish(loaded: Folded<S>, request: Request): Promise<Folded<S>> {
+    if (!this.#hasLostRace || !this.#visible?.bytes) return loaded
+    const { name, version } = parseLabel(this.#visible.content_type)
+    if (name !== this.#label.name || version !== this.#label.version) return loaded
+    const endpoint = { ...this.#endpoint, pin: request.pin }
+    return firstOf(states(endpoint, reducerOf(this.#definition), undefined, request))
+  }
+
   async #publish({ state, offset, lostAt }: Folded<S>, request: Request): Promise<void> {
     if (lostAt) throw new TypeError(explainLoss(lostAt))
     const { connection, path } = this.#endpoint
@@ -170,6 +185,7 @@ export class Publisher<T, S> {
       this.#visible = visibleIn(headers, type, body.length)
     } catch (error) {
       if (!hasCode(error, ...LOST_RACE)) throw error
+      this.#hasLostRace = true
       await this.#fetchVisible(request)
     }
   }
