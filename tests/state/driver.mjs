@@ -2,7 +2,7 @@
 
 import { createInterface } from "node:readline"
 import { Headwater } from "../../sdk/typescript/dist/index.js"
-import { ledger } from "./model.mjs"
+import { COUNT, ledger } from "./model.mjs"
 
 const [url, path] = process.argv.slice(2)
 const stream = new Headwater(url).stream(path)
@@ -16,6 +16,7 @@ async function run({ op, version, key, booking }) {
     return kept.get(version).update((state) => definition.decide(state, booking), { key })
   }
   if (op === "load") return stream.state(definition).load()
+  if (op === "count") return stream.state(COUNT, { snapshots: true, onError() {} }).load()
   const states = []
   for await (const loaded of stream.state(definition).follow()) states.push(loaded)
   return states

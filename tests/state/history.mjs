@@ -3,8 +3,10 @@
 import assert from "node:assert/strict"
 import { ledger } from "./model.mjs"
 
+const LEDGER_TYPE = /^application\/json; state-version=(\d); state-name=%4cedger%20%c3%bc$/
+
 export class History {
-  /** Each event, with the offset behind it. */
+  /** Each event, with the offset after it. */
   entries = []
   tail = 0
   trimmed = 0
@@ -39,7 +41,8 @@ export class History {
     const offset = headers.get("stream-snapshot-offset")
     if (offset === "-1") return undefined
     const type = headers.get("stream-snapshot-content-type")
-    const version = Number(/^application\/json; state-version=(\d)$/.exec(type)[1])
+    assert.match(type, LEDGER_TYPE)
+    const version = Number(LEDGER_TYPE.exec(type)[1])
     return { offset, version, state: JSON.parse(body.subarray(4, 4 + body.readUInt32BE())) }
   }
 

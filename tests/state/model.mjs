@@ -4,10 +4,14 @@
 const MODULUS = 1_000_003
 const UNITS_PER_CENT = { 1: 1, 2: 10 }
 
+/** A second state of the same stream. */
+export const COUNT = { name: "count", version: 1, initial: 0, fold: (count) => count + 1 }
+
 export function ledger(version) {
   const balanceAfter = ({ balances }, { account, cents }) =>
     (balances[account] ?? 0) + cents * UNITS_PER_CENT[version]
   return {
+    name: "Ledger ü",
     version,
     initial: { checksum: 0, balances: {} },
     fold: (state, booking) => ({

@@ -2,9 +2,11 @@
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
+import { randomFrom } from "../support/random.mjs"
 import { startServer } from "../support/server.mjs"
 import { startClients } from "./clients.mjs"
 import { History } from "./history.mjs"
+import { startLookupProxy } from "./lookup-proxy.mjs"
 import { ledger } from "./model.mjs"
 import { Workload } from "./workload.mjs"
 
@@ -36,9 +38,30 @@ test("each package reads and migrates the snapshots of the others", GUARD, async
   }
 })
 
+test("each package finds a stored key although its lookup fails twice", GUARD, async (t) => {
+  const history = await createStream("/bank/keys")
+  const proxy = await startLookupProxy(t, server.url, () => true)
+  for (const [id, client] of startClients(t, proxy.url, "/bank/keys").entries()) {
+    const book = (cents) =>
+      client.call({
+        op: "update",
+        version: 1,
+        key: `${id} ${cents}`,
+        booking: { id, account: "ada", cents, note: "" },
+      })
+    await book(5)
+    const paid = await book(-5)
+    assert.deepEqual(await book(-5), { ...paid, duplicate: true }, client.name)
+    await history.catchUp()
+    assert.deepEqual([history.entries.length, proxy.failures], [2 * (id + 1), 2 * (id + 1)])
+  }
+})
+
 test(`seed ${SEED}: kills, trims and a new version lose no event`, GUARD, async (t) => {
   const history = await createStream("/bank/ledger")
-  const writers = startClients(t, server.url, "/bank/ledger")
+  const random = randomFrom(SEED)
+  const proxy = await startLookupProxy(t, server.url, () => random() < 0.5)
+  const writers = startClients(t, proxy.url, "/bank/ledger")
   const followers = startClients(t, server.url, "/bank/ledger")
   await assertLoads([...writers, ...followers], 1, history)
   const workload = new Workload(SEED, server, history, writers)
@@ -52,6 +75,7 @@ test(`seed ${SEED}: kills, trims and a new version lose no event`, GUARD, async 
   assertAcknowledged(updates, history)
   for (const update of updates) assertUpdate(update, history)
   assertSnapshots(snapshots, history)
+  for (const count of workload.counts) assertCount(count, history)
   for (const [index, { name }] of followers.entries())
     assertFollowed(name, followed[index], history)
   await assertLoads(writers, 2, history)
@@ -60,6 +84,8 @@ test(`seed ${SEED}: kills, trims and a new version lose no event`, GUARD, async 
     events: history.entries.length,
     refusals: updates.filter((update) => !isAcknowledged(update)).length,
     duplicates: updates.filter(({ reply }) => reply.duplicate).length,
+    failedLookups: proxy.failures,
+    secondStates: workload.counts.filter(({ trimmed }) => !trimmed).length,
     trimmedBytes: history.trimmed,
   }
   t.diagnostic(JSON.stringify(counts))
@@ -102,6 +128,16 @@ function assertUpdate(update, history) {
     assert.deepEqual(ledger(version).decide(reply.state, booking), [], source)
   } else if (reply.events.length > 0 || stored.end > trimmed) {
     assert.deepEqual(reply.events, [stored.event], source)
+  }
+}
+
+/** The second state folds all events, or fails. It never starts from the ledger's snapshot. */
+function assertCount({ name, reply, trimmed }, { entries }) {
+  if (trimmed) {
+    assert.equal(reply.code, "OFFSET_TRIMMED", name)
+    for (const stateName of [/edger/, /count/]) assert.match(reply.error, stateName, name)
+  } else {
+    assert.equal(reply.state, entries.filter(({ end }) => end <= Number(reply.offset)).length, name)
   }
 }
 

@@ -15,6 +15,8 @@ export class Workload {
   updates = []
   /** The visible snapshot after each round. */
   snapshots = []
+  /** Each reply to a load of the second state, and whether history was `trimmed` by then. */
+  counts = []
   #lastId = 0
   #upgraded = new Set()
 
@@ -28,6 +30,8 @@ export class Workload {
     const crashes = [this.server, ...this.writers].map((target) => () => target.crash())
     const upgrades = this.writers.map((writer) => () => this.#upgraded.add(writer))
     const faults = [...crashes, trim, trim]
+    // So the second state meets a snapshot before the first trim.
+    while (this.snapshots.length === 0) await this.#round(() => {})
     for (const phase of [faults, [...faults, ...upgrades], faults]) {
       for (const fault of this.#shuffled(phase)) await this.#round(fault)
     }
@@ -41,7 +45,14 @@ export class Workload {
     })
     await Promise.all([...commands, sleep(this.#below(MAX_FAULT_DELAY_MS)).then(fault)])
     const snapshot = await this.history.snapshot()
-    if (snapshot) this.snapshots.push(snapshot)
+    if (!snapshot) return
+    this.snapshots.push(snapshot)
+    await Promise.all(this.writers.map((writer) => this.#count(writer)))
+  }
+
+  async #count(writer) {
+    const reply = await writer.call({ op: "count", version: 1 })
+    this.counts.push({ name: writer.name, reply, trimmed: this.history.trimmed })
   }
 
   /** For each writer, a recent command of any writer. */
