@@ -1,7 +1,11 @@
 """Each measurement prints a table with a column for each side. The sides take turns."""
 
+import json
+import secrets
+import subprocess
 from argparse import Namespace
 from collections.abc import Iterable
+from contextlib import AbstractContextManager
 from statistics import median
 
 from bench.object_store.node import Node, serve
@@ -9,7 +13,7 @@ from bench.object_store.store import Store
 from bench.object_store.table import heading, row
 from tests.support.measurements import Metrics
 
-from .sides import Side, deposit, start
+from .sides import HERE, Side, deposit, start
 
 #: Of each account in a rebuild, and after a command.
 EVENTS = 5
@@ -20,6 +24,9 @@ REBUILDS_A_ROUND = 3
 LONG_STREAM_COMMANDS = 200
 #: A process is slow to start, so only one command in so many gets a new one.
 NEW_PROCESS_INTERVAL = 20
+#: With copies, a large state gets fewer updates: so many entries in all.
+COPIED_ENTRIES = 500_000
+ROOT_KEY = {"HEADWATER_ROOT_KEY": secrets.token_hex(32)}
 STORE_GETS = 'store_requests_total{operation="get"}'
 
 
@@ -31,7 +38,7 @@ def commands(options: Namespace) -> None:
 
     heading(f"commands a second on {options.streams:,} streams", *options.sides)
     rates: dict[str, list[list[float]]] = {way: [] for way in WAYS}
-    with Node.temporary() as node, start(options.sides, node) as sides:
+    with _server() as node, start(options.sides, node) as sides:
         for _ in range(options.rounds):
             # Emmett has one way: its command handler.
             rival = {side: rate(side, "") for side in sides if side.name == "emmett"}
@@ -43,7 +50,7 @@ def commands(options: Namespace) -> None:
 
 def rebuild(options: Namespace) -> None:
     heading(f"events a second in a rebuild of {options.streams:,} streams", *options.sides)
-    with Node.temporary() as node, start(options.sides, node) as sides:
+    with _server() as node, start(options.sides, node) as sides:
         buckets = {side: side.accounts(options.streams, EVENTS) for side in sides}
 
         def rates() -> Iterable[list[float]]:
@@ -57,7 +64,7 @@ def rebuild(options: Namespace) -> None:
                 _medians("with an index in PostgreSQL", rates())
     for streams in options.large:
         heading(f"rebuild of {streams:,} streams", *_packages(options))
-        with Node.temporary() as node, start(_packages(options), node) as sides:
+        with _server() as node, start(_packages(options), node) as sides:
             deposit(node, "demo", streams, EVENTS)
             rounds = range(options.rounds)
             _medians(
@@ -72,8 +79,11 @@ def store(options: Namespace) -> None:
     bucket = Store(options.latency_ms / 1000)
     relay = bucket.relay()
 
+    def server(url: str) -> AbstractContextManager[Node]:
+        return serve(relay, "--auth", "--durable-in", url, **ROOT_KEY)
+
     def measure(name: str, url: str, streams: int) -> tuple[float, float]:
-        with serve(relay, "--durable-in", url) as node, start([name], node) as (side,):
+        with server(url) as node, start([name], node) as (side,):
             node.await_ready()
             before = node.metric(STORE_GETS)
             rate = _rebuild_rate(side, "demo", streams)
@@ -83,7 +93,7 @@ def store(options: Namespace) -> None:
 
     for streams in options.large:
         url = bucket.fresh_url()
-        with serve(relay, "--durable-in", url) as node:
+        with server(url) as node:
             node.await_ready()
             # So the events of an account are far apart in the log.
             for _ in range(EVENTS):
@@ -117,7 +127,7 @@ def long_stream(options: Namespace) -> None:
                 pairs.append(pair)
         return [1000 * median(times) for times in zip(*pairs, strict=True)]
 
-    with Node.temporary() as node, start(_packages(options), node) as sides:
+    with _server() as node, start(_packages(options), node) as sides:
         for title, in_new_process in {"a new handle": False, "a new process": True}.items():
             times = [measure(side, in_new_process) for side in sides]
             heading(f"ms of the first command of {title}", *_packages(options))
@@ -134,9 +144,46 @@ def concurrent(options: Namespace) -> None:
         return _total(side.node, "http_requests_total") - before - 1
 
     heading(f"requests of {options.updates} concurrent updates", *_packages(options))
-    with Node.temporary() as node, start(_packages(options), node) as sides:
+    with _server() as node, start(_packages(options), node) as sides:
         for way, title in {"update": WAYS["update"], "kept": "one handle"}.items():
             _medians(title, [[requests(side, way) for side in sides]])
+
+
+def large_state(options: Namespace) -> None:
+    """The fold takes constant time, and the handle publishes no snapshots."""
+
+    def milliseconds(side: Side, way: str, immutable: bool, entries: int) -> float:
+        updates: int = options.state_updates
+        if not immutable:
+            updates = min(updates, max(1, COPIED_ENTRIES // entries))
+        job = {"way": way, "immutable": immutable, "entries": entries, "updates": updates}
+        seconds = median(side.seconds("large", "demo", **job) for _ in range(options.rounds))
+        return 1000 * seconds / updates
+
+    with _server() as node, start(_packages(options), node) as sides:
+        for side in sides:
+            heading(f"{side.name}: processor ms by entries", *(f"{n:,}" for n in options.entries))
+            for way in ("update", "follow"):
+                # Lets the runtime compile the code.
+                milliseconds(side, way, True, 1)
+                for title, immutable in {"immutable": True, "with copies": False}.items():
+                    times = (milliseconds(side, way, immutable, n) for n in options.entries)
+                    row(f"{way}, {title}", *(f"{time:,.1f}" for time in times))
+
+
+def live_lag(options: Namespace) -> None:
+    if "typescript" not in options.sides:
+        return
+    heading("ms of a live projection's lag, at 30 orders a second and 40 ms", "typescript")
+    with _server() as node:
+        arguments = [node.url, *ROOT_KEY.values(), str(options.seconds)]
+        lags = json.loads(subprocess.check_output(["node", f"{HERE}/live-lag.mjs", *arguments]))
+    for name, milliseconds in lags.items():
+        row(name, f"{milliseconds:,.0f}")
+
+
+def _server() -> AbstractContextManager[Node]:
+    return Node.temporary("--auth", environment=ROOT_KEY)
 
 
 def _packages(options: Namespace) -> list[str]:

@@ -76,14 +76,21 @@ class Side:
         return int(status.split("VmHWM:")[1].split()[0]) / 1024
 
 
+def _api_key(node: Node) -> str:
+    node.await_ready()
+    body = json.dumps({"scopes": ["*:read,create,append,publish"]}).encode()
+    return str(json.loads(node.call("POST", "/-/keys", body, "application/json")[1])["token"])
+
+
 @contextmanager
 def start(names: list[str], node: Node) -> Iterator[list[Side]]:
     with ExitStack() as stack:
         sides = []
         for name in names:
-            url = stack.enter_context(postgres()) if name == "emmett" else node.url
+            is_rival = name == "emmett"
+            target = [stack.enter_context(postgres())] if is_rival else [node.url, _api_key(node)]
             pipe = subprocess.PIPE
-            process = subprocess.Popen([*COMMANDS[name], url], stdin=pipe, stdout=pipe, text=True)
+            process = subprocess.Popen(COMMANDS[name] + target, stdin=pipe, stdout=pipe, text=True)
             stack.callback(stack.enter_context(process).kill)
             sides.append(Side(name, node, process))
         yield sides

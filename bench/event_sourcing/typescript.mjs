@@ -1,15 +1,17 @@
 // The works with the TypeScript package.
 
 import { strictEqual } from "node:assert"
+import { randomUUID } from "node:crypto"
 import { Headwater } from "../../sdk/typescript/dist/index.js"
 import { decide, fold, forEachAccount, serve, timed } from "./worker.mjs"
 
 /** @typedef {import("../../sdk/typescript/dist/index.js").Stream<import("./worker.mjs").Deposit>} Account */
 
-const client = new Headwater(process.argv[2])
+const client = new Headwater(process.argv[2], process.argv[3])
 
 /** @param {Account} stream */
-const handleOf = (stream) => stream.state({ version: 1, initial: 0, fold }, { snapshots: true })
+const handleOf = (stream) =>
+  stream.state({ name: "balance", version: 1, initial: 0, fold }, { snapshots: true })
 
 /**
  * A function that deposits a cent, and returns the balance.
@@ -56,6 +58,34 @@ await serve({
       const balances = await Promise.all(Array.from({ length: updates }, command))
       strictEqual(new Set(balances).size, updates)
     })
+  },
+
+  /** Returns processor seconds. */
+  async large({ bucket, entries, immutable, way, updates }) {
+    const stream = await client.bucket(bucket).stream(randomUUID()).create()
+    const items = Array.from({ length: entries }, (_, no) => [
+      `item-${no}`,
+      { no, title: "An item" },
+    ])
+    await stream.append([{ items: Object.fromEntries(items) }])
+    const handle = stream.state({
+      name: "shop",
+      version: 1,
+      immutable,
+      initial: { visits: 0 },
+      fold: (state, event) => Object.assign({}, state, event),
+    })
+    const states = handle.follow()
+    await states.next()
+    const before = process.cpuUsage()
+    for (let visits = 1; visits <= updates; visits++) {
+      if (way === "update") await handle.update(() => [{ visits }])
+      else await stream.append([{ visits }]).then(() => states.next())
+    }
+    const { user, system } = process.cpuUsage(before)
+    await states.return()
+    strictEqual((await handle.load()).state.visits, updates)
+    return (user + system) / 1e6
   },
 
   rebuild: ({ bucket, events }) =>

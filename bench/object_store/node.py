@@ -22,6 +22,8 @@ class Node(Server):
         """Raises ConnectionError if the server is unavailable."""
         with closing(HTTPConnection("127.0.0.1", self.port, WAIT_SECONDS_MAX)) as connection:
             headers = {"Content-Type": content_type} if body else {}
+            if key := self.environment.get("HEADWATER_ROOT_KEY"):
+                headers["Authorization"] = f"Bearer {key}"
             connection.request(method, path, body or None, headers)
             response = connection.getresponse()
             answer = response.read()
@@ -71,8 +73,9 @@ class Node(Server):
         return figures
 
 
-def serve(relay: Relay, *flags: str) -> AbstractContextManager[Node]:
-    return Node.temporary(*flags, environment={"AWS_ENDPOINT_URL": f"http://{relay.host}"})
+def serve(relay: Relay, *flags: str, **environment: str) -> AbstractContextManager[Node]:
+    environment["AWS_ENDPOINT_URL"] = f"http://{relay.host}"
+    return Node.temporary(*flags, environment=environment)
 
 
 def headwater(*arguments: str) -> dict[str, Any]:
