@@ -9,9 +9,22 @@ from tests.support.server import files
 
 PAGE = "docs/guides/repairs.md"
 URL = "http://127.0.0.1:4437/demo/account"
-(START, PUBLISH_BAD, PUBLISH_RIGHT, DISCARD, FOLD_BACKUP, DELETE, RESTORE, STORE_KEYS,
- REMOVE_SECRET, QUERY) = blocks(PAGE)  # fmt: skip
-RAISE_VERSION, MIGRATE = code_blocks(PAGE, "js")
+(START, APPEND_BAD, READ_BAD, PUBLISH_BAD, PUBLISH_RIGHT, DISCARD, FOLD_BACKUP, DELETE, RESTORE,
+ STORE_KEYS, NOTE_SECRET, PURGE, REMOVE_SECRET, QUERY) = blocks(PAGE)  # fmt: skip
+SKIP_EVENT, RAISE_VERSION, OMIT_SECRET, MIGRATE = code_blocks(PAGE, "js")
+(FOLD_ERROR,) = code_blocks(PAGE, "text")
+#: A program that nobody has stopped. It publishes the secret, and goes on after the repair.
+FORGOTTEN_PROGRAM = """
+import { Headwater } from "headwater-client"
+
+const stream = new Headwater("http://127.0.0.1:4437").bucket("demo").stream("notes")
+const fold = (all, { note }) => (note ? [...all, note] : all)
+const handle = stream.state({ name: "notes", version: 1, initial: [], fold }, { snapshotEvery: 1 })
+await handle.load()
+await import("./repair.mjs")
+for (const note of "abc")
+  await handle.update(() => [{ note }]).catch(({ code }) => console.log(code))
+"""
 PAY = START[1]
 
 
@@ -50,10 +63,16 @@ class Repairs(Terminal):
         query = f"offset={head['next_offset']}&incarnation={head['incarnation']}"
         return self.ask(f"curl -i '{URL}?{query}'")[0]
 
-    def has_secret(self):
-        return any(b"hunter2" in content for _, content in files(self.work))
+    def has_secret(self, secret=b"hunter2"):
+        return any(secret in content for _, content in files(self.work))
 
     def test_the_recipes_work_in_their_order(self):
+        self.follow(APPEND_BAD)
+        with self.assertRaisesRegex(AssertionError, re.escape(FOLD_ERROR)):
+            self.assert_prints_its_comment(re.sub(r"  if .*\n", "", SKIP_EVENT))
+        self.assertEqual(json.loads(self.follow(READ_BAD)), {"title": "Milk"})
+        self.assert_prints_its_comment(SKIP_EVENT)
+
         saved = self.head()
         self.follow(PUBLISH_BAD)
         self.assert_prints_its_comment(RAISE_VERSION)
@@ -70,6 +89,11 @@ class Repairs(Terminal):
         self.assertEqual(self.status_at(saved), 409)
         self.assertFalse(self.is_retry_stored())
 
+        self.follow(NOTE_SECRET)
+        self.assert_prints_its_comment(OMIT_SECRET)
+        self.follow(PURGE)
+        self.assertFalse(self.has_secret(b"swordfish"))
+
         events = self.type("headwater read demo/account")
         self.assertTrue(self.has_secret())
         self.follow(REMOVE_SECRET)
@@ -80,6 +104,19 @@ class Repairs(Terminal):
         self.assert_prints_its_comment(MIGRATE)
         (row,) = re.findall(r"account\W+(\d+)\W+\d{4}-\d\d-\d\d .*(-80)", self.follow(QUERY))
         self.assertEqual(row, ("1", "-80"))
+
+    def test_a_running_handle_does_not_publish_the_secret_again(self):
+        self.follow(NOTE_SECRET, START[2:])
+        self.assertTrue(self.has_secret(b"swordfish"))
+        (self.work / "repair.mjs").write_text(OMIT_SECRET)
+        (self.work / "forgotten.mjs").write_text(FORGOTTEN_PROGRAM)
+        self.assertIn("OFFSET_TRIMMED", self.type("node forgotten.mjs"))
+        self.assertIn('["My password is removed"]', self.follow(PURGE))
+        self.assertFalse(self.has_secret(b"swordfish"))
+
+    def test_the_example_of_the_reference_can_run_twice(self):
+        for code in 2 * code_blocks("docs/reference/state.md", "js"):
+            self.assert_prints_its_comment(code)
 
     def test_a_restore_keeps_offsets_and_loses_keys(self):
         before = self.head()
