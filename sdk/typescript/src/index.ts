@@ -3,6 +3,7 @@ export { drainAnswers, finishInterrupted, stopAnswer, writeAnswer } from "./answ
 export type { InterruptedOptions } from "./answers/interrupted.js"
 export type { End, Source } from "./answers/relay.js"
 export type { Bucket, Changes, ChangesOptions, ListOptions, StreamEntry } from "./bucket.js"
+export type { Status as SharedLogStatus } from "./documents/options.js"
 export type { Replica, SharedLog, SharedLogOptions } from "./documents/shared-log.js"
 export { openSharedLog } from "./documents/shared-log.js"
 export { Conflict, HeadwaterError } from "./errors.js"
@@ -10,8 +11,8 @@ export type { Bytes } from "./frames.js"
 export { frame, Unframer } from "./frames.js"
 export type { RequestOptions } from "./headwater.js"
 export { Headwater } from "./headwater.js"
-export type { CallOptions, ClientOptions, ConnectionState } from "./http/connection.js"
-export type { Token } from "./http/credential.js"
+export type { CallOptions, ClientOptions, ConnectionState, Fields } from "./http/connection.js"
+export type { MaybeToken, Token } from "./http/credential.js"
 export { silenceWriteWarning } from "./http/foreign.js"
 export type { Key, KeyOptions, Keys } from "./keys.js"
 export { signLink } from "./link.js"
@@ -27,8 +28,9 @@ export { RunStore } from "./runs/store.js"
 export type { RunSource } from "./runs/worker.js"
 export type { Decide, Updated, UpdateOptions } from "./state/command.js"
 export type { StateDefinition } from "./state/definition.js"
-export type { Loaded } from "./state/fold.js"
+export type { Loaded, StateOrigin } from "./state/fold.js"
 export type { StateHandle, StateOptions } from "./state/handle.js"
+export type { StatesOptions } from "./state/handles.js"
 export type { Update } from "./state/update.js"
 export type {
   AppendOptions,
@@ -36,6 +38,7 @@ export type {
   CreateOptions,
   ForkOptions,
   Link,
+  LinkOptions,
   Stream,
   StreamHead,
   StreamOptions,
