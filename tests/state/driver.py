@@ -14,6 +14,7 @@ Json = dict[str, Any]
 
 MODULUS = 1_000_003
 UNITS_PER_CENT = {1: 1, 2: 10}
+COUNT = StateDefinition(name="count", version=1, initial=0, fold=lambda count, _: count + 1)
 
 
 def balance_after(version: int, state: Json, booking: Json) -> int:
@@ -38,6 +39,7 @@ def from_cents(state: Json) -> Json:
 
 def ledger(version: int) -> StateDefinition[Json]:
     return StateDefinition(
+        name="Ledger ü",
         version=version,
         initial={"checksum": 0, "balances": {}},
         fold=partial(fold, version),
@@ -49,6 +51,8 @@ def call(stream: Any, kept: Any, request: Json) -> Any:
     version = request["version"]
     if request["op"] == "update":
         return kept.update(partial(decide, version, request["booking"]), key=request["key"])
+    if request["op"] == "count":
+        return stream.state(COUNT, snapshots=True, on_error=lambda _: None).load()
     reader = stream.state(ledger(version))
     return reader.load() if request["op"] == "load" else reader.follow()
 

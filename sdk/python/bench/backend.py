@@ -109,7 +109,8 @@ async def package() -> AsyncIterator[Relay]:
 async def package_on_httpx() -> AsyncIterator[Relay]:
     async with (
         httpx.AsyncClient(limits=httpx.Limits(max_connections=None)) as http,
-        AsyncHeadwater(URL, http=http) as client,
+        # With a token, the client is one identity, and shares its requests.
+        AsyncHeadwater(URL, "unchecked", http=http) as client,
     ):
         yield PackageRelay(client)
 

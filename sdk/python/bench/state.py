@@ -4,6 +4,7 @@ import asyncio
 import json
 import sys
 import time
+import uuid
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 from functools import reduce
@@ -22,7 +23,7 @@ def decide(_cents: int) -> list[object]:
     return [{"type": "deposited", "data": {"cents": 1}}]
 
 
-ACCOUNT = StateDefinition(version=1, initial=0, fold=fold)
+ACCOUNT = StateDefinition(name="account", version=1, initial=0, fold=fold)
 
 
 async def command_of(bucket: AsyncBucket, account: int, way: str) -> Callable[[], Awaitable[int]]:
@@ -74,16 +75,45 @@ async def rebuild(bucket: AsyncBucket, events: int) -> float:
     return time.perf_counter() - began
 
 
+def merge(state: dict[str, Any], event: Any) -> dict[str, Any]:
+    return {**state, **event}
+
+
+async def large(
+    bucket: AsyncBucket, entries: int, immutable: bool, way: str, updates: int
+) -> float:
+    """The processor time for updates or followed events of a large state."""
+    stream = bucket.stream(uuid.uuid4().hex)
+    await stream.create()
+    items = {str(number): {"no": number, "title": "An item"} for number in range(entries)}
+    await stream.append({"items": items, "visits": 0})
+    shop = StateDefinition(name="shop", version=1, initial=dict, fold=merge, immutable=immutable)
+    handle = stream.state(shop)
+    async with aclosing(handle.follow()) as states:
+        last = await anext(states)
+        began = time.process_time()
+        for visits in range(updates):
+            if way == "update":
+                last = await handle.update(lambda state: [{"visits": state["visits"] + 1}])
+            else:
+                await stream.append({"visits": visits + 1})
+                last = await anext(states)
+        seconds = time.process_time() - began
+    assert last.state == {"items": items, "visits": updates}
+    return seconds
+
+
 WORKS: dict[str, Callable[..., Awaitable[float]]] = {
     "commands": commands,
     "command": command,
     "concurrent": concurrent,
     "rebuild": rebuild,
+    "large": large,
 }
 
 
 async def main() -> None:
-    async with AsyncHeadwater(sys.argv[1]) as client:
+    async with AsyncHeadwater(sys.argv[1], sys.argv[2]) as client:
         while line := await asyncio.to_thread(sys.stdin.readline):
             job = json.loads(line)
             work, bucket = WORKS[job.pop("work")], client.bucket(job.pop("bucket"))

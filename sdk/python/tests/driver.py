@@ -14,14 +14,17 @@ import threading
 import urllib.error
 import urllib.request
 from contextlib import aclosing, closing, suppress
+from contextvars import ContextVar
 
 import aiohttp
+import httpx
 from headwater_client import (
     AsyncHeadwater,
     Cancellation,
     Cancelled,
     Headwater,
     HeadwaterError,
+    StateDefinition,
     drain_answers,
     finish_interrupted,
     stop_answer,
@@ -30,13 +33,24 @@ from headwater_client import (
 
 JSON = "application/json"
 MAX_LINE_BYTES = 64 << 20
+EVENTS = StateDefinition(
+    name="events", version=1, initial=list, fold=lambda seen, new: [*seen, new]
+)
 clients = {}
+handles = {}
+caller = ContextVar("caller", default=None)
 output = threading.Lock()
 
 
 def reply(**line):
     with output:
         print(json.dumps(line), flush=True)
+
+
+def authorize(request):
+    if token := caller.get():
+        request.headers["Authorization"] = f"Bearer {token}"
+    return request
 
 
 async def result(value):
@@ -62,6 +76,7 @@ class Operation:
         return self.request.get(name)
 
     async def respond(self):
+        caller.set(self.caller)
         try:
             reply(id=self.id, value=await getattr(self, f"do_{self.op}")())
         except (Exception, asyncio.CancelledError) as error:
@@ -96,14 +111,20 @@ class Operation:
         return collected
 
     async def do_client(self):
-        options = {"headers": self.headers, "multiplex": self.multiplex is not False}
+        options = {"headers": self.headers, "cache_token": self.per_caller != "token"}
+        if self.multiplex is not None:
+            options["multiplex"] = self.multiplex
         options["strict_writes"] = bool(self.strict_writes)
         if self.retry_for_ms is not None:
             options["retry_for"] = self.retry_for_ms / 1000
         if self.timeout_ms is not None:
             options["timeout"] = self.timeout_ms / 1000
         token = self.fetch_token if self.token_url else self.token
-        clients[self.client] = self.client_class(self.url, token, cache_token=True, **options)
+        if self.per_caller == "token":
+            token = caller.get
+        elif self.per_caller == "http":
+            token, options["http"] = None, self.http_class(auth=authorize)
+        clients[self.client] = self.client_class(self.url, token, **options)
 
     async def do_forget_token(self):
         self.headwater.forget_token()
@@ -163,6 +184,25 @@ class Operation:
             return [{"seat": len(seats) + 1}]
 
         return max(await result(self.stream.update([], fold, decide, key=self.key)), default=0)
+
+    async def do_state_update(self):
+        def decide(state):
+            reply(id=self.id, item=state)
+            return self.messages
+
+        handle = handles.setdefault((self.client, self.path), self.stream.state(EVENTS))
+        return (await result(handle.update(decide, key=self.key))).state
+
+    async def do_project(self):
+        async def show(batch):
+            reply(id=self.id, item={"stream": batch.stream_id, "messages": batch.messages})
+
+        batches = self.headwater.bucket(self.bucket).follow(
+            prefix=self.prefix or "",
+            retry_for=math.inf,
+            on_caught_up=lambda: reply(id=self.id, item="caught_up"),
+        )
+        await self.each(batches, show)
 
     async def do_fork(self):
         await result(self.stream.fork(self.to, self.offset))
@@ -273,6 +313,7 @@ class Operation:
 
 class BlockingOperation(Operation):
     client_class = Headwater
+    http_class = httpx.Client
 
     def start(self):
         self.cancellation, self.is_cancelled = Cancellation(), threading.Event()
@@ -317,6 +358,7 @@ class BlockingOperation(Operation):
 
 class AsyncOperation(Operation):
     client_class = AsyncHeadwater
+    http_class = httpx.AsyncClient
 
     def start(self):
         self.task = asyncio.create_task(self.respond())

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import httpx
 import pytest
-from headwater_client import Headwater, HeadwaterError
+from headwater_client import AsyncHeadwater, Headwater, HeadwaterError
 from support import GUARD_SECONDS, other_tasks, until
 
 EXAMPLE = Path(__file__).parents[3] / "examples/orders/projection.py"
@@ -185,3 +185,48 @@ def test_the_example_equals_its_rebuild_after_kill_9(server, client, tmp_path_fa
             ("order-4", "Lamp", 1, "paid"),
             ("order-5", "Lamp", 1, "paid"),
         }
+
+
+@pytest.mark.parametrize("has_short_listings", [False, True])
+def test_a_reader_learns_that_it_has_caught_up(server, name, bucket, route, has_short_listings):
+    def caught_up():
+        seen.append("caught up")
+        bucket.stream("a").append(len(seen))
+
+    append(server, name, {"a": [0], "b": [0], "c": [0]})
+    route.has_short_listings, seen = has_short_listings, []
+    for batch in islice(bucket.follow(on_caught_up=caught_up), 5):
+        seen.append(summary(batch))
+    assert seen == ["a 0", "b 0", "c 0", "caught up", "a 4", "caught up", "a 6"]
+
+
+async def test_a_reader_of_an_empty_bucket_has_caught_up(server, name, bucket, async_client):
+    async def caught_up():
+        append(server, name, {"a": [1]})
+
+    assert summary(await anext(async_client.bucket(name).follow(on_caught_up=caught_up))) == "a 1"
+
+
+@pytest.mark.parametrize(("status", "shared", "alone"), [(502, 3, 1), (408, 1, 20), (None, 1, 20)])
+async def test_a_failed_group_is_repeated_unless_its_body_is_lost(
+    server, name, bucket, monkeypatch, status, shared, alone
+):
+    class Gateway(httpx.AsyncHTTPTransport):
+        async def handle_async_request(self, request):
+            requests.append(request.url.path.rpartition("/")[0])
+            if request.method == "POST" and requests.count("/-/read") == 1:
+                return httpx.Response(status) if status else await asyncio.Event().wait()
+            return await super().handle_async_request(request)
+
+    if status is None:
+        monkeypatch.setattr("headwater_client._projection.group.FIRST_RESPONSE_SECONDS", 0.5)
+    requests = []
+    async with (
+        httpx.AsyncClient(transport=Gateway()) as http,
+        AsyncHeadwater(server.url, server.token, http=http) as client,
+    ):
+        batches = client.bucket(name).follow()
+        for number in (1, 2):
+            append(server, name, {f"s{each}": [number] for each in range(10)})
+            assert [(await anext(batches)).messages for _ in range(10)] == [[number]] * 10
+    assert (requests.count("/-/read"), requests.count(f"/{name}")) == (shared, alone)

@@ -54,6 +54,8 @@ def test_a_refusal_stays_if_the_route_does_not_pass_on_the_question(paid, route,
         return httpx.Response(status, json=[])
 
     route.intercept("/producers", answer, times=10)
+    assert paid.update(0, add, withdraw, key="pay-10") == 20
+    route.intercept("/bootstrap", answer, times=10)
     with pytest.raises(LookupError):
         paid.update(0, add, withdraw, key="pay-10")
     assert set(route.methods) == {"GET"}

@@ -33,6 +33,7 @@ from ._state.definition import Loaded, StateDefinition, Updated
 from ._state.handle import AsyncStateHandle
 from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription
+from ._write.create import CreateOptions
 from ._write.writer import AsyncWriter
 
 __all__ = [
@@ -53,6 +54,7 @@ __all__ = [
     "Changes",
     "ClientClosed",
     "Conflict",
+    "CreateOptions",
     "Cursor",
     "Gap",
     "Head",

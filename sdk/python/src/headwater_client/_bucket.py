@@ -2,7 +2,7 @@
 
 import builtins
 import re
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from typing import Any
 
@@ -92,6 +92,7 @@ class AsyncBucket:
         bootstrap: bool = False,
         skip_gaps: bool | None = None,
         retry_for: float | None = None,
+        on_caught_up: Callable[[], object] | None = None,
     ) -> AsyncGenerator[BucketBatch, None]:
         """The new messages of many streams, with no order between streams. For projections.
 
@@ -101,7 +102,15 @@ class AsyncBucket:
         """
         saved = Positions(positions or {}, prefix)
         follower = BucketFollower(
-            self._session, self._id, prefix, saved, deletions, bootstrap, skip_gaps, retry_for
+            self._session,
+            self._id,
+            prefix,
+            saved,
+            deletions,
+            bootstrap,
+            skip_gaps,
+            retry_for,
+            on_caught_up,
         )
         async with aclosing(follower.batches()) as lists:
             async for batches in lists:

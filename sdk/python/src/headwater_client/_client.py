@@ -13,7 +13,7 @@ from ._http import Request, Response, Transport, json_request
 from ._http.credentials import AsyncToken, Credentials
 from ._http.listing import entries, pages
 from ._http.retries import NEVER
-from ._http.with_httpx import HttpxTransport
+from ._http.with_httpx import HttpxTransport, pool_size
 from ._messages import JSON, to_json
 from ._results import Key, SubscriptionInfo, Wake
 from ._revocation import revoke
@@ -23,6 +23,7 @@ from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
 from ._subscriptions.wakes import Delays, ErrorHandler, Handler, WakeRun
 from ._subscriptions.webhooks import WebhookVerifier
+from ._unset import UNSET
 
 if TYPE_CHECKING:
     import aiohttp
@@ -54,15 +55,15 @@ class AsyncHeadwater:
         timeout: float = TIMEOUT_SECONDS,
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
-        multiplex: bool = True,
+        multiplex: bool = UNSET,
         strict_writes: bool = False,
-        cache_token: bool = True,
+        cache_token: bool = UNSET,
         http: "aiohttp.ClientSession | httpx.AsyncClient | None" = None,
     ) -> None:
         # The import takes long, and the blocking client does not need it.
         import aiohttp
 
-        from ._http.with_aiohttp import AiohttpTransport
+        from ._http.with_aiohttp import AiohttpTransport, connector_size
 
         if not isinstance(http, aiohttp.ClientSession | httpx.AsyncClient | None):
             raise TypeError("http must be an aiohttp.ClientSession or an httpx.AsyncClient")
@@ -74,6 +75,9 @@ class AsyncHeadwater:
                 return HttpxTransport(http)
             return AiohttpTransport(url, tls, http)
 
+        size = None
+        if http is not None:
+            size = pool_size(http) if isinstance(http, httpx.AsyncClient) else connector_size(http)
         runtime = Runtime()
         self._session = Session(
             url,
@@ -86,6 +90,7 @@ class AsyncHeadwater:
             headers=headers,
             multiplex=multiplex,
             strict_writes=strict_writes,
+            own_pool_size=size,
         )
 
     @classmethod

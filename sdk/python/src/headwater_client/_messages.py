@@ -2,27 +2,31 @@
 
 import json
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Any
 
 from ._errors import incomplete
+from ._models import json_value_of
 
 JSON = "application/json"
 FRAMES = "application/vnd.headwater.frames"
 LENGTH_BYTES = 4
 
-_encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_new_encoder = partial(json.JSONEncoder, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+_encoder = _new_encoder()
+_message_encoder = _new_encoder(default=json_value_of)
 
 
 def media_type(content_type: str) -> str:
     return content_type.partition(";")[0].strip().lower()
 
 
-def to_json(value: object) -> bytes:
+def to_json(value: object, encoder: json.JSONEncoder = _encoder) -> bytes:
     """UTF-8 cannot hold half an emoji, a lone surrogate. It becomes a JSON escape: `\\ud83d`."""
-    return _encoder.encode(value).encode(errors="backslashreplace")
+    return encoder.encode(value).encode(errors="backslashreplace")
 
 
-def _to_utf8(text: str) -> bytes:
+def to_utf8(text: str) -> bytes:
     """Joins the halves of an emoji. A lone half becomes U+FFFD, as in JavaScript."""
     try:
         return text.encode()
@@ -33,10 +37,10 @@ def _to_utf8(text: str) -> bytes:
 def encode(messages: Sequence[object], content_type: str) -> list[bytes]:
     """The bytes of each message of one append."""
     if content_type == JSON or media_type(content_type) == JSON:
-        return [to_json(message) for message in messages]
+        return [to_json(message, _message_encoder) for message in messages]
     match messages:
         case [str(text)] if text:
-            return [_to_utf8(text)]
+            return [to_utf8(text)]
         case [bytes(data)] if data:
             return [data]
     raise ValueError(f"an append of {content_type} takes one str or bytes that is not empty")

@@ -4,7 +4,7 @@ import asyncio
 import math
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
@@ -16,10 +16,12 @@ from ._http.forms import foreign_error, has_form
 from ._http.probe import probe_confirms
 from ._http.redirects import Redirects
 from ._http.retries import Failures, Retries
+from ._http.slots import RequestSlots, Slots
 from ._messages import JSON
 from ._pin import INCARNATION, Pin
 from ._runtime import Runtime
 from ._scheduler import GRACE_SECONDS, Scheduler
+from ._unset import UNSET
 from ._write.producers import ProducerPool
 
 T = TypeVar("T")
@@ -34,11 +36,13 @@ SIGNED_LINK = "hwl_"
 class LoopState:
     """What belongs to one event loop in one process."""
 
-    def __init__(self, transport: Transport) -> None:
+    def __init__(self, transport: Transport, max_long_polls: float) -> None:
         self.pid = os.getpid()
         self.scheduler = Scheduler()
         self.transport = transport
         self.producers = ProducerPool()
+        self.request_slots = RequestSlots(self.scheduler)
+        self.long_polls = Slots(self.scheduler, max_long_polls)
         self.parts: dict[object, Any] = {}
         self.live_requests: set[asyncio.Task[Any]] = set()
 
@@ -63,7 +67,9 @@ class Session:
         headers: Mapping[str, str] | None,
         multiplex: bool,
         strict_writes: bool = False,
+        own_pool_size: float | None = None,
     ) -> None:
+        """`own_pool_size` is the limit on connections if the application passes an HTTP client."""
         if not url.startswith(("http://", "https://")):
             raise ValueError("the URL must begin with http:// or https://")
         if not 0 < timeout < math.inf:
@@ -72,9 +78,7 @@ class Session:
         self.runtime = runtime
         self.timeout = timeout
         self.single = Retries(retry_for)
-        self.multiplex = multiplex
-        # A request that several users share could have only one of their tokens.
-        self.shares_requests = multiplex and not credentials.is_per_request
+        self._decide_sharing(multiplex, own_pool_size)
         # A long-poll ends before the timeout, whatever the server's setting.
         wait = max(1, min(MAX_LONG_POLL_SECONDS, int(0.75 * timeout)))
         self.prefer_wait = {"Prefer": f"wait={wait}"}
@@ -89,6 +93,19 @@ class Session:
         self._has_answered = False
         self._states: dict[asyncio.AbstractEventLoop, LoopState] = {}
 
+    def _decide_sharing(self, multiplex: bool, own_pool_size: float | None) -> None:
+        """A request that several callers share has the credential of only one of them."""
+        leaves_it_to_http = own_pool_size is not None and self.credentials.is_missing
+        self.credential_varies = self.credentials.is_per_request or leaves_it_to_http
+        self.multiplex = bool(multiplex)
+        self.shares_live_reads = self.multiplex and not self.credential_varies
+        insists = self.multiplex and multiplex is not UNSET
+        self.shares_appends = self.shares_live_reads or (leaves_it_to_http and insists)
+        self._max_long_polls = math.inf
+        if own_pool_size and leaves_it_to_http and self.multiplex:
+            # Readers that wait must leave connections for other requests.
+            self._max_long_polls = own_pool_size / 2
+
     @property
     def state(self) -> LoopState:
         """That of the running event loop. It is made at the first use."""
@@ -98,7 +115,7 @@ class Session:
         if not (state := self._states.get(loop)):
             for ended in filter(lambda each: each.is_closed(), list(self._states)):
                 self._states.pop(ended, None)
-            state = self._states[loop] = LoopState(self._new_transport())
+            state = self._states[loop] = LoopState(self._new_transport(), self._max_long_polls)
         return state
 
     @property
@@ -112,6 +129,12 @@ class Session:
             parts[kind] = kind(self)
         part: T = parts[kind]
         return part
+
+    def slot_for(self, request: Request) -> AbstractAsyncContextManager[None]:
+        """Waits until the request may begin."""
+        if not self.credential_varies or "live" in request.query:
+            return nullcontext()
+        return self.state.request_slots.take(request.method, request.path, self.timeout)
 
     def following(self, retry_for: float | None) -> Retries:
         return Retries(self._follow_for if retry_for is None else retry_for, is_live=True)
@@ -205,7 +228,8 @@ class Session:
         prepared, token_number = await self._prepare(request, pin)
         redirects = Redirects(state.transport, prepared)
         with redirects.naming_target():
-            response = await state.scheduler.run(redirects.send())
+            async with self.slot_for(request):
+                response = await state.scheduler.run(redirects.send())
             self.writes += request.method not in ("GET", "HEAD")
             self._require_success(request, response, token_number)
             if judge(request, response, is_strict=self._strict_writes):
@@ -244,7 +268,8 @@ class Session:
 
         try:
             with redirects.naming_target():
-                return await state.scheduler.run(start())
+                async with self.slot_for(request):
+                    return await state.scheduler.run(start())
         except BaseException:
             if response:
                 response.close()
@@ -273,12 +298,15 @@ class Session:
     async def _prepare(self, request: Request, pin: Pin | None) -> tuple[Prepared, int]:
         if (token := request.bearer) is None:
             token = await self.credentials.get(self.scheduler, self.timeout)
+            self.credentials.note_use()
         query = request.query | pin.query() if pin else dict(request.query)
         headers = self._headers | request.headers
         if token.startswith(SIGNED_LINK):
             query["token"] = token
         elif token:
             headers["Authorization"] = f"Bearer {token}"
+        if wrong := [name for name, value in headers.items() if not isinstance(value, str)]:
+            raise TypeError(f"the value for the header {wrong[0]} must be a str")
         if not all(value.isascii() and value.isprintable() for value in headers.values()):
             raise ValueError("the token, content type or rule is not valid in a header")
         url = self._url + request.path + (f"?{urlencode(query)}" if query else "")

@@ -1,16 +1,15 @@
 """The operations on a stream."""
 
-import json
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import asynccontextmanager
 from copy import copy
 from typing import Any
 
 from ._address import checked_offset, parse_address
+from ._endpoint import Endpoint
 from ._errors import ignoring
 from ._http import Request, Response, json_request, next_offset
 from ._http.retries import Retries
-from ._messages import encode
 from ._pin import INCARNATION, Pin
 from ._read.bootstrap import PLACEHOLDER, OpenBootstrap
 from ._read.bootstrap_reader import BootstrapReader
@@ -20,9 +19,12 @@ from ._session import Session
 from ._state.decisions import Decide
 from ._state.definition import State, StateDefinition
 from ._state.handle import AsyncStateHandle
+from ._state.options import checked_options
 from ._state.snapshot_body import snapshot_body
 from ._state.update import Update
+from ._unset import UNSET
 from ._write.append import Append
+from ._write.create import CreateOptions, create_if_missing, create_stream
 from ._write.outbox import Outbox
 from ._write.producers import named_producer
 from ._write.shared_appends import store
@@ -62,11 +64,16 @@ class AsyncStream:
         Without `inherit_rule`, a new stream does not get the retention rule of its bucket.
         An existing stream keeps its rule.
         """
-        headers = {"Content-Type": self._content_type}
-        if if_missing and not inherit_rule and retention_rule is None:
-            retention_rule = "none"
-        with ignoring("STREAM_EXISTS") if if_missing else nullcontext():
-            await self._create(headers, attrs, ttl_seconds, retention_rule, inherit_rule)
+        options = CreateOptions(
+            attrs=attrs,
+            ttl_seconds=ttl_seconds,
+            retention_rule=retention_rule,
+            inherit_rule=inherit_rule,
+        )
+        if if_missing:
+            await create_if_missing(self._endpoint, options)
+        else:
+            await create_stream(self._endpoint, {"Content-Type": self._content_type}, options)
 
     async def fork(
         self,
@@ -89,7 +96,13 @@ class AsyncStream:
         if self._pin:
             # The request for a fork cannot name the incarnation of its source.
             await self.head()
-        await fork._create(headers, attrs, ttl_seconds, retention_rule, inherit_rule)
+        options = CreateOptions(
+            attrs=attrs,
+            ttl_seconds=ttl_seconds,
+            retention_rule=retention_rule,
+            inherit_rule=inherit_rule,
+        )
+        await create_stream(fork._endpoint, headers, options)
         return fork
 
     async def head(self) -> Head:
@@ -134,7 +147,9 @@ class AsyncStream:
         self,
         definition: StateDefinition[State],
         *,
-        snapshots: bool = False,
+        snapshots: bool = UNSET,
+        snapshot_every: int | None = None,
+        create: bool | CreateOptions = False,
         on_error: Callable[[Exception], object] | None = None,
     ) -> AsyncStateHandle[State]:
         """A handle that loads, updates and follows the state of this stream.
@@ -142,7 +157,8 @@ class AsyncStream:
         With `snapshots`, it publishes the state when the events outweigh the last snapshot.
         `on_error` gets the error of a failed publish, which is otherwise logged.
         """
-        return AsyncStateHandle(self, definition, snapshots, on_error)
+        options = checked_options(snapshots, snapshot_every, create, on_error)
+        return AsyncStateHandle(self._endpoint, definition, options)
 
     async def update(
         self,
@@ -160,7 +176,7 @@ class AsyncStream:
         If the idempotency `key` is stored, returns the state also if `decide` refuses.
         Raises `OFFSET_TRIMMED` if messages are missing from the state.
         """
-        return await Update(self, initial, fold, restore).run(decide, key)
+        return await Update(self._endpoint, initial, fold, restore).run(decide, key)
 
     async def read(
         self,
@@ -280,8 +296,12 @@ class AsyncStream:
         with ignoring("STREAM_NOT_FOUND", "STREAM_DELETED"):
             await self._request("DELETE")
 
+    @property
+    def _endpoint(self) -> Endpoint:
+        return Endpoint(self._session, self._address, self._content_type, self._pin)
+
     def _operation_pin(self) -> Pin:
-        return self._pin or Pin()
+        return self._endpoint.operation_pin()
 
     async def _request(
         self,
@@ -294,31 +314,8 @@ class AsyncStream:
         request = Request(method, path, {}, headers or {}, body)
         return await self._session.request(request, pin=self._pin)
 
-    async def _create(
-        self,
-        headers: dict[str, str],
-        attrs: Mapping[str, object] | None,
-        ttl_seconds: int | None,
-        retention_rule: str | None,
-        inherit_rule: bool,
-    ) -> None:
-        if ttl_seconds is not None:
-            headers["Stream-TTL"] = str(ttl_seconds)
-        if attrs is not None:
-            headers["Stream-Attrs"] = json.dumps(dict(attrs), separators=(",", ":"))
-        if retention_rule is not None:
-            headers["Stream-Retention"] = retention_rule
-        elif not inherit_rule:
-            with ignoring("STREAM_EXISTS"):
-                await self._request("PUT", headers={**headers, "Stream-Retention": "none"})
-                return
-            # Compares the configuration without the rule, and never creates.
-            headers["If-Match"] = "*"
-        await self._request("PUT", headers=headers)
-
     def _new_append(self, messages: Sequence[object]) -> Append:
-        encoded = encode(messages, self._content_type)
-        return Append(self._address, self._content_type, encoded, self._operation_pin())
+        return self._endpoint.new_append(messages)
 
     async def _close_with(self, messages: Sequence[object], retries: Retries) -> None:
         append = self._new_append(messages)

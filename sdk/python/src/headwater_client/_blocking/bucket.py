@@ -1,6 +1,6 @@
 """The blocking operations on a bucket."""
 
-from collections.abc import Generator, Mapping
+from collections.abc import Callable, Generator, Mapping
 
 from .._bucket import AsyncBucket
 from .._messages import JSON
@@ -56,6 +56,7 @@ class Bucket:
         bootstrap: bool = False,
         skip_gaps: bool | None = None,
         retry_for: float | None = None,
+        on_caught_up: Callable[[], object] | None = None,
     ) -> Generator[BucketBatch, None, None]:
         """The new messages of many streams, with no order between streams. For projections.
 
@@ -65,7 +66,15 @@ class Bucket:
         """
         bucket, saved = self._bucket, Positions(positions or {}, prefix)
         follower = BucketFollower(
-            bucket._session, bucket._id, prefix, saved, deletions, bootstrap, skip_gaps, retry_for
+            bucket._session,
+            bucket._id,
+            prefix,
+            saved,
+            deletions,
+            bootstrap,
+            skip_gaps,
+            retry_for,
+            on_caught_up,
         )
         for batches in iterate(follower.batches()):
             yield from batches

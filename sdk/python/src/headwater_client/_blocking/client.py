@@ -10,11 +10,12 @@ import httpx
 from .._client import AsyncHeadwater
 from .._http import Response
 from .._http.credentials import Credentials
-from .._http.with_httpx import network_errors
+from .._http.with_httpx import network_errors, pool_size
 from .._messages import JSON
 from .._results import Key, SubscriptionInfo, Wake
 from .._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
 from .._subscriptions.wakes import ErrorHandler, Handler
+from .._unset import UNSET
 from .bucket import Bucket
 from .calls import iterate, run
 from .runtime import BlockingRuntime
@@ -49,7 +50,7 @@ class Headwater:
         timeout: float = TIMEOUT_SECONDS,
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
-        multiplex: bool = True,
+        multiplex: bool = UNSET,
         strict_writes: bool = False,
         cache_token: bool = False,
         http: httpx.Client | None = None,
@@ -72,6 +73,7 @@ class Headwater:
             headers=headers,
             multiplex=multiplex,
             strict_writes=strict_writes,
+            own_pool_size=None if http is None else pool_size(http),
         )
         self._client = AsyncHeadwater._of(session)
         # The first request can come while the program exits, when no thread can start.

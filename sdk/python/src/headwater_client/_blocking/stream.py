@@ -8,6 +8,8 @@ from .._read.bootstrap import OpenBootstrap
 from .._results import Appended, Batch, Bootstrap, Head, Link
 from .._state.definition import State, StateDefinition
 from .._stream import AsyncStream
+from .._unset import UNSET
+from .._write.create import CreateOptions
 from .calls import iterate, run, soon
 from .state import StateHandle
 from .threads import Threads, is_inherited, threads
@@ -102,7 +104,9 @@ class Stream:
         self,
         definition: StateDefinition[State],
         *,
-        snapshots: bool = False,
+        snapshots: bool = UNSET,
+        snapshot_every: int | None = None,
+        create: bool | CreateOptions = False,
         on_error: Callable[[Exception], object] | None = None,
     ) -> StateHandle[State]:
         """A handle that loads, updates and follows the state of this stream.
@@ -110,7 +114,14 @@ class Stream:
         With `snapshots`, it publishes the state when the events outweigh the last snapshot.
         `on_error` gets the error of a failed publish, which is otherwise logged.
         """
-        return StateHandle(self._stream.state(definition, snapshots=snapshots, on_error=on_error))
+        handle = self._stream.state(
+            definition,
+            snapshots=snapshots,
+            snapshot_every=snapshot_every,
+            create=create,
+            on_error=on_error,
+        )
+        return StateHandle(handle)
 
     def update(
         self,

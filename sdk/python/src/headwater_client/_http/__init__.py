@@ -15,6 +15,8 @@ PROBLEM = "application/problem+json"
 # A refusal of the server has this text within its first `PROBLEM_TYPE_BYTES`.
 PROBLEM_TYPE = re.compile(rb"urn:headwater:error:(\w*)")
 PROBLEM_TYPE_BYTES = 1024
+# The body of a request gets one more second for each of these.
+SLOWEST_UPLOAD_BYTES = 16 << 10
 
 
 @dataclass(slots=True)

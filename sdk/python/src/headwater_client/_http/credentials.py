@@ -3,17 +3,27 @@
 import asyncio
 import math
 import re
+import threading
 import time
 from collections.abc import Awaitable, Callable
 
-from .._errors import HeadwaterError
+from .._errors import HeadwaterError, log
 from .._runtime import Runtime
 from .._scheduler import Scheduler
+from .._unset import UNSET
 
 AsyncToken = str | Callable[[], str | Awaitable[str | None] | None] | None
 
 # The least time between two calls of the token function that are caused by a 403.
 RECHECK_SECONDS = 1.0
+REUSE_WARNING = (
+    "headwater: a client uses one result of its token function for all callers. "
+    "If the token depends on the current user, pass cache_token=False. "
+    "If it is the same for all, pass cache_token=True"
+)
+
+# A process may create a client for each request. Only the first gets it, and none releases it.
+_right_to_warn = threading.Lock()
 
 
 class Credentials:
@@ -21,7 +31,10 @@ class Credentials:
 
     def __init__(self, source: AsyncToken, is_cached: bool, runtime: Runtime) -> None:
         self.is_per_request = callable(source) and not is_cached
-        self.is_renewable = callable(source) and is_cached
+        self.is_renewable = callable(source) and bool(is_cached)
+        self.is_missing = not (callable(source) or source)
+        self._warns_of_reuse = self.is_renewable and is_cached is UNSET
+        self._last_used = 0
         # Counts the tokens that the function has returned for the cache.
         self.number = 0
         self._source = source
@@ -44,6 +57,12 @@ class Credentials:
             await scheduler.join(renewal)
             renewal.result()
         return self._cached
+
+    def note_use(self) -> None:
+        """A request has taken the token."""
+        is_reused, self._last_used = self._last_used == self.number, self.number
+        if is_reused and self._warns_of_reuse and _right_to_warn.acquire(blocking=False):
+            log.warning(REUSE_WARNING)
 
     def refuse(self, number: int) -> None:
         """Drops the token with this number, unless a newer one has replaced it."""

@@ -1,6 +1,7 @@
 """The default transport of the asynchronous client."""
 
 import asyncio
+import math
 import re
 import ssl
 import urllib.request
@@ -11,7 +12,7 @@ import aiohttp
 from yarl import URL
 
 from .._errors import incomplete
-from . import Prepared, Response
+from . import SLOWEST_UPLOAD_BYTES, Prepared, Response
 
 NETWORK_ERRORS = (
     aiohttp.ClientError,
@@ -19,8 +20,6 @@ NETWORK_ERRORS = (
     asyncio.TimeoutError,
     OSError,
 )
-# aiohttp has no timeout while it sends. A body gets one more second for each of these.
-SLOWEST_UPLOAD_BYTES = 16 << 10
 
 
 class AiohttpTransport:
@@ -75,6 +74,7 @@ class AiohttpTransport:
             allow_redirects=False,
             raise_for_status=False,
         )
+        # aiohttp has no timeout while it sends.
         if upload_seconds := len(request.body or b"") // SLOWEST_UPLOAD_BYTES:
             return await asyncio.wait_for(starting, seconds + upload_seconds)
         return await starting
@@ -94,6 +94,11 @@ class _OpenResponse:
 
     def close(self) -> None:
         self._response.close()
+
+
+def connector_size(http: aiohttp.ClientSession) -> float:
+    limits = [getattr(http.connector, name, 0) for name in ("limit", "limit_per_host")]
+    return min((each for each in limits if isinstance(each, int) and each), default=math.inf)
 
 
 def _describe(error: Exception) -> str:

@@ -10,6 +10,7 @@ from .._errors import incomplete
 from . import MockResponse, Prepared, Response
 
 MAX_CONNECT_SECONDS = 10
+DEFAULT_POOL_SIZE = 100
 
 
 class HttpxTransport:
@@ -50,6 +51,13 @@ class _OpenResponse:
         task = self._loop.create_task(self._response.aclose())
         self._closing.add(task)
         task.add_done_callback(self._closing.discard)
+
+
+def pool_size(http: httpx.Client | httpx.AsyncClient) -> float:
+    """httpx does not publish a client's limit on connections, so this may be only its default."""
+    pool = getattr(getattr(http, "_transport", None), "_pool", None)
+    size = getattr(pool, "_max_connections", None)
+    return size if isinstance(size, int) else DEFAULT_POOL_SIZE
 
 
 def complete(response: httpx.Response, body: bytes) -> Response:

@@ -1,6 +1,6 @@
 """Compares the feed with the positions, and yields what the application lacks."""
 
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass
 
@@ -8,12 +8,15 @@ from .._errors import STREAM_ENDED, ignoring
 from .._results import BucketBatch, Gap
 from .._session import Session
 from .._stream import AsyncStream
-from .feed import Entry, feed_pages
+from .feed import Entry, FeedPage, feed_pages
 from .group import GroupReads, Unread, groups
 from .positions import Positions
 
 # Lists, because the blocking client changes the thread for each item.
 Batches = AsyncGenerator[list[BucketBatch], None]
+
+# After so many failed requests, the rest of a group is read stream by stream.
+MAX_GROUP_FAILURES = 4
 
 
 @dataclass
@@ -26,40 +29,61 @@ class BucketFollower:
     bootstrap: bool
     skip_gaps: bool | None
     retry_for: float | None
+    on_caught_up: Callable[[], object] | None
+
+    def __post_init__(self) -> None:
+        if not (self.on_caught_up is None or callable(self.on_caught_up)):
+            raise TypeError("on_caught_up takes a function")
+        # Streams that have a position, and that the current listing has not named yet.
+        self._unlisted: set[str] = set()
 
     async def batches(self) -> Batches:
         retries = self.session.following(self.retry_for)
-        unlisted: set[str] = set()
+        reads = GroupReads(self.session, self.bucket)
+        is_listing, has_news = False, True
         async with aclosing(feed_pages(self.session, self.bucket, self.prefix, retries)) as pages:
-            async for streams, begins_listing, ends_listing in pages:
-                if begins_listing:
-                    unlisted = self.positions.ids()
-                for entry in streams:
-                    unlisted.discard(entry["stream_id"])
-                    if entry["status"] == "Deleted":
-                        yield self._delete(entry["stream_id"])
-                while ends_listing and unlisted:
-                    yield self._delete(unlisted.pop())
-                async with aclosing(self._catch_up(streams)) as lists:
+            async for page in pages:
+                async with aclosing(self._process(page, reads)) as lists:
                     async for batches in lists:
+                        has_news |= bool(batches)
                         yield batches
+                is_listing = (is_listing or page.begins_listing) and not page.ends_listing
+                if self.on_caught_up and has_news and not is_listing:
+                    has_news = False
+                    await self.session.runtime.call(self.on_caught_up)
 
-    async def _catch_up(self, entries: list[Entry]) -> Batches:
-        for group in groups(self._unread(entries)):
-            await self.session.part(GroupReads).read(self.bucket, group)
-            ready: list[BucketBatch] = []
-            for stream in group:
-                if stream.batch:
-                    ready.append(self._advance(stream, stream.batch))
-                    if stream.batch.up_to_date:
-                        continue
-                if ready:
-                    yield ready
-                    ready = []
-                async with aclosing(self._read_alone(stream)) as lists:
-                    async for batches in lists:
-                        yield batches
-            yield ready
+    async def _process(self, page: FeedPage, reads: GroupReads) -> Batches:
+        if page.begins_listing:
+            self._unlisted = self.positions.ids()
+        for entry in page.streams:
+            self._unlisted.discard(entry["stream_id"])
+            if entry["status"] == "Deleted":
+                yield self._delete(entry["stream_id"])
+        while page.ends_listing and self._unlisted:
+            yield self._delete(self._unlisted.pop())
+        for group in groups(self._unread(page.streams)):
+            async with aclosing(self._read_group(group, reads)) as lists:
+                async for batches in lists:
+                    yield batches
+
+    async def _read_group(self, group: list[Unread], reads: GroupReads) -> Batches:
+        is_read, attempts = await reads.read(group), 1
+        ready: list[BucketBatch] = []
+        for index, stream in enumerate(group):
+            if stream.batch:
+                ready.append(self._advance(stream, stream.batch))
+                if stream.batch.up_to_date:
+                    continue
+            if ready:
+                yield ready
+                ready = []
+            async with aclosing(self._read_alone(stream)) as lists:
+                async for batches in lists:
+                    yield batches
+            # The retries of that stream have outlasted an outage.
+            if not is_read and attempts < MAX_GROUP_FAILURES:
+                is_read, attempts = await reads.read(group[index + 1 :]), attempts + 1
+        yield ready
 
     def _unread(self, entries: list[Entry]) -> Iterator[Unread]:
         for entry in entries:

@@ -1,13 +1,14 @@
 """Reads the new messages of many streams in one request, `POST /-/read`."""
 
 import base64
+import math
 import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from .._address import shared_path
 from .._errors import HeadwaterError
-from .._http import json_request
+from .._http import SLOWEST_UPLOAD_BYTES, json_request
 from .._http.retries import NEVER, is_temporary
 from .._http.suspensions import Suspensions
 from .._read.shared_reads import MAX_STREAMS
@@ -18,6 +19,9 @@ from .feed import Entry
 MAX_GROUP_BYTES = 1 << 20
 # With small pages or slow storage, a group needs several requests.
 MAX_GROUP_REQUESTS = 32
+# A proxy that has consumed the body makes the server wait for it. So a reader's first request gets
+# only this time, and one more second for each `SLOWEST_UPLOAD_BYTES`.
+FIRST_RESPONSE_SECONDS = 5.0
 
 
 @dataclass(slots=True)
@@ -72,35 +76,57 @@ def groups(streams: Iterable[Unread]) -> Iterator[list[Unread]]:
     yield group
 
 
-class GroupReads:
-    def __init__(self, session: Session) -> None:
-        self._session = session
-        self._refused = Suspensions()
+def _suspensions_of_client(_: Session) -> Suspensions:
+    return Suspensions()
 
-    async def read(self, bucket: str, group: list[Unread]) -> None:
-        """Fills `batch` where it can. A stream's own request then gets the rest, or the error."""
-        if not self._session.multiplex or bucket in self._refused:
-            return
+
+class GroupReads:
+    """Those of one reader."""
+
+    def __init__(self, session: Session, bucket: str) -> None:
+        self._session = session
+        self._bucket = bucket
+        self._has_succeeded = False
+        self._refused = session.part(_suspensions_of_client)
+
+    async def read(self, group: list[Unread]) -> bool:
+        """Fills `batch` where it can. A stream's own request then gets the rest, or the error.
+
+        Returns false if a request has failed.
+        """
+        if not self._session.multiplex or self._bucket in self._refused:
+            return True
         wanted = [stream for stream in group if stream.start]
         for _ in range(MAX_GROUP_REQUESTS):
             if len(wanted) <= 1:
-                return
-            results = await self._request(bucket, wanted)
+                break
+            if (results := await self._request(wanted)) is None:
+                return False
             for stream in wanted:
                 stream.receive(results.get(stream.entry["stream_id"]))
             wanted = [stream for stream in wanted if stream.missing_bytes()]
+        return True
 
-    async def _request(self, bucket: str, wanted: list[Unread]) -> dict[str, Entry]:
+    async def _request(self, wanted: list[Unread]) -> dict[str, Entry] | None:
         positions = {
             it.entry["stream_id"]: {"offset": it.start, "incarnation": it.entry.get("incarnation")}
             for it in wanted
         }
-        request = json_request("POST", shared_path("read", bucket), {"streams": positions})
+        request = json_request("POST", shared_path("read", self._bucket), {"streams": positions})
         deadline = time.monotonic() + self._session.timeout
+        first_seconds = FIRST_RESPONSE_SECONDS + len(request.body or b"") // SLOWEST_UPLOAD_BYTES
+        seconds = math.inf if self._has_succeeded else first_seconds
         try:
-            answer = await self._session.json(request, NEVER)
+            page = await self._session.scheduler.run(self._session.json(request, NEVER), seconds)
+        except TimeoutError:
+            self._refused.add(self._bucket)
+            return None
         except HeadwaterError as error:
-            if not is_temporary(error) or time.monotonic() >= deadline:
-                self._refused.add(bucket)
-            return {}
-        return {result["stream"]: result for result in answer["streams"]}
+            if error.status in (401, 403) and self._session.credential_varies:
+                # That says nothing about the readers of other callers.
+                self._refused = Suspensions()
+            if not is_temporary(error) or error.status == 408 or time.monotonic() >= deadline:
+                self._refused.add(self._bucket)
+            return None
+        self._has_succeeded = True
+        return {result["stream"]: result for result in page["streams"]}

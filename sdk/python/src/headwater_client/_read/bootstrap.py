@@ -16,6 +16,12 @@ from .reader import gap_before
 PLACEHOLDER = "Stream-Snapshot-Placeholder"
 
 
+def bootstrap_request(address: Address) -> Request:
+    # A small compressed chunk can expand to any size.
+    accept = {"Accept": FRAMES, "Accept-Encoding": "identity"}
+    return Request("GET", f"{address.resources}/bootstrap", {}, accept)
+
+
 class OpenBootstrap:
     """The snapshot, and the response with the later messages. The owner closes it."""
 
@@ -46,10 +52,7 @@ class OpenBootstrap:
         cls, session: Session, address: Address, pin: Pin, skip_gaps: bool
     ) -> "OpenBootstrap":
         """One attempt."""
-        # A small compressed chunk can expand to any size.
-        accept = {"Accept": FRAMES, "Accept-Encoding": "identity"}
-        request = Request("GET", f"{address.resources}/bootstrap", {}, accept)
-        response = await session.open(request, pin)
+        response = await session.open(bootstrap_request(address), pin)
         try:
             if response.headers.get("Content-Type") != FRAMES:
                 raise HeadwaterError("the bootstrap does not come as frames", response.status)

@@ -2,6 +2,7 @@
 
 import json
 import math
+import time
 from collections.abc import Mapping
 from typing import Any
 
@@ -15,9 +16,11 @@ from .._results import Batch, Gap
 from .._scheduler import Scheduler
 from .._session import Session
 from .follower import Follower
-from .shared_reads import Connection, SharedReads
+from .shared_reads import KEEP_ALIVE_SECONDS, Connection, SharedReads
 
 OLDEST = "oldest"
+# A reader that gets no connection for a long-poll asks for new messages at this interval.
+POLL_SECONDS = 1.0
 RECORDS = "application/vnd.durable-stream-records+ndjson"
 
 
@@ -74,7 +77,7 @@ class Reader:
 
     async def _shared_batch(self) -> Batch | None:
         session, offset = self._session, self._position.get("offset", "")
-        can_join = session.shares_requests and not self._times and offset.isdecimal()
+        can_join = session.shares_live_reads and not self._times and offset.isdecimal()
         if not self._joined and self._waits and can_join:
             has_limit = self._retries.seconds < math.inf
             follower = Follower(self._address.name, offset, self._pin.incarnation, has_limit)
@@ -89,11 +92,22 @@ class Reader:
 
     async def _own_batch(self) -> Batch:
         try:
-            return await self._page(self._position, self._waits)
+            if not self._waits:
+                return await self._page(self._position, waits=False)
+            return await self._live_page()
         except HeadwaterError as error:
             if not (self._skip_gaps and error.code == "OFFSET_TRIMMED"):
                 raise
         return await self._page({"offset": OLDEST}, waits=False)
+
+    async def _live_page(self) -> Batch:
+        """Without new messages, it returns after about the time of a long-poll."""
+        deadline = time.monotonic() + KEEP_ALIVE_SECONDS
+        while True:
+            async with self._session.state.long_polls.take(POLL_SECONDS) as waits:
+                batch = await self._page(self._position, waits)
+            if waits or batch.messages or batch.closed or time.monotonic() >= deadline:
+                return batch
 
     async def _page(self, start: dict[str, str], waits: bool) -> Batch:
         request = Request("GET", self._address.path, dict(start), {"Accept": FRAMES})

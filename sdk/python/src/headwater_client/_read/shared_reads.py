@@ -136,7 +136,8 @@ class Connection:
         except HeadwaterError as error:
             if error._refused_token is not None:
                 raise
-            if not is_temporary(error):
+            # A 408 means that a proxy has not passed on the body.
+            if not is_temporary(error) or error.status == 408:
                 raise _Refused from error
             self._is_failing = True
             for follower in self._all():

@@ -1,6 +1,7 @@
 """What `decide` may return, and how often it is asked."""
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import is_dataclass
 from itertools import islice
 from typing import Any
 
@@ -30,5 +31,7 @@ def _is_one_event(decision: object) -> bool:
     """Whether iterating would take an event apart: into keys, letters or a model's fields."""
     if isinstance(decision, str):
         return len(decision) > 1
+    if not isinstance(decision, Iterable) and not hasattr(decision, "__getitem__"):
+        return is_dataclass(decision)
     module = getattr(getattr(decision, "__iter__", None), "__module__", None) or ""
     return isinstance(decision, Mapping | bytes | bytearray) or module.startswith("pydantic.")

@@ -3,7 +3,7 @@
 import inspect
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 State = TypeVar("State")
 
@@ -21,12 +21,29 @@ class StateDefinition(Generic[State]):
     `encode` and `decode` convert between a state and the JSON value of its snapshot.
     """
 
+    name: str | None = None
     version: int
-    initial: State
+    initial: Any
     fold: Callable[[State, Any], State]
+    immutable: bool = False
     migrate: Mapping[int, Callable[[Any], State]] = field(default_factory=dict)
     encode: Callable[[State], Any] = _unchanged
     decode: Callable[[Any], State] = _unchanged
+
+    if TYPE_CHECKING:
+        # With this union as the type of the field, code could not use `initial` as a state.
+        def __init__(
+            self,
+            *,
+            name: str | None = None,
+            version: int,
+            initial: Callable[[], State] | State,
+            fold: Callable[[State, Any], State],
+            immutable: bool = False,
+            migrate: Mapping[int, Callable[[Any], State]] = ...,
+            encode: Callable[[State], Any] = ...,
+            decode: Callable[[Any], State] = ...,
+        ) -> None: ...
 
     def __post_init__(self) -> None:
         if type(self.version) is not int or self.version < 1:
@@ -36,6 +53,10 @@ class StateDefinition(Generic[State]):
         for function in (self.fold, self.encode, self.decode, *self.migrate.values()):
             if not callable(function) or inspect.iscoroutinefunction(function):
                 raise TypeError("fold, migrate, encode and decode take functions without async")
+
+
+def has_own_encode(definition: StateDefinition[State]) -> bool:
+    return definition.encode is not _unchanged
 
 
 @dataclass(frozen=True)

@@ -1,39 +1,38 @@
 """The state of a stream: load, update and follow."""
 
-from collections.abc import AsyncGenerator, Callable
+import time
+from collections.abc import AsyncGenerator
 from contextlib import closing
-from typing import TYPE_CHECKING, Generic
+from typing import Generic
 
+from .._endpoint import Endpoint
 from .._errors import HeadwaterError, ignoring, log
-from .._http.retries import Retries
-from .command import Command
+from .._http.retries import Retries, is_temporary
+from .._write.create import CreateOptions
+from .command import Command, Outcome
 from .decisions import Decide
 from .definition import Loaded, State, StateDefinition, Updated
+from .folding import Reducer
+from .labels import describe_foreign, label_of
+from .options import Options
+from .outage import Outage
 from .turns import Turns
-from .values import copy_of
 from .versioned_loader import Kept, VersionedLoader
-
-if TYPE_CHECKING:
-    from .._stream import AsyncStream
 
 
 class AsyncStateHandle(Generic[State]):
     """The state of a stream, from `AsyncStream.state`. It remembers the newest that it has seen."""
 
     def __init__(
-        self,
-        stream: "AsyncStream",
-        definition: StateDefinition[State],
-        snapshots: bool,
-        on_error: Callable[[Exception], object] | None,
+        self, endpoint: Endpoint, definition: StateDefinition[State], options: Options
     ) -> None:
         if not isinstance(definition, StateDefinition):
-            raise TypeError("state takes a StateDefinition(version=..., initial=..., fold=...)")
-        self._stream = stream
-        self._session = stream._session
-        self._definition = definition
-        self._snapshots = snapshots
-        self._on_error = on_error
+            raise TypeError("state takes a StateDefinition(name=, version=, initial=, fold=)")
+        self._endpoint = endpoint
+        self._session = endpoint.session
+        self._reducer = Reducer(definition, endpoint.address.path)
+        self._options = options
+        self._has_reported_foreign = False
         self._kept: Kept[State] | None = None
 
     async def load(self) -> Loaded[State]:
@@ -47,18 +46,18 @@ class AsyncStateHandle(Generic[State]):
         Decides again if another writer came first. Concurrent updates take turns.
         A later update with the same idempotency `key` stores nothing, and is never refused.
         """
-        async with self._session.part(Turns).take(self):
-            command = self._command(self._kept, decide, key)
-            try:
-                outcome = await command.run()
-            except HeadwaterError as error:
-                if command.may_be_stored or not self._can_start_anew(error):
-                    raise
-                command = self._command(None, decide, key)
-                outcome = await command.run()
-            kept = command.loader.keep()
+        called_at = time.monotonic()
+        async with self._session.part(Turns).take(self) as outage:
+            loader, outcome = await self._run(decide, key, outage, outage.retries_for(called_at))
+            if outcome.events and not outcome.duplicate:
+                outage.end()
+            if not outcome.has_stream:
+                return Updated(loader.folded.state, loader.offset, None, [], False)
+            kept = loader.keep()
         loaded = await self._result(kept)
-        return Updated(loaded.state, loaded.offset, loaded.incarnation, *outcome)
+        return Updated(
+            loaded.state, loaded.offset, loaded.incarnation, outcome.events, outcome.duplicate
+        )
 
     async def follow(
         self, *, retry_for: float | None = None
@@ -70,25 +69,50 @@ class AsyncStateHandle(Generic[State]):
         """
         retries = self._session.following(retry_for)
         loader = await self._catch_up(retries)
+        yield await self._result(loader.keep())
         while True:
-            yield await self._result(loader.keep())
             with closing(loader.reader()) as reader, ignoring("OFFSET_TRIMMED"):
-                while True:
+                while not loader.must_load:
                     await loader.apply(batch := await reader.next_batch())
                     if batch.messages:
                         yield await self._result(loader.keep(), batch.up_to_date)
                     if batch.closed:
                         return
+            yielded_at = loader.offset
             await loader.load()
+            if loader.offset != yielded_at:
+                yield await self._result(loader.keep())
 
-    def _command(
-        self, kept: Kept[State] | None, decide: Decide[State], key: str | None
-    ) -> Command[State]:
-        loader = self._loader(kept, self._session.single)
-        return Command(loader, decide, key, self._protect_from_rule)
+    async def _run(
+        self, decide: Decide[State], key: str | None, outage: Outage, retries: Retries
+    ) -> tuple[VersionedLoader[State], Outcome]:
+        """Runs a command, and another one if the stream turns out to be replaced or missing."""
+
+        def command_on(kept: Kept[State] | None) -> Command[State]:
+            return Command(self._loader(kept, retries), decide, key, self._protect_from_rule)
+
+        command = command_on(self._kept)
+        try:
+            try:
+                return command.loader, await command.run()
+            except HeadwaterError as error:
+                create = None if error is command.refusal else self._creation_after(error)
+                if command.may_be_stored or (create is None and not self._can_start_anew(error)):
+                    raise
+            command = command_on(None)
+            running = command.run() if create is None else command.run_on_missing_stream(create)
+            return command.loader, await running
+        except HeadwaterError as error:
+            if is_temporary(error) and error is not command.refusal:
+                outage.note(error)
+            raise
+
+    def _creation_after(self, error: HeadwaterError) -> CreateOptions | None:
+        is_missing = error.code == "STREAM_NOT_FOUND" and not self._endpoint.incarnation
+        return self._options.create if is_missing else None
 
     def _loader(self, kept: Kept[State] | None, retries: Retries) -> VersionedLoader[State]:
-        return VersionedLoader(self._stream, self._definition, kept, retries, self._remember)
+        return VersionedLoader(self._endpoint, self._reducer, kept, retries, self._remember)
 
     async def _catch_up(self, retries: Retries) -> VersionedLoader[State]:
         loader = self._loader(self._kept, retries)
@@ -102,7 +126,7 @@ class AsyncStateHandle(Generic[State]):
         return loader
 
     def _can_start_anew(self, error: HeadwaterError) -> bool:
-        return error.code == "STREAM_REPLACED" and not self._stream._pin
+        return error.code == "STREAM_REPLACED" and not self._endpoint.pin
 
     def _remember(self, new: Kept[State]) -> None:
         """Keeps a state, unless another operation has come further."""
@@ -111,28 +135,37 @@ class AsyncStateHandle(Generic[State]):
             self._kept = new
 
     async def _result(self, kept: Kept[State], is_up_to_date: bool = True) -> Loaded[State]:
-        if self._snapshots and is_up_to_date:
+        if self._options.snapshots and is_up_to_date:
             await self._protect_from_rule(kept)
             try:
-                await kept.publisher.publish_if_due(kept.state, kept.offset)
+                await kept.publisher.publish_if_due(
+                    kept.folded, kept.offset, self._options.snapshot_every
+                )
             except Exception as error:
                 await self._report(error)
-        state = await self._session.runtime.call(copy_of, kept.state)
+            await self._report_foreign_snapshot(kept)
+        state = await self._session.runtime.call(kept.folded.for_application)
         return Loaded(state, kept.offset, kept.incarnation)
 
     async def _protect_from_rule(self, kept: Kept[State]) -> None:
-        if self._snapshots:
+        if self._options.snapshots:
             try:
                 await kept.publisher.protect_from_rule()
             except Exception as error:
                 await self._report(error)
 
+    async def _report_foreign_snapshot(self, kept: Kept[State]) -> None:
+        if (found := kept.publisher.foreign_label) and not self._has_reported_foreign:
+            self._has_reported_foreign = True
+            cause = describe_foreign(found, label_of(self._reducer.definition))
+            await self._report(ValueError(f"{cause}: only one state of a stream can publish"))
+
     async def _report(self, error: Exception) -> None:
-        path = self._stream._address.path
-        if not self._on_error:
+        path = self._endpoint.address.path
+        if not self._options.on_error:
             log.warning("the snapshot of %s is not published: %s", path, error)
             return
         try:
-            await self._session.runtime.call(self._on_error, error)
+            await self._session.runtime.call(self._options.on_error, error)
         except Exception:
             log.exception("on_error has failed for the snapshot of %s", path)

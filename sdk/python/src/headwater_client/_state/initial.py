@@ -1,7 +1,9 @@
-"""A fold can return `initial` or a shallow copy for one event, and change it for the next."""
+"""Keeps the states of different streams from sharing parts of `initial`."""
 
+import inspect
 from collections.abc import Callable, Iterable
 from dataclasses import fields, is_dataclass
+from functools import partial
 from typing import Any
 
 from .definition import State
@@ -11,8 +13,27 @@ from .values import SCALARS, copy_of
 MAX_CHECKED_MEMBERS = 32
 
 
+def is_factory(initial: Any) -> bool:
+    """The state of a state machine can itself be a function of an event, or a bare class."""
+    if isinstance(initial, type):
+        if not any({"__init__", "__new__"} & vars(base).keys() for base in initial.__mro__[:-1]):
+            return False
+    elif not (inspect.isroutine(initial) or isinstance(initial, partial)):
+        return False
+    try:
+        inspect.signature(initial).bind()
+    except TypeError:
+        return False
+    except ValueError:  # `dict` has no signature.
+        pass
+    return True
+
+
 def detaching(fold: Callable[[State, Any], State], initial: State) -> Callable[[State, Any], State]:
-    """Gives `fold` copies in place of `initial` and its members."""
+    """Gives `fold` copies in place of `initial` and its members.
+
+    A fold can return `initial` or a shallow copy for one event, and change it for the next.
+    """
     members = [(key, value) for key, value in _members_of(initial) if type(value) not in SCALARS]
     # Each copy shares some values, such as those of an enum.
     checked = [

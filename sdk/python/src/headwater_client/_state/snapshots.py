@@ -1,26 +1,27 @@
-"""The version of a stream's snapshot, and when a state replaces that snapshot."""
+"""The label of a stream's snapshot, and when a state replaces that snapshot."""
 
 import json
+import os
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic
+from typing import Any, Generic
 
+from .._endpoint import Endpoint
 from .._errors import HeadwaterError, ignoring
 from .._http import Request
 from .._http.retries import Retries
-from .._messages import JSON, to_json
+from .._messages import to_json
 from .._read.bootstrap import OpenBootstrap
-from .definition import State, StateDefinition
+from .definition import State, StateDefinition, has_own_encode
+from .folding import Folded
+from .labels import Label, label_in, label_of
 from .loader import BEGINNING
-from .values import copy_of, is_same
-
-if TYPE_CHECKING:
-    from .._stream import AsyncStream
+from .values import is_same
 
 SNAPSHOT_TYPE = "Stream-Snapshot-Content-Type"
 DIGEST = "Stream-Snapshot-Digest"
-VERSION = re.compile(r';\s*state-version\s*=\s*"?([0-9]+)"?\s*(;|$)', re.IGNORECASE)
 LOST_RACE = ("PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT")
 DISCARDING_RULE = re.compile("max-(age|bytes|messages)")
 # The credential or a proxy does not allow the request.
@@ -34,12 +35,12 @@ SHORT_RETRIES = Retries(1)
 
 @dataclass(frozen=True)
 class Visible:
-    """The snapshot that readers get. `version` is None if it has no state, or if that is hidden."""
+    """The snapshot that readers get. `label` is None if it has no state, or if that is hidden."""
 
     offset: int = 0
     size: int = 0
     digest: str | None = None
-    version: int | None = None
+    label: Label | None = None
     is_placeholder: bool = False
 
 
@@ -48,84 +49,137 @@ class Publisher(Generic[State]):
 
     def __init__(
         self,
-        stream: "AsyncStream",
+        endpoint: Endpoint,
         definition: StateDefinition[State],
         visible: Visible,
         retention_rule: str | None,
     ) -> None:
-        self._stream = stream
+        self._endpoint = endpoint
         self._definition = definition
+        self._label = label_of(definition)
         self._visible = visible
-        # No attempt begins below this offset, while one runs and after it has failed.
+        # Another's snapshot can lack what this state has, such as a purged secret. So the handle
+        # has to load that snapshot before it publishes again.
+        self.is_superseded = False
+        self._event_count_at_attempt = 0
+        self._was_refused = False
+        # Set while an attempt runs. One of a parent process never ends in its child.
+        self._publishing_process: int | None = None
+        # After a failure, only the number of events causes an attempt below this offset.
         self._paused_until = 0
         self._retention_rule = retention_rule
         may_discard = retention_rule is None or bool(DISCARDING_RULE.search(retention_rule))
         self._must_check_rule = may_discard and visible == Visible()
 
+    @property
+    def foreign_label(self) -> Label | None:
+        """That of the visible snapshot, if it belongs to another state."""
+        found = self._visible.label
+        return found if found and found.is_foreign_to(self._label) else None
+
     async def protect_from_rule(self) -> None:
         """Makes a retention rule wait for the first snapshot."""
         if not self._must_check_rule:
             return
-        scheduler = self._stream._session.scheduler
+        scheduler = self._endpoint.session.scheduler
         try:
-            protecting = _protect(self._stream, self._retention_rule)
-            self._visible = await scheduler.run(protecting, PUBLISH_SECONDS)
+            protecting = _protect(self._endpoint, self._retention_rule)
+            self._learn(await scheduler.run(protecting, PUBLISH_SECONDS))
         except HeadwaterError as error:
-            self._must_check_rule = error.status not in REFUSED_STATUSES
-            raise
-        self._must_check_rule = False
+            if error.status not in REFUSED_STATUSES:
+                raise
+            # The next caller's credential may be allowed to publish.
+            self._must_check_rule = self._endpoint.session.credential_varies
+            if not self._was_refused:
+                self._was_refused = True
+                raise
+        else:
+            self._must_check_rule = False
 
-    async def publish_if_due(self, state: State, offset: str) -> None:
-        if not self._is_due(int(offset)):
+    async def publish_if_due(self, folded: Folded[State], offset: str, every: int | None) -> None:
+        new_events = folded.event_count - self._event_count_at_attempt
+        has_enough_events = every is not None and new_events >= every
+        if folded.descends_from_none or not self._is_due(int(offset), has_enough_events):
             return
-        session = self._stream._session
+        session = self._endpoint.session
+        self._event_count_at_attempt = folded.event_count
         self._paused_until = int(offset) + self._threshold()
-        body = await session.runtime.call(self._encode, state)
-        self._paused_until = max(self._paused_until, int(offset) + len(body))
-        self._visible = await session.scheduler.run(self._publish(body, offset), PUBLISH_SECONDS)
+        self._publishing_process = os.getpid()
+        try:
+            body = await session.runtime.call(self._encode, folded)
+            self._paused_until = max(self._paused_until, int(offset) + len(body))
+            await session.scheduler.run(self._publish(body, offset), PUBLISH_SECONDS)
+        finally:
+            self._publishing_process = None
         self._paused_until = 0
+
+    def _learn(self, visible: Visible) -> None:
+        """Takes note of a snapshot that the state does not descend from."""
+        found = visible.label
+        if found and self._label.may_replace(found) and conversion_of(self._definition, found):
+            self.is_superseded = True
+        else:
+            self._visible = visible
 
     def _threshold(self) -> int:
         return max(MIN_EVENT_BYTES, self._visible.size)
 
-    def _is_due(self, offset: int) -> bool:
+    def _is_due(self, offset: int, has_enough_events: bool) -> bool:
         visible = self._visible
-        if offset < self._paused_until:
+        if self.is_superseded or self._publishing_process == os.getpid():
+            return False
+        if offset < self._paused_until and not has_enough_events:
             return False
         # A rule has discarded events, so no other reader can load the state.
         if visible.is_placeholder:
             return offset >= visible.offset
-        if visible.version is None or visible.version == self._definition.version:
-            return offset - visible.offset >= self._threshold()
-        return visible.version < self._definition.version and offset > visible.offset
+        if offset <= visible.offset:
+            return False
+        if visible.label is None or visible.label == self._label:
+            return has_enough_events or offset - visible.offset >= self._threshold()
+        return self._label.may_replace(visible.label)
 
-    def _encode(self, state: State) -> bytes:
+    def _encode(self, folded: Folded[State]) -> bytes:
+        definition = self._definition
+        # The application's `encode` may change its argument.
+        state = folded.for_application() if has_own_encode(definition) else folded.state
         problem = "the state does not survive JSON: give its definition encode and decode that do"
         try:
-            body = to_json(self._definition.encode(copy_of(state)))
+            body = to_json(definition.encode(state))
         except (TypeError, ValueError) as error:
             raise ValueError(f"{problem} ({error})") from error
-        if not is_same(state, self._definition.decode(json.loads(body))):
+        if not is_same(folded.state, definition.decode(json.loads(body))):
             raise ValueError(problem)
         return body
 
-    async def _publish(self, body: bytes, offset: str) -> Visible:
-        """Replaces only the snapshot whose version is known. Returns what is visible afterwards."""
-        stream = self._stream
-        version = self._definition.version
+    async def _publish(self, body: bytes, offset: str) -> None:
+        """Replaces only the snapshot whose label is known."""
+        endpoint = self._endpoint
         digest = self._visible.digest
         headers = {"If-Match": f'"{digest}"'} if digest else {"If-None-Match": "*"}
-        headers["Content-Type"] = f"{JSON}; state-version={version}"
+        headers["Content-Type"] = self._label.content_type()
         request = Request(
-            "PUT", f"{stream._address.resources}/snapshot/{offset}", {}, headers, body
+            "PUT", f"{endpoint.address.resources}/snapshot/{offset}", {}, headers, body
         )
         with ignoring(*LOST_RACE):
-            response = await stream._session.request(request, SHORT_RETRIES, stream._pin)
-            return Visible(int(offset), len(body), response.headers.get(DIGEST), version)
-        return _snapshot_in(await _info_of(stream))
+            response = await endpoint.session.request(request, SHORT_RETRIES, endpoint.pin)
+            self._visible = Visible(
+                int(offset), len(body), response.headers.get(DIGEST), self._label
+            )
+            return
+        self._learn(_snapshot_in(await _info_of(endpoint)))
 
 
-async def snapshot_of(stream: "AsyncStream", start: OpenBootstrap) -> Visible:
+def conversion_of(
+    definition: StateDefinition[State], found: Label
+) -> Callable[[Any], State] | None:
+    """The function that makes a state from the JSON value of a snapshot of that version."""
+    if found.version == definition.version:
+        return definition.decode
+    return definition.migrate.get(found.version)
+
+
+async def snapshot_of(endpoint: Endpoint, start: OpenBootstrap) -> Visible:
     """Describes the snapshot of a bootstrap whose messages are unread."""
     offset = int(start.position)
     digest = start.headers.get(DIGEST)
@@ -133,44 +187,40 @@ async def snapshot_of(stream: "AsyncStream", start: OpenBootstrap) -> Visible:
         return Visible(offset, 0, digest)
     size = len(start.snapshot)
     if content_type := start.headers.get(SNAPSHOT_TYPE):
-        return Visible(offset, size, digest, _version_in(content_type))
+        return Visible(offset, size, digest, label_in(content_type))
     # A proxy has dropped that header.
     with suppress(HeadwaterError):
-        visible = _snapshot_in(await _info_of(stream))
+        visible = _snapshot_in(await _info_of(endpoint))
         if (visible.offset, visible.size) == (offset, size) and digest in (None, visible.digest):
             return visible
     return Visible(offset, size)
 
 
-async def _protect(stream: "AsyncStream", rule: str | None) -> Visible:
+async def _protect(endpoint: Endpoint, rule: str | None) -> Visible:
     """A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait."""
     info: dict[str, Any] = {"snapshot": None, "retention_rule": rule}
     if rule is None:
-        info = await _info_of(stream)
+        info = await _info_of(endpoint)
     if not info["snapshot"] and DISCARDING_RULE.search(info.get("retention_rule", "")):
         # Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
-        resources = re.sub("^/ds/", "/", stream._address.resources)
+        resources = re.sub("^/ds/", "/", endpoint.address.resources)
         request = Request("PUT", f"{resources}/snapshot/{BEGINNING}")
         with ignoring(*LOST_RACE):
-            await stream._session.request(request, SHORT_RETRIES, stream._pin)
-        info = await _info_of(stream)
+            await endpoint.session.request(request, SHORT_RETRIES, endpoint.pin)
+        info = await _info_of(endpoint)
     return _snapshot_in(info)
 
 
-async def _info_of(stream: "AsyncStream") -> dict[str, Any]:
-    request = Request("GET", f"{stream._address.resources}/info")
-    return dict(await stream._session.json(request, SHORT_RETRIES, stream._pin))
+async def _info_of(endpoint: Endpoint) -> dict[str, Any]:
+    request = Request("GET", f"{endpoint.address.resources}/info")
+    return dict(await endpoint.session.json(request, SHORT_RETRIES, endpoint.pin))
 
 
 def _snapshot_in(info: dict[str, Any]) -> Visible:
     if not (snapshot := info["snapshot"]):
         return Visible()
     has_state = not snapshot["placeholder"] and (snapshot["offset"] or snapshot["bytes"])
-    version = _version_in(snapshot["content_type"]) if has_state else None
+    label = label_in(snapshot["content_type"]) if has_state else None
     return Visible(
-        snapshot["offset"], snapshot["bytes"], snapshot["digest"], version, snapshot["placeholder"]
+        snapshot["offset"], snapshot["bytes"], snapshot["digest"], label, snapshot["placeholder"]
     )
-
-
-def _version_in(content_type: str) -> int:
-    return int(match[1]) if (match := VERSION.search(content_type)) else 0

@@ -1,20 +1,21 @@
 """Finds out, without a write, whether an idempotency key is stored, and with which events."""
 
-from contextlib import closing
-from typing import TYPE_CHECKING, Any, NamedTuple
+from contextlib import closing, suppress
+from typing import Any, NamedTuple
 
+from .._endpoint import Endpoint
 from .._errors import Cancelled, HeadwaterError, ignoring, log
 from .._http import Request
-from .._http.retries import Retries, is_temporary
+from .._http.retries import NEVER, backoff, is_temporary
+from .._read.bootstrap import bootstrap_request
 from .._write.producers import named_producer
 from .loader import Loader
 
-if TYPE_CHECKING:
-    from .._stream import AsyncStream
-
-# A route that does not pass the request on can fail or stay silent for good.
-LOOKUP_RETRIES = Retries(0.3)
-LOOKUP_SECONDS = 5
+# A proxy that does not pass a request on can fail or stay silent for good.
+LOOKUP_SECONDS = 3
+MAX_ROUNDS = 3
+# A stored key is worth more rounds, since only the listing says where its events are.
+MAX_ROUNDS_IF_STORED = 6
 
 
 class Records(NamedTuple):
@@ -24,33 +25,121 @@ class Records(NamedTuple):
     end: int | None
 
 
-async def find_key(loader: Loader[Any], key: str | None) -> Records | None:
-    """None if the key is new, or if the caller cannot ask."""
-    if key is None:
-        return None
-    try:
-        return await _look_up(loader.stream, key, LOOKUP_RETRIES)
-    except HeadwaterError as error:
-        retries = loader.stream._session.single if error.code else LOOKUP_RETRIES
-    # Each route passes on a read, so this one ends when an outage does.
-    with closing(loader.reader()) as reader, ignoring("OFFSET_TRIMMED"):
-        await reader.next_batch()
-    try:
-        return await _look_up(loader.stream, key, retries)
-    except HeadwaterError as error:
-        if error.code:
+class KeyLookup:
+    """A round asks for the stream's producers, and after a failure for a bootstrap's headers.
+
+    Each proxy that serves a state handle passes on bootstraps, so their failure is an outage.
+    """
+
+    def __init__(self, loader: Loader, key: str) -> None:
+        self._loader = loader
+        self._endpoint = loader.endpoint
+        self._session = loader.endpoint.session
+        self._producer_id = named_producer(key).id
+        self._found: Records | None = None
+
+    async def find(self) -> Records | None:
+        """None if the key is new, or if the caller cannot ask. Raises in an outage."""
+        try:
+            await self._run_rounds()
+        except HeadwaterError:
+            if not self._found:
+                raise
+        return self._found
+
+    async def _run_rounds(self) -> None:
+        delays, rounds = backoff(), 1
+        while failure := await self._session.retry(self._round, self._loader.retries):
+            is_worth_more = self._found and not isinstance(failure, TimeoutError)
+            if rounds >= (MAX_ROUNDS_IF_STORED if is_worth_more else MAX_ROUNDS):
+                break
+            await self._session.scheduler.sleep(next(delays))
+            rounds += 1
+        if failure and not self._found:
+            self._warn(failure)
+
+    async def _round(self) -> Exception | None:
+        """Returns the failure of the listing, if another round may find out more."""
+        try:
+            self._found = await self._session.scheduler.run(self._ask_listing(), LOOKUP_SECONDS)
+            return None
+        except Cancelled:
             raise
-        _warn(key, error)
+        except Exception as error:
+            failure = error
+        code = failure.code if isinstance(failure, HeadwaterError) else None
+        if code == "FORBIDDEN":
+            return None
+        is_stored = bool(self._found) or await self._is_stored()
+        self._found = Records(None, None) if is_stored else None
+        if is_stored is False or not _is_worth_repeating(failure):
+            return None
+        if code:
+            raise failure
+        return failure
+
+    async def _ask_listing(self) -> Records | None:
+        # An id sorts before all that it is a prefix of.
+        query = {"prefix": self._producer_id, "limit": "1"}
+        request = Request("GET", f"{self._endpoint.address.resources}/producers", query)
+        page = await self._session.json(request, NEVER, self._endpoint.pin)
+        for producer in page["producers"]:
+            if producer["producer_id"] == self._producer_id:
+                return Records(producer.get("record_start"), producer.get("record_next"))
+        return None
+
+    async def _is_stored(self) -> bool | None:
+        """What a bootstrap says. None if it is refused, or lacks the header."""
+        request = bootstrap_request(self._endpoint.address)
+        request.headers["Producer-Id"] = self._producer_id
+        session, pin = self._session, self._endpoint.pin
+        try:
+            with closing(
+                await session.retry(lambda: session.open(request, pin), NEVER)
+            ) as response:
+                expected = response.headers.get("Producer-Expected-Seq")
+                return None if expected is None else expected != "0"
+        except HeadwaterError as error:
+            if is_temporary(error):
+                raise
+        except Exception as error:
+            # It comes from the token function, or from a mock that does not expect this request.
+            if isinstance(error, Cancelled) or session.credentials.is_per_request:
+                raise
+            self._warn(error)
+        return None
+
+    def _warn(self, error: Exception) -> None:
+        text = "a refused update cannot find out whether its key %r is stored: %r"
+        log.warning(text, self._producer_id, error)
+
+
+class LookupBesideReads(KeyLookup):
+    """For `Stream.update`, whose proxies and mocks may serve nothing but the stream's own URL."""
+
+    async def _is_stored(self) -> bool | None:
+        with suppress(Exception):
+            return await self._session.scheduler.run(super()._is_stored(), LOOKUP_SECONDS)
+        # This read fails only in an outage.
+        reader = self._endpoint.gapless_reader({"offset": self._loader.offset}, NEVER)
+        with closing(reader), ignoring("OFFSET_TRIMMED"):
+            await reader.next_batch()
         return None
 
 
-async def events_of(stream: "AsyncStream", records: Records) -> list[Any]:
+def _is_worth_repeating(failure: Exception) -> bool:
+    if isinstance(failure, HeadwaterError):
+        return is_temporary(failure)
+    return isinstance(failure, TimeoutError)
+
+
+async def events_of(endpoint: Endpoint, records: Records) -> list[Any]:
     """Empty if the records are unknown or discarded."""
     if records.start is None or records.end is None:
         return []
     count = records.end - records.start
     start = {"record": str(records.start), "max_records": str(count)}
-    reader = stream._reader(start, stream._session.single, skip_gaps=False)
+    reader = endpoint.gapless_reader(start, endpoint.session.single)
     events: list[Any] = []
     with closing(reader), ignoring("OFFSET_TRIMMED"):
         while len(events) < count:
@@ -60,31 +149,3 @@ async def events_of(stream: "AsyncStream", records: Records) -> list[Any]:
                 break
         return events[:count]
     return []
-
-
-async def _look_up(stream: "AsyncStream", key: str, retries: Retries) -> Records | None:
-    """Raises only failures that can be temporary."""
-    session = stream._session
-    producer_id = named_producer(key).id
-    # An id sorts before all that it is a prefix of.
-    query = {"prefix": producer_id, "limit": "1"}
-    request = Request("GET", f"{stream._address.resources}/producers", query)
-    try:
-        asking = session.json(request, retries, stream._pin)
-        page = await session.scheduler.run(asking, retries.seconds + LOOKUP_SECONDS)
-        for producer in page["producers"]:
-            if producer["producer_id"] == producer_id:
-                return Records(producer.get("record_start"), producer.get("record_next"))
-    except HeadwaterError as error:
-        if is_temporary(error):
-            raise
-    except Cancelled:
-        raise
-    except Exception as error:
-        # A timeout, or a mock of the application's tests that does not expect this request.
-        _warn(key, error)
-    return None
-
-
-def _warn(key: str, error: Exception) -> None:
-    log.warning("a refused update cannot find out whether its key %r is stored: %r", key, error)

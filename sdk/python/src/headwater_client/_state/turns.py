@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 
 from .._scheduler import Signal
 from .._session import Session
+from .outage import Outage
 
 
 def nested_update() -> RuntimeError:
@@ -18,19 +19,20 @@ class Turns:
 
     def __init__(self, session: Session) -> None:
         self._scheduler = session.scheduler
+        self._retries = session.single
         # The tasks of each handle that has any. The first one has the turn.
-        self._queues: dict[object, OrderedDict[object, Signal]] = {}
+        self._queues: dict[object, tuple[OrderedDict[object, Signal], Outage]] = {}
 
     @asynccontextmanager
-    async def take(self, handle: object) -> AsyncIterator[None]:
+    async def take(self, handle: object) -> AsyncIterator[Outage]:
         task = asyncio.current_task()
-        queue = self._queues.setdefault(handle, OrderedDict())
+        queue, outage = self._queues.setdefault(handle, (OrderedDict(), Outage(self._retries)))
         if task in queue:
             raise nested_update()
         queue[task] = Signal()
         try:
             await self._scheduler.until(queue[task], lambda: next(iter(queue)) is task)
-            yield
+            yield outage
         finally:
             del queue[task]
             if queue:

@@ -2,17 +2,17 @@
 
 from collections.abc import Callable
 from copy import deepcopy
-from typing import TYPE_CHECKING, Any
+from typing import Any, Generic
 
+from .._endpoint import Endpoint
 from .._errors import Conflict, HeadwaterError, log
 from .._read.bootstrap import OpenBootstrap
+from .._write.producers import named_producer
+from .._write.shared_appends import store
 from .decisions import Decide, conflict_delays, decided_events
 from .definition import State
 from .loader import Loader
-from .stored_keys import find_key
-
-if TYPE_CHECKING:
-    from .._stream import AsyncStream
+from .stored_keys import LookupBesideReads
 
 # An error would break the programs whose state is None.
 NONE_AS_STATE = (
@@ -25,16 +25,19 @@ NO_RESULTS = (
 )
 
 
-class Update(Loader[State]):
+class Update(Loader, Generic[State]):
+    state: State
+
     def __init__(
         self,
-        stream: "AsyncStream",
+        endpoint: Endpoint,
         initial: State,
         fold: Callable[[State, Any], State],
         restore: Callable[[bytes], State | None] | None,
     ) -> None:
-        super().__init__(stream, fold, stream._session.single)
-        self._session = stream._session
+        super().__init__(endpoint, endpoint.session.single)
+        self._session = endpoint.session
+        self._fold = fold
         self._initial = initial
         self._restore: Callable[[bytes], Any] | None = restore
         self._has_history = False
@@ -63,10 +66,16 @@ class Update(Loader[State]):
             return await self._fold_history("-1")
         await super().load()
         if self._is_always_none():
-            log.warning(NO_RESULTS, self.stream._address.path)
+            log.warning(NO_RESULTS, self.endpoint.address.path)
             await super().load()
 
-    def state_after(self, events: list[Any]) -> State:
+    async def reset(self) -> None:
+        self.state = await self.call(deepcopy, self._initial)
+
+    async def _fold_stored(self, events: list[Any]) -> None:
+        self.state = await self.call(self._state_after, events)
+
+    def _state_after(self, events: list[Any]) -> State:
         state = self.state
         for event in events:
             state = self._fold(state, event)
@@ -82,8 +91,11 @@ class Update(Loader[State]):
         return self._has_history and not self._has_fold_result and self.state is None
 
     async def _append(self, events: list[object], key: str | None) -> State:
+        append = self.endpoint.new_append(events)
+        append.expect_offset = self.offset
+        append.producer = None if key is None else named_producer(key)
         try:
-            await self.stream.append(*events, expect_offset=self.offset, key=key)
+            await store(self._session, append)
         except HeadwaterError as error:
             # A closed stream also refuses a stored key.
             if error.code == "STREAM_CLOSED":
@@ -94,19 +106,16 @@ class Update(Loader[State]):
         return self.state
 
     async def _refuse(self, key: str | None, error: Exception | None) -> State:
-        if await find_key(self, key):
+        if key is not None and await LookupBesideReads(self, key).find():
             await self.catch_up()
         elif error is not None:
             raise error
         return self.state
 
-    def _initial_state(self) -> State:
-        return deepcopy(self._initial)
-
     async def _begin(self, start: OpenBootstrap) -> bool:
         """None from `restore` declines the snapshot, or is the state. The history settles both."""
         if start.snapshot is None or not self._restore:
-            self.state = await self.call(self._initial_state)
+            await self.reset()
             return True
         is_always_none = self._is_always_none()
         self.state = await self.call(self._restore, start.snapshot)
@@ -114,5 +123,5 @@ class Update(Loader[State]):
             return True
         if not start.is_trimmed:
             return False
-        log.warning(NONE_AS_STATE, self.stream._address.path)
+        log.warning(NONE_AS_STATE, self.endpoint.address.path)
         return True

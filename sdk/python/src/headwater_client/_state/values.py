@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from copy import deepcopy
 from dataclasses import fields, is_dataclass
 from inspect import getattr_static
-from typing import Any, cast
+from typing import Any, Generic, cast
 
 from .definition import State
 
@@ -14,14 +14,26 @@ NUMBERS = (int, float)
 SCALARS = (*NUMBERS, str, bool, type(None))
 
 
+class Copies(Generic[State]):
+    """Copies a state that no longer changes, and pickles it only once."""
+
+    def __init__(self, state: State) -> None:
+        self._state = state
+        self._pickled = b""
+
+    def new(self) -> State:
+        """`pickle` is several times as fast as `deepcopy`, but refuses local classes."""
+        if type(self._state) in SCALARS:
+            return self._state
+        try:
+            self._pickled = self._pickled or pickle.dumps(self._state)
+            return cast(State, pickle.loads(self._pickled))
+        except Exception:
+            return deepcopy(self._state)
+
+
 def copy_of(state: State) -> State:
-    """`pickle` is several times as fast as `deepcopy`, but refuses lambdas and local classes."""
-    if type(state) in SCALARS:
-        return state
-    try:
-        return cast(State, pickle.loads(pickle.dumps(state)))
-    except Exception:
-        return deepcopy(state)
+    return Copies(state).new()
 
 
 def is_same(one: Any, other: Any) -> bool:

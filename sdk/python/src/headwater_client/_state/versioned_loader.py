@@ -3,89 +3,121 @@
 import json
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import reduce
-from typing import TYPE_CHECKING, Any, Generic
+from typing import Any, Generic
 
+from .._endpoint import Endpoint
 from .._errors import HeadwaterError
 from .._http.retries import Retries
 from .._read.bootstrap import OpenBootstrap
-from .definition import State, StateDefinition
-from .initial import detaching
-from .loader import Loader
-from .snapshots import SNAPSHOT_TYPE, Publisher, snapshot_of
-from .values import copy_of
-
-if TYPE_CHECKING:
-    from .._stream import AsyncStream
+from .definition import State
+from .fold_errors import with_position
+from .folding import Folded, FoldFailure, Reducer
+from .labels import Label, describe_foreign, label_of
+from .loader import BEGINNING, Loader
+from .snapshots import SNAPSHOT_TYPE, Publisher, conversion_of, snapshot_of
+from .values import Copies
 
 
 @dataclass(frozen=True)
 class Kept(Generic[State]):
-    """Operations and threads share it, so the application gets only copies of the state."""
+    """Operations and threads share it."""
 
-    state: State
+    folded: Folded[State]
     offset: str
     incarnation: str | None
     publisher: Publisher[State]
 
 
-class VersionedLoader(Loader[State]):
+class VersionedLoader(Loader, Generic[State]):
+    folded: Folded[State]
+
     def __init__(
         self,
-        stream: "AsyncStream",
-        definition: StateDefinition[State],
+        endpoint: Endpoint,
+        reducer: Reducer[State],
         kept: Kept[State] | None,
         retries: Retries,
         remember: Callable[[Kept[State]], None],
     ) -> None:
-        if kept:
-            stream = stream.with_incarnation(kept.incarnation)
-        super().__init__(stream, detaching(definition.fold, definition.initial), retries)
-        self._definition = definition
+        super().__init__(endpoint.pinned(kept.incarnation) if kept else endpoint, retries)
+        self._reducer = reducer
+        self._definition = reducer.definition
         self._remember = remember
-        self.kept = kept
+        self.has_snapshot = False
+        self._publisher = kept.publisher if kept else None
         if kept:
-            self.state = kept.state
+            self.folded = kept.folded
             self.offset = kept.offset
-            self._publisher = kept.publisher
+
+    @property
+    def must_load(self) -> bool:
+        return not self._publisher or self._publisher.is_superseded
 
     def keep(self) -> Kept[State]:
-        """Gives the handle the present state. Further events are folded into a copy."""
-        incarnation = self.stream._operation_pin().incarnation
-        self.kept = Kept(self.state, self.offset, incarnation, self._publisher)
-        self._remember(self.kept)
-        return self.kept
+        """Gives the handle the present state."""
+        assert self._publisher
+        self._guard_state()
+        kept = Kept(self.folded, self.offset, self.endpoint.incarnation, self._publisher)
+        self._remember(kept)
+        return kept
 
     async def catch_up(self) -> None:
-        await (super().catch_up() if self.kept else self.load())
+        await (self.load() if self.must_load else super().catch_up())
 
-    def state_after(self, events: list[Any]) -> State:
-        if self.kept and self.state is self.kept.state:
-            return reduce(self._fold, events, copy_of(self.state))
-        return super().state_after(events)
+    async def reset(self) -> None:
+        self.folded = await self.call(self._reducer.initial)
 
-    def _initial_state(self) -> State:
-        return copy_of(self._definition.initial)
+    async def assume_empty(self) -> None:
+        """Sets the state of a stream that does not exist yet."""
+        await self.reset()
+        self._guard_state()
+        self.offset = BEGINNING
+
+    async def after_new(self, events: list[Any]) -> Folded[State]:
+        """The state after events that are not stored yet."""
+        try:
+            return await self.call(self._reducer.after, self.folded, events)
+        except FoldFailure as failure:
+            error = failure.error
+        raise error
+
+    def _guard_state(self) -> None:
+        if not self._reducer.is_immutable:
+            self.folded.copies = self.folded.copies or Copies(self.folded.state)
+
+    async def _fold_stored(self, events: list[Any]) -> None:
+        try:
+            self.folded = await self.call(self._reducer.after, self.folded, events)
+            return
+        except FoldFailure as failure:
+            error = await with_position(failure, self.endpoint, self.offset)
+        raise error
 
     async def _begin(self, start: OpenBootstrap) -> bool:
-        visible = await snapshot_of(self.stream, start)
+        visible = await snapshot_of(self.endpoint, start)
         rule = start.headers.get("Stream-Retention")
-        self._publisher = Publisher(self.stream, self._definition, visible, rule)
+        self._publisher = Publisher(self.endpoint, self._definition, visible, rule)
+        self.has_snapshot = start.snapshot is not None
+        # Also at offset 0: a snapshot from `/ds` can hold a template that no event has.
+        has_history = "Stream-Retained-Offset" not in start.headers
         if start.snapshot is None:
-            self.state = await self.call(self._initial_state)
-        elif convert := self._conversion_of(visible.version):
-            self.state = await self.call(convert, _parse(start.snapshot))
-        elif "Stream-Retained-Offset" in start.headers:
-            # Also at offset 0: a snapshot from `/ds` can hold a template that no event has.
-            raise _unusable(visible.version, self._definition.version)
-        else:
+            await self.reset()
+        elif convert := self._conversion_of(visible.label, has_history):
+            self.folded = Folded(await self.call(convert, _parse(start.snapshot)))
+        elif has_history:
             return False
+        else:
+            raise _unusable(visible.label, label_of(self._definition))
         return True
 
-    def _conversion_of(self, version: int | None) -> Callable[[Any], State] | None:
-        if version == self._definition.version:
-            return self._definition.decode
-        return None if version is None else self._definition.migrate.get(version)
+    def _conversion_of(
+        self, found: Label | None, has_history: bool
+    ) -> Callable[[Any], State] | None:
+        """If only one of the two has a name, the snapshot may be another state's."""
+        own = label_of(self._definition)
+        if not found or found.is_foreign_to(own) or (found.name != own.name and has_history):
+            return None
+        return conversion_of(self._definition, found)
 
 
 def _parse(snapshot: bytes) -> Any:
@@ -96,11 +128,18 @@ def _parse(snapshot: bytes) -> Any:
         raise ValueError(f"the snapshot is not JSON: {advice}") from error
 
 
-def _unusable(found: int | None, wanted: int) -> HeadwaterError:
-    advice = f"add migrate={{{found}: convert}} to the definition, or run code of version {found}"
+def _unusable(found: Label | None, own: Label) -> HeadwaterError:
     if found is None:
+        cause = "its snapshot has an unknown version"
         advice = f"let the proxy pass on {SNAPSHOT_TYPE}"
-    version = "an unknown version" if found is None else f"version {found}"
-    cause = f"its snapshot has {version}, and the events before it are discarded"
-    detail = f"version {wanted} of the state cannot be loaded: {cause}; {advice}"
+    elif found.is_foreign_to(own):
+        cause = describe_foreign(found, own)
+        advice = "a second state of a stream needs all its events"
+    else:
+        version = found.version
+        cause = f"its snapshot has version {version}"
+        advice = f"add migrate={{{version}: convert}} to the definition, "
+        advice += f"or run code of version {version}"
+    cause += ", and the events before it are discarded"
+    detail = f"version {own.version} of the state cannot be loaded: {cause}; {advice}"
     return HeadwaterError(detail, 410, "OFFSET_TRIMMED")

@@ -55,6 +55,12 @@ class Append:
         return self.was_shared and self.is_batch and not self.must_go_alone
 
     async def send_alone(self, session: Session) -> Appended:
+        # The age of a retry must include the waits for the token and for a slot.
+        token = await session.credentials.get(session.scheduler, session.timeout)
+        async with session.slot_for(Request("POST", self.address.path)):
+            return await self._send(session, token if session.credentials.is_per_request else None)
+
+    async def _send(self, session: Session, bearer: str | None) -> Appended:
         assert self.producer
         headers = {
             "Content-Type": self.content_type,
@@ -66,9 +72,6 @@ class Append:
             headers["Stream-Expected-Offset"] = self.expect_offset
         if self.closes:
             headers["Stream-Closed"] = "true"
-        # The age must include the wait for the token.
-        token = await session.credentials.get(session.scheduler, session.timeout)
-        bearer = token if session.credentials.is_per_request else None
         query = {name: str(age) for name, age in self._begin_attempt().items()}
         is_json = media_type(self.content_type) == JSON
         if not self.is_batch:

@@ -20,6 +20,8 @@ class Producer(NamedTuple):
 
 
 def named_producer(name: str, epoch: int = 0) -> Producer:
+    if not isinstance(name, str | bytes | bytearray):
+        raise TypeError(f"a key or the id of a producer is a str, not {type(name).__name__}")
     return Producer(quote(name, safe=UNESCAPED), epoch)
 
 

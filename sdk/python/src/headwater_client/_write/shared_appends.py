@@ -101,7 +101,7 @@ class SharedAppends:
         return is_forbidden and await self._session.has_other_token_than(ticket.token_number)
 
     def _can_share(self, append: Append) -> bool:
-        if not self._session.shares_requests or append.address.bucket in self._refused:
+        if not self._session.shares_appends or append.address.bucket in self._refused:
             return False
         if append.must_go_alone or (append.numbers_each and append.is_batch):
             return False
@@ -190,7 +190,11 @@ class SharedAppends:
         # An append that is cancelled by now has given back its producer.
         if not (tickets := [ticket for ticket in tickets if not ticket.is_done]):
             return
-        frames = [to_json({"appends": [ticket.append.shared_entry() for ticket in tickets]})]
+        try:
+            frames = [to_json({"appends": [ticket.append.shared_entry() for ticket in tickets]})]
+        except (TypeError, ValueError):
+            # Each append goes alone, so that a wrong argument fails only its own call.
+            return
         for ticket in tickets:
             frames += ticket.append.messages
         headers = {"Content-Type": FRAMES}
