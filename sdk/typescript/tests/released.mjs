@@ -149,6 +149,24 @@ const DIFFERENCES = [
       ["const FAULTS", 'const warn = mock.method(console, "warn", () => {})\nconst FAULTS'],
     ],
   },
+  {
+    releases: ["1fee5651"],
+    file: "append-spacing.test.mjs",
+    step: "callers-sharing",
+    edits: [["retryForMs: 0", "retryForMs: 0, multiplex: true"]],
+  },
+  {
+    releases: ["1fee5651"],
+    file: "append-spacing.test.mjs",
+    step: "browser-spacing",
+    edits: [["appendEvery(50, 9000)", "appendEvery(50, 250)"]],
+  },
+  {
+    releases: ["1fee5651"],
+    file: "state-shared-loads.test.mjs",
+    step: "shared-loads",
+    edits: [["server.url, null, options", 'server.url, "key", options']],
+  },
 ]
 
 /** Each entry gives a released test the timing that today's test has. The assertions stay. */
