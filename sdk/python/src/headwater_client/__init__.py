@@ -1,4 +1,13 @@
-"""Client for Headwater, a server for durable streams over HTTP."""
+"""Client for Headwater, a server for durable streams over HTTP.
+
+Begin with `Headwater`, which blocks, or with `AsyncHeadwater`, which has the same methods for
+asyncio. They return handles of a `Bucket` or a `Stream`, and `Stream.state` folds a stream's events
+into a state. A failed request raises `HeadwaterError`. Warnings go to the logger
+`headwater_client`, which also reports each retry at the level INFO.
+
+The examples assume a server at `url` that accepts `token`, a `client`, a `bucket`, and its `stream`
+`order-1` with the message `{"amount": 30}`.
+"""
 
 from ._answers.functions import drain_answers, finish_interrupted, stop_answer, write_answer
 from ._blocking.bucket import Bucket

@@ -24,10 +24,13 @@ class AsyncBucket:
     """A named group of streams, from `AsyncHeadwater.bucket`."""
 
     def __init__(self, session: Session, bucket_id: str) -> None:
+        """@private"""
         if not re.fullmatch(BUCKET_ID, bucket_id):
             raise ValueError(f"a bucket id has 4 to 64 of a-z 0-9 _ -, unlike {bucket_id!r}")
         self._session = session
-        self.id = self._id = bucket_id
+        self._id = bucket_id
+        self.id = bucket_id
+        """The name of the bucket."""
 
     async def create(self) -> None:
         """Creates the bucket, unless it exists."""
@@ -53,21 +56,32 @@ class AsyncBucket:
             await self._session.request(Request("DELETE", f"/{self._id}"))
 
     def stream(self, stream_id: str, content_type: str = JSON) -> AsyncStream:
-        """A handle of a stream. Sends no request."""
+        """Returns a handle of a stream of this bucket, and sends no request.
+
+        `Bucket.stream` describes the arguments.
+        """
         return AsyncStream(self._session, f"{self._id}/{stream_id}", content_type)
 
     def list(
         self, *, prefix: str = "", attrs: bool = False, newest_first: bool = False
     ) -> AsyncGenerator[StreamEntry, None]:
-        """The streams by name or by last write. Fetches pages as they are needed."""
+        """Yields the streams of the bucket, and fetches them as they are needed.
+
+        ```python
+        async for entry in bucket.list(prefix="order-"):
+            print(entry.stream_id)  # order-1
+        ```
+
+        `Bucket.list` describes the arguments.
+        """
         return entries(self._pages(prefix, attrs, newest_first))
 
     async def changes(
         self, after: str | None = None, *, prefix: str = "", retry_for: float | None = None
     ) -> AsyncGenerator[Changes, None]:
-        """The changes since a token at once, or all streams without one. Then waits for more.
+        """Yields which streams have changed, and then waits for further changes.
 
-        `retry_for` limits the seconds of retries after a failure.
+        `Bucket.changes` describes the arguments.
         """
         feed = ChangeFeed(self._session, self._id, prefix, after)
         try:
@@ -94,11 +108,17 @@ class AsyncBucket:
         retry_for: float | None = None,
         on_caught_up: Callable[[], object] | None = None,
     ) -> AsyncGenerator[BucketBatch, None]:
-        """The new messages of many streams, with no order between streams. For projections.
+        """Yields the new messages of many streams for a projection, in no order between streams.
 
-        `positions` has the `(offset, incarnation)` of each stream's last processed batch.
-        With `deletions`, a stream that has a position and is gone yields a batch with `deleted`.
-        The other arguments are those of a stream's `follow`.
+        ```python
+        positions = {}
+        async for batch in bucket.follow(prefix="order-", positions=positions):
+            print(batch.stream_id, batch.messages)  # order-1 [{'amount': 30}]
+            positions[batch.stream_id] = batch.offset, batch.incarnation
+            break
+        ```
+
+        `Bucket.follow` describes the arguments.
         """
         saved = Positions(positions or {}, prefix)
         follower = BucketFollower(

@@ -34,16 +34,23 @@ IDEMPOTENT_METHODS = ("GET", "HEAD", "PUT", "DELETE")
 class AsyncHeadwater:
     """A client of one server. It can be made outside an event loop, and loops can share it.
 
-    `token` is an API key, a JWT or the token of a link, or a function that returns one.
-    The function can be `async`. Its result is used until the server refuses it.
-    Without `cache_token`, it is called for each request, and requests are not shared.
+    ```python
+    async with AsyncHeadwater(url, token) as client:
+        order = client.stream("demo/order-2")
+        await order.create()
+        await order.append({"amount": 30})
+    ```
 
-    A single request is repeated for `retry_for` seconds while the server is unavailable.
-    An attempt fails after `timeout` seconds of silence. `headers` are added to each request.
-    Without `multiplex`, each reader and each append has its own request.
-    With `strict_writes`, a write whose response is not the server's fails unless a probe
-    confirms it.
-    `http` is the application's HTTP client, which `close` leaves open.
+    The arguments are those of `Headwater`, with these differences.
+
+    Args:
+        token: A function can be `async`.
+        cache_token: Pass `False` if the token depends on the current user: each request then calls
+            the function with its caller's context variables. With `True`, all callers use one
+            result until the server refuses it. That is also the default, but logs a warning.
+        retry_for: Does not limit `follow` and `changes`.
+        http: Your own `aiohttp.ClientSession` or `httpx.AsyncClient`. With httpx, a request takes
+            several times as much processor time.
     """
 
     def __init__(
@@ -100,18 +107,24 @@ class AsyncHeadwater:
         return client
 
     def forget_token(self) -> None:
-        """Call it when a user signs out.
+        """Drops the cached token. Call it when a user signs out.
 
         The next request calls the token function again, and live reads reconnect with its result.
         """
         self._session.forget_token()
 
     def bucket(self, bucket_id: str) -> AsyncBucket:
-        """A handle of a bucket. Sends no request."""
+        """Returns a handle of a bucket, and sends no request.
+
+        `Headwater.bucket` describes the arguments.
+        """
         return AsyncBucket(self._session, bucket_id)
 
     def stream(self, path: str, content_type: str = JSON) -> AsyncStream:
-        """A handle of `demo/a`, `ds/demo/a` or `v1/stream/a/b`. Sends no request."""
+        """Returns a handle of a stream, and sends no request.
+
+        `Headwater.stream` describes the arguments.
+        """
         return AsyncStream(self._session, path, content_type)
 
     def subscription(self, subscription_id: str) -> AsyncSubscription:
@@ -123,19 +136,20 @@ class AsyncHeadwater:
         return list_subscriptions(self._session, None)
 
     async def verify_webhook(self, body: bytes | str, signature: str | None) -> Wake:
-        """The wake in the unchanged body of a webhook, with its header `Webhook-Signature`.
+        """Checks the signature of a webhook, and returns its wake. Needs the extra `webhooks`.
 
-        Raises `INVALID_SIGNATURE` unless this server has signed it within five minutes.
-        Needs the extra `webhooks`.
+        `Headwater.verify_webhook` describes the arguments and errors.
         """
         return await self._session.part(WebhookVerifier).verify(body, signature)
 
     async def process_wake(
         self, wake: Wake, handler: Handler, *, on_error: ErrorHandler | None = None
     ) -> None:
-        """Processes the wake of a webhook as `AsyncSubscription.work` does, and ends it.
+        """Passes the new messages of a webhook's wake to a handler, and ends the wake.
 
-        Do not answer the webhook with `{"done":true}`, which would acknowledge failed batches.
+        Do not respond to the webhook with `{"done":true}`, which would acknowledge failed batches.
+
+        `Headwater.process_wake` describes the arguments.
         """
         await WakeRun(self._session, wake, None, handler, on_error, Delays()).run()
 
@@ -146,7 +160,15 @@ class AsyncHeadwater:
         label: str | None = None,
         expires_in_seconds: int | None = None,
     ) -> Key:
-        """Creates an API key with scopes such as `demo:read`. The request is not retried."""
+        """Creates an API key. The request is not retried.
+
+        ```python
+        key = await client.create_key(["demo:read"], label="reports")
+        print(key.scopes)  # ['demo:read']
+        ```
+
+        `Headwater.create_key` describes the arguments.
+        """
         if isinstance(scopes, str):
             raise ValueError("scopes is a list")
         members = {"scopes": list(scopes), "label": label, "expires_in_seconds": expires_in_seconds}
@@ -177,9 +199,9 @@ class AsyncHeadwater:
         content: bytes | None = None,
         retry: bool | None = None,
     ) -> Response:
-        """Any request with the client's credential. Raises unless the status is a success.
+        """Sends any request with the client's credential. Raises unless the status is a success.
 
-        `path` is percent-encoded and has no query. By default, POST and PATCH are not retried.
+        `Headwater.request` describes the arguments.
         """
         if not path.startswith("/") or "?" in path or "#" in path:
             raise ValueError("the path must begin with /, and the query belongs in params")

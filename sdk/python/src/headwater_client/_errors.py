@@ -10,13 +10,16 @@ STREAM_ENDED = ("STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLACED")
 
 
 class HeadwaterError(Exception):
-    """A failed request. `status` is None without a response, `code` without an error body."""
+    """A failed request."""
 
     def __init__(self, detail: str, status: int | None = None, code: str | None = None) -> None:
         super().__init__(f"{code or status}: {detail}" if status else detail)
         self.status = status
+        """The HTTP status, or `None` if no response has arrived."""
         self.code = code
+        """The error code, such as `STREAM_NOT_FOUND`, or `None` if the response has none."""
         self.retry_after = 0
+        """The seconds that the server has asked the client to wait."""
         # The number of the token that a 401 has refused, if a function can return a new one.
         self._refused_token: int | None = None
         # The same for a 403.

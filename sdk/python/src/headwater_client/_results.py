@@ -1,4 +1,4 @@
-"""What requests return. `incarnation` is for `Stream.with_incarnation`; `==` ignores it."""
+"""What requests return."""
 
 from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
@@ -10,76 +10,95 @@ class Gap:
     """The messages between these offsets were discarded before the reader got them."""
 
     from_offset: str
+    """Where the first missing message began."""
     to_offset: str
+    """Where the reader continues."""
 
 
 @dataclass(frozen=True)
 class Head:
-    """The state of a stream. `offset` is its end."""
+    """The metadata of a stream."""
 
     content_type: str
+    """The content type of the stream."""
     offset: str
+    """The end of the stream."""
     closed: bool
+    """Whether the stream is closed."""
     next_record: int | None
+    """The number that the next message of a JSON stream gets."""
     snapshot_offset: str | None
+    """The offset of the snapshot, if there is one."""
     retention_rule: str | None
+    """The retention rule, if there is one."""
     incarnation: str | None = field(default=None, compare=False)
+    """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
     snapshot_is_placeholder: bool = False
+    """Whether the snapshot has no state, and only marks what a retention rule has discarded."""
 
 
 @dataclass(frozen=True)
 class Appended:
-    """`offset` is the end of the append. For a `duplicate`, it is the end of the stream."""
+    """The result of an append."""
 
     offset: str
+    """The offset after the messages. For a `duplicate`, it is the end of the stream."""
     duplicate: bool
+    """Whether an earlier request had stored the messages already."""
     incarnation: str | None = field(default=None, compare=False)
+    """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
 
 
 @dataclass(frozen=True)
 class Batch:
-    """Messages, and the offset behind them. A `gap` is before the messages.
-
-    `times` has the Unix milliseconds of each message, if the read has asked for them.
-    A `snapshot` comes only with `bootstrap=True`, and stands for everything before the messages.
-    """
+    """Messages that were read together."""
 
     messages: list[Any]
+    """JSON values, or `bytes` if the stream is not JSON."""
     offset: str
+    """The offset after the messages, at which a later read can continue."""
     up_to_date: bool
+    """Whether the batch reaches the present end of the stream."""
     closed: bool
+    """Whether this is the last batch of a closed stream."""
     incarnation: str | None = field(default=None, compare=False)
+    """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
     gap: Gap | None = None
+    """What was discarded before these messages."""
     times: list[int | None] | None = None
+    """The Unix milliseconds of each message, if the read has asked for them."""
     snapshot: bytes | None = None
+    """With `bootstrap=True`, a snapshot that stands for everything before the messages."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class BucketBatch(Batch):
-    """A batch of `Bucket.follow`.
-
-    `replaced` marks the first batch of a new stream with this id: drop the earlier one's results.
-    With `deleted`, the stream is gone: drop its results and its position.
-    """
+    """A batch of `Bucket.follow`."""
 
     stream_id: str
+    """The name of the stream, without its bucket."""
     replaced: bool = False
+    """Marks the first batch of a new stream with this id. Drop the earlier stream's results."""
     deleted: bool = False
+    """The stream is gone. Drop its results and its position."""
 
 
 @dataclass(frozen=True)
 class Bootstrap:
-    """The snapshot, the later messages as they arrive, and the offset behind them.
-
-    With a `gap`, earlier messages are missing, and no snapshot stands for them.
-    """
+    """The snapshot of a stream and the later messages."""
 
     snapshot: bytes | None
+    """The snapshot, if the stream has one."""
     messages: Iterator[Any]
+    """The messages after the snapshot, as they arrive."""
     offset: str
+    """The end of the stream."""
     closed: bool
+    """Whether the stream is closed."""
     incarnation: str | None = field(default=None, compare=False)
+    """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
     gap: Gap | None = None
+    """Discarded messages that no snapshot covers."""
 
 
 @dataclass(frozen=True)
@@ -87,98 +106,146 @@ class AsyncBootstrap:
     """Like `Bootstrap`, with messages for `async for`."""
 
     snapshot: bytes | None
+    """The snapshot, if the stream has one."""
     messages: AsyncIterator[Any]
+    """The messages after the snapshot, as they arrive."""
     offset: str
+    """The end of the stream."""
     closed: bool
+    """Whether the stream is closed."""
     incarnation: str | None = field(default=None, compare=False)
+    """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
     gap: Gap | None = None
+    """Discarded messages that no snapshot covers."""
 
 
 @dataclass(frozen=True)
 class Link:
-    """A URL that reads one stream. A server without `--auth` adds no token."""
+    """A URL that reads one stream."""
 
     url: str
+    """The URL with its token."""
     token: str | None
+    """The token alone. A server without `--auth` adds none."""
     expires_at_ms: int | None
+    """The Unix time at which it expires, if it does."""
 
 
 @dataclass(frozen=True)
 class StreamEntry:
-    """A stream of a bucket. `offset` is its end."""
+    """A stream of a bucket."""
 
     stream_id: str
+    """The name of the stream, without its bucket."""
     content_type: str
+    """The content type of the stream."""
     offset: str
+    """The end of the stream."""
     closed: bool
+    """Whether the stream is closed."""
     created_at_ms: int
+    """The Unix time of its creation."""
     last_write_at_ms: int
+    """The Unix time of the last write."""
     attrs: dict[str, Any] | None
+    """The attributes, if the listing has asked for them."""
     incarnation: str | None = field(default=None, compare=False)
+    """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
 
 
 @dataclass(frozen=True)
 class Changes:
-    """What has changed, and the `next` token. If `complete`, `streams` has all that exist."""
+    """What has changed in a bucket."""
 
     streams: list[StreamEntry]
+    """The new and the changed streams."""
     deleted: list[str]
+    """The ids of the streams that are gone."""
     next: str
+    """Pass it to `Bucket.changes` to continue after these changes."""
     complete: bool
+    """Whether `streams` has all streams that exist."""
 
 
 @dataclass(frozen=True)
 class Key:
-    """An API key. Only the result of its creation has the `token` and `other_clusters`.
-
-    These are the clusters that have buckets of its scopes since a split, but do not accept it.
-    """
+    """An API key. Only the result of its creation has the `token` and `other_clusters`."""
 
     key_id: str
+    """The id for `Headwater.revoke_key`."""
     scopes: list[str]
+    """What the key may do."""
     label: str | None
+    """The name that its creator has given it."""
     created_at_ms: int
+    """The Unix time of its creation."""
     expires_at_ms: int | None
+    """The Unix time at which it expires, if it does."""
     token: str | None = field(default=None, repr=False)
+    """The secret that a client sends."""
     other_clusters: list[str] = field(default_factory=list, repr=False)
+    """The clusters that have buckets of its scopes since a split, but do not accept it."""
 
 
 @dataclass(frozen=True)
 class Cursor:
-    """How far a subscription has processed a stream. A `gap` was discarded unprocessed."""
+    """How far a subscription has processed a stream."""
 
     stream_id: str
+    """The name of the stream, without its bucket."""
     acked_offset: str
+    """The offset after the last acknowledged message."""
     tail_offset: str
+    """The end of the stream."""
     pending: bool
+    """Whether the stream has something to process."""
     incarnation: str | None = field(default=None, compare=False)
+    """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
     gap: Gap | None = None
+    """What was discarded before it was processed."""
 
 
 @dataclass(frozen=True)
 class SubscriptionInfo:
-    """The state of a subscription. `status` is `active`, `paused` or `failed`."""
+    """The configuration and the progress of a subscription."""
 
     subscription_id: str
+    """The id of the subscription."""
     status: str
+    """`active`, `paused` or `failed`."""
     pattern: str | None
+    """The glob that selects its streams."""
     wake_stream: str | None
+    """The stream through which the server wakes workers."""
     webhook_url: str | None
+    """Where the server sends wakes."""
     lease_ms: int
+    """How long a worker keeps a wake without a sign of life."""
     description: str | None
+    """The text that its creator has given it."""
     pending_streams: int
+    """The number of streams that have something to process."""
     holder: str | None
+    """The name of the worker that has the lease."""
     last_error: str | None
+    """Why the last delivery has failed."""
     streams: list[Cursor]
+    """The cursors. Only `Subscription.info` fills them."""
 
 
 @dataclass(frozen=True)
 class Wake:
-    """The request to process streams. `bucket_id` is None on the base surface."""
+    """The server's request to process streams."""
 
     bucket_id: str | None
+    """The bucket, or `None` for streams below `v1/stream/`."""
     subscription_id: str
+    """The id of the subscription."""
     wake_id: str
+    """Identifies this wake."""
     generation: int
+    """Grows with each wake, so that the server can refuse an earlier worker."""
     streams: list[Cursor]
+    """The cursors of the streams."""
     token: str = field(repr=False)
+    """The credential for acknowledgements."""

@@ -35,6 +35,7 @@ class AsyncStream:
     """A stream, from `AsyncHeadwater.stream` or `AsyncBucket.stream`."""
 
     def __init__(self, session: Session, path: str, content_type: str) -> None:
+        """@private"""
         self._session = session
         self._content_type = content_type
         self._address = parse_address(path)
@@ -60,9 +61,11 @@ class AsyncStream:
     ) -> None:
         """Creates the stream, unless it exists with this configuration.
 
-        With `if_missing`, any existing stream is accepted and left as it is, also a closed one.
-        Without `inherit_rule`, a new stream does not get the retention rule of its bucket.
-        An existing stream keeps its rule.
+        ```python
+        await bucket.stream("order-2").create(attrs={"customer": "Zoë"}, if_missing=True)
+        ```
+
+        `Stream.create` describes the arguments and errors.
         """
         options = CreateOptions(
             attrs=attrs,
@@ -88,6 +91,11 @@ class AsyncStream:
         """Creates the stream `path` with the messages before `offset`, by default with all.
 
         `path` includes the bucket. The other arguments are those of `create`.
+
+        ```python
+        draft = await stream.fork(f"{bucket.id}/draft-1")
+        await draft.append({"amount": -5})
+        ```
         """
         fork = AsyncStream(self._session, path, self._content_type)
         headers = {"Stream-Forked-From": self._address.path}
@@ -106,7 +114,7 @@ class AsyncStream:
         return fork
 
     async def head(self) -> Head:
-        """The state of the stream."""
+        """Returns where the stream ends, whether it is closed, and its configuration."""
         headers = (await self._request("HEAD")).headers
         next_record = headers.get("Stream-Record-Next")
         return Head(
@@ -121,7 +129,7 @@ class AsyncStream:
         )
 
     async def attrs(self) -> dict[str, Any]:
-        """The attributes."""
+        """Returns the attributes of the stream."""
         request = Request("GET", f"{self._address.resources}/attrs")
         return dict(await self._session.json(request, pin=self._pin))
 
@@ -133,10 +141,15 @@ class AsyncStream:
     async def append(
         self, *messages: object, expect_offset: str | None = None, key: str | None = None
     ) -> Appended:
-        """Stores messages in one step, once. Only JSON streams take more than one.
+        """Stores messages in one step, and only once, also if the request is repeated.
 
-        Raises `Conflict` unless the stream ends at the offset `expect_offset`.
-        A later append with the same idempotency `key` stores nothing.
+        ```python
+        await stream.append({"amount": -2}, key="coupon-7")
+        again = await stream.append({"amount": -2}, key="coupon-7")
+        print(again.duplicate)  # True
+        ```
+
+        `Stream.append` describes the arguments and errors.
         """
         append = self._new_append(messages)
         append.expect_offset = expect_offset
@@ -152,10 +165,16 @@ class AsyncStream:
         create: bool | CreateOptions = False,
         on_error: Callable[[Exception], object] | None = None,
     ) -> AsyncStateHandle[State]:
-        """A handle that loads, updates and follows the state of this stream.
+        """Returns a handle that loads, updates and follows the stream's state. Sends no request.
 
-        With `snapshots`, it publishes the state when the events outweigh the last snapshot.
-        `on_error` gets the error of a failed publish, which is otherwise logged.
+        ```python
+        count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
+        handle = stream.state(count, snapshots=True)
+        loaded = await handle.load()
+        print(loaded.state)  # 1
+        ```
+
+        `Stream.state` describes the arguments.
         """
         options = checked_options(snapshots, snapshot_every, create, on_error)
         return AsyncStateHandle(self._endpoint, definition, options)
@@ -169,12 +188,12 @@ class AsyncStream:
         restore: Callable[[bytes], State | None] | None = None,
         key: str | None = None,
     ) -> State:
-        """Folds the messages into a state and appends what `decide` returns for it.
+        """Superseded by `state`, whose handle remembers the state and checks its snapshots.
 
-        Decides again if another writer came first. Returns the state after the append.
-        With `restore`, starts from the snapshot, if there is one. None declines that snapshot.
-        If the idempotency `key` is stored, returns the state also if `decide` refuses.
-        Raises `OFFSET_TRIMMED` if messages are missing from the state.
+        Folds the messages into a state, and appends what `decide` returns for it. Decides again if
+        another writer came first. Returns the state after the append.
+
+        `Stream.update` describes the arguments and errors.
         """
         return await Update(self._endpoint, initial, fold, restore).run(decide, key)
 
@@ -188,16 +207,14 @@ class AsyncStream:
         times: bool = False,
         bootstrap: bool = False,
     ) -> AsyncGenerator[Batch, None]:
-        """The messages from an offset to the present end, a page at a time.
+        """Yields the messages from an offset to the present end, in batches.
 
-        Discarded messages raise `OFFSET_TRIMMED`. With `skip_gaps`, the next batch has a `gap`
-        instead. That is the default for the offset `oldest`.
-        A JSON stream can also be read from its `last` messages, or from the Unix time `since_ms`.
-        With `times`, its batches have the time of each message.
+        ```python
+        async for batch in stream.read():
+            print(batch.messages)  # [{'amount': 30}]
+        ```
 
-        With `bootstrap`, a read from the beginning starts with a batch that has the `snapshot`, if
-        there is one. Such a batch also replaces discarded messages. Without a snapshot they are a
-        `gap`, so code that folds state passes `skip_gaps=False`.
+        `Stream.read` describes the arguments and errors.
         """
         start = start_of(offset, last, since_ms)
         reader = self._reader(start, self._session.single, skip_gaps, times, bootstrap)
@@ -220,10 +237,16 @@ class AsyncStream:
         bootstrap: bool = False,
         retry_for: float | None = None,
     ) -> AsyncGenerator[Batch, None]:
-        """Like `read`, then waits for messages until the stream is closed.
+        """Reads like `read`, and then waits for messages until the stream is closed.
 
-        A quiet stream yields an empty batch at least every 30 seconds.
-        `retry_for` limits the seconds of retries after a failure.
+        A quiet stream yields an empty batch at least every 30 seconds. `retry_for` limits the
+        seconds of retries after a failure. The other arguments are those of `read`.
+
+        ```python
+        await stream.close({"amount": 12})
+        async for batch in stream.follow(last=1):
+            print(batch.messages, batch.closed)  # [{'amount': 12}] True
+        ```
         """
         start = start_of(offset, last, since_ms)
         retries = self._session.following(retry_for)
@@ -239,19 +262,32 @@ class AsyncStream:
     def writer(
         self, *, producer: tuple[str, int] | None = None, retry_for: float | None = None
     ) -> AsyncWriter:
-        """A writer that sends in the background.
+        """Returns a writer, which stores messages in order and sends them in the background.
 
-        `producer` is an id and an epoch. It fences writers with that id and a lower epoch.
-        `retry_for` replaces the client's limit.
+        A batch has one credential, so callers with different rights must not share a writer.
+
+        ```python
+        async with stream.writer() as writer:
+            for amount in range(100):
+                await writer.append({"amount": amount})
+        ```
+
+        `Stream.writer` describes the arguments.
         """
         retries = self._session.single if retry_for is None else Retries(retry_for)
         return AsyncWriter(self._outbox(retries, producer))
 
     @asynccontextmanager
     async def bootstrap(self, *, skip_gaps: bool = True) -> AsyncIterator[AsyncBootstrap]:
-        """The snapshot and all later messages. Read the messages inside the `async with` block.
+        """Reads the snapshot and all later messages. Take the messages inside the block.
 
-        Code that folds state passes `skip_gaps=False`: a `gap` then raises `OFFSET_TRIMMED`.
+        ```python
+        async with stream.bootstrap(skip_gaps=False) as start:
+            async for message in start.messages:
+                print(start.snapshot, message)  # None {'amount': 30}
+        ```
+
+        `Stream.bootstrap` describes the arguments.
         """
         start = await self._session.retry(lambda: self._open_bootstrap(skip_gaps))
         try:
@@ -265,7 +301,10 @@ class AsyncStream:
     async def publish_snapshot(
         self, offset: str, snapshot: bytes, content_type: str = "application/octet-stream"
     ) -> None:
-        """Publishes the state after all messages before `offset`."""
+        """Publishes the bytes `snapshot` as the state after all messages before `offset`.
+
+        Readers get them with this `content_type`. A state handle can publish for you.
+        """
         resource = f"snapshot/{checked_offset(offset)}"
         body = await snapshot_body(self._session.runtime, snapshot)
         await self._request("PUT", resource, {"Content-Type": content_type}, body)
@@ -279,7 +318,7 @@ class AsyncStream:
         await self._request("PUT", "retention-rule", {"Stream-Retention": rule})
 
     async def link(self, expires_in_seconds: int = 900) -> Link:
-        """A signed URL that reads this stream until it expires."""
+        """Returns a signed URL with which anybody can read this stream for `expires_in_seconds`."""
         body = {"path": self._address.path, "expires_in_seconds": expires_in_seconds}
         link = await self._session.json(json_request("POST", "/-/links", body))
         return Link(link["url"], link["token"], link["expires_at_ms"])

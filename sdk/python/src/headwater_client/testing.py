@@ -34,6 +34,7 @@ class TemporaryServer:
         self, *, auth: bool = False, args: Sequence[str] = (), binary: str | Path | None = None
     ) -> None:
         self.url = "http://127.0.0.1:0"
+        """The address of the server."""
         self.token = secrets.token_hex(32) if auth else None
         self._command = [binary or _find_binary(), "serve", *args]
         self._process: subprocess.Popen[str] | None = None

@@ -16,7 +16,9 @@ class Bucket:
     """A named group of streams, from `Headwater.bucket`."""
 
     def __init__(self, bucket: AsyncBucket) -> None:
+        """@private"""
         self.id = bucket.id
+        """The name of the bucket."""
         self._bucket = bucket
 
     def create(self) -> None:
@@ -28,22 +30,41 @@ class Bucket:
         run(self._bucket.delete())
 
     def stream(self, stream_id: str, content_type: str = JSON) -> Stream:
-        """A handle of a stream. Sends no request."""
+        """Returns a handle of a stream of this bucket, and sends no request.
+
+        Args:
+            stream_id: The name of the stream, without its bucket.
+            content_type: As in `Headwater.stream`.
+        """
         return Stream(self._bucket.stream(stream_id, content_type))
 
     def list(
         self, *, prefix: str = "", attrs: bool = False, newest_first: bool = False
     ) -> Generator[StreamEntry, None, None]:
-        """The streams by name or by last write. Fetches pages as they are needed."""
+        """Yields the streams of the bucket, and fetches them as they are needed.
+
+        ```python
+        for entry in bucket.list(prefix="order-"):
+            print(entry.stream_id)  # order-1
+        ```
+
+        Args:
+            prefix: Selects the streams whose ids begin with it.
+            attrs: Includes the attributes of each stream.
+            newest_first: Sorts by the last write instead of the id.
+        """
         for page in iterate(self._bucket._pages(prefix, attrs, newest_first)):
             yield from page
 
     def changes(
         self, after: str | None = None, *, prefix: str = "", retry_for: float | None = None
     ) -> Generator[Changes, None, None]:
-        """The changes since a token at once, or all streams without one. Then waits for more.
+        """Yields which streams have changed, and then waits for further changes.
 
-        `retry_for` limits the seconds of retries after a failure.
+        Args:
+            after: The `next` of an earlier result. Without it, the first result has all streams.
+            prefix: Selects the streams whose ids begin with it.
+            retry_for: Limits the seconds of retries after a failure.
         """
         return iterate(self._bucket.changes(after, prefix=prefix, retry_for=retry_for))
 
@@ -58,11 +79,26 @@ class Bucket:
         retry_for: float | None = None,
         on_caught_up: Callable[[], object] | None = None,
     ) -> Generator[BucketBatch, None, None]:
-        """The new messages of many streams, with no order between streams. For projections.
+        """Yields the new messages of many streams for a projection, in no order between streams.
 
-        `positions` has the `(offset, incarnation)` of each stream's last processed batch.
-        With `deletions`, a stream that has a position and is gone yields a batch with `deleted`.
-        The other arguments are those of a stream's `follow`.
+        ```python
+        positions = {}
+        for batch in bucket.follow(prefix="order-", positions=positions):
+            print(batch.stream_id, batch.messages)  # order-1 [{'amount': 30}]
+            positions[batch.stream_id] = batch.offset, batch.incarnation
+            break
+        ```
+
+        Args:
+            prefix: Selects the streams whose ids begin with it.
+            positions: The `(offset, incarnation)` of each stream's last processed batch.
+            deletions: A stream that has a position and is gone yields a batch with `deleted`.
+            bootstrap: As in `Stream.read`.
+            skip_gaps: As in `Stream.read`.
+            retry_for: Limits the seconds of retries after a failure.
+            on_caught_up: Is called once your loop has processed all that the bucket had at the
+                start, and again whenever it has processed all known changes. Its exception ends the
+                loop. With asyncio, it can be `async`.
         """
         bucket, saved = self._bucket, Positions(positions or {}, prefix)
         follower = BucketFollower(

@@ -30,15 +30,39 @@ Token = str | Callable[[], str | None] | None
 class Headwater:
     """A client of one server. Threads and greenlets can share it, and it works after `fork`.
 
-    `token` is an API key, a JWT or the token of a link, or a function that returns one.
-    The function is called for each request, in the calling thread, and requests are not shared.
-    With `cache_token`, its result is used until the server refuses it.
+    ```python
+    with Headwater(url, token) as client:
+        order = client.stream("demo/order-2")
+        order.create()
+        order.append({"amount": 30})
+    ```
 
-    A request is repeated for `retry_for` seconds while the server is unavailable.
-    By default, that is 60 seconds, and there is no limit for `follow` and `changes`.
-    An attempt fails after `timeout` seconds of silence. `headers` are added to each request.
-    Without `multiplex`, each reader and each append has its own request.
-    `http` is the application's HTTP client, which `close` leaves open.
+    A backend can act for its current user with a token function, or with an `http` that adds the
+    credential and no `token`. Each call then sends its own requests, and a state handle reads with
+    the caller's credential before `decide` sees a state.
+
+    Args:
+        url: The address of the server, such as `http://127.0.0.1:4437`.
+        token: An API key, a JWT, the token of a link, or a function that returns one. Each request
+            calls the function in the calling thread. A writer calls it in a background thread,
+            which has the caller's context variables.
+        retry_for: For how many seconds a request is repeated while the server is unavailable. The
+            default is 60, with no limit for `follow` and `changes`.
+        timeout: An attempt fails after so many seconds of silence.
+        tls: Replaces the default certificates. An untrusted certificate is not retried, unless the
+            server has responded before.
+        headers: Are added to each request, and are the same for all callers.
+        multiplex: By default, the live readers and the concurrent appends of a bucket share
+            requests, unless the credential can differ by call. With `False`, they never do. With
+            `True`, appends also share requests through an `http` without a `token`, so all callers
+            must have the same rights.
+        strict_writes: A write whose response is not the server's fails, unless a further request
+            shows that the server is reached. By default, the client logs a warning.
+        cache_token: All callers use one result of the token function, until the server refuses it
+            or you call `forget_token`.
+        http: Your own HTTP client, which `close` leaves open. Its hooks run in another thread: they
+            see the caller's context variables, but no `threading.local`. Without a `token`, live
+            readers take up to half of its connections, and further readers poll once a second.
     """
 
     def __init__(
@@ -80,7 +104,7 @@ class Headwater:
         threads()
 
     def forget_token(self) -> None:
-        """Call it when a user signs out.
+        """Drops the cached token. Call it when a user signs out.
 
         The next request calls the token function again, and live reads reconnect with its result.
         """
@@ -91,11 +115,21 @@ class Headwater:
         run(on_event_loop(), is_cancellable=False)
 
     def bucket(self, bucket_id: str) -> Bucket:
-        """A handle of a bucket. Sends no request."""
+        """Returns a handle of a bucket, and sends no request.
+
+        Args:
+            bucket_id: 4 to 64 lower-case letters, digits, `_` or `-`.
+        """
         return Bucket(self._client.bucket(bucket_id))
 
     def stream(self, path: str, content_type: str = JSON) -> Stream:
-        """A handle of `demo/a`, `ds/demo/a` or `v1/stream/a/b`. Sends no request."""
+        """Returns a handle of a stream, and sends no request.
+
+        Args:
+            path: The stream with its bucket, such as `demo/a`, `ds/demo/a` or `v1/stream/a/b`.
+            content_type: Unless it is JSON, messages are written as `str` or `bytes`, and read as
+                `bytes`.
+        """
         return Stream(self._client.stream(path, content_type))
 
     def subscription(self, subscription_id: str) -> Subscription:
@@ -107,19 +141,29 @@ class Headwater:
         return iterate(self._client.subscriptions())
 
     def verify_webhook(self, body: bytes | str, signature: str | None) -> Wake:
-        """The wake in the unchanged body of a webhook, with its header `Webhook-Signature`.
+        """Checks the signature of a webhook, and returns its wake. Needs the extra `webhooks`.
 
-        Raises `INVALID_SIGNATURE` unless this server has signed it within five minutes.
-        Needs the extra `webhooks`.
+        Args:
+            body: The unchanged body of the request.
+            signature: Its header `Webhook-Signature`.
+
+        Raises:
+            HeadwaterError: `INVALID_SIGNATURE`, unless this server has signed the body within the
+                last five minutes.
         """
         return run(self._client.verify_webhook(body, signature))
 
     def process_wake(
         self, wake: Wake, handler: Handler, *, on_error: ErrorHandler | None = None
     ) -> None:
-        """Processes the wake of a webhook as `Subscription.work` does, and ends it.
+        """Passes the new messages of a webhook's wake to a handler, and ends the wake.
 
-        Do not answer the webhook with `{"done":true}`, which would acknowledge failed batches.
+        Do not respond to the webhook with `{"done":true}`, which would acknowledge failed batches.
+
+        Args:
+            wake: The result of `verify_webhook`.
+            handler: As in `Subscription.work`.
+            on_error: As in `Subscription.work`.
         """
         run(self._client.process_wake(wake, handler, on_error=on_error))
 
@@ -130,7 +174,18 @@ class Headwater:
         label: str | None = None,
         expires_in_seconds: int | None = None,
     ) -> Key:
-        """Creates an API key with scopes such as `demo:read`. The request is not retried."""
+        """Creates an API key. The request is not retried.
+
+        ```python
+        key = client.create_key(["demo:read"], label="reports")
+        print(key.scopes)  # ['demo:read']
+        ```
+
+        Args:
+            scopes: What the key may do.
+            label: A name that `list_keys` shows.
+            expires_in_seconds: The lifetime of the key.
+        """
         return run(
             self._client.create_key(scopes, label=label, expires_in_seconds=expires_in_seconds)
         )
@@ -158,9 +213,17 @@ class Headwater:
         content: bytes | None = None,
         retry: bool | None = None,
     ) -> Response:
-        """Any request with the client's credential. Raises unless the status is a success.
+        """Sends any request with the client's credential. Raises unless the status is a success.
 
-        `path` is percent-encoded and has no query. By default, POST and PATCH are not retried.
+        Args:
+            method: The HTTP method.
+            path: Begins with `/`, is percent-encoded, and has no query.
+            params: The query.
+            headers: Further headers. `Authorization` replaces the client's credential.
+            json: A value to send as a JSON body.
+            content: Any other body.
+            retry: Whether the request is repeated after a temporary failure. By default, POST and
+                PATCH are not.
         """
         return run(
             self._client.request(

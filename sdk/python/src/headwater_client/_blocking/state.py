@@ -20,19 +20,44 @@ class StateHandle(Generic[State]):
     """
 
     def __init__(self, handle: AsyncStateHandle[State]) -> None:
+        """@private"""
         self._handle = handle
 
     def load(self) -> Loaded[State]:
-        """The current state. Raises `OFFSET_TRIMMED` if events are missing from it."""
+        """Returns the current state. A handle that remembers a state reads only the later events.
+
+        Raises:
+            HeadwaterError: `STREAM_NOT_FOUND`, or `OFFSET_TRIMMED` if events are discarded and no
+                usable snapshot covers them.
+            Exception: What `fold` raises, with a note that names the stream and the offset.
+        """
         return run(self._handle.load())
 
     def update(
         self, decide: Callable[[State], Sequence[object]], *, key: str | None = None
     ) -> Updated[State]:
-        """Appends the events that `decide` returns for the state. It refuses by `[]` or by raising.
+        """Appends the events that `decide` returns for the current state.
 
-        Decides again if another writer came first. Concurrent updates take turns.
-        A later update with the same idempotency `key` stores nothing, and is never refused.
+        Updates through one handle run one at a time. A handle that updates in a tight loop can
+        starve other writers, so let an import return many events at once.
+
+        ```python
+        count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
+        handle = stream.state(count)
+        updated = handle.update(lambda n: [{"amount": 5}] if n < 10 else [], key="item-2")
+        print(updated.state, updated.events)  # 2 [{'amount': 5}]
+        ```
+
+        Args:
+            decide: Returns a list of JSON values, Pydantic models or dataclasses. It refuses the
+                command by returning `[]` or by raising. It runs again if another writer came first.
+                With asyncio, it can be `async`.
+            key: An idempotency key. If it is stored already, the result is a `duplicate`, whatever
+                `decide` says now.
+
+        Raises:
+            Conflict: Other writers came first 100 times.
+            Exception: What `decide` or `fold` raises. Events on which `fold` raises are not stored.
         """
         if self in _updating.get():
             raise nested_update()
@@ -43,9 +68,19 @@ class StateHandle(Generic[State]):
             _updating.reset(token)
 
     def follow(self, *, retry_for: float | None = None) -> Generator[Loaded[State], None, None]:
-        """The current state, and the state after each batch of events, until the stream is closed.
+        """Yields the current state and each new one, until the stream is closed.
 
-        Raises `STREAM_REPLACED` if the stream is created again meanwhile.
-        `retry_for` limits the seconds of retries after a failure.
+        ```python
+        count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
+        for loaded in stream.state(count).follow():
+            print(loaded.state)  # 1
+            break
+        ```
+
+        Args:
+            retry_for: Limits the seconds of retries after a failure.
+
+        Raises:
+            HeadwaterError: `STREAM_REPLACED` if the stream is created again meanwhile.
         """
         return iterate(self._handle.follow(retry_for=retry_for))

@@ -20,6 +20,7 @@ class Stream:
     """A stream, from `Headwater.stream` or `Bucket.stream`."""
 
     def __init__(self, stream: AsyncStream) -> None:
+        """@private"""
         self._stream = stream
 
     def with_incarnation(self, incarnation: str | None = None) -> "Stream":
@@ -40,9 +41,20 @@ class Stream:
     ) -> None:
         """Creates the stream, unless it exists with this configuration.
 
-        With `if_missing`, any existing stream is accepted and left as it is, also a closed one.
-        Without `inherit_rule`, a new stream does not get the retention rule of its bucket.
-        An existing stream keeps its rule.
+        ```python
+        bucket.stream("order-2").create(attrs={"customer": "Zoë"}, if_missing=True)
+        ```
+
+        Args:
+            attrs: The attributes of the stream, as a JSON object.
+            ttl_seconds: The stream expires after so many seconds without a read or a write.
+            retention_rule: A rule such as `max-age=7d, max-bytes=1GiB`.
+            inherit_rule: With `False`, a new stream does not get the retention rule of its bucket.
+                An existing stream keeps its rule.
+            if_missing: Accepts any existing stream and leaves it as it is, also a closed one.
+
+        Raises:
+            HeadwaterError: `STREAM_EXISTS` if the stream has another configuration.
         """
         run(
             self._stream.create(
@@ -67,6 +79,11 @@ class Stream:
         """Creates the stream `path` with the messages before `offset`, by default with all.
 
         `path` includes the bucket. The other arguments are those of `create`.
+
+        ```python
+        draft = stream.fork(f"{bucket.id}/draft-1")
+        draft.append({"amount": -5})
+        ```
         """
         forking = self._stream.fork(
             path,
@@ -79,11 +96,11 @@ class Stream:
         return Stream(run(forking))
 
     def head(self) -> Head:
-        """The state of the stream."""
+        """Returns where the stream ends, whether it is closed, and its configuration."""
         return run(self._stream.head())
 
     def attrs(self) -> dict[str, Any]:
-        """The attributes."""
+        """Returns the attributes of the stream."""
         return run(self._stream.attrs())
 
     def set_attrs(self, attrs: Mapping[str, object]) -> None:
@@ -93,10 +110,25 @@ class Stream:
     def append(
         self, *messages: object, expect_offset: str | None = None, key: str | None = None
     ) -> Appended:
-        """Stores messages in one step, once. Only JSON streams take more than one.
+        """Stores messages in one step, and only once, also if the request is repeated.
 
-        Raises `Conflict` unless the stream ends at the offset `expect_offset`.
-        A later append with the same idempotency `key` stores nothing.
+        ```python
+        stream.append({"amount": -2}, key="coupon-7")
+        again = stream.append({"amount": -2}, key="coupon-7")
+        print(again.duplicate)  # True
+        ```
+
+        Args:
+            messages: JSON values, Pydantic models or dataclasses. A list is one message, and a
+                model is stored with its aliases. A stream that is not JSON takes one `str` or
+                `bytes`. Half an emoji, a lone surrogate, stays in JSON, and becomes U+FFFD in other
+                text.
+            expect_offset: The offset at which the stream must end.
+            key: An idempotency key. A later append with the same key stores nothing.
+
+        Raises:
+            Conflict: The stream does not end at `expect_offset`.
+            HeadwaterError: For example `STREAM_NOT_FOUND` or `STREAM_CLOSED`.
         """
         return run(self._stream.append(*messages, expect_offset=expect_offset, key=key))
 
@@ -109,10 +141,24 @@ class Stream:
         create: bool | CreateOptions = False,
         on_error: Callable[[Exception], object] | None = None,
     ) -> StateHandle[State]:
-        """A handle that loads, updates and follows the state of this stream.
+        """Returns a handle that loads, updates and follows the stream's state. Sends no request.
 
-        With `snapshots`, it publishes the state when the events outweigh the last snapshot.
-        `on_error` gets the error of a failed publish, which is otherwise logged.
+        ```python
+        count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
+        handle = stream.state(count, snapshots=True)
+        loaded = handle.load()
+        print(loaded.state)  # 1
+        ```
+
+        Args:
+            definition: How events become the state.
+            snapshots: Publishes the state whenever the events after the last snapshot outweigh that
+                snapshot. It is off unless you pass `snapshot_every`. Only one of a stream's states
+                can publish.
+            snapshot_every: Also publishes after so many events. Use it if `fold` is slow.
+            create: Lets an update create the missing stream, unless `decide` refuses. Pass `True`,
+                or options such as `{"ttl_seconds": 3600}`.
+            on_error: Gets the error of a failed publish, which is otherwise logged.
         """
         handle = self._stream.state(
             definition,
@@ -132,12 +178,22 @@ class Stream:
         restore: Callable[[bytes], State | None] | None = None,
         key: str | None = None,
     ) -> State:
-        """Folds the messages into a state and appends what `decide` returns for it.
+        """Superseded by `state`, whose handle remembers the state and checks its snapshots.
 
-        Decides again if another writer came first. Returns the state after the append.
-        With `restore`, starts from the snapshot, if there is one. None declines that snapshot.
-        If the idempotency `key` is stored, returns the state also if `decide` refuses.
-        Raises `OFFSET_TRIMMED` if messages are missing from the state.
+        Folds the messages into a state, and appends what `decide` returns for it. Decides again if
+        another writer came first. Returns the state after the append.
+
+        Args:
+            initial: The state of an empty stream.
+            fold: Returns the state after one more message.
+            decide: Returns the messages to append. It must not change the state.
+            restore: Makes a state from the stream's snapshot. If it returns `None`, all messages
+                are folded instead. If those are discarded, `None` is taken as the state with a
+                warning, so let it convert an outdated snapshot or raise.
+            key: If this idempotency key is stored, the call succeeds also if `decide` refuses.
+
+        Raises:
+            HeadwaterError: `OFFSET_TRIMMED` if messages are missing from the state.
         """
         return run(self._stream.update(initial, fold, decide, restore=restore, key=key))
 
@@ -151,16 +207,26 @@ class Stream:
         times: bool = False,
         bootstrap: bool = False,
     ) -> Generator[Batch, None, None]:
-        """The messages from an offset to the present end, a page at a time.
+        """Yields the messages from an offset to the present end, in batches.
 
-        Discarded messages raise `OFFSET_TRIMMED`. With `skip_gaps`, the next batch has a `gap`
-        instead. That is the default for the offset `oldest`.
-        A JSON stream can also be read from its `last` messages, or from the Unix time `since_ms`.
-        With `times`, its batches have the time of each message.
+        ```python
+        for batch in stream.read():
+            print(batch.messages)  # [{'amount': 30}]
+        ```
 
-        With `bootstrap`, a read from the beginning starts with a batch that has the `snapshot`, if
-        there is one. Such a batch also replaces discarded messages. Without a snapshot they are a
-        `gap`, so code that folds state passes `skip_gaps=False`.
+        Args:
+            offset: The offset of an earlier batch, `-1` for the beginning, `oldest` for the first
+                retained message, or `now`.
+            skip_gaps: Continues after discarded messages, with a batch that has a `gap`. That is
+                the default with `oldest` and with `bootstrap`. Pass `False` if you fold a state.
+            last: Starts so many messages before the end of a JSON stream.
+            since_ms: Starts at this Unix time in a JSON stream.
+            times: Adds the time of each message of a JSON stream.
+            bootstrap: A read from the beginning starts with a batch that has the `snapshot`, if
+                there is one. Such a batch also replaces discarded messages.
+
+        Raises:
+            HeadwaterError: `OFFSET_TRIMMED` if messages are discarded and not skipped.
         """
         return iterate(
             self._stream.read(
@@ -184,10 +250,16 @@ class Stream:
         bootstrap: bool = False,
         retry_for: float | None = None,
     ) -> Generator[Batch, None, None]:
-        """Like `read`, then waits for messages until the stream is closed.
+        """Reads like `read`, and then waits for messages until the stream is closed.
 
-        A quiet stream yields an empty batch at least every 30 seconds.
-        `retry_for` limits the seconds of retries after a failure.
+        A quiet stream yields an empty batch at least every 30 seconds. `retry_for` limits the
+        seconds of retries after a failure. The other arguments are those of `read`.
+
+        ```python
+        stream.close({"amount": 12})
+        for batch in stream.follow(last=1):
+            print(batch.messages, batch.closed)  # [{'amount': 12}] True
+        ```
         """
         return iterate(
             self._stream.follow(
@@ -204,18 +276,36 @@ class Stream:
     def writer(
         self, *, producer: tuple[str, int] | None = None, retry_for: float | None = None
     ) -> Writer:
-        """A writer that sends in the background.
+        """Returns a writer, which stores messages in order and sends them in the background.
 
-        `producer` is an id and an epoch. It fences writers with that id and a lower epoch.
-        `retry_for` replaces the client's limit.
+        A batch has one credential, so callers with different rights must not share a writer.
+
+        ```python
+        with stream.writer() as writer:
+            for amount in range(100):
+                writer.append({"amount": amount})
+        ```
+
+        Args:
+            producer: An id and an epoch. Writers with that id and a lower epoch then raise
+                `PRODUCER_FENCED`.
+            retry_for: Replaces the client's limit for retries.
         """
         return Writer(self._stream.writer(producer=producer, retry_for=retry_for)._outbox)
 
     @contextmanager
     def bootstrap(self, *, skip_gaps: bool = True) -> Iterator[Bootstrap]:
-        """The snapshot and all later messages. Read the messages inside the `with` block.
+        """Reads the snapshot and all later messages. Take the messages inside the block.
 
-        Code that folds state passes `skip_gaps=False`: a `gap` then raises `OFFSET_TRIMMED`.
+        ```python
+        with stream.bootstrap(skip_gaps=False) as start:
+            for message in start.messages:
+                print(start.snapshot, message)  # None {'amount': 30}
+        ```
+
+        Args:
+            skip_gaps: By default, discarded messages that no snapshot covers are only reported as
+                the `gap`. Pass `False` if you fold a state: they then raise `OFFSET_TRIMMED`.
         """
         stream, owner = self._stream, threads()
         start = run(stream._session.retry(lambda: stream._open_bootstrap(skip_gaps)))
@@ -230,7 +320,10 @@ class Stream:
     def publish_snapshot(
         self, offset: str, snapshot: bytes, content_type: str = "application/octet-stream"
     ) -> None:
-        """Publishes the state after all messages before `offset`."""
+        """Publishes the bytes `snapshot` as the state after all messages before `offset`.
+
+        Readers get them with this `content_type`. A state handle can publish for you.
+        """
         run(self._stream.publish_snapshot(offset, snapshot, content_type))
 
     def retain(self, offset: str) -> None:
@@ -242,7 +335,7 @@ class Stream:
         run(self._stream.set_retention_rule(rule))
 
     def link(self, expires_in_seconds: int = 900) -> Link:
-        """A signed URL that reads this stream until it expires."""
+        """Returns a signed URL with which anybody can read this stream for `expires_in_seconds`."""
         return run(self._stream.link(expires_in_seconds))
 
     def close(self, *last_messages: object) -> None:

@@ -16,6 +16,7 @@ class Subscription:
     """
 
     def __init__(self, subscription: AsyncSubscription) -> None:
+        """@private"""
         self._subscription = subscription
 
     def create(
@@ -31,7 +32,19 @@ class Subscription:
         """Creates the subscription, unless it exists with this configuration.
 
         It needs a `pattern` or `streams`, and either a `wake_stream` or a `webhook_url`.
-        The application creates the wake stream.
+
+        ```python
+        bucket.stream("wakes").create()
+        bucket.subscription("billing").create(pattern="order-*", wake_stream="wakes")
+        ```
+
+        Args:
+            pattern: Selects streams by a glob.
+            streams: Selects streams by name.
+            wake_stream: The stream through which the server wakes workers. You create it.
+            webhook_url: Where the server sends its wakes instead.
+            lease_ms: After this time without a sign of life from a worker, another can take over.
+            description: A text that `info` shows.
         """
         run(
             self._subscription.create(
@@ -75,10 +88,14 @@ class Subscription:
     def work(
         self, handler: Handler, *, on_error: ErrorHandler | None = None, name: str | None = None
     ) -> NoReturn:
-        """Calls `handler(stream_id, batch)` for new messages, at least once, until it is cancelled.
+        """Calls a handler for new messages, at least once, until the call is cancelled.
 
-        A batch is acknowledged when the handler returns. If it raises, the batch comes again after
-        a delay, and `on_error(stream_id, error)` is called. By default, the error is logged.
-        An exception in `on_error` ends the loop. `name` is shown as the subscription's `holder`.
+        Args:
+            handler: Gets the id of a stream and a batch, which is acknowledged when it returns. If
+                it raises, the batch comes again after a delay that grows from about 1 to 60
+                seconds. With asyncio, it can be `async`.
+            on_error: Gets the id of the stream and the error, which is otherwise logged. Its own
+                exception ends the loop.
+            name: Is shown as the subscription's `holder`.
         """
         run(self._subscription.work(handler, on_error=on_error, name=name))

@@ -15,7 +15,7 @@ class Writer(WriterPosition):
     """
 
     def append(self, message: object) -> None:
-        """Queues a message. Blocks while the queue is full."""
+        """Queues a message. Waits while 4,096 messages or 1 MiB are queued."""
         data = encode([message], self._outbox.content_type)[0]
         if not self._outbox.offer(data):
             run(self._outbox.put(data))

@@ -40,11 +40,14 @@ def json_request(method: str, path: str, value: object, bearer: str | None = Non
 
 @dataclass(frozen=True)
 class Response:
-    """A complete response. The names of `headers` are case-insensitive."""
+    """A complete HTTP response."""
 
     status: int
+    """The HTTP status."""
     headers: Mapping[str, str]
+    """The headers, whose names are case-insensitive."""
     body: bytes
+    """The whole body."""
 
     def json(self) -> Any:
         """The value of a JSON body."""
@@ -56,7 +59,7 @@ class Response:
             raise incomplete("the JSON breaks off") from None
 
     def error_code(self) -> str | None:
-        """That of the server's refusal, also if a route has wrapped that in its own JSON."""
+        """The code of the server's refusal, also if a proxy has wrapped it in its own JSON."""
         match = PROBLEM_TYPE.search(self.body, endpos=PROBLEM_TYPE_BYTES)
         return match[1].decode() if match else None
 

@@ -14,21 +14,50 @@ def _unchanged(value: Any) -> Any:
 
 @dataclass(frozen=True, kw_only=True)
 class StateDefinition(Generic[State]):
-    """How events become a state. `fold` returns the next state, and may change its argument.
+    """How the events of a stream become a state.
 
-    Raise the `version` when `fold` or the shape of the state changes. `migrate[version]` converts
-    the JSON value of a snapshot of another version. Without it, all events are folded again.
-    `encode` and `decode` convert between a state and the JSON value of its snapshot.
+    ```python
+    def add(amounts, event):
+        amounts.append(event["amount"])
+        return amounts
+
+    amounts = StateDefinition(name="amounts", version=1, initial=list, fold=add)
+    print(stream.state(amounts).load().state)  # [30]
+    ```
     """
 
     name: str | None = None
+    """Tells this state's snapshots from those of another state of the same stream."""
     version: int
+    """A number from 1. Raise it when `fold` or the shape of the state changes."""
     initial: Any
+    """The state of an empty stream, or a function without arguments that returns it.
+
+    Pass a function, such as `dict` or a dataclass, if `fold` changes the state in place. Call it in
+    `fold` for a reset, so that one stream's data cannot appear in another's state.
+    """
     fold: Callable[[State, Any], State]
+    """Returns the state after one more event, and may change its argument.
+
+    It gets the event as a JSON value, also if you have stored a model. It must return the state
+    also for an unknown event: after `None`, the handle warns and publishes no snapshot, unless the
+    initial state is `None`.
+    """
     immutable: bool = False
+    """Promises that your code changes no state in place, so that the handle copies nothing.
+
+    By default, you get copies made by `pickle` or else `deepcopy`, and each call takes time in
+    proportion to the size of the state.
+    """
     migrate: Mapping[int, Callable[[Any], State]] = field(default_factory=dict)
+    """For each other version, a function that makes a state from its snapshot's JSON value.
+
+    Without one, the handle folds all events again.
+    """
     encode: Callable[[State], Any] = _unchanged
+    """Converts a state to a JSON value. Sets, tuples, classes and integer keys need it."""
     decode: Callable[[Any], State] = _unchanged
+    """Converts the result of `encode` back to an equal state."""
 
     if TYPE_CHECKING:
         # With this union as the type of the field, code could not use `initial` as a state.
@@ -61,20 +90,25 @@ def has_own_encode(definition: StateDefinition[State]) -> bool:
 
 @dataclass(frozen=True)
 class Loaded(Generic[State]):
-    """The state after all events before `offset`. It is a copy, which the caller may change."""
+    """The state of a stream at an offset."""
 
     state: State
+    """A copy that you may change, unless the definition is `immutable`."""
     offset: str
+    """The offset after the last event that the state includes."""
     incarnation: str | None = field(compare=False)
+    """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
 
 
 @dataclass(frozen=True)
 class Updated(Loaded[State]):
-    """The state after an update, and the `events` that it has stored.
-
-    For a `duplicate`, the key was stored before, and `events` are those of that time.
-    They are empty if they are discarded, or if the server cannot name them.
-    """
+    """The state after an update, and what the update has stored."""
 
     events: list[Any]
+    """The stored events, as a reader gets them. It is empty if `decide` has returned none.
+
+    For a `duplicate`, they are those of the first time, unless they are discarded or the server
+    cannot name them.
+    """
     duplicate: bool
+    """Whether the idempotency key was stored before."""

@@ -26,6 +26,7 @@ class AsyncStateHandle(Generic[State]):
     def __init__(
         self, endpoint: Endpoint, definition: StateDefinition[State], options: Options
     ) -> None:
+        """@private"""
         if not isinstance(definition, StateDefinition):
             raise TypeError("state takes a StateDefinition(name=, version=, initial=, fold=)")
         self._endpoint = endpoint
@@ -36,15 +37,30 @@ class AsyncStateHandle(Generic[State]):
         self._kept: Kept[State] | None = None
 
     async def load(self) -> Loaded[State]:
-        """The current state. Raises `OFFSET_TRIMMED` if events are missing from it."""
+        """Returns the current state. A handle that remembers a state reads only the later events.
+
+        Raises:
+            HeadwaterError: `STREAM_NOT_FOUND`, or `OFFSET_TRIMMED` if events are discarded and no
+                usable snapshot covers them.
+            Exception: What `fold` raises, with a note that names the stream and the offset.
+        """
         loader = await self._catch_up(self._session.single)
         return await self._result(loader.keep())
 
     async def update(self, decide: Decide[State], *, key: str | None = None) -> Updated[State]:
-        """Appends the events that `decide` returns for the state. It refuses by `[]` or by raising.
+        """Appends the events that `decide` returns for the current state.
 
-        Decides again if another writer came first. Concurrent updates take turns.
-        A later update with the same idempotency `key` stores nothing, and is never refused.
+        Updates through one handle run one at a time, on each event loop. A handle that updates in a
+        tight loop can starve other writers, so let an import return many events at once.
+
+        ```python
+        count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
+        handle = stream.state(count)
+        updated = await handle.update(lambda n: [{"amount": 5}] if n < 10 else [], key="item-2")
+        print(updated.state, updated.events)  # 2 [{'amount': 5}]
+        ```
+
+        `StateHandle.update` describes the arguments and errors.
         """
         called_at = time.monotonic()
         async with self._session.part(Turns).take(self) as outage:
@@ -62,10 +78,16 @@ class AsyncStateHandle(Generic[State]):
     async def follow(
         self, *, retry_for: float | None = None
     ) -> AsyncGenerator[Loaded[State], None]:
-        """The current state, and the state after each batch of events, until the stream is closed.
+        """Yields the current state and each new one, until the stream is closed.
 
-        Raises `STREAM_REPLACED` if the stream is created again meanwhile.
-        `retry_for` limits the seconds of retries after a failure.
+        ```python
+        count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
+        async for loaded in stream.state(count).follow():
+            print(loaded.state)  # 1
+            break
+        ```
+
+        `StateHandle.follow` describes the arguments and errors.
         """
         retries = self._session.following(retry_for)
         loader = await self._catch_up(retries)

@@ -20,6 +20,7 @@ class AsyncSubscription:
     """
 
     def __init__(self, session: Session, bucket: str | None, subscription_id: str) -> None:
+        """@private"""
         self._session = session
         self._bucket = bucket
         self._id = subscription_id
@@ -38,7 +39,13 @@ class AsyncSubscription:
         """Creates the subscription, unless it exists with this configuration.
 
         It needs a `pattern` or `streams`, and either a `wake_stream` or a `webhook_url`.
-        The application creates the wake stream.
+
+        ```python
+        await bucket.stream("wakes").create()
+        await bucket.subscription("billing").create(pattern="order-*", wake_stream="wakes")
+        ```
+
+        `Subscription.create` describes the arguments.
         """
         if (wake_stream is None) == (webhook_url is None):
             raise ValueError("a subscription needs either a wake_stream or a webhook_url")
@@ -98,11 +105,9 @@ class AsyncSubscription:
     async def work(
         self, handler: Handler, *, on_error: ErrorHandler | None = None, name: str | None = None
     ) -> NoReturn:
-        """Calls `handler(stream_id, batch)` for new messages, at least once, until it is cancelled.
+        """Calls a handler for new messages, at least once, until the call is cancelled.
 
-        A batch is acknowledged when the handler returns. If it raises, the batch comes again after
-        a delay, and `on_error(stream_id, error)` is called. By default, the error is logged.
-        An exception in `on_error` ends the loop. `name` is shown as the subscription's `holder`.
+        `Subscription.work` describes the arguments.
         """
         await Worker(self._session, self._bucket, self._id, name).run(handler, on_error)
 

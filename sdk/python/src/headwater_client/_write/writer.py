@@ -10,11 +10,12 @@ class WriterPosition:
     """Where a blocking or an asynchronous writer is in its stream."""
 
     def __init__(self, outbox: Outbox) -> None:
+        """@private"""
         self._outbox = outbox
 
     @property
     def offset(self) -> str | None:
-        """After `flush`, the offset behind this writer's last message.
+        """After `flush`, the offset after this writer's last message.
 
         Messages of other writers can be before it, and a snapshot at it has to include them.
         It is None before the first message, and if the end of a retried append cannot be found.
@@ -44,7 +45,7 @@ class AsyncWriter(WriterPosition):
     """
 
     async def append(self, message: object) -> None:
-        """Queues a message. Waits while the queue is full."""
+        """Queues a message. Waits while 4,096 messages or 1 MiB are queued."""
         await self._outbox.put(encode([message], self._outbox.content_type)[0])
 
     async def flush(self) -> None:
