@@ -70,7 +70,7 @@ class Repairs(Terminal):
         self.follow(APPEND_BAD)
         with self.assertRaisesRegex(AssertionError, re.escape(FOLD_ERROR)):
             self.assert_prints_its_comment(re.sub(r"  if .*\n", "", SKIP_EVENT))
-        self.assertEqual(json.loads(self.follow(READ_BAD)), {"title": "Milk"})
+        self.assertEqual(json.loads(self.follow(READ_BAD)), [{"title": "Milk"}])
         self.assert_prints_its_comment(SKIP_EVENT)
 
         saved = self.head()
