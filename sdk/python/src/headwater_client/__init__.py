@@ -38,6 +38,9 @@ from ._results import (
     SubscriptionInfo,
     Wake,
 )
+from ._runs.format import EndReason, RunEnd, RunEvent
+from ._runs.run import AsyncRun
+from ._runs.store import AsyncRunStore
 from ._state.definition import Loaded, StateDefinition, Updated
 from ._state.handle import AsyncStateHandle
 from ._stream import AsyncStream
@@ -50,6 +53,8 @@ __all__ = [
     "AsyncBootstrap",
     "AsyncBucket",
     "AsyncHeadwater",
+    "AsyncRun",
+    "AsyncRunStore",
     "AsyncStateHandle",
     "AsyncStream",
     "AsyncSubscription",
@@ -65,6 +70,7 @@ __all__ = [
     "Conflict",
     "CreateOptions",
     "Cursor",
+    "EndReason",
     "Gap",
     "Head",
     "Headwater",
@@ -73,6 +79,8 @@ __all__ = [
     "Link",
     "Loaded",
     "Response",
+    "RunEnd",
+    "RunEvent",
     "StateDefinition",
     "StateHandle",
     "Stream",

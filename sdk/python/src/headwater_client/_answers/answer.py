@@ -26,7 +26,7 @@ DRAIN_SECONDS = 25.0
 
 async def write(stream: AsyncStream, tokens: Tokens) -> Outcome:
     # The work is a task of its own, which outlives a caller that is cancelled again and again.
-    scheduler, answer = stream._session.scheduler, _Answer(stream, tokens)
+    scheduler, answer = stream._session.scheduler, Answer(stream, tokens)
     task = scheduler.spawn(answer.write())
     make_drainable(stream, lambda: answer.stop("interrupted"), task)
     try:
@@ -80,7 +80,13 @@ class _Running:
         self.changed = Signal()
 
 
-class _Answer:
+class Answer:
+    """Copies the output of a model into a stream, and ends the stream with the reason."""
+
+    _heartbeat_type = Heartbeat
+    # A stop reaches a silent model within twice this time.
+    _check_seconds = SILENCE_SECONDS
+
     def __init__(self, stream: AsyncStream, tokens: Tokens) -> None:
         self._stream = stream.with_incarnation()
         self._session = stream._session
@@ -88,7 +94,7 @@ class _Answer:
         self._tokens = tokens
         self._outbox = self._stream._outbox(LIVE)
         self._changed = Signal()
-        self._heartbeat = Heartbeat(self._stream, lambda: self._outbox._stored)
+        self._heartbeat = self._heartbeat_type(self._stream, lambda: self._outbox._stored)
         self._stop_reason: str | None = None
         self._token_count = 0
         self._half_emoji = ""
@@ -103,8 +109,7 @@ class _Answer:
         model_error = None
         try:
             with ignoring("STREAM_CLOSED"):
-                await self._stream.append({"type": "start"}, expect_offset="-1")
-                self._heartbeat.start(not isinstance(self._tokens, AsyncIterable | Collection))
+                await self._begin()
                 is_complete, model_error = await self._copy_tokens()
                 stop_reason = self._stop_reason or "stopped"
                 reason = "error" if model_error else "complete" if is_complete else stop_reason
@@ -122,6 +127,10 @@ class _Answer:
         if model_error:
             raise model_error
         return outcome
+
+    async def _begin(self) -> None:
+        await self._stream.append({"type": "start"}, expect_offset="-1")
+        self._heartbeat.start(not isinstance(self._tokens, AsyncIterable | Collection))
 
     async def _copy_tokens(self) -> tuple[bool, BaseException | None]:
         """Whether the model has finished, and its error. Raises the errors of the stream."""
@@ -165,7 +174,7 @@ class _Answer:
         can_read = True
         while True:
             count = self._token_count
-            await self._scheduler.sleep(SILENCE_SECONDS)
+            await self._scheduler.sleep(self._check_seconds)
             if self._outbox.error:
                 raise self._outbox.error
             if can_read and count == self._token_count:

@@ -24,6 +24,14 @@ def write_answer(
     Raises `Conflict` if another writer has started. If `tokens` raises, the answer ends with
     `error`, and the exception is raised again. A cancellation ends it with `stopped`.
     With a blocking stream, `tokens` is iterated in another thread.
+
+    ```python
+    from headwater_client import write_answer
+
+    answer = bucket.stream("answer-1")
+    answer.create()
+    write_answer(answer, ["It is ", "shipped."])
+    ```
     """
     if isinstance(stream, AsyncStream):
         return answer.write(stream, tokens)
@@ -68,7 +76,7 @@ def drain_answers(bucket: AsyncBucket, *, timeout: float = ...) -> Coroutine[Any
 def drain_answers(
     bucket: Bucket | AsyncBucket, *, timeout: float = answer.DRAIN_SECONDS
 ) -> Coroutine[Any, Any, None] | None:
-    """Waits for the answers that this client writes to the bucket, for a graceful stop.
+    """Waits for the answers and runs that this client writes to the bucket, for a graceful stop.
 
     After `timeout` seconds, it ends the rest with `interrupted`, and waits at most two seconds
     for that. Their `write_answer` returns `stopped`.

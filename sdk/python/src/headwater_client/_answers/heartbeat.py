@@ -43,6 +43,8 @@ CANNOT_CREATE = (
 class Heartbeat:
     """`count_stored` returns the number of acknowledged tokens."""
 
+    _pause_seconds = INTERVAL_SECONDS
+
     def __init__(self, answer: AsyncStream, count_stored: Callable[[], int]) -> None:
         self.checked_at = time.monotonic()
         # The server's URL and the headers with the last token, for the watchdog.
@@ -75,8 +77,11 @@ class Heartbeat:
                 with ignoring(*CANNOT_CREATE):
                     return await self._set_attrs(session)
                 self._form = "token"
-            token = json_request("POST", self._answer._address.path, {"type": "token", "text": ""})
-            await _send(session, token, self._answer._pin)
+            await self._append(session, {"type": "token", "text": ""})
+
+    async def _append(self, session: Session, message: object) -> None:
+        request = json_request("POST", self._answer._address.path, message)
+        await _send(session, request, self._answer._pin)
 
     async def _run(self, may_block: bool) -> None:
         # The model of a blocking client does not run on the event loop.
@@ -88,7 +93,7 @@ class Heartbeat:
                     await self._register(watchdog)
                 slept_at = time.monotonic()
                 try:
-                    await self._session.scheduler.sleep(INTERVAL_SECONDS)
+                    await self._session.scheduler.sleep(self._pause_seconds)
                 finally:
                     was_blocked = time.monotonic() - slept_at > 2 * INTERVAL_SECONDS
                     if watchdog and was_blocked:
@@ -120,6 +125,17 @@ class Heartbeat:
             "Stream-TTL": str(TTL_SECONDS),
         }
         await _send(session, Request("PUT", self._path, headers=headers))
+
+
+class RunHeartbeat(Heartbeat):
+    """A run has its heartbeats in its own stream, where a reader with a signed link sees them."""
+
+    # The second start of a thread waits for a heartbeat of the open run before it is refused.
+    _pause_seconds = 1.0
+
+    async def beat(self, session: Session) -> None:
+        with suppress(Exception):
+            await self._append(session, {"type": "heartbeat"})
 
 
 async def _send(session: Session, request: Request, pin: Pin | None = None) -> None:

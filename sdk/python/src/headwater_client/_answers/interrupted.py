@@ -2,11 +2,15 @@
 
 import asyncio
 import time
+from collections.abc import Awaitable, Callable
 from contextlib import aclosing
 
 from .._bucket import AsyncBucket
 from .._errors import STREAM_ENDED, HeadwaterError, ignoring
+from .._http.retries import Retries
 from .._results import StreamEntry
+from .._scheduler import Scheduler
+from .._stream import AsyncStream
 from .._write.shared_appends import store
 from .heartbeat import SUFFIX
 
@@ -55,8 +59,9 @@ async def _check(
     dead = [e for e in silent if after.get(e.stream_id) in (None, before.get(e.stream_id))]
 
     async def finish(entry: StreamEntry) -> None:
+        answer = bucket.stream(entry.stream_id).with_incarnation(entry.incarnation)
         with ignoring("OFFSET_MISMATCH", "STREAM_CLOSED", *STREAM_ENDED):
-            await _end(bucket, entry)
+            await interrupt(answer, entry.offset, bucket._session.single)
             spared.remove(_identity(entry))
 
     for first in range(0, len(dead), MAX_CONCURRENT_ENDS):
@@ -79,22 +84,41 @@ async def _survey(bucket: AsyncBucket, prefix: str) -> tuple[list[StreamEntry], 
 
 
 async def _watch(bucket: AsyncBucket, silent: list[StreamEntry], silence: float) -> None:
-    """Waits until the server has been available for `silence` seconds in a row.
+    """Waits for `silence` seconds. Removes the answers in which a probe finds a change."""
 
-    No writer can show life during an outage. Removes the answers in which a probe finds a change.
-    """
-    left, outages = silence, 0
-    while left > 0 and silent:
-        await bucket._session.scheduler.sleep(min(left, PROBE_SECONDS))
-        started_at = time.monotonic()
+    async def have_all_changed() -> bool:
         if await _has_changed(bucket, silent[-1]):
             silent.pop()
-        if time.monotonic() - started_at < PROBE_SECONDS:
-            left -= PROBE_SECONDS
+        return not silent
+
+    if silent:
+        await stays_silent(bucket._session.scheduler, have_all_changed, silence)
+
+
+async def stays_silent(
+    scheduler: Scheduler,
+    shows_life: Callable[[], Awaitable[bool]],
+    silence: float = SILENCE_SECONDS,
+    probe_every: float = PROBE_SECONDS,
+) -> bool:
+    """Returns false as soon as the probe `shows_life` returns true.
+
+    Returns true once the server has been available for `silence` seconds in a row, since no writer
+    can show life during an outage.
+    """
+    left, outages = silence, 0
+    while left > 0:
+        await scheduler.sleep(min(left, probe_every))
+        started_at = time.monotonic()
+        if await shows_life():
+            return False
+        if time.monotonic() - started_at < max(probe_every, PROBE_SECONDS):
+            left -= probe_every
         elif (outages := outages + 1) <= MAX_OUTAGES:
             left = silence
         else:
             raise HeadwaterError("the server fails too often to tell which writers live")
+    return True
 
 
 async def _has_changed(bucket: AsyncBucket, entry: StreamEntry) -> bool:
@@ -103,9 +127,8 @@ async def _has_changed(bucket: AsyncBucket, entry: StreamEntry) -> bool:
     return not now or (_identity(now), now.offset) != (_identity(entry), entry.offset)
 
 
-async def _end(bucket: AsyncBucket, entry: StreamEntry) -> None:
-    answer = bucket.stream(entry.stream_id).with_incarnation(entry.incarnation)
+async def interrupt(answer: AsyncStream, offset: str, retries: Retries) -> None:
     end = answer._new_append([{"type": "end", "reason": "interrupted"}])
-    # The condition spares each answer that has got a token since the first listing.
-    end.closes, end.expect_offset = True, entry.offset
-    await store(bucket._session, end)
+    # The condition spares each answer that has got a token since it was at `offset`.
+    end.closes, end.expect_offset = True, offset
+    await store(answer._session, end, retries)

@@ -1,0 +1,1 @@
+"""The runs of agents: answers of any JSON events, one at a time in each thread."""

@@ -1,0 +1,80 @@
+"""The streams of runs, which the TypeScript package shares.
+
+A run is an answer with events in place of tokens, in the stream `run-THREAD.hw-KEY`. The stream
+`thread-THREAD` has a claim for each run. A claim names only the key, so whoever may append to one
+thread cannot make a backend read or stop the run of another.
+"""
+
+import re
+import secrets
+from dataclasses import replace
+from typing import Any, Literal, TypedDict, cast, get_args
+
+from .._results import Batch
+from .._stream import AsyncStream
+
+THREAD_PREFIX = "thread-"
+RUN_PREFIX = "run-"
+KEY_SEPARATOR = ".hw-"
+
+EndReason = Literal["complete", "stopped", "error", "interrupted"]
+"""Why a run has ended: its events were exhausted (`complete`) or have raised (`error`), somebody
+has `stopped` it, or its worker has died or shut down (`interrupted`)."""
+
+
+class RunEvent(TypedDict):
+    """An item of `AsyncRun.follow`.
+
+    Attributes:
+        type: Tells an event from the end.
+        event: The JSON value that the agent has yielded.
+    """
+
+    type: Literal["event"]
+    event: Any
+
+
+class RunEnd(TypedDict):
+    """The last item of `AsyncRun.follow`.
+
+    Attributes:
+        type: Tells the end from an event.
+        reason: Why the run has ended.
+    """
+
+    type: Literal["end"]
+    reason: EndReason
+
+
+def new_key() -> str:
+    """Short, because a stream's name has at most 122 bytes."""
+    return secrets.token_hex(8)
+
+
+def is_key(key: str) -> bool:
+    return bool(re.fullmatch("[0-9a-f]{16}", key))
+
+
+def is_bare(run_id: str) -> bool:
+    """Whether the application writes this run itself: as bare events, and without heartbeats."""
+    _, separator, key = run_id.rpartition(KEY_SEPARATOR)
+    return not (separator and is_key(key))
+
+
+def end_of(batch: Batch) -> EndReason | None:
+    """The reason of the end with which this batch closes its stream."""
+    match batch.messages:
+        case [*_, {"type": "end", "reason": reason}] if batch.closed:
+            return cast(EndReason, reason) if reason in get_args(EndReason) else None
+    return None
+
+
+def reason_of(closing: Batch, run_id: str) -> EndReason:
+    """Only the writer of bare events closes its stream without an end."""
+    return end_of(closing) or ("complete" if is_bare(run_id) else "stopped")
+
+
+async def read_tail(stream: AsyncStream, last: int) -> Batch:
+    """The `last` messages. Unlike HEAD, it has error codes, which tell the server from a proxy."""
+    batches = [batch async for batch in stream.read(last=last)]
+    return replace(batches[-1], messages=[each for batch in batches for each in batch.messages])

@@ -1,0 +1,208 @@
+"""Runs and threads. tests/agents has those with frameworks and with the TypeScript package."""
+
+import asyncio
+import time
+from contextlib import aclosing
+from contextvars import ContextVar
+
+import pytest
+from headwater_client import AsyncHeadwater, AsyncRunStore, Conflict, HeadwaterError, drain_answers
+from support import GUARD_SECONDS, until
+
+KEY = "0" * 16
+
+
+class Agent:
+    """Is silent between two events, until `finish` is set."""
+
+    def __init__(self):
+        self.finish = asyncio.Event()
+        self.was_called = self.was_cancelled = False
+
+    async def events(self):
+        self.was_called = True
+        yield "a"
+        try:
+            await self.finish.wait()
+        except asyncio.CancelledError:
+            self.was_cancelled = True
+            raise
+        yield "b"
+
+
+@pytest.fixture
+def bucket(async_client):
+    return async_client.bucket("demo")
+
+
+@pytest.fixture
+def errors():
+    return {}
+
+
+@pytest.fixture
+def runs(bucket, errors):
+    return AsyncRunStore(bucket, on_error=lambda error, run_id: errors.update({run_id: error}))
+
+
+async def shown(run):
+    return [item.get("reason") or item["event"] async for item in run.follow()]
+
+
+async def ids_with(bucket, prefix):
+    return [entry.stream_id async for entry in bucket.list(prefix=prefix)]
+
+
+async def create(bucket, name, *messages):
+    await bucket.stream(name).create()
+    await bucket.stream(name).append(*messages)
+
+
+async def dead_run(bucket, thread):
+    """What a killed worker leaves."""
+    await create(bucket, f"run-{thread}.hw-{KEY}", {"type": "start"}, {"type": "event", "event": 1})
+    await create(bucket, f"thread-{thread}", {"run": KEY})
+    return await AsyncRunStore(bucket).newest(thread)
+
+
+async def test_any_json_value_is_an_event(runs, name):
+    events = [None, 0, "", [1, [2]], {"type": "heartbeat"}, {"type": "end", "reason": "error"}]
+    assert await runs.newest(name) is None
+    await runs.stop(name)
+    first = await runs.start(name, events)
+    assert await first.wait() == "complete"
+    second = await runs.start(name, [])
+    assert (await runs.newest(name)).id == second.id
+    assert await shown(runs.get(first.id)) == [*events, "complete"]
+    assert await shown(second) == ["complete"]
+
+
+async def test_one_of_many_starts_calls_its_agent(runs, bucket, name):
+    agents = [Agent() for _ in range(8)]
+    starts = (runs.start(name, agent.events()) for agent in agents)
+    results = await asyncio.gather(*starts, return_exceptions=True)
+    assert [each.code for each in results if isinstance(each, Conflict)] == ["THREAD_BUSY"] * 7
+    assert len(await ids_with(bucket, f"run-{name}")) == 1
+    assert sum(agent.was_called for agent in agents) == 1
+
+
+async def test_a_stop_cancels_the_tool_and_a_reader_does_not(runs, errors, name):
+    agent = Agent()
+    run = await runs.start(name, agent.events())
+    async with aclosing(run.follow()) as items:
+        await anext(items)
+        for waiting in (anext(items), run.wait()):
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(waiting, 0.05)
+    assert (await run.status(), agent.was_cancelled) == ("open", False)
+    await runs.stop(name)
+    assert (await run.wait(), agent.was_cancelled, errors) == ("stopped", True, {})
+
+
+async def test_silence_ends_only_the_runs_of_dead_workers(server, runs, bucket, name):
+    agent = Agent()
+    living = asyncio.create_task(shown(await runs.start(name, agent.events())))
+    read, linked, replaced = [await dead_run(bucket, f"{name}-{each}") for each in "abc"]
+    async with AsyncHeadwater(server.url, (await linked.link()).token) as visitor:
+        view = AsyncRunStore(visitor.bucket("demo")).get(linked.id)
+        *seen, new = await asyncio.gather(shown(read), shown(view), runs.start(f"{name}-c", []))
+    assert seen == [[1, "interrupted"]] * 2
+    statuses = [await run.status() for run in (read, linked, replaced)]
+    assert (statuses, await new.wait()) == (["interrupted", "open", "interrupted"], "complete")
+    with pytest.raises(Conflict):
+        await runs.start(name, [])
+    agent.finish.set()
+    assert await living == ["a", "b", "complete"]
+
+
+async def test_a_tool_that_blocks_the_event_loop_has_heartbeats(runs, client, name):
+    async def events():
+        stream = client.bucket("demo").stream(f"run-{run.id}")
+        before, deadline = stream.head().offset, time.monotonic() + GUARD_SECONDS
+        while stream.head().offset == before and time.monotonic() < deadline:
+            time.sleep(0.2)
+        yield stream.head().offset != before
+
+    run = await runs.start(name, events())
+    assert await shown(run) == [True, "complete"]
+
+
+async def test_a_failure_ends_the_run_and_is_reported(runs, errors, name):
+    for events, kind in [((1 / n for n in [0]), ZeroDivisionError), ([object()], TypeError)]:
+        run = await runs.start(name, events)
+        assert (await run.wait(), type(errors[run.id])) == ("error", kind)
+
+
+async def test_deleting_a_thread_cancels_its_run(runs, bucket, errors, name):
+    agent, other = Agent(), await runs.start(f"{name}.hw-x", [])
+    await (await runs.start(name, [])).wait()
+    run = await runs.start(name, agent.events())
+    await runs.delete(name)
+    with pytest.raises(HeadwaterError, match="STREAM_NOT_FOUND"):
+        await run.wait()
+    assert (agent.was_cancelled, errors) == (True, {})
+    assert await ids_with(bucket, f"run-{name}") == [f"run-{other.id}"]
+    assert await ids_with(bucket, f"thread-{name}") == [f"thread-{name}.hw-x"]
+    assert await (await runs.start(name, [])).wait() == "complete"
+
+
+async def test_a_run_has_a_ttl_and_a_thread_outlasts_it(async_client, bucket, name):
+    runs = AsyncRunStore(bucket, ttl_seconds=600)
+    await create(bucket, f"thread-{name}", {"run": KEY})
+    assert await runs.newest(name) is None
+    run = await runs.start(name, [])
+    response = await async_client.request("HEAD", f"/demo/run-{run.id}")
+    assert response.headers["Stream-TTL"] == "600"
+
+
+async def test_a_drain_interrupts_a_run(runs, bucket, name):
+    agent = Agent()
+    run = await runs.start(name, agent.events())
+    await until(lambda: agent.was_called)
+    await drain_answers(bucket, timeout=0)
+    assert await shown(run) == ["a", "interrupted"]
+
+
+async def test_bare_events_are_readable(runs, bucket, name):
+    events = [{"type": "start"}, {"type": "end"}]
+    await create(bucket, f"run-{name}", *events)
+    await bucket.stream(f"run-{name}").close()
+    assert await shown(runs.get(name)) == [*events, "complete"]
+
+
+async def test_each_caller_acts_with_its_own_scopes(server, async_client, name):
+    token, agent = ContextVar("token"), Agent()
+
+    async def sign_in(user):
+        scopes = [f"demo/{kind}-{user}.*:read,create,append" for kind in ("thread", "run")]
+        token.set((await async_client.create_key(scopes)).token)
+
+    async with AsyncHeadwater(server.url, token.get, cache_token=False) as shared:
+        runs = AsyncRunStore(shared.bucket("demo"))
+        await sign_in("ada")
+        run = await runs.start(f"ada.{name}", agent.events())
+        await sign_in("bob")
+        for call in (runs.newest(f"ada.{name}"), run.stop(), shown(run)):
+            with pytest.raises(HeadwaterError, match="FORBIDDEN"):
+                await call
+        agent.finish.set()
+        await sign_in("ada")
+        assert await shown(run) == ["a", "b", "complete"]
+
+
+async def test_bad_input_changes_nothing(runs, bucket, client, name):
+    for thread in ("", None, f"{name}/a"):
+        with pytest.raises(ValueError, match="id of a thread"):
+            await runs.start(thread, [])
+    for events in ("text", {"a": 1}, None, Agent().events):
+        with pytest.raises(TypeError):
+            await runs.start(name, events)
+    with pytest.raises(TypeError):
+        AsyncRunStore(client.bucket("demo"))
+    with pytest.raises(ValueError, match="ttl_seconds"):
+        AsyncRunStore(bucket, ttl_seconds=1)
+    await create(bucket, f"thread-{name}", "of the application")
+    for call in (runs.start(name, []), runs.delete(name)):
+        with pytest.raises(ValueError, match="not of an AsyncRunStore"):
+            await call
+    assert await ids_with(bucket, f"run-{name}") == []
