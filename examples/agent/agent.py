@@ -31,7 +31,12 @@ class State:
 
 
 SESSION = StateDefinition(
-    version=1, initial=State(), fold=State.apply, encode=asdict, decode=lambda json: State(**json)
+    name="session",
+    version=1,
+    initial=State(),
+    fold=State.apply,
+    encode=asdict,
+    decode=lambda json: State(**json),
 )
 
 

@@ -1,4 +1,4 @@
-// Runs the recipes of docs/guides/agents.md with the packages of AG-UI and TanStack AI.
+// Runs the recipes of the guides for agents with the packages of AG-UI and TanStack AI.
 //
 //   HEADWATER_BINARY=PATH node --test agent-recipes.test.mjs
 
@@ -19,7 +19,10 @@ const args = ["serve", "--auth", "--bucket", "demo"]
 const server = await startServer(process.env.HEADWATER_BINARY, args)
 after(() => server.stop())
 const bucket = new Headwater(server.url, rootKey).bucket("demo")
-const [{ StoredAgent }, backend, page] = await importRecipes("docs/guides/agents.md")
+const [backend, page] = await importRecipes("docs/guides/agents.md")
+const { StoredAgent, ask } = await import("../agents/guide.mjs")
+const { finishInterrupted, RunStore } = await import("headwater-client")
+const runs = new RunStore(bucket, { onError() {} })
 
 function eventsOf(runId) {
   const run = { threadId: "thread", runId }
@@ -76,6 +79,84 @@ test("AG-UI: a detached client ends its live request", async () => {
   await agent.detachActiveRun()
   await running
   await until(() => liveRequests.every(({ aborted }) => aborted))
+})
+
+test("AG-UI: a second join repeats no text, reasoning, tool call or change of state", async () => {
+  const { first, last } = eventsOf("1")
+  const toolCallId = "call"
+  const { id: runId } = await runs.start(randomUUID(), [
+    ...first,
+    { type: "TEXT_MESSAGE_END", messageId: "answer" },
+    { type: "REASONING_MESSAGE_START", messageId: "why", role: "reasoning" },
+    { type: "REASONING_MESSAGE_CONTENT", messageId: "why", delta: "Look it up." },
+    { type: "REASONING_MESSAGE_END", messageId: "why" },
+    { type: "TOOL_CALL_START", toolCallId, toolCallName: "find", parentMessageId: "answer" },
+    { type: "TOOL_CALL_ARGS", toolCallId, delta: '{"order":7}' },
+    { type: "TOOL_CALL_END", toolCallId },
+    { type: "TOOL_CALL_RESULT", toolCallId, messageId: "result", content: "found" },
+    { type: "STATE_DELTA", delta: [{ op: "add", path: "/orders/-", value: 7 }] },
+    { type: "TEXT_MESSAGE_CHUNK", messageId: "answer", delta: "shipped." },
+    last.at(-1),
+  ])
+  const agent = new StoredAgent(bucket, { initialState: { orders: [] } })
+  await agent.runAgent({ runId })
+  const loaded = new StoredAgent(bucket, {
+    initialMessages: agent.messages,
+    initialState: { orders: [] },
+  })
+  for (const each of [agent, agent.clone(), loaded]) {
+    await each.runAgent({ runId })
+    const { messages, state } = each
+    assert.deepEqual(
+      messages.map(({ content }) => content),
+      ["It is shipped.", "found", "Look it up."],
+    )
+    assert.deepEqual(
+      messages[0].toolCalls.map((call) => call.function.arguments),
+      ['{"order":7}'],
+    )
+    assert.deepEqual(state, { orders: [7] })
+  }
+})
+
+async function errorCodes(agent, runId) {
+  const codes = []
+  await agent.runAgent({ runId }, { onRunErrorEvent: ({ event }) => void codes.push(event.code) })
+  return codes
+}
+
+test("AG-UI: a run without RUN_FINISHED is an error", async () => {
+  const { first } = eventsOf("1")
+  for (const id of ["run-closed", "run-dead"])
+    await (await bucket.stream(id).create()).append(first)
+  await bucket.stream("run-closed").close()
+  await finishInterrupted(bucket, "run-dead", { silenceMs: 0 })
+  const failed = await runs.start(randomUUID(), () => Promise.reject(new Error("overloaded")))
+  const codes = ["closed", "dead", failed.id].map((id) => errorCodes(new StoredAgent(bucket), id))
+  assert.deepEqual(await Promise.all(codes), [["interrupted"], ["interrupted"], ["error"]])
+})
+
+for (const isEarly of [true, false]) {
+  test(`AG-UI: abortRun stops the run ${isEarly ? "before" : "after"} its first text`, async () => {
+    const run = await runs.start(randomUUID(), async function* (signal) {
+      yield* eventsOf("1").first
+      await once(signal, "abort")
+    })
+    const agent = new StoredAgent(bucket)
+    const codes = errorCodes(agent, run.id)
+    if (!isEarly) await until(() => agent.messages[0]?.content)
+    agent.abortRun()
+    assert.deepEqual([await codes, await run.wait()], [["stopped"], "stopped"])
+  })
+}
+
+test("the recipe for any framework prints the events and the end", async (t) => {
+  const { mock } = t.mock.method(console, "log", () => {})
+  await ask(bucket, randomUUID(), { stream: async (input) => ReadableStream.from([input]) }, "a")
+  assert.deepEqual(
+    mock.calls.flatMap((call) => call.arguments),
+    ["a", "complete"],
+  )
 })
 
 /** Serves a function from `Request` to `Response`, as a framework does. */

@@ -39,7 +39,7 @@ def start(server, name, tmp_path):
     (tmp_path / "agent.py").write_text(AGENT.replace("time.sleep(3)", "time.sleep(0)"))
     (tmp_path / "watch.py").write_text(WATCH)
     with Headwater(server.url, server.token) as client:
-        key = client.create_key(["demo:create,read,append,snapshot"])
+        key = client.create_key(["demo:create,read,append,publish"])
     environment = os.environ | {"STREAM_URL": server.url, "STREAM_KEY": key.token}
     pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
     processes = []
