@@ -8,9 +8,12 @@ import { Conflict, drainAnswers, Headwater, RunStore } from "headwater-client"
 import { all, openProxy, range, setUp, until } from "./support.mjs"
 
 const unguarded = await setUp()
-process.env.HEADWATER_ROOT_KEY = randomUUID()
+const rootKey = randomUUID()
+process.env.HEADWATER_ROOT_KEY = rootKey
 const { server } = await setUp("--auth", "--max-append-size", "1MiB", "--sse-keep-alive", "1s")
-const root = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY)
+// The server without --auth would refuse to restart with it.
+delete process.env.HEADWATER_ROOT_KEY
+const root = new Headwater(server.url, rootKey)
 const bucket = root.bucket("demo")
 const errors = new Map()
 const runs = new RunStore(bucket, { onError: (error, runId) => errors.set(runId, error) })
@@ -244,6 +247,6 @@ test("a start whose claim loses its response has the thread", async () => {
     if (isClaim && claims++ === 0) throw new TypeError("fetch failed")
     return response
   }
-  const store = storeWith(process.env.HEADWATER_ROOT_KEY, { fetch: losing, multiplex: false })
+  const store = storeWith(rootKey, { fetch: losing, multiplex: false })
   assert.deepEqual([await shown(await store.start("lost", ["a"])), claims], [["a", "complete"], 2])
 })
