@@ -163,6 +163,12 @@ const DIFFERENCES = [
   },
   {
     releases: ["1fee5651"],
+    file: "state-support.mjs",
+    step: "callers-sharing",
+    edits: [["server.url, null, { fetch", 'server.url, "token", { fetch']],
+  },
+  {
+    releases: ["1fee5651"],
     file: "state-shared-loads.test.mjs",
     step: "shared-loads",
     edits: [["server.url, null, options", 'server.url, "key", options']],
