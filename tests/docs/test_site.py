@@ -41,7 +41,8 @@ needs_programs = unittest.skipUnless((ROOT / ".cache/site/bin").exists(), "mdboo
 @needs_programs
 class Manual(unittest.TestCase):
     def test_the_site_has_navigation_search_and_llms_txt(self):
-        done = subprocess.run([SCRIPT], capture_output=True, text=True, timeout=600, check=False)
+        done = subprocess.run([SCRIPT, "--api"], capture_output=True, text=True, timeout=600,
+                              check=False)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
 
         self.assertIn('id="quick-start"', (SITE / "index.html").read_text())

@@ -33,7 +33,9 @@ typedoc.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
 /** TypeDoc's own check would also ask for a comment on each field of an anonymous type. */
 function undocumented(parent) {
   return (parent.children ?? []).flatMap((member) => {
-    const signatures = [member, member.type?.declaration].flatMap((it) => it?.getAllSignatures() ?? [])
+    const signatures = [member, member.type?.declaration].flatMap(
+      (it) => it?.getAllSignatures() ?? [],
+    )
     const { Constructor, Module, Reference } = ReflectionKind
     const needsNone = member.kindOf(Constructor | Module | Reference) || member.inheritedFrom
     const passes = needsNone || [member, ...signatures].some((it) => it.hasComment())
