@@ -21,7 +21,7 @@ const EXTENSIONS = `
   Node.create({ name: "callout", group: "block", content: "text*", renderHTML: () => ["aside", 0] }),
   Node.create({ name: "listItem", content: "block+", renderHTML: () => ["li", 0] }),
   Extension.create({
-    addGlobalAttributes: () => [{ types: ["paragraph", "bold"], attributes: { lang: {} } }],
+    addGlobalAttributes: () => [{ types: ["paragraph", "bold", "listItem"], attributes: { lang: {} } }],
   }),`
 const [older] = await importRecipes("docs/guides/tiptap.md")
 const [newer] = await importRecipes("docs/guides/tiptap.md", (code) =>
@@ -38,11 +38,15 @@ const UNKNOWN = {
   node: node("callout", text("Work")),
   "attribute of a node": { ...paragraph("Work"), attrs: { lang: "en" } },
   "attribute of a mark": paragraph("Work", { type: "bold", attrs: { lang: "en" } }),
+  "attribute in wrong nesting": node("bulletList", {
+    ...node("listItem", node("heading", text("Work"))),
+    attrs: { lang: "en" },
+  }),
   nesting: node("bulletList", node("listItem", node("heading", text("Work")))),
 }
 
 /** Returns two tabs of a new document, and a function that opens more. */
-async function begin(t, block) {
+async function begin(t, block, ofAuthor = newer) {
   const id = randomUUID()
   await older.createDocument(bucket, id)
   function open(version) {
@@ -57,7 +61,7 @@ async function begin(t, block) {
     t.after(close)
     return { editor, errors, shows: (word) => until(() => editor.getText().includes(word)) }
   }
-  const author = open(newer)
+  const author = open(ofAuthor)
   await author.shows("Agenda")
   author.editor.commands.setContent(node("doc", block, paragraph("End")))
   const old = open(older)
@@ -76,7 +80,7 @@ for (const [kind, block] of Object.entries(UNKNOWN)) {
     author.editor.commands.setContent(node("doc", block, paragraph("End")))
     const written = author.editor.getJSON().content[0]
     await until(() => old.errors.length > 0)
-    for (const tab of [old, open(older)]) {
+    for (const tab of kind === "nesting" ? [old] : [old, open(older)]) {
       await until(() => !tab.editor.isEditable)
       tab.editor.commands.insertContentAt(1, "late")
       assert.deepEqual(tab.errors, ["This editor cannot show the document. Reload the page."])
@@ -98,4 +102,29 @@ test("two people who together empty a list go on editing", async (t) => {
   append(old, " more")
   assert.deepEqual([...author.errors, ...old.errors], [])
   await author.shows("End more")
+})
+
+test("two people who together remove the paragraphs of a list item go on editing", async (t) => {
+  const inner = node("bulletList", node("listItem", paragraph("c")))
+  const list = node("bulletList", node("listItem", paragraph("a"), paragraph("b"), inner))
+  const { author, old, open } = await begin(t, list, older)
+  author.editor.view.dispatch(author.editor.state.tr.delete(2, 5))
+  old.editor.view.dispatch(old.editor.state.tr.delete(5, 8))
+  await until(() => [author, old].every(({ editor }) => editor.getHTML() === "<p>End</p>"))
+  const later = open(older)
+  await later.shows("End")
+  append(later, " more")
+  await Promise.all([author.shows("End more"), old.shows("End more")])
+  assert.deepEqual([...author.errors, ...old.errors, ...later.errors], [])
+})
+
+test("after a reload, an old tab removes wrong nesting, and can edit", async (t) => {
+  const { author, old: locked, open } = await begin(t, paragraph("Work"))
+  author.editor.commands.setContent(node("doc", UNKNOWN.nesting, paragraph("End")))
+  await until(() => !locked.editor.isEditable)
+  const old = open(older)
+  await old.shows("End")
+  append(old, " more")
+  await until(() => author.editor.getHTML() === "<p>End more</p>")
+  assert.deepEqual([...author.errors, ...old.errors], [])
 })

@@ -196,6 +196,28 @@ describe("short jobs", () => {
     assert.equal(route.uploads, 0)
   })
 
+  for (const mayPublish of [true, false]) {
+    test(`a job uploads a large document only if it may (${mayPublish}), or warns`, async (t) => {
+      const warn = t.mock.method(console, "warn", () => {})
+      const path = newPath()
+      const stream = await create(path)
+      await stream.append(updatesOf(YJS, letters(50_000)))
+      const { offset } = await stream.head()
+      const route = await openRoute(t, server, mayPublish ? rootKey : appendKey)
+      let uploads = 0
+      route.refuses = ({ method, headers }) => {
+        if (method === "PUT" && headers["content-length"] !== "0") uploads++
+        return false
+      }
+      await runJob(t, YJS, route.stream(path), "a")
+      const warnings = warn.mock.calls.filter((call) => /"publish"/.test(call.arguments[0]))
+      assert.deepEqual(
+        [uploads, warnings.length, (await stream.head()).snapshotOffset],
+        mayPublish ? [1, 0, offset] : [0, 1, null],
+      )
+    })
+  }
+
   test("a short job that may not publish still succeeds", async (t) => {
     const path = newPath()
     await (await create(path)).append(updatesOf(YJS, letters(2000)))

@@ -192,7 +192,8 @@ export class Snapshots<T> {
     const remedy = hasStatus(error, 403)
       ? ' Allow the action "snapshot", or "publish" with keep: "all", or set snapshotEvery: Infinity.'
       : ""
-    console.warn(`headwater: a document was not compacted by a snapshot (${error}).${remedy}`)
+    const { encoded } = this.#stream.endpoint.path
+    console.warn(`headwater: ${encoded} was not compacted by a snapshot (${error}).${remedy}`)
   }
 
   async #publishIfDue() {
