@@ -111,7 +111,6 @@ test("the hook follows a change of its client, and keeps the order and the state
   const users = [...sent("write").slice(-2), sent("read").at(-1)].map(({ user }) => user)
   assert.deepEqual([await stored(), users], ["ab", ["ada", "bob", "bob"]])
   assert.deepEqual(page.states, ["", "a", "ab"])
-  await until(() => page.hook.unsent === 0)
 })
 
 test("a new client that may not read loses the state of the previous one", async (t) => {

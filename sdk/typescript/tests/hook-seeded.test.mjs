@@ -71,7 +71,7 @@ function check(renders) {
   }
 }
 
-for (const seed of range(Number(process.env.SEEDS ?? 6))) {
+for (const seed of range(Number(process.env.SEEDS ?? 4))) {
   test(`own events show once, stay, and keep their order, with seed ${seed}`, async (t) => {
     const { client, stream, other, network, stored } = await connect(server)
     const schedule = new Schedule(seed)

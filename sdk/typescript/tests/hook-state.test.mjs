@@ -3,6 +3,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { createElement, memo } from "react"
+import { randomFrom } from "../../../tests/support/random.mjs"
 import { reuseEqualParts } from "../dist/state/identity.js"
 import {
   connect,
@@ -214,6 +215,27 @@ test("references within a state survive the reuse of its parts", () => {
   }
   const after = reuseEqualParts(select(0), select(1))
   assert.deepEqual([after.items.indexOf(after.selected), after.self === after], [1, true])
+})
+
+test("random edits and moves between columns give only the edited card a new identity", () => {
+  const random = randomFrom(1)
+  const below = (limit) => Math.floor(random() * limit)
+  const column = (first) => ({ cards: range(40).map((n) => ({ id: first + n, tags: [] })) })
+  const cardsOf = (columns) => columns.flatMap(({ cards }) => cards)
+  let shown = [0, 100, 200].map(column)
+  for (const step of range(100)) {
+    const copy = structuredClone(shown)
+    const [card] = copy[below(3)].cards.splice(below(20), 1)
+    copy[below(3)].cards.splice(below(20), 0, card)
+    if (step % 2) card.title = `${step}`
+    const [expected, before] = [JSON.stringify(copy), cardsOf(shown)]
+    shown = reuseEqualParts(shown, copy)
+    assert.equal(JSON.stringify(shown), expected)
+    assert.deepEqual(
+      cardsOf(shown).filter((each) => !before.includes(each)),
+      step % 2 ? [card] : [],
+    )
+  }
 })
 
 test("bucket.states keeps the handles that were used last", async () => {

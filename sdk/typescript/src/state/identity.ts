@@ -2,126 +2,153 @@
 
 import { isObject, tagOf } from "./values.js"
 
-type Members = Map<unknown, unknown>
+/** A hash covers only the beginning of a part, which tells the items of a list apart. */
+const HASHED_LEVELS = 3
+const HASHED_MEMBERS = 16
+const HASHED_CHARACTERS = 64
+/** A moved part is compared with so many others of its hash. */
+const MAX_CANDIDATES = 16
+const MAX_COMPARED_BYTES = 4096
 
-/** Replaces the parts of `copy` by equal ones of `previous`, also if they have moved. */
+/** A part of the copy, and what the previous state has in its place. */
+type Place = { part: object; old: unknown }
+
+/**
+ * Replaces the parts of `copy` by equal ones of `previous`. It goes down level by level, and looks
+ * for each part in its own place first, and then among the unused parts of its level.
+ */
 export function reuseEqualParts<S>(previous: S | undefined, copy: S): S {
   if (!isObject(previous) || !isObject(copy)) return copy
-  const numbers = new Map<unknown, number>()
-  const [before, after] = [partsOf(previous, numbers), partsOf(copy, numbers)]
-  const results = matchInPlace(previous, copy, before, after)
-  const spare = spareParts(before, new Set(results.values()))
-  const reuse = (value: unknown): unknown => {
-    const part = after.get(value)
-    if (!part) return value
-    const equal = results.get(value) ?? spare.get(part.content)?.pop()
-    results.set(value, equal ?? value)
-    if (!equal) replaceMembers(value as object, part.members, reuse)
-    return equal ?? value
-  }
-  return reuse(copy) as S
-}
-
-interface Part {
-  members: Members
-  /** The state has several references to it. */
-  isAliased?: boolean
-  /** Equal parts have the same number. */
-  content?: number
-}
-
-type Parts = Map<unknown, Part>
-
-function partsOf(root: object, numbers: Map<unknown, number>): Parts {
-  const parts: Parts = new Map()
-  const membersFirst: [object, Part][] = []
-  const collect = (value: unknown) => {
-    if (!isObject(value)) return
-    const known = parts.get(value)
-    if (known) known.isAliased = true
-    const members = !known && membersOf(value)
-    if (!members) return
-    const part = { members }
-    parts.set(value, part)
-    members.forEach(collect)
-    membersFirst.push([value, part])
-  }
-  collect(root)
-  numberParts(membersFirst, parts, numbers)
-  return parts
-}
-
-/** In a cycle, a member has no content yet and counts by its identity, so no cycle is reused. */
-function numberParts(membersFirst: [object, Part][], parts: Parts, numbers: Map<unknown, number>) {
-  const numberOf = (value: unknown) =>
-    numbers.get(value) ?? numbers.set(value, numbers.size + 1).size
-  const aliased = new Map<string, number>()
-  for (const [value, part] of membersFirst) {
-    let text = `${numberOf(Object.getPrototypeOf(value))}`
-    part.members.forEach((member, key) => {
-      text += ` ${numberOf(key)}:${parts.get(member)?.content ?? -numberOf(member)}`
+  const pairs = new Pairs()
+  const changed = new Set<object>()
+  let places: Place[] = [{ part: copy, old: previous }]
+  let spare: object[] = [previous]
+  while (places.length > 0) {
+    places = places.filter(({ part, old }) => !pairs.add(part, old))
+    pairMoved(pairs, places, spare)
+    places = places.flatMap((place) => {
+      if (pairs.oldOf.has(place.part) || changed.has(place.part)) return []
+      changed.add(place.part)
+      return placesIn(place)
     })
-    if (part.isAliased) {
-      // Code can tell such a part from an equal one, as in `card === state.selected`.
-      aliased.set(text, (aliased.get(text) ?? 0) + 1)
-      text += ` #${aliased.get(text)}`
+    const unused = new Set(spare.filter((old) => !pairs.used.has(old)))
+    spare = [...unused].flatMap((old) => valuesOf(old)?.filter(isObject) ?? [])
+  }
+  const reuse = <V>(value: V) => (pairs.oldOf.get(value) ?? value) as V
+  for (const part of changed) if (valuesOf(part)) replaceMembers(part, reuse)
+  return reuse(copy)
+}
+
+/** Equal parts, one to one, so that a test such as `card === state.selected` keeps its result. */
+class Pairs {
+  readonly oldOf = new Map<unknown, unknown>()
+  readonly used = new Set<unknown>()
+
+  /** Pairs the two and all their parts if they are equal, and otherwise nothing. */
+  add(part: object, old: unknown): boolean {
+    const added: object[] = []
+    if (this.#compare(part, old, added)) return true
+    for (const each of added) {
+      this.used.delete(this.oldOf.get(each))
+      this.oldOf.delete(each)
     }
-    part.content = numberOf(text)
+    return false
+  }
+
+  #compare(part: unknown, old: unknown, added: object[]): boolean {
+    if (Object.is(part, old)) return true
+    if (!isObject(part) || !isObject(old)) return false
+    if (this.oldOf.has(part) || this.used.has(old)) return this.oldOf.get(part) === old
+    const values = valuesOf(part)
+    const oldValues = valuesOf(old)
+    if (!values || values.length !== oldValues?.length) return false
+    const differs = (value: unknown, at: number) =>
+      !isObject(value) && !Object.is(value, oldValues[at])
+    if (values.some(differs) || !haveSameShape(part, old)) return false
+    this.oldOf.set(part, old)
+    this.used.add(old)
+    added.push(part)
+    return values.every((value, at) => this.#compare(value, oldValues[at], added))
   }
 }
 
-/** Among equal parts, the one at the same place has priority. */
-function matchInPlace(previous: object, copy: object, before: Parts, after: Parts): Members {
-  const matches: Members = new Map()
-  const visited = new Set<Part>()
-  const visit = (old: unknown, value: unknown) => {
-    const [oldPart, part] = [before.get(old), after.get(value)]
-    if (!oldPart || !part || visited.has(part)) return
-    visited.add(part)
-    if (oldPart.content === part.content) matches.set(value, old)
-    for (const [key, member] of part.members) visit(oldPart.members.get(key), member)
+function pairMoved(pairs: Pairs, places: Place[], spare: object[]): void {
+  const unused = spare.filter((old) => !pairs.used.has(old))
+  const byHash = new Map<number, object[]>()
+  for (const old of unused) {
+    const hash = hashOf(old)
+    if (!byHash.has(hash)) byHash.set(hash, [])
+    byHash.get(hash)?.push(old)
   }
-  visit(previous, copy)
-  return matches
+  for (const { part, old } of places) {
+    const candidates = byHash.get(hashOf(part)) ?? []
+    const fits = (candidate: object) => candidate !== old && pairs.add(part, candidate)
+    const index = candidates.slice(0, MAX_CANDIDATES).findIndex(fits)
+    if (index >= 0) candidates.splice(index, 1)
+  }
 }
 
-/** The unused parts by their content, with the first one last. */
-function spareParts(parts: Parts, used: Set<unknown>) {
-  const spare = new Map<Part["content"], unknown[]>()
-  for (const [value, { content }] of [...parts].reverse()) {
-    if (used.has(value)) continue
-    if (!spare.has(content)) spare.set(content, [])
-    spare.get(content)?.push(value)
+function hashOf(value: unknown, levels = HASHED_LEVELS): number {
+  let hash = 0
+  if (!isObject(value)) {
+    const text = String(value).slice(0, HASHED_CHARACTERS)
+    for (let at = 0; at < text.length; at++) hash = (31 * hash + text.charCodeAt(at)) | 0
+  } else if (levels > 0) {
+    for (const member of valuesOf(value)?.slice(0, HASHED_MEMBERS) ?? []) {
+      hash = (8191 * hash + hashOf(member, levels - 1)) | 0
+    }
   }
-  return spare
+  return hash
 }
 
-/** Undefined if the content may be hidden, as in a class that has to copy itself. */
-function membersOf(value: object): Members | undefined {
+/** Undefined if the content is too large or may be hidden, as in a class that has to copy itself. */
+function valuesOf(value: object): unknown[] | undefined {
+  if (Array.isArray(value)) return [...value]
   if ("clone" in value && typeof value.clone === "function") return undefined
-  if (Array.isArray(value)) return new Map(value.entries())
-  const tag = tagOf(value)
-  if (tag === "Object") {
-    return new Map(Reflect.ownKeys(value).map((key) => [key, Reflect.get(value, key)]))
+  if (isRecord(value)) return Object.values(value)
+  if (ArrayBuffer.isView(value)) {
+    const { buffer, byteOffset, byteLength } = value
+    if (byteLength > MAX_COMPARED_BYTES) return undefined
+    return [...new Uint8Array(buffer, byteOffset, byteLength)]
   }
-  if (tag === "Uint8Array") return new Map([[0, (value as Uint8Array).join()]])
   if (Object.keys(value).length > 0) return undefined
-  if (tag === "Date") return new Map([[0, Number(value)]])
-  if (tag === "Map") return new Map([...(value as Members)].flat().entries())
-  return tag === "Set" ? new Map([...(value as Set<unknown>)].entries()) : undefined
+  if (value instanceof Map) return [...value.values(), ...value.keys()]
+  if (value instanceof Set) return [...value]
+  return value instanceof Date ? [Number(value)] : undefined
 }
 
-function replaceMembers(target: object, members: Members, replace: (member: unknown) => unknown) {
+const isRecord = (value: object): boolean =>
+  Object.getPrototypeOf(value) === Object.prototype || tagOf(value) === "Object"
+
+function haveSameShape(a: object, b: object): boolean {
+  if (Object.getPrototypeOf(a) !== Object.getPrototypeOf(b)) return false
+  if (Array.isArray(a) || !isRecord(a)) return true
+  const names = Object.keys(b)
+  return Object.keys(a).every((name, at) => name === names[at])
+}
+
+function placesIn({ part, old }: Place): Place[] {
+  const names = isRecord(part) ? Object.keys(part) : undefined
+  const oldValues = isObject(old)
+    ? (names?.map((name) => Reflect.get(old, name)) ?? valuesOf(old))
+    : []
+  const places = valuesOf(part)?.map((value, at) => ({ part: value, old: oldValues?.[at] }))
+  return places?.filter((place): place is Place => isObject(place.part)) ?? []
+}
+
+function replaceMembers(target: object, replace: (member: unknown) => unknown): void {
   if (target instanceof Map) {
     const entries = [...target]
-    target.clear()
-    for (const [key, item] of entries) target.set(replace(key), replace(item))
+    Map.prototype.clear.call(target)
+    for (const [key, item] of entries) Map.prototype.set.call(target, replace(key), replace(item))
   } else if (target instanceof Set) {
-    target.clear()
-    for (const item of members.values()) target.add(replace(item))
-  } else {
-    for (const [key, member] of members) {
-      if (isObject(member)) Reflect.set(target, key as PropertyKey, replace(member))
+    const items = [...target]
+    Set.prototype.clear.call(target)
+    for (const item of items) Set.prototype.add.call(target, replace(item))
+  } else if (Array.isArray(target) || isRecord(target)) {
+    for (const name of Object.keys(target)) {
+      const member = Reflect.get(target, name)
+      if (isObject(member)) Reflect.set(target, name, replace(member))
     }
   }
 }
