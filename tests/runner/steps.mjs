@@ -154,6 +154,13 @@ const GROUPS = {
       paths: [/^sdk\/python\/(src\/|install|pyproject)/, "tests/python/requirements.txt"],
       writes: ["sdk/python"],
     },
+    agent_frameworks: {
+      purpose: "installs LangGraph and the OpenAI Agents SDK",
+      seconds: 4,
+      run: "tests/agents/install",
+      needs: ["python_package"],
+      paths: [/^tests\/agents\/(install|requirements)/, "tests/python/requirements.txt"],
+    },
   },
 
   checks: {
@@ -384,9 +391,18 @@ const GROUPS = {
         "node --test --test-force-exit tests/editing/official-yjs.test.mjs",
       ],
       needs: ["debug", "editors", "typescript_package"],
-      paths: ["tests/editing/"],
+      paths: ["tests/editing/", "tests/agents/guide.mjs", "docs/guides/agent-runs.md"],
       except: [NOT_SERVER],
       reads: ["sdk/typescript"],
+    },
+    agents: {
+      purpose: "the guide's LangGraph backend survives races, stops and kills",
+      seconds: 22,
+      run: "node --test tests/agents/langgraph.test.mjs",
+      needs: ["debug", "editors", "typescript_package", "agent_frameworks"],
+      paths: ["tests/agents/", "docs/guides/agent-runs.md"],
+      except: [NOT_SERVER],
+      reads: ["sdk/typescript", "sdk/python"],
     },
     editing: {
       purpose: "recorded editing sessions converge despite snapshots, retention and kills",
@@ -706,6 +722,17 @@ const GROUPS = {
       run: ["scripts/setup-tests.sh site", "tests/support/run tests/docs test_site."],
       paths: [PAGE, /^docs\/.*\.(png|svg)$/, "scripts/site", /^tests\/docs\/(test_site|search)/],
     },
+    api_reference: {
+      purpose: "each public member of a package has a comment, and its types can be imported",
+      seconds: 20,
+      run: [
+        "scripts/setup-tests.sh reference",
+        "tests/support/run tests/reference test_reference.Packages",
+      ],
+      needs: ["typescript_package"],
+      paths: ["tests/reference/", "sdk/typescript/src/", "sdk/python/src/"],
+      reads: ["sdk/typescript"],
+    },
     docs: {
       purpose: "the commands in the pages work",
       seconds: 63,
@@ -831,6 +858,35 @@ const GROUPS = {
         /^sdk\/typescript\/(src\/|package)/,
       ],
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
+    },
+    openai_agents: {
+      purpose: "the guide's runs work with the OpenAI Agents SDK",
+      seconds: 12,
+      run: "node --test tests/agents/openai.test.mjs",
+      needs: ["debug", "editors", "typescript_package", "agent_frameworks"],
+      paths: ["tests/agents/", "docs/guides/agent-runs.md"],
+      reads: ["sdk/typescript", "sdk/python"],
+    },
+    providers: {
+      purpose: "the packages of OpenAI and Anthropic build valid requests from repaired chats",
+      seconds: 41,
+      run: ["scripts/setup-tests.sh providers", "node --test tests/providers/prompts.test.mjs"],
+      needs: ["debug", "typescript_package"],
+      paths: [
+        "tests/providers/",
+        /^sdk\/typescript\/src\/ai\/(repair|item-ids|chunks|async-tools)/,
+        "sdk/python/src/headwater_client/_ai/",
+        "docs/guides/pydantic-ai.md",
+      ],
+      reads: ["sdk/typescript"],
+    },
+    api_site: {
+      purpose: "the site has the references of TypeDoc, pdoc and rustdoc",
+      seconds: 120,
+      run: "tests/support/run --skip test_reference.Packages tests/reference",
+      needs: ["site", "api_reference"],
+      paths: ["scripts/site", "tests/reference/"],
+      reads: [...CARGO, "sdk/typescript"],
     },
     react_18: {
       purpose: "the hooks pass their tests with React 18",
