@@ -101,7 +101,7 @@ test("AG-UI: a second join repeats no text, reasoning, tool call or change of st
   const agent = new StoredAgent(bucket, { initialState: { orders: [] } })
   await agent.runAgent({ runId })
   const loaded = new StoredAgent(bucket, {
-    initialMessages: agent.messages,
+    initialMessages: agent.messages.map((m) => (m.role === "tool" ? { ...m, id: "saved" } : m)),
     initialState: { orders: [] },
   })
   for (const each of [agent, agent.clone(), loaded]) {
