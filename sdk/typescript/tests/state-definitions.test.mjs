@@ -204,6 +204,17 @@ test("an update copies a large state for its result only if the caller reads it"
   assert.equal(first.state, null)
 })
 
+test("the copy of a large dictionary has all its members", async () => {
+  const { stream } = await openStream(server)
+  for (const unusual of ["__proto__", Symbol()]) {
+    const initial = Object.fromEntries([...range(200), unusual].map((id) => [id, { id }]))
+    initial.self = initial
+    const state = await load(stream, { version: 1, initial, fold: merge })
+    assert.deepEqual(state, initial)
+    assert.ok(state[0] !== initial[0] && state.self === state)
+  }
+})
+
 test("snapshotEvery counts the events of all writers, also for new handles", async () => {
   for (const isKept of [true, false]) {
     const { stream, other } = await openStream(server)

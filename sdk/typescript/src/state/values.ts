@@ -3,6 +3,9 @@
 type Members = Record<string, unknown>
 type Copies = Map<object, unknown>
 
+/** V8 spreads an object with so many members at half the speed of a loop. */
+const MIN_DICTIONARY_MEMBERS = 128
+
 export const isObject = (value: unknown): value is object =>
   typeof value === "object" && value !== null
 
@@ -21,7 +24,16 @@ function cloneObject(value: object, copies: Copies): object {
     copies.set(value, copy)
     return copy
   }
-  if (prototype === Object.prototype) return cloneMembers(remember({ ...value }), copies)
+  if (prototype === Object.prototype) {
+    const names = Object.keys(value)
+    if (names.length < MIN_DICTIONARY_MEMBERS || Object.getOwnPropertySymbols(value).length > 0) {
+      return cloneMembers(remember({ ...value }), copies, names)
+    }
+    // Without a prototype, `__proto__` is a name like any other.
+    const dictionary: Members = remember(Object.create(null))
+    for (const name of names) dictionary[name] = clone((value as Members)[name], copies)
+    return Object.setPrototypeOf(dictionary, prototype)
+  }
   if ("clone" in value && typeof value.clone === "function") return remember(value.clone())
   if (Array.isArray(value)) {
     const items = remember(value.slice())
@@ -74,8 +86,12 @@ function cloneEntries(source: object, target: object, copies: Copies): void {
   }
 }
 
-function cloneMembers(shallowCopy: Members, copies: Copies): object {
-  for (const name of Object.keys(shallowCopy)) {
+function cloneMembers(
+  shallowCopy: Members,
+  copies: Copies,
+  names = Object.keys(shallowCopy),
+): object {
+  for (const name of names) {
     const member = shallowCopy[name]
     if (isObject(member)) shallowCopy[name] = clone(member, copies)
   }
