@@ -43,7 +43,10 @@ class AsyncRunStore:
 
     run = await AsyncRunStore(bucket).start("support-7", events())
     async for item in run.follow():
-        print(item["event"] if item["type"] == "event" else item["reason"])
+        if item["type"] == "event":
+            print(item["event"]["text"])  # It is shipped.
+        else:
+            print(item["reason"])  # complete
     ```
 
     Args:
