@@ -4,6 +4,7 @@ mod drain;
 mod event;
 mod heartbeat;
 mod interrupted;
+mod progress;
 mod task;
 
 use std::future::pending;
@@ -18,7 +19,8 @@ use tokio::time::timeout;
 
 use self::drain::Registration;
 pub use self::event::{AnswerDecoder, AnswerEvent, EndReason};
-use self::task::{Progress, Task};
+use self::progress::Progress;
+use self::task::Task;
 use crate::append::Content;
 use crate::cancellation::{CancelOnDrop, Cancellation};
 use crate::error::{CLOSED_CODE, HeadwaterError, Result, ignoring};

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::task::Progress;
+use super::progress::Progress;
 use super::{AsyncAnswer, EndReason, STOP_WAIT, wish_for};
 use crate::bucket::AsyncBucket;
 use crate::stream::AsyncStream;

@@ -10,6 +10,7 @@ use tokio::time::sleep;
 
 use super::drain::Registration;
 use super::heartbeat::Heartbeat;
+use super::progress::Progress;
 use super::{AnswerEvent, EndReason, STOP_WAIT};
 use crate::append::AppendOptions;
 use crate::cancellation::{CancelOnDrop, Cancellation, cancelled};
@@ -22,19 +23,6 @@ use crate::writer::AsyncWriter;
 /// While the model is silent, the stream is checked at this interval.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_REFUSED_CHECKS: u32 = 3;
-
-#[derive(Debug, Clone)]
-pub(super) enum Progress {
-    Starting,
-    Started,
-    Ended(Result<EndReason>),
-}
-
-impl Progress {
-    pub(super) fn has_ended(&self) -> bool {
-        matches!(self, Self::Ended(_))
-    }
-}
 
 pub(super) struct Task {
     pub(super) _registration: Registration,
