@@ -17,6 +17,7 @@ use crate::error::Result;
 use crate::message::{self, Message};
 use crate::producer::{Producer, Slot};
 use crate::retry::{Attempt, Patience};
+use crate::session::AppendMode;
 use crate::stream::AsyncStream;
 
 /// Larger appends are sent alone.
@@ -200,13 +201,18 @@ impl Sender {
     async fn attempt(&mut self) -> Attempt<Appended> {
         let this = Try { append: self.append.clone(), first_attempt: self.first_attempt };
         let AsyncStream { session, path, .. } = &this.append.stream;
+        let mode = session.settings.append_mode();
+        if mode == AppendMode::AloneWithLimit {
+            let _place = session.request_limit.enter(&path.scope, session.settings.timeout).await?;
+            return alone::send(&this).await;
+        }
         let shared_route = format!("/-/append{}", path.scope);
         let turn = match self.route {
             Route::Shared => {
                 let outcome = shared::send(session, &shared_route, &[&this]).await.pop();
                 Some(Turn::Shared(outcome.unwrap_or_else(Outcome::lost)))
             }
-            Route::Any if session.shares(&shared_route) => {
+            Route::Any if mode == AppendMode::Shared && !session.pauses.has(&shared_route) => {
                 Some(queue::enter(session, &shared_route, this.clone()).await)
             }
             Route::Any | Route::Alone => None,

@@ -28,8 +28,16 @@ impl AsyncHeadwater {
         Self { session: Session::new(url, token) }
     }
 
-    /// Calls `function` for the first request, and again after a 401 or a 403. Requests share each
-    /// call.
+    /// A client that acts with `token`, for example for the user of one request to a backend.
+    ///
+    /// It has the options and the connection pool of this client, and shares no request with it.
+    #[must_use]
+    pub fn with_token(&self, token: &str) -> Self {
+        self.clone().with(|settings| settings.credentials = Credentials::Fixed(token.into()))
+    }
+
+    /// Calls `function` for the first request, and again after a 401 or a 403. All callers share
+    /// its token, unless you turn off [`Self::cache_token`].
     ///
     /// After an error, the request is retried. [`HeadwaterError::unauthorized`] ends it.
     #[must_use]
@@ -37,7 +45,26 @@ impl AsyncHeadwater {
     where
         F: Future<Output = Result<String, BoxError>> + Send + 'static,
     {
-        self.with(|it| it.credentials = Credentials::renewed(move || Box::pin(function())))
+        self.with(|settings| {
+            settings.credentials = Credentials::renewed(move || Box::pin(function()));
+            settings.credentials.set_caching(settings.cache_token);
+        })
+    }
+
+    /// Whether the client keeps the result of its token function. Default: `true`.
+    ///
+    /// With `false`, each request calls the function in the caller's task, so that it can return
+    /// the token of the caller's user. Each append is then one request, each follower has its own
+    /// connection, and a state handle reads before each update.
+    ///
+    /// Writers and answers send from tasks of their own, which lack the caller's task-local and
+    /// thread-local values. Create those through [`Self::with_token`].
+    #[must_use]
+    pub fn cache_token(self, is_on: bool) -> Self {
+        self.with(|settings| {
+            settings.cache_token = is_on;
+            settings.credentials.set_caching(is_on);
+        })
     }
 
     /// Whether a write whose response is not the server's fails unless a probe confirms it.
@@ -71,17 +98,26 @@ impl AsyncHeadwater {
         self.with(|settings| settings.headers.push((name.to_owned(), value.to_owned())))
     }
 
-    /// Whether followers and appends of a bucket share requests. Default: true.
+    /// Whether followers and appends of a bucket share requests.
+    ///
+    /// By default they do, but appends do not if the credential can differ by call. That is so
+    /// without [`Self::cache_token`], and with your own HTTP client and no token. Pass `true` to
+    /// such a client only if all calls have the same rights, since a request has one credential.
     #[must_use]
     pub fn multiplex(self, is_on: bool) -> Self {
-        self.with(|settings| settings.multiplex = is_on)
+        self.with(|settings| settings.multiplex = Some(is_on))
     }
 
     /// Uses the certificates, proxy and connection pool of `client`.
+    ///
+    /// Without a token, the package assumes that `client` adds each caller's credential. Appends
+    /// then do not [share requests](Self::multiplex). A state handle reads before each update, and
+    /// a follower checks its access before it yields a batch of a shared connection.
     #[must_use]
     pub fn with_http_client(self, client: impl HttpClient) -> Self {
         self.with(|settings| {
             settings.http = Arc::new(client);
+            settings.has_own_http = true;
             settings.trust = Trust::OnlyOrigin;
         })
     }

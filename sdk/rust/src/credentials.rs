@@ -26,6 +26,8 @@ pub(crate) enum Credentials {
     Fixed(Arc<str>),
     EachRequest(Arc<dyn Fn() -> String + Send + Sync>),
     Renewed(Arc<Renewal>),
+    /// A token function that each request calls in its own task, where it can see the caller.
+    Uncached(Arc<Renewal>),
 }
 
 pub(crate) struct Renewal {
@@ -44,6 +46,13 @@ impl Credentials {
         }))
     }
 
+    /// Changes only a token function.
+    pub(crate) fn set_caching(&mut self, is_on: bool) {
+        if let Self::Renewed(renewal) | Self::Uncached(renewal) = self.clone() {
+            *self = if is_on { Self::Renewed(renewal) } else { Self::Uncached(renewal) };
+        }
+    }
+
     pub(crate) async fn token(&self, limit: Duration) -> Attempt<Arc<str>> {
         match self {
             Self::Fixed(token) => Ok(token.clone()),
@@ -53,6 +62,7 @@ impl Credentials {
                 Ok(spawn_blocking(move || source()).await.map_err(HeadwaterError::invalid)?.into())
             }
             Self::EachRequest(source) => Ok(source().into()),
+            Self::Uncached(renewal) => renewal.run_function(limit).await,
             Self::Renewed(renewal) => {
                 let mut call = renewal.call(limit);
                 let result = call.wait_for(Option::is_some).await.ok().and_then(|it| it.clone());
@@ -68,7 +78,7 @@ impl Credentials {
 
     /// Forgets a token that the server has refused. Returns whether there can be a new one.
     pub(crate) fn forget(&self, refused: &Arc<str>) -> bool {
-        let Self::Renewed(renewal) = self else { return false };
+        let Self::Renewed(renewal) = self else { return matches!(self, Self::Uncached(_)) };
         // A later call can return the same text. Refusals of the earlier one do not concern it.
         let is_refused =
             |call: &mut Call| token_of(call).is_some_and(|it| Arc::ptr_eq(&it, refused));

@@ -35,7 +35,7 @@ impl Membership {
     pub(crate) fn join(stream: &AsyncStream, offset: &str, patience: Patience) -> Option<Self> {
         let AsyncStream { session, path, .. } = stream;
         let (route, name) = (format!("/-/read{}", path.scope), path.name.clone());
-        if !session.shares(&route) {
+        if !session.settings.shares_live_reads() || session.pauses.has(&route) {
             return None;
         }
         let inbox = Arc::<Inbox>::default();

@@ -29,6 +29,7 @@ mod projection;
 mod read;
 mod redirect;
 mod request;
+mod request_limit;
 mod response;
 mod retry;
 mod runtime;

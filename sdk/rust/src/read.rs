@@ -182,7 +182,12 @@ impl Reader {
         let news = membership.next(self.quiet_time).await;
         self.quiet_time = QUIET_TIME;
         match news {
-            News::Batch(batch) => Ok(Some(batch)),
+            News::Batch(batch) => {
+                if self.stream.session.settings.credential_varies() {
+                    Box::pin(self.check_access()).await?;
+                }
+                Ok(Some(batch))
+            }
             News::Quiet => {
                 let incarnation = self.stream.incarnation().map(str::to_owned);
                 let empty = Batch::empty(self.position.value.clone(), incarnation);
@@ -193,6 +198,22 @@ impl Reader {
                 Ok(None)
             }
             News::Failed(error) => Err(error),
+        }
+    }
+
+    /// Fails unless this reader's own credential may read the stream now.
+    async fn check_access(&self) -> Result<()> {
+        let AsyncStream { session, path, .. } = &self.stream;
+        let request = self.stream.request(Method::GET).query("offset", "now");
+        let mut retry = session.retry(self.patience);
+        loop {
+            let attempt = async {
+                let limit = session.settings.timeout;
+                let _place = session.request_limit.enter(&path.scope, limit).await?;
+                request.attempt().await
+            };
+            let Err(failure) = attempt.await else { return Ok(()) };
+            retry.wait(failure).await?;
         }
     }
 

@@ -18,6 +18,7 @@ use crate::follow::Connections;
 use crate::producer::ProducerPool;
 use crate::redirect::Trust;
 use crate::request::Request;
+use crate::request_limit::RequestLimit;
 use crate::retry::{Patience, Retry};
 use crate::subscription::{Delays, WebhookKeys};
 use crate::transport::{HttpClient, default_client};
@@ -32,8 +33,10 @@ const MAX_PAUSES: usize = 4096;
 pub(crate) struct Settings {
     pub(crate) url: Arc<str>,
     pub(crate) http: Arc<dyn HttpClient>,
+    pub(crate) has_own_http: bool,
     pub(crate) trust: Trust,
     pub(crate) credentials: Credentials,
+    pub(crate) cache_token: bool,
     /// Tells live requests that the application has called `forget_token`.
     pub(crate) token_forgotten: watch::Sender<()>,
     pub(crate) headers: Vec<(String, String)>,
@@ -41,9 +44,49 @@ pub(crate) struct Settings {
     pub(crate) retry_for: Duration,
     /// That of `follow` and `changes`.
     pub(crate) live_patience: Patience,
-    pub(crate) multiplex: bool,
+    /// `None` if the application has not chosen.
+    pub(crate) multiplex: Option<bool>,
     pub(crate) strict_writes: bool,
     pub(crate) producers: Arc<ProducerPool>,
+}
+
+impl Settings {
+    /// Whether two calls can have different credentials. Otherwise the client is one identity.
+    pub(crate) fn credential_varies(&self) -> bool {
+        match &self.credentials {
+            Credentials::Fixed(token) => token.is_empty() && self.has_own_http,
+            Credentials::Renewed(_) => false,
+            Credentials::EachRequest(_) | Credentials::Uncached(_) => true,
+        }
+    }
+
+    pub(crate) fn append_mode(&self) -> AppendMode {
+        match (self.multiplex, &self.credentials) {
+            (Some(false), _) | (_, Credentials::EachRequest(_)) => AppendMode::Alone,
+            (None, _) if self.credential_varies() => AppendMode::AloneWithLimit,
+            _ => AppendMode::Shared,
+        }
+    }
+
+    /// Whether one request may read several streams.
+    pub(crate) fn groups_reads(&self) -> bool {
+        self.multiplex != Some(false)
+    }
+
+    /// A shared connection has no caller for whom it could ask a function for a token.
+    pub(crate) fn shares_live_reads(&self) -> bool {
+        self.groups_reads()
+            && matches!(self.credentials, Credentials::Fixed(_) | Credentials::Renewed(_))
+    }
+}
+
+/// How concurrent appends to a bucket are sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AppendMode {
+    Shared,
+    Alone,
+    /// Each takes a place of the [`RequestLimit`].
+    AloneWithLimit,
 }
 
 pub(crate) struct SessionState {
@@ -52,6 +95,7 @@ pub(crate) struct SessionState {
     pub(crate) has_answered: AtomicBool,
     pub(crate) pauses: Pauses,
     pub(crate) queues: Queues,
+    pub(crate) request_limit: RequestLimit,
     pub(crate) connections: Connections,
     pub(crate) delays: Delays,
     pub(crate) webhook_keys: WebhookKeys,
@@ -79,14 +123,16 @@ impl Session {
         Self::with(Settings {
             url: url.trim_end_matches('/').into(),
             http: default_client(url),
+            has_own_http: false,
             trust: Trust::Origin,
             credentials: Credentials::Fixed(token.unwrap_or_default().into()),
+            cache_token: true,
             token_forgotten: watch::Sender::default(),
             headers: Vec::new(),
             timeout: DEFAULT_TIMEOUT,
             retry_for: DEFAULT_RETRY_FOR,
             live_patience: Patience::Unlimited,
-            multiplex: true,
+            multiplex: None,
             strict_writes: false,
             producers: Arc::default(),
         })
@@ -98,6 +144,7 @@ impl Session {
             has_answered: AtomicBool::new(false),
             pauses: Pauses::default(),
             queues: Queues::default(),
+            request_limit: RequestLimit::default(),
             connections: Connections::default(),
             delays: Delays::default(),
             webhook_keys: WebhookKeys::default(),
@@ -123,13 +170,6 @@ impl Session {
     /// That of a single request.
     pub(crate) fn patience(&self) -> Patience {
         Patience::For(self.settings.retry_for)
-    }
-
-    /// Whether operations may share a request to `route` now.
-    pub(crate) fn shares(&self, route: &str) -> bool {
-        self.settings.multiplex
-            && !matches!(self.settings.credentials, Credentials::EachRequest(_))
-            && !self.pauses.has(route)
     }
 }
 

@@ -1,4 +1,4 @@
-//! The pause between two append requests of a bucket, in which appends collect (`docs/clients.md`).
+//! The pause between two append requests of a bucket, in which appends collect.
 
 use std::time::Duration;
 

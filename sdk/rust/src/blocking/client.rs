@@ -13,7 +13,7 @@ use crate::client::AsyncHeadwater;
 use crate::credentials::Credentials;
 use crate::error::{BoxError, Result};
 use crate::keys::{ApiKey, KeyOptions, NewApiKey};
-use crate::runtime::CallersRuntime;
+use crate::runtime::{self, CallersRuntime};
 use crate::subscription::{Delivery, SubscriptionInfo, Wake};
 use crate::transport::{AgentClient, HttpClient};
 
@@ -34,10 +34,16 @@ impl Headwater {
         Self { inner, runner: Runner::default(), agent: None, has_live_limit: false }
     }
 
-    /// Calls `function` for the first request, and again after a 401 or a 403. Requests share each
-    /// call.
+    /// A client that acts with `token`: see [`AsyncHeadwater::with_token`].
+    #[must_use]
+    pub fn with_token(&self, token: &str) -> Self {
+        self.clone().map(|inner| inner.with_token(token))
+    }
+
+    /// Calls `function` for the first request, and again after a 401 or a 403. All callers share
+    /// its token, unless you turn off [`Self::cache_token`].
     ///
-    /// It runs on another thread. After an error, the request is retried.
+    /// A cached function runs on another thread. After an error, the request is retried.
     /// [`HeadwaterError::unauthorized`](crate::HeadwaterError::unauthorized) ends it.
     #[must_use]
     pub fn with_token_function(
@@ -48,9 +54,25 @@ impl Headwater {
         self.map(|inner| {
             inner.with_token_function(move || {
                 let function = function.clone();
-                async { spawn_blocking(move || function()).await? }
+                async move {
+                    // The function may block, and that thread serves all blocking clients.
+                    if runtime::is_this_thread() {
+                        spawn_blocking(move || function()).await?
+                    } else {
+                        function()
+                    }
+                }
             })
         })
+    }
+
+    /// Whether the client keeps the result of its token function. Default: `true`.
+    ///
+    /// With `false`, each request calls the function on the caller's thread, without a timeout.
+    /// [`AsyncHeadwater::cache_token`] describes the effects, and a limit of writers and answers.
+    #[must_use]
+    pub fn cache_token(self, is_on: bool) -> Self {
+        self.map(|inner| inner.cache_token(is_on))
     }
 
     /// Calls `source` for the credential of each request. Operations then share no requests.
@@ -97,13 +119,13 @@ impl Headwater {
         self.map(|inner| inner.with_header(name, value))
     }
 
-    /// Whether followers and appends of a bucket share requests. Default: true.
+    /// Whether followers and appends share requests: see [`AsyncHeadwater::multiplex`].
     #[must_use]
     pub fn multiplex(self, is_on: bool) -> Self {
         self.map(|inner| inner.multiplex(is_on))
     }
 
-    /// Uses the certificates, proxy and connection pool of `agent`.
+    /// Uses the certificates, proxy and connection pool of `agent`, like [`Self::with_http_client`].
     ///
     /// Each request in flight then takes a thread of a pool.
     #[must_use]
@@ -111,7 +133,7 @@ impl Headwater {
         Self { agent: Some(agent.clone()), ..self.with_http_client(AgentClient(agent)) }
     }
 
-    /// Uses the certificates, proxy and connection pool of `client`.
+    /// Sends the requests through `client`: see [`AsyncHeadwater::with_http_client`].
     #[must_use]
     pub fn with_http_client(self, client: impl HttpClient) -> Self {
         Self { agent: None, ..self.map(|inner| inner.with_http_client(client)) }

@@ -25,7 +25,7 @@ pub(super) async fn read_next(
     let session = &bucket.session;
     // A proxy can refuse these long bodies, and still pass on those of live readers.
     let pause = format!("/-/read{} for groups", bucket.path);
-    if session.settings.multiplex && !session.pauses.has(&pause) {
+    if session.settings.groups_reads() && !session.pauses.has(&pause) {
         let began = Instant::now();
         if let Err(failure) = read(bucket, &mut group).await
             && (matches!(failure.kind, Kind::Final | Kind::Lasting)
