@@ -1,6 +1,7 @@
 //! The change feed of a bucket.
 
-use std::mem;
+use std::collections::HashSet;
+use std::{iter, mem};
 
 use http::Method;
 use serde::Deserialize;
@@ -63,37 +64,35 @@ impl Changes {
         }
         Ok(Self { streams, deleted, next, complete })
     }
+
+    /// A stream that was deleted and created again is then in both lists.
+    fn merge(&mut self, later: Self) {
+        let changed = later.streams.iter().map(|entry| &entry.stream_id);
+        let outdated: HashSet<_> = changed.chain(&later.deleted).collect();
+        self.streams.retain(|entry| !later.complete && !outdated.contains(&entry.stream_id));
+        self.streams.extend(later.streams);
+        self.deleted.extend(later.deleted);
+        self.next = later.next;
+        self.complete |= later.complete;
+    }
 }
 
 impl AsyncBucket {
     /// The changes since a token at once, or all streams without one. Then waits for more.
     pub fn changes(&self, after: Option<&str>, prefix: &str) -> Items<Changes> {
-        self.limited_changes(after, prefix, None)
+        Feed::new(self, after, prefix).into_items()
     }
 
+    /// Yields all changes that wait for the reader as one item, so that it reads them in a group.
+    ///
     /// Fails with 413 instead of yielding a whole listing of more than `max_listing` streams.
-    pub(crate) fn limited_changes(
+    pub(crate) fn merged_changes(
         &self,
         after: Option<&str>,
         prefix: &str,
         max_listing: Option<&'static str>,
     ) -> Items<Changes> {
-        let feed = Feed {
-            session: self.session.clone(),
-            route: format!("/-/changes{}", self.path),
-            prefix: prefix.to_owned(),
-            after: after.map(str::to_owned),
-            max_listing,
-            connection: None,
-            has_answered: false,
-            not_before: Instant::now(),
-        };
-        Items::unfold(feed, |mut feed| async move {
-            let changes = feed.next().await?;
-            feed.after = Some(changes.next.clone());
-            feed.has_answered = true;
-            Ok(Some((changes, feed)))
-        })
+        Feed { max_listing, merges_backlog: true, ..Feed::new(self, after, prefix) }.into_items()
     }
 }
 
@@ -103,6 +102,7 @@ struct Feed {
     prefix: String,
     after: Option<String>,
     max_listing: Option<&'static str>,
+    merges_backlog: bool,
     /// The events that a task receives.
     connection: Option<(mpsc::Receiver<Vec<u8>>, CancelOnDrop)>,
     has_answered: bool,
@@ -111,13 +111,41 @@ struct Feed {
 }
 
 impl Feed {
+    fn new(bucket: &AsyncBucket, after: Option<&str>, prefix: &str) -> Self {
+        Self {
+            session: bucket.session.clone(),
+            route: format!("/-/changes{}", bucket.path),
+            prefix: prefix.to_owned(),
+            after: after.map(str::to_owned),
+            max_listing: None,
+            merges_backlog: false,
+            connection: None,
+            has_answered: false,
+            not_before: Instant::now(),
+        }
+    }
+
+    fn into_items(self) -> Items<Changes> {
+        Items::unfold(self, |mut feed| async move {
+            let changes = feed.next().await?;
+            feed.after = Some(changes.next.clone());
+            feed.has_answered = true;
+            Ok(Some((changes, feed)))
+        })
+    }
+
     async fn next(&mut self) -> Result<Changes> {
         // The events of a connection that has ended are out of date. One page replaces them.
         if let Some((events, _)) = &mut self.connection
             && !events.is_closed()
             && let Some(event) = events.recv().await
         {
-            return Changes::parse(&event);
+            let mut changes = Changes::parse(&event)?;
+            let backlog = if self.merges_backlog { events.len() } else { 0 };
+            for later in iter::from_fn(|| events.try_recv().ok()).take(backlog) {
+                changes.merge(Changes::parse(&later)?);
+            }
+            return Ok(changes);
         }
         let catches_up = mem::take(&mut self.connection).is_some();
         let mut retry = self.session.retry(self.session.settings.live_patience);

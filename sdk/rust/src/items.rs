@@ -23,7 +23,7 @@ pub struct Items<T>(
 );
 
 impl<T: Send + 'static> Items<T> {
-    fn new(items: impl Stream<Item = Result<T>> + Send + 'static) -> Self {
+    pub(crate) fn new(items: impl Stream<Item = Result<T>> + Send + 'static) -> Self {
         Self(Mutex::new(items.fuse().boxed()))
     }
 

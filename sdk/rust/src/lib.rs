@@ -61,7 +61,7 @@ pub use message::{Message, push_frame};
 pub use page::{Batch, Gap};
 pub use path::escape;
 pub use pin::IncarnationPin;
-pub use projection::{BucketBatch, BucketFollowOptions, Position};
+pub use projection::{BucketBatch, BucketFollowOptions, BucketItem, Position};
 pub use read::{ReadOptions, Start};
 pub use redirect::Redirect;
 pub use retry::Backoff;

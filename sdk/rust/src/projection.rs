@@ -7,10 +7,14 @@ mod positions;
 mod unread;
 
 use std::collections::{HashSet, VecDeque};
+use std::future::ready;
 use std::mem;
+
+use futures_util::TryStreamExt as _;
 
 use self::alone::OwnRead;
 use self::feed::{Feed, FeedPage};
+use self::group::GroupReader;
 pub use self::positions::Position;
 use self::positions::Positions;
 pub use self::unread::BucketBatch;
@@ -32,6 +36,15 @@ pub struct BucketFollowOptions<'a> {
     pub skip_gaps: bool,
 }
 
+/// What [`AsyncBucket::follow_with_progress`] yields.
+#[derive(Debug, Clone)]
+pub enum BucketItem {
+    /// The next messages of one stream.
+    Batch(BucketBatch),
+    /// The earlier batches have all changes that the reader has fetched.
+    CaughtUp,
+}
+
 impl AsyncBucket {
     /// The new messages of many streams, with no order between streams. For projections.
     ///
@@ -41,6 +54,23 @@ impl AsyncBucket {
         positions: impl IntoIterator<Item = (String, Position)>,
         options: BucketFollowOptions<'_>,
     ) -> Items<BucketBatch> {
+        Items::new(self.follow_with_progress(positions, options).try_filter_map(|item| {
+            ready(Ok(match item {
+                BucketItem::Batch(batch) => Some(batch),
+                BucketItem::CaughtUp => None,
+            }))
+        }))
+    }
+
+    /// Like [`AsyncBucket::follow`], and also tells when the reader has caught up.
+    ///
+    /// The first [`BucketItem::CaughtUp`] comes after all that the bucket had when the reader
+    /// began, also if nothing was unread. Another one comes whenever it has caught up again.
+    pub fn follow_with_progress(
+        &self,
+        positions: impl IntoIterator<Item = (String, Position)>,
+        options: BucketFollowOptions<'_>,
+    ) -> Items<BucketItem> {
         let follower = Box::new(Follower {
             bucket: self.clone(),
             reports_deletions: options.deletions,
@@ -51,7 +81,9 @@ impl AsyncBucket {
             deleted: Vec::new(),
             waiting: VecDeque::new(),
             group: VecDeque::new(),
+            group_reader: GroupReader::default(),
             own_read: None,
+            progress: Progress::Starting,
         });
         Items::unfold(follower, |mut follower| async move {
             Ok(Some((follower.next().await?, follower)))
@@ -71,22 +103,46 @@ struct Follower {
     deleted: Vec<String>,
     waiting: VecDeque<Unread>,
     group: VecDeque<Unread>,
+    group_reader: GroupReader,
     own_read: Option<OwnRead>,
+    progress: Progress,
+}
+
+#[derive(PartialEq, Eq)]
+enum Progress {
+    /// The feed has not responded yet.
+    Starting,
+    CatchingUp,
+    /// The last item was [`BucketItem::CaughtUp`].
+    CaughtUp,
 }
 
 impl Follower {
-    async fn next(&mut self) -> Result<BucketBatch> {
+    async fn next(&mut self) -> Result<BucketItem> {
         loop {
             while let Some(id) = self.deleted.pop() {
                 if self.positions.delete(&id) && self.reports_deletions {
-                    return Ok(BucketBatch::deletion(id));
+                    self.progress = Progress::CatchingUp;
+                    return Ok(BucketItem::Batch(BucketBatch::deletion(id)));
                 }
+            }
+            if self.progress == Progress::CatchingUp && self.has_read_all() {
+                self.progress = Progress::CaughtUp;
+                return Ok(BucketItem::CaughtUp);
             }
             if let Some(batch) = self.step().await? {
                 self.positions.advance(batch.stream_id.clone(), batch.position());
-                return Ok(batch);
+                self.progress = Progress::CatchingUp;
+                return Ok(BucketItem::Batch(batch));
             }
         }
+    }
+
+    fn has_read_all(&self) -> bool {
+        self.waiting.is_empty()
+            && self.group.is_empty()
+            && self.own_read.is_none()
+            && !self.feed.is_listing()
     }
 
     async fn step(&mut self) -> Result<Option<BucketBatch>> {
@@ -104,7 +160,8 @@ impl Follower {
             let page = Box::pin(self.feed.next()).await?;
             self.compare(page);
         } else {
-            self.group = Box::pin(group::read_next(&self.bucket, &mut self.waiting)).await;
+            self.group =
+                Box::pin(self.group_reader.read_next(&self.bucket, &mut self.waiting)).await;
         }
         Ok(None)
     }
@@ -125,6 +182,9 @@ impl Follower {
     }
 
     fn compare(&mut self, page: FeedPage) {
+        if self.progress == Progress::Starting {
+            self.progress = Progress::CatchingUp;
+        }
         if page.begins_listing {
             self.unlisted = self.positions.ids();
         }

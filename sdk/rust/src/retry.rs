@@ -21,6 +21,14 @@ pub(crate) struct Failure {
     pub(crate) kind: Kind,
 }
 
+impl Failure {
+    /// Whether a read of several streams would fail again. The server responds with 408 if a proxy
+    /// does not pass on the body.
+    pub(crate) fn rules_out_endpoint(&self) -> bool {
+        matches!(self.kind, Kind::Final | Kind::Lasting) || self.error.status() == Some(408)
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// Each operation retries it.

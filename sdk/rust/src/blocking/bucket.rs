@@ -5,7 +5,7 @@ use crate::bucket::{AsyncBucket, ListOptions, StreamEntry};
 use crate::cancellation::Cancellation;
 use crate::changes::Changes;
 use crate::error::Result;
-use crate::projection::{BucketBatch, BucketFollowOptions, Position};
+use crate::projection::{BucketBatch, BucketFollowOptions, BucketItem, Position};
 use crate::subscription::SubscriptionInfo;
 
 /// A named group of streams.
@@ -58,6 +58,15 @@ impl Bucket {
         options: BucketFollowOptions<'_>,
     ) -> impl Iterator<Item = Result<BucketBatch>> + use<P> {
         self.runner.iterate(self.inner.follow(positions, options))
+    }
+
+    /// Also tells when the reader has caught up: see [`AsyncBucket::follow_with_progress`].
+    pub fn follow_with_progress<P: IntoIterator<Item = (String, Position)>>(
+        &self,
+        positions: P,
+        options: BucketFollowOptions<'_>,
+    ) -> impl Iterator<Item = Result<BucketItem>> + use<P> {
+        self.runner.iterate(self.inner.follow_with_progress(positions, options))
     }
 
     /// A handle of a subscription. Sends no request.

@@ -15,7 +15,7 @@ use crate::error::HeadwaterError;
 use crate::message::JSON;
 use crate::request::Request;
 use crate::response::has_type;
-use crate::retry::{Attempt, FIRST_DELAY, Failure, Kind, Patience};
+use crate::retry::{Attempt, FIRST_DELAY, Failure, Patience};
 use crate::session::Session;
 use crate::sse;
 
@@ -63,7 +63,7 @@ impl Task {
                 retry = self.session.retry(Patience::Unlimited);
             }
             let Err(failure) = result else { continue };
-            if matches!(failure.kind, Kind::Final | Kind::Lasting) {
+            if failure.rules_out_endpoint() {
                 return self.session.pauses.add(&self.route);
             }
             let delay = retry.delay(failure);

@@ -50,8 +50,13 @@ struct ListingPage {
 
 impl Feed {
     pub(super) fn new(bucket: AsyncBucket, prefix: &str) -> Self {
-        let changes = bucket.limited_changes(None, prefix, MAX_LISTING);
+        let changes = bucket.merged_changes(None, prefix, MAX_LISTING);
         Self { bucket, prefix: prefix.to_owned(), changes, can_list: true, cursor: None }
+    }
+
+    /// Whether further pages of a listing follow.
+    pub(super) fn is_listing(&self) -> bool {
+        self.cursor.is_some()
     }
 
     pub(super) async fn next(&mut self) -> Result<FeedPage> {
@@ -61,7 +66,7 @@ impl Feed {
                     return Ok(page);
                 }
                 self.can_list = false;
-                self.changes = self.bucket.changes(None, &self.prefix);
+                self.changes = self.bucket.merged_changes(None, &self.prefix, None);
             }
             match self.changes.next().await.ok_or_else(broken_off)? {
                 Ok(Changes { streams, deleted, complete, .. }) => {
@@ -83,7 +88,7 @@ impl Feed {
     async fn begin_listing(&mut self) -> Result<()> {
         let request = self.request(&format!("/-/changes{}", self.bucket.path), "now");
         let Token { next } = request.json().await?;
-        self.changes = self.bucket.limited_changes(Some(&next), &self.prefix, MAX_LISTING);
+        self.changes = self.bucket.merged_changes(Some(&next), &self.prefix, MAX_LISTING);
         self.cursor = Some(String::new());
         Ok(())
     }
