@@ -6,12 +6,13 @@ use std::vec;
 
 use bytes::{Buf as _, BytesMut};
 use futures_util::Stream;
-use http::Method;
+use http::{HeaderMap, Method};
 
 use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
 use crate::message::{FRAMES, Message, split_frame};
 use crate::page::{Batch, Gap};
+use crate::request::Request;
 use crate::response::{Body, broken_off, has_type, header, incarnation, next_offset};
 use crate::retry::Attempt;
 use crate::snapshot_info::SnapshotInfo;
@@ -68,16 +69,18 @@ impl AsyncStream {
     }
 
     /// With `producer_id`, it also asks whether the stream knows that producer.
+    pub(crate) fn bootstrap_request(&self, producer_id: Option<&str>) -> Request {
+        self.resource(Method::GET, "bootstrap")
+            .header("accept", FRAMES)
+            .header("producer-id", producer_id)
+    }
+
     pub(crate) async fn open_bootstrap(
         &self,
         on_cut: OnCut,
         producer_id: Option<&str>,
     ) -> Attempt<AsyncBootstrap> {
-        let request = self
-            .resource(Method::GET, "bootstrap")
-            .header("accept", FRAMES)
-            .header("producer-id", producer_id);
-        let (head, body) = request.open().await?.into_parts();
+        let (head, body) = self.bootstrap_request(producer_id).open().await?.into_parts();
         let headers = head.headers;
         if !has_type(&headers, FRAMES) {
             return Err(HeadwaterError::invalid("the bootstrap does not come as frames").into());
@@ -111,10 +114,15 @@ impl AsyncStream {
             incarnation,
             snapshot_info,
             retention_rule: header(&headers, "stream-retention"),
-            knows_producer: header::<u64>(&headers, "producer-expected-seq").map(|seq| seq > 0),
+            knows_producer: knows_producer(&headers),
             messages,
         })
     }
+}
+
+/// `None` if the response to a bootstrap does not say.
+pub(crate) fn knows_producer(headers: &HeaderMap) -> Option<bool> {
+    header::<u64>(headers, "producer-expected-seq").map(|seq| seq > 0)
 }
 
 /// What a bootstrap does if its response is cut behind the snapshot.

@@ -10,6 +10,8 @@ use crate::retry::Patience;
 use crate::stream::AsyncStream;
 
 const VERSION_PARAMETER: &str = "state-version";
+const NAME_PARAMETER: &str = "state-name";
+const MAX_ENCODED_NAME_BYTES: usize = 128;
 
 /// The default is that of a stream without a snapshot.
 #[derive(Debug, Clone, Default, Deserialize)]
@@ -56,16 +58,59 @@ impl SnapshotInfo {
 
     /// `None` if there is no state, or if a proxy hides the content type.
     pub(crate) fn version(&self) -> Option<u64> {
-        let content_type = self.content_type.as_deref().filter(|_| self.has_state())?;
-        let version = content_type
-            .split(';')
+        let version = self.parameter(VERSION_PARAMETER).and_then(|value| value.parse().ok());
+        (self.has_state() && self.content_type.is_some()).then(|| version.unwrap_or(0))
+    }
+
+    /// Compares the snapshot's name with that of a state, which is empty if it has none.
+    pub(crate) fn owner(&self, own_name: &str) -> Owner<'_> {
+        if self.bytes == 0 || self.version().is_none() {
+            return Owner::Same;
+        }
+        match self.parameter(NAME_PARAMETER).unwrap_or_default() {
+            name if name.eq_ignore_ascii_case(&encode_name(own_name)) => Owner::Same,
+            "" => Owner::OnlyStateIsNamed,
+            _ if own_name.is_empty() => Owner::OnlySnapshotIsNamed,
+            name => Owner::Other(name),
+        }
+    }
+
+    fn parameter(&self, wanted: &str) -> Option<&str> {
+        let parameters = self.content_type.as_deref()?.split(';');
+        parameters
             .filter_map(|parameter| parameter.split_once('='))
-            .find(|(name, _)| name.trim().eq_ignore_ascii_case(VERSION_PARAMETER))
-            .and_then(|(_, value)| value.trim().trim_matches('"').parse().ok());
-        Some(version.unwrap_or(0))
+            .find(|(name, _)| name.trim().eq_ignore_ascii_case(wanted))
+            .map(|(_, value)| value.trim().trim_matches('"'))
     }
 }
 
-pub(crate) fn content_type_of(version: u64) -> String {
-    format!("{JSON}; {VERSION_PARAMETER}={version}")
+/// Whose state a snapshot holds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Owner<'a> {
+    /// Also if neither has a name, or if there is nothing to compare.
+    Same,
+    OnlyStateIsNamed,
+    OnlySnapshotIsNamed,
+    /// With the encoded name.
+    Other(&'a str),
+}
+
+pub(crate) fn content_type_of(name: &str, version: u64) -> String {
+    let unnamed = format!("{JSON}; {VERSION_PARAMETER}={version}");
+    if name.is_empty() {
+        unnamed
+    } else {
+        format!("{unnamed}; {NAME_PARAMETER}={}", encode_name(name))
+    }
+}
+
+/// The result has no capitals, so it survives a change of the content type's case.
+fn encode_name(name: &str) -> String {
+    let encode = |byte| match byte {
+        b'a'..=b'z' | b'0'..=b'9' | b'.' | b'_' | b'-' => char::from(byte).to_string(),
+        _ => format!("%{byte:02x}"),
+    };
+    let mut encoded: String = name.bytes().map(encode).collect();
+    encoded.truncate(MAX_ENCODED_NAME_BYTES);
+    encoded
 }

@@ -1,11 +1,14 @@
 //! State that is folded from a snapshot and the later events of a stream.
 
 mod command;
+mod creation;
 mod follow;
 mod handle;
 mod loader;
+mod proposal;
 mod publisher;
 mod stored_key;
+mod turn;
 mod update;
 mod version;
 

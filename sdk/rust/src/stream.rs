@@ -121,7 +121,7 @@ impl AsyncStream {
         ignoring(&["STREAM_EXISTS"], self.create_with(options).await)
     }
 
-    fn creation(&self, options: CreateOptions<'_>) -> Request {
+    pub(crate) fn creation(&self, options: CreateOptions<'_>) -> Request {
         self.request(Method::PUT)
             .header("content-type", self.content_type.as_str())
             .header("stream-attrs", options.attrs.map(ascii_json).as_deref())

@@ -5,6 +5,7 @@ use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
 use crate::runtime::CallersRuntime;
 use crate::state::{AsyncStateHandle, Loaded, Updated, VersionedState};
+use crate::stream::CreateOptions;
 
 /// Loads, updates and follows the state of a JSON stream.
 ///
@@ -28,6 +29,18 @@ impl<S: VersionedState> StateHandle<S> {
     #[must_use]
     pub fn with_snapshots(self) -> Self {
         Self { inner: self.inner.with_snapshots(), ..self }
+    }
+
+    /// Also publishes after a number of events: see [`AsyncStateHandle::snapshot_every`].
+    #[must_use]
+    pub fn snapshot_every(self, events: u64) -> Self {
+        Self { inner: self.inner.snapshot_every(events), ..self }
+    }
+
+    /// Lets an update create a missing stream: see [`AsyncStateHandle::create_on_update`].
+    #[must_use]
+    pub fn create_on_update(self, options: CreateOptions<'_>) -> Self {
+        Self { inner: self.inner.create_on_update(options), ..self }
     }
 
     /// Gets the error of a failed publish, which fails no call. Default: a warning on stderr.

@@ -213,6 +213,8 @@ impl Stream {
 
     /// Loads the state and appends the events that `decide` returns for it: see
     /// [`AsyncStream::update`]. It does not decide again after an error of `decide`.
+    ///
+    /// Superseded by the handle of [`Stream::state`]. This method keeps working.
     pub fn update<S: State, E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,

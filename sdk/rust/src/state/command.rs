@@ -4,7 +4,9 @@ use tokio::time::sleep;
 
 use super::handle::{AsyncStateHandle, Loaded, Updated};
 use super::loader::Folded;
+use super::proposal::Proposal;
 use super::stored_key::Records;
+use super::turn::Turn;
 use super::update::{MAX_ATTEMPTS, conflict_backoff};
 use super::version::{CopyOnWrite, VersionedState};
 use crate::append::{AppendOptions, Appended};
@@ -16,45 +18,90 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     ///
     /// `decide` refuses with an error or without events. It runs again if its state was outdated,
     /// up to 100 times. If the [idempotency key](crate::AppendOptions::key) is already stored, the
-    /// result is a [duplicate](Updated::duplicate), even if `decide` refuses.
+    /// result is a [duplicate](Updated::duplicate), even if `decide` refuses. If an outage hides
+    /// whether it is stored, the update fails with that outage.
+    ///
+    /// Updates in a tight loop can starve other writers of the stream, which then fail with
+    /// [`HeadwaterError::Conflict`]. Return many events from one update instead.
     pub async fn update<E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
-        decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
+        mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<Updated<S>, E> {
-        let mut kept = self.kept.lock().await;
-        let is_current = kept.is_none();
-        let mut folded = match kept.take() {
-            Some(folded) => folded,
-            None => self.load_anew().await?,
-        };
-        let command = Command { handle: self, folded: &mut folded, key, is_current };
-        let outcome = Box::pin(command.run(decide)).await?;
-        self.publish_if_due(kept.insert(folded)).await;
+        let mut turn = self.turn().await?;
+        let mut command = Command { handle: self, key, may_be_stored: false };
+        let mut outcome = Box::pin(command.run(&mut turn, &mut decide)).await;
+        if let Some(creation) = &self.creation
+            && outcome.as_ref().is_err_and(|error| error.code() == Some("STREAM_NOT_FOUND"))
+            && !command.may_be_stored
+            && self.stream.incarnation().is_none()
+        {
+            outcome = Box::pin(command.create_and_run(&mut turn, creation, decide)).await;
+        }
+        let outcome = turn.record(outcome)?;
+        if let Some(folded) = &mut turn.kept.folded {
+            self.publish_if_due(folded).await;
+        }
         outcome
     }
 }
 
-struct Command<'a, S> {
+/// The inner error is that of `decide`, and leaves the state intact.
+pub(super) type Outcome<S, E> = Result<Result<Updated<S>, E>>;
+
+pub(super) struct Command<'a, S> {
+    handle: &'a AsyncStateHandle<S>,
+    key: Option<&'a str>,
+    /// If so, the command must not go to a new stream too.
+    may_be_stored: bool,
+}
+
+impl<S: VersionedState> Command<'_, S> {
+    pub(super) async fn run<E>(
+        &mut self,
+        turn: &mut Turn<'_, S>,
+        decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
+    ) -> Outcome<S, E> {
+        let Self { handle, key, .. } = *self;
+        // Otherwise this caller may lack the right to read the kept state.
+        let is_same_identity = !handle.stream.session.settings.credential_varies();
+        let (mut folded, is_current) = match turn.kept.folded.take_if(|_| is_same_identity) {
+            Some(folded) => (folded, false),
+            None => (handle.take_current(turn).await?, true),
+        };
+        let may_be_stored = &mut self.may_be_stored;
+        let attempts = Attempts { handle, folded: &mut folded, key, is_current, may_be_stored };
+        let outcome = Box::pin(attempts.run(decide)).await;
+        if outcome.is_ok() {
+            turn.kept.folded = Some(folded);
+        } else {
+            handle.keep_after_error(turn, folded);
+        }
+        outcome
+    }
+}
+
+/// The attempts of a command on a stream that exists.
+struct Attempts<'a, S> {
     handle: &'a AsyncStateHandle<S>,
     folded: &'a mut Folded<CopyOnWrite<S>>,
     key: Option<&'a str>,
     /// Whether the state has been read to the end of the stream during this update.
     is_current: bool,
+    may_be_stored: &'a mut bool,
 }
 
-impl<S: VersionedState> Command<'_, S> {
-    /// The inner error is that of `decide`, and leaves the state intact.
+impl<S: VersionedState> Attempts<'_, S> {
     async fn run<E>(
         mut self,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
-    ) -> Result<Result<Updated<S>, E>> {
+    ) -> Outcome<S, E> {
         let mut backoff = conflict_backoff();
         for _ in 0..MAX_ATTEMPTS {
             match decide(&self.folded.state.0) {
                 Ok(events) if !events.is_empty() => {
-                    let messages = events.iter().map(Message::json).collect::<Result<Vec<_>>>()?;
-                    if let Some(updated) = self.append(&messages).await? {
+                    let proposal = Proposal::new(&*self.folded.state.0, &events)?;
+                    if let Some(updated) = self.append(proposal).await? {
                         return Ok(Ok(updated));
                     }
                     if self.is_current {
@@ -85,20 +132,21 @@ impl<S: VersionedState> Command<'_, S> {
     }
 
     /// `None` if the state is outdated, and nothing is stored.
-    async fn append(&mut self, messages: &[Message]) -> Result<Option<Updated<S>>> {
+    async fn append(&mut self, proposal: Proposal<S>) -> Result<Option<Updated<S>>> {
         self.handle.protect_from_rule(self.folded).await;
-        let next = self.state_after(messages)?;
-        let events = messages.iter().map(Message::parse).collect::<Result<Vec<S::Event>>>()?;
+        let Proposal { messages, events, next } = proposal;
         let options =
             AppendOptions { expect_offset: Some(&self.folded.offset), key: self.key, close: false };
-        let mut sender = self.folded.stream.prepare_append(messages.to_vec(), options)?;
-        match sender.send(self.folded.stream.session.patience()).await {
+        let mut sender = self.folded.stream.prepare_append(messages.clone(), options)?;
+        let result = sender.send(self.folded.patience).await;
+        *self.may_be_stored |= result.is_ok() || sender.has_retried();
+        match result {
             Ok(appended) if appended.duplicate && self.key.is_some() => {
                 let records = Records { start: appended.first_record, next: appended.next_record };
                 self.duplicate(records).await.map(Some)
             }
             Ok(appended) => {
-                self.advance(next, messages, appended).await?;
+                self.advance(next, &messages, appended).await?;
                 Ok(Some(self.result(events)))
             }
             Err(HeadwaterError::Conflict) => Ok(None),
@@ -115,29 +163,28 @@ impl<S: VersionedState> Command<'_, S> {
         }
     }
 
-    /// Runs before the append: an event that cannot be parsed or folded would stop each reader.
-    fn state_after(&self, messages: &[Message]) -> Result<S> {
-        let mut state = S::clone(&self.folded.state.0);
-        for message in messages {
-            state.fold(message.parse()?);
-        }
-        Ok(state)
-    }
-
     /// The response to a retry has the end of the stream, which can be behind other events.
-    async fn advance(&mut self, next: S, messages: &[Message], appended: Appended) -> Result<()> {
+    async fn advance(
+        &mut self,
+        next: Option<S>,
+        messages: &[Message],
+        appended: Appended,
+    ) -> Result<()> {
         // Offsets count a separator behind each JSON message.
         let bytes: u64 = messages.iter().map(|message| message.0.len() as u64 + 1).sum();
         if appended.offset.parse() != Ok(self.folded.position() + bytes) {
             return self.folded.catch_up().await;
         }
+        let Some(next) = next else { return self.folded.apply(messages, appended.offset) };
+        self.folded.unpublished_events += messages.len() as u64;
         self.folded.state.0 = next.into();
         self.folded.offset = appended.offset;
         Ok(())
     }
 
     async fn find_duplicate(&mut self) -> Result<Option<Updated<S>>> {
-        let Some(records) = self.folded.stream.find_key(self.key).await? else { return Ok(None) };
+        let found = self.folded.stream.find_key(self.key, self.folded.patience).await?;
+        let Some(records) = found else { return Ok(None) };
         self.duplicate(records).await.map(Some)
     }
 

@@ -22,7 +22,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
                 };
                 let Some(mut follower) = follower else { return Ok(None) };
                 if follower.is_up_to_date {
-                    handle.publish_if_due(&mut follower.folded).await;
+                    follower.publish_if_due(&handle).await;
                 }
                 Ok(Some((Loaded::of(&follower.folded), Some(follower))))
             }
@@ -45,6 +45,15 @@ impl<S: VersionedState> Follower<S> {
 
     fn new(folded: Folded<CopyOnWrite<S>>) -> Self {
         Self { batches: folded.stream.follow(&folded.offset), folded, is_up_to_date: true }
+    }
+
+    /// A publish can load the state again, which may then have further events.
+    async fn publish_if_due(&mut self, handle: &AsyncStateHandle<S>) {
+        let before = self.folded.position();
+        handle.publish_if_due(&mut self.folded).await;
+        if self.folded.position() != before {
+            self.batches = self.folded.stream.follow(&self.folded.offset);
+        }
     }
 
     /// Waits for the next state. `None` at the end of a closed stream.

@@ -3,13 +3,18 @@
 use std::fmt;
 use std::io::{Write as _, stderr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Mutex;
 
 use super::loader::{Folded, State};
-use super::version::{CopyOnWrite, VersionedState, restore};
+use super::turn::{Kept, Turn};
+use super::version::{CopyOnWrite, VersionedState, describe_owner, restore};
 use crate::error::{HeadwaterError, REPLACED_CODE, Result};
-use crate::stream::AsyncStream;
+use crate::request::Request;
+use crate::retry::Patience;
+use crate::snapshot_info::Owner;
+use crate::stream::{AsyncStream, CreateOptions};
 
 /// Loads, updates and follows the state of a JSON stream.
 ///
@@ -17,9 +22,12 @@ use crate::stream::AsyncStream;
 #[derive(Clone)]
 pub struct AsyncStateHandle<S> {
     pub(super) stream: AsyncStream,
-    /// A call takes the state out, so that an error, a panic or a cancellation leaves none.
-    pub(super) kept: Arc<Mutex<Option<Folded<CopyOnWrite<S>>>>>,
+    kept: Arc<Mutex<Kept<S>>>,
+    /// The request that creates a missing stream.
+    pub(super) creation: Option<Arc<Request>>,
     publishes: bool,
+    snapshot_every: u64,
+    has_reported_owner: Arc<AtomicBool>,
     on_error: Option<Arc<dyn Fn(HeadwaterError) + Send + Sync>>,
 }
 
@@ -46,7 +54,7 @@ pub struct Updated<S: State> {
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
     /// The stored events. A duplicate has those of the first time, or none if they are discarded
-    /// or a server before 0.7.0 does not name them.
+    /// or the server or a proxy does not name them.
     pub events: Vec<S::Event>,
     /// Whether the key was already stored, by another update or an earlier attempt of this one.
     pub duplicate: bool,
@@ -66,8 +74,15 @@ impl AsyncStream {
     /// A handle of this stream's state. Sends no request.
     pub fn state<S: VersionedState>(&self) -> AsyncStateHandle<S> {
         const { assert!(S::VERSION > 0, "the versions of a state begin at 1") };
-        let stream = self.clone();
-        AsyncStateHandle { stream, kept: Arc::default(), publishes: false, on_error: None }
+        AsyncStateHandle {
+            stream: self.clone(),
+            kept: Arc::default(),
+            creation: None,
+            publishes: false,
+            snapshot_every: u64::MAX,
+            has_reported_owner: Arc::default(),
+            on_error: None,
+        }
     }
 }
 
@@ -79,6 +94,22 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         Self { publishes: true, ..self }
     }
 
+    /// Like [`Self::with_snapshots`], and also publishes after `events` events since the last
+    /// snapshot. Use it if folding many small events makes a load slow.
+    #[must_use]
+    pub fn snapshot_every(self, events: u64) -> Self {
+        Self { snapshot_every: events, ..self.with_snapshots() }
+    }
+
+    /// Lets an update create the stream with `options` if it is missing.
+    ///
+    /// A refused command creates nothing, and neither does a handle with an
+    /// [incarnation](AsyncStream::with_incarnation). `load` and `follow` still need the stream.
+    #[must_use]
+    pub fn create_on_update(self, options: CreateOptions<'_>) -> Self {
+        Self { creation: Some(Arc::new(self.stream.creation(options))), ..self }
+    }
+
     /// Gets the error of a failed publish, which fails no call. Default: a warning on stderr.
     #[must_use]
     pub fn on_error(self, report: impl Fn(HeadwaterError) + Send + Sync + 'static) -> Self {
@@ -87,24 +118,48 @@ impl<S: VersionedState> AsyncStateHandle<S> {
 
     /// The present state. Fails with `OFFSET_TRIMMED` if discarded events are missing from it.
     pub async fn load(&self) -> Result<Loaded<S>> {
-        let mut kept = self.kept.lock().await;
-        let folded = match kept.take() {
-            Some(mut folded) => self.refresh(&mut folded).await.map(|()| folded)?,
-            None => self.load_anew().await?,
-        };
-        let folded = kept.insert(folded);
+        let mut turn = self.turn().await?;
+        let result = Box::pin(self.take_current(&mut turn)).await;
+        let folded = turn.record(result)?;
+        let folded = turn.kept.folded.insert(folded);
         self.publish_if_due(folded).await;
         Ok(Loaded::of(folded))
     }
 
-    pub(super) async fn load_anew(&self) -> Result<Folded<CopyOnWrite<S>>> {
-        Folded::load(&self.stream, restore, self.stream.session.patience(), None).await
+    pub(super) async fn turn(&self) -> Result<Turn<'_, S>> {
+        Turn::wait(&self.kept, self.stream.session.settings.retry_for).await
+    }
+
+    /// The state at the end of the stream, which it reads with the caller's credential.
+    pub(super) async fn take_current(
+        &self,
+        turn: &mut Turn<'_, S>,
+    ) -> Result<Folded<CopyOnWrite<S>>> {
+        let Some(mut folded) = turn.kept.folded.take() else {
+            return self.load_anew(turn.patience).await;
+        };
+        let Err(error) = self.refresh(&mut folded).await else { return Ok(folded) };
+        self.keep_after_error(turn, folded);
+        Err(error)
+    }
+
+    /// A caller who lacks a right must not cost the other callers a new load.
+    pub(super) fn keep_after_error(&self, turn: &mut Turn<'_, S>, folded: Folded<CopyOnWrite<S>>) {
+        if folded.is_intact && self.stream.session.settings.credential_varies() {
+            turn.kept.folded = Some(folded);
+        }
+    }
+
+    async fn load_anew(&self, patience: Patience) -> Result<Folded<CopyOnWrite<S>>> {
+        Folded::load(&self.stream, restore, patience, None).await
     }
 
     /// If the application has pinned the incarnation, the load of a new stream fails too.
     pub(super) async fn refresh(&self, folded: &mut Folded<CopyOnWrite<S>>) -> Result<()> {
         match folded.catch_up().await {
-            Err(error) if error.code() == Some(REPLACED_CODE) => *folded = self.load_anew().await?,
+            Err(error) if error.code() == Some(REPLACED_CODE) => {
+                *folded = self.load_anew(folded.patience).await?
+            }
             result => result?,
         }
         Ok(())
@@ -119,11 +174,17 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     }
 
     pub(super) async fn publish_if_due(&self, folded: &mut Folded<CopyOnWrite<S>>) {
+        if !self.publishes {
+            return;
+        }
         self.protect_from_rule(folded).await;
-        if self.publishes
-            && let Err(error) = folded.publish_if_due().await
-        {
+        if let Err(error) = folded.publish_if_due(self.snapshot_every).await {
             self.report(error);
+        }
+        if let Owner::Other(name) = folded.snapshot.owner(S::STATE_NAME)
+            && !self.has_reported_owner.swap(true, Ordering::Relaxed)
+        {
+            self.report(HeadwaterError::Invalid(describe_owner::<S>(name)));
         }
     }
 

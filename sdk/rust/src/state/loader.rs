@@ -1,11 +1,14 @@
 //! Folds a stream into a state, from its snapshot or from its beginning.
 
+use std::io::{Write as _, stderr};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::bootstrap::OnCut;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
-use crate::message::Message;
+use crate::message::{JSON, Message, is_type};
 use crate::producer::Producer;
 use crate::read::Start;
 use crate::retry::{Attempt, Patience};
@@ -20,9 +23,13 @@ pub trait State: Default {
     type Event: Serialize + DeserializeOwned;
 
     /// Applies the next event.
+    ///
+    /// If a stored message is no `Event`, the load fails with [`HeadwaterError::Invalid`], which
+    /// names its stream and offsets. A panic reaches the caller, and those go to stderr.
     fn fold(&mut self, event: Self::Event);
 
-    /// The state in a snapshot. With `None`, the stream is read from its beginning.
+    /// The state in a snapshot, only for [`AsyncStream::update`].
+    /// With `None`, the stream is read from its beginning.
     fn restore(_snapshot: &[u8]) -> Option<Self> {
         None
     }
@@ -30,17 +37,29 @@ pub trait State: Default {
 
 /// Returns the state in a snapshot. It declines one with `OFFSET_TRIMMED`, which becomes the error
 /// of the load if the beginning of the stream is discarded.
-type Restore<S> = fn(&SnapshotInfo, &[u8]) -> Result<S>;
+type Restore<S> = fn(&SnapshotInfo, &[u8], History) -> Result<S>;
+
+/// What a load knows about the events before the snapshot.
+#[derive(Clone, Copy)]
+pub(super) enum History {
+    Untried,
+    Discarded,
+}
 
 /// The state after the events before `offset`.
 ///
-/// Drop it if a method fails or is cancelled: the state may then be ahead of the offset.
+/// If a method fails or is cancelled, the state fits the offset only if it `is_intact`.
 pub(super) struct Folded<S> {
     pub(super) state: S,
     pub(super) offset: String,
+    pub(super) is_intact: bool,
     /// Pinned to the incarnation of the state.
     pub(super) stream: AsyncStream,
     pub(super) snapshot: SnapshotInfo,
+    /// Another process has published that snapshot since the load.
+    pub(super) is_superseded: bool,
+    /// The events since the last snapshot, or the last attempt to publish one.
+    pub(super) unpublished_events: u64,
     /// The offset of the last publish that has failed.
     pub(super) failed_publish: Option<u64>,
     /// The stream had no snapshot, and may have a retention rule.
@@ -52,7 +71,7 @@ pub(super) struct Folded<S> {
     /// `None` if the last bootstrap has not answered that.
     key_state: Option<KeyState>,
     restore: Restore<S>,
-    patience: Patience,
+    pub(super) patience: Patience,
 }
 
 enum KeyState {
@@ -75,8 +94,11 @@ impl<S: State> Folded<S> {
         let mut folded = Self {
             state: S::default(),
             offset: BEGINNING.to_owned(),
+            is_intact: true,
             stream: stream.with_incarnation(None),
             snapshot: SnapshotInfo::default(),
+            is_superseded: false,
+            unpublished_events: 0,
             failed_publish: None,
             must_check_rule: false,
             retention_rule: None,
@@ -99,11 +121,30 @@ impl<S: State> Folded<S> {
 
     /// Folds the next events, which end at `offset`.
     pub(super) fn apply(&mut self, messages: &[Message], offset: String) -> Result<()> {
-        for message in messages {
-            self.state.fold(message.parse()?);
-        }
-        self.offset = offset;
+        self.is_intact = false;
+        messages.iter().try_fold(self.position(), |start, message| self.fold(message, start))?;
+        (self.offset, self.is_intact) = (offset, true);
         Ok(())
+    }
+
+    /// Folds the stored event that begins at `start`, and returns its end.
+    fn fold(&mut self, message: &Message, start: u64) -> Result<u64> {
+        let AsyncStream { content_type, path, .. } = &self.stream;
+        // Offsets count a separator after each JSON message.
+        let end =
+            start.saturating_add(message.0.len() as u64 + u64::from(is_type(content_type, JSON)));
+        let place =
+            || format!("the event at offset {start} of {}, which ends at {end}", path.encoded);
+        let event = message.parse().map_err(|mut error| {
+            error.add_note(&format!("in {}", place()));
+            error
+        })?;
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.state.fold(event))) {
+            drop(writeln!(stderr(), "headwater-client: fold failed on {}", place()));
+            resume_unwind(panic);
+        }
+        self.unpublished_events += 1;
+        Ok(end)
     }
 
     /// Whether the state may have the events of the key. False if the server has not answered that.
@@ -121,7 +162,9 @@ impl<S: State> Folded<S> {
     }
 
     pub(super) async fn reload(&mut self) -> Result<()> {
-        let Bootstrapped::Declined(_) = self.bootstrap().await? else { return Ok(()) };
+        let Bootstrapped::Declined(_) = self.bootstrap(History::Untried).await? else {
+            return Ok(());
+        };
         self.state = S::default();
         BEGINNING.clone_into(&mut self.offset);
         match self.read_to_end().await {
@@ -129,23 +172,23 @@ impl<S: State> Folded<S> {
             result => return result,
         }
         // The trim may have followed a new snapshot that can be restored.
-        match self.bootstrap().await? {
+        match self.bootstrap(History::Discarded).await? {
             Bootstrapped::Folded => Ok(()),
             Bootstrapped::Declined(error) => Err(error),
         }
     }
 
-    async fn bootstrap(&mut self) -> Result<Bootstrapped> {
+    async fn bootstrap(&mut self, history: History) -> Result<Bootstrapped> {
         let mut retry = self.stream.session.retry(self.patience);
         loop {
-            match Box::pin(self.try_bootstrap()).await {
+            match Box::pin(self.try_bootstrap(history)).await {
                 Ok(outcome) => return Ok(outcome),
                 Err(failure) => retry.wait(failure).await?,
             }
         }
     }
 
-    async fn try_bootstrap(&mut self) -> Attempt<Bootstrapped> {
+    async fn try_bootstrap(&mut self, history: History) -> Attempt<Bootstrapped> {
         // A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
         let mut bootstrap =
             self.stream.open_bootstrap(OnCut::Fail, self.producer_id.as_deref()).await?;
@@ -159,20 +202,25 @@ impl<S: State> Folded<S> {
                 KeyState::NewAt { offset: bootstrap.offset.clone() }
             }
         });
+        self.is_intact = false;
+        self.is_superseded = false;
+        self.unpublished_events = 0;
         self.snapshot = bootstrap.snapshot_info;
         self.retention_rule = bootstrap.retention_rule;
         self.must_check_rule = self.snapshot.digest.is_none() && !self.snapshot.has_state();
-        self.state = match bootstrap.snapshot.map(|body| (self.restore)(&self.snapshot, &body)) {
+        let restore = self.restore;
+        self.state = match bootstrap.snapshot.map(|body| restore(&self.snapshot, &body, history)) {
             None => S::default(),
             Some(Err(error)) if error.code() == Some(TRIMMED_CODE) => {
                 return Ok(Bootstrapped::Declined(error));
             }
             Some(restored) => restored?,
         };
+        let mut position = bootstrap.start;
         while let Some(message) = bootstrap.messages.next().await {
-            self.state.fold(message?.parse()?);
+            position = self.fold(&message?, position)?;
         }
-        self.offset = bootstrap.offset;
+        (self.offset, self.is_intact) = (bootstrap.offset, true);
         Ok(Bootstrapped::Folded)
     }
 

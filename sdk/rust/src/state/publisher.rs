@@ -1,6 +1,5 @@
 //! Publishes a state as a snapshot when the events outweigh the last one.
 
-use std::cmp::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,19 +7,19 @@ use http::Method;
 use tokio::time::timeout;
 
 use super::loader::Folded;
-use super::version::{CopyOnWrite, VersionedState, encode};
+use super::version::{CopyOnWrite, VersionedState, encode, restore};
 use crate::error::Result;
 use crate::path::escape;
 use crate::response::{header, silence};
 use crate::retry::Patience;
-use crate::snapshot_info::{SnapshotInfo, StreamInfo, content_type_of};
+use crate::snapshot_info::{Owner, SnapshotInfo, StreamInfo, content_type_of};
 
 /// Fewer bytes of events are not worth a snapshot.
 const MIN_EVENT_BYTES: u64 = 8 << 10;
 /// How long a request may delay the call that has made a snapshot due.
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Each such part of a snapshot adds a second to the deadline.
-const UPLOAD_BYTES_PER_SECOND: usize = 1 << 20;
+const UPLOAD_BYTES_PER_SECOND: u64 = 1 << 20;
 const DISCARDING_DIRECTIVES: [&str; 3] = ["max-age", "max-bytes", "max-messages"];
 const LOST_RACE_CODES: [&str; 3] = ["PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT"];
 
@@ -42,7 +41,7 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
     async fn protect(&mut self) -> Result<()> {
         if self.retention_rule.is_none() {
             let info = StreamInfo::fetch(&self.stream).await?;
-            self.snapshot = info.snapshot.unwrap_or_default();
+            self.note_snapshot(info.snapshot.unwrap_or_default());
             self.retention_rule = info.retention_rule;
         }
         let rule = self.retention_rule.as_deref().unwrap_or_default();
@@ -61,20 +60,26 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
         }
     }
 
-    /// An error leaves the state intact.
-    pub(super) async fn publish_if_due(&mut self) -> Result<()> {
-        if !self.is_snapshot_due() {
+    /// A snapshot is also due after `max_events`. An error leaves the state intact.
+    pub(super) async fn publish_if_due(&mut self, max_events: u64) -> Result<()> {
+        if !self.is_snapshot_due(max_events) {
             return Ok(());
         }
-        let result = Box::pin(self.publish()).await;
+        let result = Box::pin(self.publish(max_events)).await;
         self.failed_publish = result.is_err().then(|| self.position());
+        if result.is_err() {
+            self.unpublished_events = 0;
+        }
         result
     }
 
-    fn is_snapshot_due(&self) -> bool {
+    fn is_snapshot_due(&self, max_events: u64) -> bool {
         let threshold = self.snapshot.bytes.max(MIN_EVENT_BYTES);
-        let bytes_since = |offset: u64| self.position().saturating_sub(offset);
-        if self.failed_publish.is_some_and(|offset| bytes_since(offset) < threshold) {
+        let has_grown_since = |offset: u64| {
+            let bytes = self.position().saturating_sub(offset);
+            bytes >= threshold || (bytes > 0 && self.unpublished_events >= max_events)
+        };
+        if !self.failed_publish.is_none_or(has_grown_since) {
             return false;
         }
         let covered = self.snapshot.offset;
@@ -82,20 +87,30 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
         if self.snapshot.placeholder {
             return self.position() >= covered;
         }
-        match self.snapshot.version().map(|version| version.cmp(&S::VERSION)) {
-            Some(Ordering::Greater) => false,
-            Some(Ordering::Less) => bytes_since(covered) > 0,
-            Some(Ordering::Equal) | None => bytes_since(covered) >= threshold,
+        let version = self.snapshot.version().unwrap_or(S::VERSION);
+        match self.snapshot.owner(S::STATE_NAME) {
+            Owner::Other(_) | Owner::OnlySnapshotIsNamed => false,
+            Owner::Same if version == S::VERSION => has_grown_since(covered),
+            Owner::Same | Owner::OnlyStateIsNamed => {
+                version <= S::VERSION && self.position() > covered
+            }
         }
     }
 
-    async fn publish(&mut self) -> Result<()> {
+    async fn publish(&mut self, max_events: u64) -> Result<()> {
+        // The other snapshot can be a repair, which the kept state would undo.
+        if self.is_superseded {
+            let patience = self.patience;
+            *self = Self::load(&self.stream, restore, Patience::NONE, None).await?;
+            self.patience = patience;
+        }
         if self.snapshot.is_incomplete() {
             self.learn_snapshot().await?;
-            if !self.is_snapshot_due() {
-                return Ok(());
-            }
         }
+        if self.is_superseded || !self.is_snapshot_due(max_events) {
+            return Ok(());
+        }
+        self.unpublished_events = 0;
         match self.replace_snapshot().await {
             Err(error) if error.has_code(&LOST_RACE_CODES) => self.learn_snapshot().await,
             result => result,
@@ -104,15 +119,25 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
 
     async fn learn_snapshot(&mut self) -> Result<()> {
         let fetched = timeout(DEADLINE, StreamInfo::fetch(&self.stream)).await;
-        self.snapshot = fetched.map_err(|_elapsed| silence())??.snapshot.unwrap_or_default();
+        self.note_snapshot(fetched.map_err(|_elapsed| silence())??.snapshot.unwrap_or_default());
         Ok(())
+    }
+
+    fn note_snapshot(&mut self, snapshot: SnapshotInfo) {
+        let known = &self.snapshot;
+        let is_new = snapshot.offset != known.offset
+            || (known.digest.is_some() && snapshot.digest != known.digest);
+        self.is_superseded |= is_new
+            && snapshot.version() == Some(S::VERSION)
+            && snapshot.owner(S::STATE_NAME) == Owner::Same;
+        self.snapshot = snapshot;
     }
 
     /// Replaces only the known snapshot, since another one can have a newer version.
     async fn replace_snapshot(&mut self) -> Result<()> {
         let json = encode(&*self.state.0)?;
-        let bytes = json.len();
-        let content_type = content_type_of(S::VERSION);
+        let bytes = json.len() as u64;
+        let content_type = content_type_of(S::STATE_NAME, S::VERSION);
         let known = self.snapshot.digest.as_ref().map(|digest| format!("\"{digest}\""));
         let request = self
             .stream
@@ -121,11 +146,11 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
             .header("if-none-match", known.is_none().then_some("*"))
             .body(content_type.as_str(), json)
             .patience(Patience::NONE);
-        let deadline = DEADLINE + Duration::from_secs((bytes / UPLOAD_BYTES_PER_SECOND) as u64);
+        let deadline = DEADLINE + Duration::from_secs(bytes / UPLOAD_BYTES_PER_SECOND);
         let response = timeout(deadline, request.send()).await.map_err(|_elapsed| silence())??;
         self.snapshot = SnapshotInfo {
             offset: self.position(),
-            bytes: bytes as u64,
+            bytes,
             content_type: Some(content_type),
             digest: header(response.headers(), "stream-snapshot-digest"),
             placeholder: false,

@@ -1,24 +1,30 @@
 //! Finds out whether a stream has an append with an idempotency key, and reads its events.
 
+use std::io::{Write as _, stderr};
 use std::time::Duration;
 
 use http::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use crate::error::{Result, TRIMMED_CODE};
+use crate::bootstrap::knows_producer;
+use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::producer::Producer;
 use crate::read::Start;
 use crate::response::{self, silence};
-use crate::retry::{Attempt, Kind};
+use crate::retry::{Attempt, Backoff, FIRST_DELAY, Failure, Kind, MAX_DELAY, Patience};
 use crate::stream::AsyncStream;
 
-/// A route may never answer a request that it does not know.
+/// A proxy may never respond to a request that it does not know.
 const DEADLINE: Duration = Duration::from_secs(3);
+/// After so many failures beside a working bootstrap, a proxy does not pass on the listing.
+const MAX_ROUNDS: u32 = 3;
+/// Only the listing locates the events of a stored key, so quick failures get more rounds then.
+const MAX_ROUNDS_IF_STORED: u32 = 6;
 
 /// The records of an append. Servers before 0.7.0 do not list them with its producer.
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Clone, Copy, Default, Deserialize)]
 pub(super) struct Records {
     #[serde(rename = "record_start")]
     pub(super) start: Option<u64>,
@@ -38,39 +44,86 @@ struct Entry {
     records: Records,
 }
 
+enum Round {
+    /// Another round would tell no more.
+    Settled,
+    /// The listing has failed, either at a dead node or at a proxy that does not know it.
+    Unanswered(HeadwaterError),
+}
+
 impl AsyncStream {
-    /// `None` if the key is not stored, or if the credential or a route prevents the question.
-    pub(super) async fn find_key(&self, key: Option<&str>) -> Result<Option<Records>> {
+    /// `None` if the key is not stored, or if the credential or a proxy prevents the question. An
+    /// outage is an error.
+    ///
+    /// Each round asks the listing of producers, which also names the records. If that fails, it
+    /// asks the bootstrap, which every proxy of a state passes on.
+    pub(super) async fn find_key(
+        &self,
+        key: Option<&str>,
+        patience: Patience,
+    ) -> Result<Option<Records>> {
         let Some(key) = key else { return Ok(None) };
-        let mut retry = self.session.retry(self.session.patience());
-        let mut is_server_up = false;
+        let id = Producer::new(key, 0).id;
+        let mut outage = self.session.retry(patience);
+        let mut backoff = Backoff::new(FIRST_DELAY, MAX_DELAY);
+        let (mut rounds, mut found) = (1, None);
         loop {
-            let failure = match Box::pin(self.find_producer(key)).await {
-                Ok(found) => return Ok(found),
-                Err(failure) => failure,
-            };
-            let is_from_server = failure.error.code().is_some();
-            match failure.kind {
-                Kind::Temporary | Kind::TokenRefused if is_from_server => {
-                    retry.wait(failure).await?;
+            match Box::pin(self.ask_once(&id, &mut found)).await {
+                Ok(Round::Unanswered(error)) if rounds < max_rounds(found.is_some(), &error) => {
+                    rounds += 1;
+                    sleep(backoff.next_delay()).await;
                 }
-                // An outage must not hide a stored key. A request that routes pass on waits it out.
-                Kind::Temporary if !is_server_up => {
-                    Box::pin(self.bootstrap()).await?;
-                    is_server_up = true;
+                Ok(Round::Unanswered(error)) if found.is_none() => {
+                    warn_of_unknown_key(&self.path.encoded, &error);
+                    return Ok(None);
                 }
-                _ => return Ok(None),
+                Ok(_) => return Ok(found),
+                Err(failure) => {
+                    if let Err(error) = outage.wait(failure).await {
+                        return found.map(Some).ok_or(error);
+                    }
+                }
             }
         }
     }
 
-    async fn find_producer(&self, key: &str) -> Attempt<Option<Records>> {
-        let id = Producer::new(key, 0).id;
+    /// Sets `found` if it learns that the key is stored. Fails in an outage.
+    async fn ask_once(&self, id: &str, found: &mut Option<Records>) -> Attempt<Round> {
+        let failure = match self.find_producer(id).await {
+            Ok(listed) => {
+                *found = listed;
+                return Ok(Round::Settled);
+            }
+            Err(failure) => failure,
+        };
+        let is_from_server = failure.error.code().is_some();
+        if is_from_server && failure.error.status() == Some(403) {
+            return Ok(Round::Settled);
+        }
+        if found.is_none() {
+            match self
+                .bootstrap_request(Some(id))
+                .open()
+                .await
+                .map(|it| knows_producer(it.headers()))
+            {
+                Ok(Some(true)) => *found = Some(Records::default()),
+                Ok(Some(false)) => return Ok(Round::Settled),
+                Ok(None) | Err(Failure { kind: Kind::Final | Kind::Denied, .. }) => {}
+                Err(outage) => return Err(outage),
+            }
+        }
+        match failure.kind {
+            Kind::Temporary | Kind::TokenRefused if is_from_server => Err(failure),
+            Kind::Temporary => Ok(Round::Unanswered(failure.error)),
+            _ => Ok(Round::Settled),
+        }
+    }
+
+    async fn find_producer(&self, id: &str) -> Attempt<Option<Records>> {
         // An id sorts before all others that begin with it.
-        let request = self
-            .resource(Method::GET, "producers")
-            .query("prefix", id.as_str())
-            .query("limit", "1");
+        let request =
+            self.resource(Method::GET, "producers").query("prefix", id).query("limit", "1");
         let page = timeout(DEADLINE, request.attempt()).await.map_err(|_elapsed| silence())??;
         let Listing { producers } = response::json(page.body())?;
         Ok(producers.iter().find(|entry| entry.producer_id == id).map(|entry| entry.records))
@@ -98,4 +151,13 @@ impl AsyncStream {
         }
         Ok(events)
     }
+}
+
+fn max_rounds(is_stored: bool, error: &HeadwaterError) -> u32 {
+    if is_stored && *error != silence() { MAX_ROUNDS_IF_STORED } else { MAX_ROUNDS }
+}
+
+fn warn_of_unknown_key(path: &str, error: &HeadwaterError) {
+    let warning = format!("the key of a refused command may be stored in {path}");
+    drop(writeln!(stderr(), "headwater-client: {warning}, but /producers fails: {error}"));
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::loader::{Folded, State};
+use super::loader::{Folded, History, State};
 use crate::append::AppendOptions;
 use crate::error::{CLOSED_CODE, HeadwaterError, Result};
 use crate::message::Message;
@@ -17,6 +17,9 @@ const FIRST_CONFLICT_DELAY: Duration = Duration::from_millis(20);
 
 impl AsyncStream {
     /// Loads the state and appends the events that `decide` returns for it.
+    ///
+    /// Superseded by the handle of [`AsyncStream::state`], which keeps the state between calls and
+    /// checks the name and version of a snapshot. This method keeps working.
     ///
     /// Decides again if another writer came first, up to 100 times. Returns the state after the
     /// append. Fails with `OFFSET_TRIMMED` if messages are missing from the state.
@@ -93,7 +96,8 @@ impl<S: State> Update<'_, S> {
 
     /// Returns whether the key is stored. Its append can be newer than the state.
     async fn catch_up_if_stored(&mut self) -> Result<bool> {
-        let is_stored = self.folded.stream.find_key(self.key).await?.is_some();
+        let is_stored =
+            self.folded.stream.find_key(self.key, self.folded.patience).await?.is_some();
         if is_stored {
             self.folded.catch_up().await?;
         }
@@ -101,7 +105,7 @@ impl<S: State> Update<'_, S> {
     }
 }
 
-fn restore<S: State>(_info: &SnapshotInfo, snapshot: &[u8]) -> Result<S> {
+fn restore<S: State>(_info: &SnapshotInfo, snapshot: &[u8], _history: History) -> Result<S> {
     S::restore(snapshot)
         .ok_or_else(|| HeadwaterError::snapshot_declined("`restore` does not accept the snapshot"))
 }

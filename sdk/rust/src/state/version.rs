@@ -1,21 +1,36 @@
-//! A state with a version, and its encoding in snapshots.
+//! A state with a name and a version, and its encoding in snapshots.
 
 use std::sync::Arc;
 
+use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::loader::State;
+use super::loader::{History, State};
 use crate::error::{HeadwaterError, Result};
-use crate::snapshot_info::SnapshotInfo;
+use crate::snapshot_info::{Owner, SnapshotInfo};
 
 /// The state of a [`StateHandle`](crate::StateHandle). Its snapshot is its JSON, so a handle does
 /// not call [`State::restore`]. A clone must share nothing that `fold` changes.
 pub trait VersionedState:
     State + Clone + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
 {
+    /// Tells the snapshots of this state from those of another state of the same stream.
+    ///
+    /// A handle never starts from a snapshot with another name, and never replaces it. If only the
+    /// state or only the snapshot has a name, the handle folds all events, and uses the snapshot
+    /// only if those are discarded.
+    const STATE_NAME: &'static str = "";
+
     /// From 1 on. Raise it when the JSON or the result of `fold` changes.
     const VERSION: u64;
+
+    /// Set it if `fold` never panics, so that an update of a large state does not clone it.
+    ///
+    /// By default, an update tries its events on a clone before it appends them, because a stored
+    /// event at which `fold` panics stops every reader. With `true`, it folds them after the
+    /// append, and clones only if you still hold the state of the previous result.
+    const INFALLIBLE_FOLD: bool = false;
 
     /// Converts the snapshot of another version, which can also be a newer one. A snapshot that
     /// names no version has 0. With `None`, the stream is folded from its beginning.
@@ -49,7 +64,17 @@ pub(super) fn encode<S: VersionedState>(state: &S) -> Result<Vec<u8>> {
 pub(super) fn restore<S: VersionedState>(
     snapshot: &SnapshotInfo,
     json: &[u8],
+    history: History,
 ) -> Result<CopyOnWrite<S>> {
+    match (snapshot.owner(S::STATE_NAME), history) {
+        (Owner::Other(name), _) => {
+            return Err(HeadwaterError::snapshot_declined(&describe_owner::<S>(name)));
+        }
+        (Owner::Same, _) | (_, History::Discarded) => {}
+        (_, History::Untried) => {
+            return Err(HeadwaterError::snapshot_declined("the snapshot may hold another state"));
+        }
+    }
     let state = match snapshot.version() {
         Some(version) if version == S::VERSION => serde_json::from_slice(json).map_err(|error| {
             HeadwaterError::Invalid(format!(
@@ -62,6 +87,11 @@ pub(super) fn restore<S: VersionedState>(
         )),
     }?;
     Ok(CopyOnWrite(Arc::new(state)))
+}
+
+pub(super) fn describe_owner<S: VersionedState>(encoded_name: &str) -> String {
+    let name = percent_decode_str(encoded_name).decode_utf8_lossy();
+    format!("the snapshot belongs to the state {name:?}, not to {:?}", S::STATE_NAME)
 }
 
 fn mismatch(found: u64, own: u64) -> HeadwaterError {

@@ -3,6 +3,8 @@
 mod answer;
 mod blocking;
 mod bucket;
+mod caller;
+mod callers;
 mod failures;
 mod incarnation;
 mod intermediaries;
@@ -17,6 +19,8 @@ mod runtimes;
 mod server;
 mod sharing;
 mod state;
+mod state_calls;
+mod state_names;
 mod state_snapshots;
 mod stored_key;
 mod stream;

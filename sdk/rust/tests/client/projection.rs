@@ -1,13 +1,15 @@
 //! Following all streams of a bucket.
 
-use headwater_client::{Bucket, BucketBatch, BucketFollowOptions, Position, Result};
+use std::time::Instant;
+
+use headwater_client::{Bucket, BucketBatch, BucketFollowOptions, BucketItem, Position, Result};
 use http::Request;
 use serde_json::json;
 use ureq::middleware::MiddlewareNext;
 use ureq::{Agent, SendBody};
 
 use crate::server::{Server, code};
-use crate::support::Log;
+use crate::support::{GUARD, Log};
 
 const DELETIONS: BucketFollowOptions<'_> =
     BucketFollowOptions { prefix: "s", deletions: true, bootstrap: false, skip_gaps: false };
@@ -128,5 +130,74 @@ fn a_long_listing_comes_in_pages_if_it_can_and_misses_no_change() -> Result<()> 
     bucket.stream("s1")?.append("9")?;
     server.restart();
     assert_eq!(take(paged, 4), ["s9 deleted", "s2 2", "s0 deleted", "s1 9"]);
+    Ok(())
+}
+
+/// The number of batches before the reader has caught up.
+fn until_caught_up(items: impl Iterator<Item = Result<BucketItem>>) -> usize {
+    items.take_while(|item| matches!(item.as_ref().expect("an item"), BucketItem::Batch(_))).count()
+}
+
+#[test]
+fn a_reader_learns_each_time_that_it_has_caught_up() -> Result<()> {
+    let server = Server::new();
+    let bucket = server.client().bucket("demo")?;
+    assert_eq!(until_caught_up(bucket.follow_with_progress([], DELETIONS)), 0);
+    fill(&server, 4, 1)?;
+    let saved = ["s0", "s1", "s2", "s3"].map(at_offset_2);
+    assert_eq!(until_caught_up(bucket.follow_with_progress(saved, DELETIONS)), 0);
+    let paged = with_short_listings(&server, "streams?limit=2&")?;
+    let mut items = paged.follow_with_progress([at_offset_2("s9")], DELETIONS);
+    assert_eq!(until_caught_up(&mut items), 5);
+    bucket.stream("s0")?.append("1")?;
+    assert_eq!(until_caught_up(items), 1);
+    Ok(())
+}
+
+#[test]
+fn changes_that_wait_for_a_slow_reader_are_read_together() -> Result<()> {
+    let (server, log) = (Server::new(), Log::default());
+    let bucket = fill(&server, 30, 1)?;
+    let slow = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    let (mut batches, mut feed) = (slow.follow([], DELETIONS), bucket.changes(None, ""));
+    take(&mut batches, 30);
+    let replaced = bucket.stream("s0")?;
+    feed.next();
+    replaced.delete()?;
+    feed.next();
+    replaced.create()?;
+    for n in 0..30 {
+        feed.next();
+        bucket.stream(&format!("s{n}"))?.append("7")?;
+    }
+    let seen: Vec<_> = batches.map(summary).filter(|it| it.ends_with(" 7")).take(30).collect();
+    assert!(seen.contains(&"s0 replaced 7".to_owned()), "{seen:?}");
+    assert!(log.count("") < 10, "{}", log.count(""));
+    Ok(())
+}
+
+#[test]
+fn a_group_outlasts_one_failure_and_dissolves_after_a_408() -> Result<()> {
+    let server = Server::new();
+    fill(&server, 20, 1)?;
+    for (failures, status, requests) in [(1, 502, (2, 1)), (99, 502, (4, 20)), (99, 408, (1, 20))] {
+        let log = Log::default();
+        let client = server.client().with_agent(log.failing("/-/read", failures, status));
+        assert_eq!(until_caught_up(client.bucket("demo")?.follow_with_progress([], DELETIONS)), 20);
+        assert_eq!((log.count("/-/read"), log.count("/demo/s")), requests);
+    }
+    Ok(())
+}
+
+#[test]
+fn only_one_group_waits_for_a_proxy_that_keeps_its_body() -> Result<()> {
+    let (server, log) = (Server::new(), Log::default());
+    let client = server.client().with_timeout(GUARD * 2).with_http_client(log.stalling("/-/read"));
+    let (mut batches, began) = (client.bucket("demo")?.follow([], DELETIONS), Instant::now());
+    for _ in 0..2 {
+        fill(&server, 3, 1)?;
+        assert_eq!(take(&mut batches, 3).len(), 3);
+    }
+    assert!(began.elapsed() < GUARD && log.count("/-/read") == 1);
     Ok(())
 }

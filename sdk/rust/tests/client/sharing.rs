@@ -112,3 +112,16 @@ fn named_and_pooled_writers_of_text_are_exact_through_lost_responses() -> Result
     assert!(log.count("/-/append") > 0);
     Ok(())
 }
+
+#[test]
+fn a_follower_reads_alone_if_the_body_of_the_shared_request_does_not_arrive() -> Result<()> {
+    let (server, log) = (Server::new(), Log::default());
+    let stream = server.client().with_agent(log.failing("/-/read", 3, 408)).stream("demo/a")?;
+    stream.create()?;
+    let mut batches = stream.follow("-1");
+    batches.next();
+    stream.append("1")?;
+    assert!(batches.any(|batch| !batch.unwrap().messages.is_empty()));
+    assert_eq!(log.count("/-/read"), 1);
+    Ok(())
+}

@@ -4,6 +4,7 @@ use std::cell::Cell;
 use std::error::Error;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use headwater_client::{
     AppendOptions, AsyncHeadwater, BoxError, HeadwaterError, Result, State, Stream,
@@ -86,8 +87,36 @@ async fn a_refusal_stands_if_a_route_does_not_list_producers() -> Result<()> {
         assert_eq!(stream.update(KEY, book(-1)).await, Err(no_funds()));
         assert_eq!(log.count("producers"), 0);
         assert_eq!(stream.state().update(KEY, book(-1)).await.err(), Some(no_funds()));
-        assert_eq!(log.count("producers"), if status < 500 { 1 } else { 2 });
+        assert_eq!(log.count("producers"), if status < 500 { 1 } else { 3 });
     }
+    Ok(())
+}
+
+#[test]
+fn a_stored_key_is_found_although_the_listing_fails() -> Result<()> {
+    let server = Server::new();
+    let stream = create(&server)?;
+    stream.append("100")?;
+    stream.state().update(KEY, book(-80))?;
+    for (failures, status, events) in [(2, 502, vec![-80]), (99, 502, vec![]), (99, 404, vec![])] {
+        let proxy = Log::default().failing("producers", failures, status);
+        let handle = server.client().with_agent(proxy).stream("demo/a")?.state();
+        let repeated = handle.update(KEY, book(-80))?;
+        assert_eq!((repeated.duplicate, repeated.events), (true, events));
+        assert_eq!(handle.update(Some("new"), book(-80)).err(), Some(no_funds()));
+    }
+    Ok(())
+}
+
+#[test]
+fn an_outage_during_the_lookup_is_no_refusal() -> Result<()> {
+    let server = Server::new();
+    create(&server)?;
+    let log = Log::default();
+    let proxy = log.clone().proxy(move |_| (log.count("producers") > 0).then_some(502));
+    let client = server.client().with_agent(proxy).retry_for(Duration::from_secs(1));
+    let error = client.stream("demo/a")?.state().update(KEY, book(-1)).unwrap_err();
+    assert_eq!(error.status(), Some(502));
     Ok(())
 }
 

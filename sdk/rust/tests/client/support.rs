@@ -1,6 +1,6 @@
 //! Waits, and HTTP clients that record or invent responses.
 
-use std::future::ready;
+use std::future::{pending, ready};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use ureq::middleware::MiddlewareNext;
 use ureq::{Agent, SendBody};
 
+use crate::caller::AsCaller;
 use crate::server::{ROOT_KEY, Server};
 
 pub(crate) const GUARD: Duration = Duration::from_mins(1);
@@ -57,12 +58,48 @@ impl Log {
         Agent::config_builder().middleware(record).build().into()
     }
 
+    /// An agent that writes to this log, and responds itself if `status` returns one.
+    pub(crate) fn proxy(
+        &self,
+        status: impl Fn(&str) -> Option<u16> + Send + Sync + 'static,
+    ) -> Agent {
+        let log = self.clone();
+        let pass = move |request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
+            let Some(status) = status(&log.add(&request)) else { return next.handle(request) };
+            Ok(Response::builder().status(status).body(ureq::Body::builder().data("no"))?)
+        };
+        Agent::config_builder().middleware(pass).build().into()
+    }
+
+    /// A proxy at which the first `count` requests with `part` get `status`.
+    pub(crate) fn failing(&self, part: &'static str, count: usize, status: u16) -> Agent {
+        let log = self.clone();
+        self.proxy(move |line| (line.contains(part) && log.count(part) <= count).then_some(status))
+    }
+
+    /// A client with the root key and this log. The requests with `part` get no response.
+    pub(crate) fn stalling(&self, part: &'static str) -> impl HttpClient {
+        Stalling(self.clone(), part, AsCaller::new(ROOT_KEY))
+    }
+
     /// A client without a server. `respond` gets the method and URL.
     pub(crate) fn mock(
         &self,
         respond: impl Fn(&str) -> http::Result<Response<&'static [u8]>> + Send + Sync + 'static,
     ) -> impl HttpClient {
         Mock(self.clone(), respond)
+    }
+}
+
+struct Stalling(Log, &'static str, AsCaller);
+
+impl HttpClient for Stalling {
+    fn send(&self, request: Request<Bytes>) -> ResponseFuture {
+        if self.0.add(&request).contains(self.1) {
+            Box::pin(pending())
+        } else {
+            self.2.send(request)
+        }
     }
 }
 

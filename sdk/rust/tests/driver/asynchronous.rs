@@ -1,15 +1,19 @@
 //! The operations, with the asynchronous client.
 
+use std::collections::BTreeMap;
 use std::mem;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use headwater_client::{AsyncHeadwater, HeadwaterError, ListOptions, Result};
+use headwater_client::{AsyncHeadwater, AsyncStateHandle, HeadwaterError, ListOptions, Result};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::call::{Call, Seats, fetch_token, stream_ids};
+use crate::call::{Call, Events, Handles, Seats, fetch_token, stream_ids};
+use crate::caller::{self, AsCaller};
+
+static HANDLES: Handles<AsyncStateHandle<Events>> = Handles::new(BTreeMap::new());
 
 pub(crate) fn client(call: &Call) -> AsyncHeadwater {
     let mut client = AsyncHeadwater::new(&call.url, call.token.as_deref());
@@ -29,6 +33,13 @@ pub(crate) fn client(call: &Call) -> AsyncHeadwater {
         .map(Duration::from_millis)
         .into_iter()
         .fold(client, AsyncHeadwater::with_timeout);
+    client = match call.per_caller.as_deref() {
+        Some("token") => {
+            client.with_token_function(|| async { Ok(caller::token()) }).cache_token(false)
+        }
+        Some(_) => client.with_http_client(AsCaller::new("")),
+        None => client,
+    };
     client = call.multiplex.into_iter().fold(client, AsyncHeadwater::multiplex);
     client = call.strict_writes.into_iter().fold(client, AsyncHeadwater::strict_writes);
     call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
@@ -91,6 +102,18 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
         "update" => {
             let decide = |seats: &Seats| Ok::<_, HeadwaterError>(seats.next_events());
             stream()?.update(call.key.as_deref(), decide).await?.highest.into()
+        }
+        "state_update" => {
+            let handle = call.kept(&HANDLES, stream()?.state());
+            json!(*handle.update(call.key.as_deref(), call.decide()).await?.state)
+        }
+        "project" => {
+            let mut items =
+                client.bucket(&call.bucket)?.follow_with_progress([], call.follow_options());
+            while let Some(item) = items.next().await {
+                call.send_projected(item?);
+            }
+            Value::Null
         }
         "fork" => stream()?.fork(&call.to, call.offset.as_deref()).await.map(drop)?.into(),
         "attrs" => stream()?.attrs().await?,

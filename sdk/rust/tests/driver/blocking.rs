@@ -1,13 +1,17 @@
 //! The operations, with the blocking client.
 
+use std::collections::BTreeMap;
 use std::thread::sleep;
 use std::time::Duration;
 use std::{iter, mem};
 
-use headwater_client::{Cancellation, Headwater, HeadwaterError, ListOptions, Result};
+use headwater_client::{Cancellation, Headwater, HeadwaterError, ListOptions, Result, StateHandle};
 use serde_json::{Value, json};
 
-use crate::call::{Call, Seats, fetch_token, stream_ids};
+use crate::call::{Call, Events, Handles, Seats, fetch_token, stream_ids};
+use crate::caller::{self, AsCaller};
+
+static HANDLES: Handles<StateHandle<Events>> = Handles::new(BTreeMap::new());
 
 pub(crate) fn client(call: &Call) -> Headwater {
     let mut client = Headwater::new(&call.url, call.token.as_deref()).retry_live_for(None);
@@ -21,6 +25,11 @@ pub(crate) fn client(call: &Call) -> Headwater {
         .map(Duration::from_millis)
         .into_iter()
         .fold(client, Headwater::with_timeout);
+    client = match call.per_caller.as_deref() {
+        Some("token") => client.with_token_function(|| Ok(caller::token())).cache_token(false),
+        Some(_) => client.with_http_client(AsCaller::new("")),
+        None => client,
+    };
     client = call.multiplex.into_iter().fold(client, Headwater::multiplex);
     client = call.strict_writes.into_iter().fold(client, Headwater::strict_writes);
     call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
@@ -76,6 +85,17 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
         "update" => {
             let decide = |seats: &Seats| Ok::<_, HeadwaterError>(seats.next_events());
             stream()?.update(call.key.as_deref(), decide)?.highest.into()
+        }
+        "state_update" => {
+            let handle = call.kept(&HANDLES, stream()?.state()).with_cancellation(cancellation);
+            json!(*handle.update(call.key.as_deref(), call.decide())?.state)
+        }
+        "project" => {
+            for item in client.bucket(&call.bucket)?.follow_with_progress([], call.follow_options())
+            {
+                call.send_projected(item?);
+            }
+            Value::Null
         }
         "fork" => stream()?.fork(&call.to, call.offset.as_deref()).map(drop)?.into(),
         "attrs" => stream()?.attrs()?,

@@ -1,16 +1,17 @@
 //! A request of a scenario, and its replies.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::io::{Write as _, stdout};
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_client::{
-    AppendOptions, Batch, BoxError, Changes, CreateOptions, Delivery, KeyOptions, Message, Result,
-    Start, State, SubscriptionConfig, Wake,
+    AppendOptions, Batch, BoxError, BucketFollowOptions, BucketItem, Changes, CreateOptions,
+    Delivery, KeyOptions, Message, Result, Start, State, SubscriptionConfig, VersionedState, Wake,
 };
-use serde::Deserialize;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 #[derive(Clone, Default, Deserialize)]
@@ -24,6 +25,8 @@ pub(crate) struct Call {
     pub(crate) url: String,
     pub(crate) token: Option<String>,
     pub(crate) token_url: Option<String>,
+    pub(crate) per_caller: Option<String>,
+    pub(crate) caller: Option<String>,
     pub(crate) retry_for_ms: Option<u64>,
     pub(crate) timeout_ms: Option<u64>,
     pub(crate) headers: HashMap<String, String>,
@@ -137,6 +140,32 @@ impl Call {
         self.send("item", &item);
     }
 
+    pub(crate) fn follow_options(&self) -> BucketFollowOptions<'_> {
+        BucketFollowOptions { prefix: &self.prefix, ..Default::default() }
+    }
+
+    pub(crate) fn send_projected(&self, item: BucketItem) {
+        let item = match item {
+            BucketItem::Batch(batch) => {
+                json!({ "stream": batch.stream_id, "messages": self.shown(&batch.messages) })
+            }
+            BucketItem::CaughtUp => json!("caught_up"),
+        };
+        self.send("item", &item);
+    }
+
+    /// The first handle of this client and path.
+    pub(crate) fn kept<H: Clone>(&self, handles: &Handles<H>, new: H) -> H {
+        handles.lock().entry((self.client.clone(), self.path.clone())).or_insert(new).clone()
+    }
+
+    pub(crate) fn decide(&self) -> impl Fn(&Events) -> Result<Vec<Value>> {
+        |state| {
+            self.send("item", &json!(state));
+            Ok(self.messages.clone())
+        }
+    }
+
     pub(crate) fn send_changes(&self, changes: &Changes) {
         self.send("item", &changes.streams.iter().map(|it| it.stream_id.as_str()).collect());
     }
@@ -199,4 +228,22 @@ impl State for Seats {
         self.count += 1;
         self.highest = self.highest.max(event["seat"].as_u64().unwrap_or_default());
     }
+}
+
+pub(crate) type Handles<H> = Mutex<BTreeMap<(String, String), H>>;
+
+#[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Events(Vec<Value>);
+
+impl State for Events {
+    type Event = Value;
+
+    fn fold(&mut self, event: Value) {
+        self.0.push(event);
+    }
+}
+
+impl VersionedState for Events {
+    const STATE_NAME: &str = "events";
+    const VERSION: u64 = 1;
 }

@@ -3,6 +3,8 @@
 mod asynchronous;
 mod blocking;
 mod call;
+#[path = "../client/caller.rs"]
+mod caller;
 
 use std::collections::HashMap;
 use std::io::stdin;
@@ -12,6 +14,7 @@ use headwater_client::{BoxError, Cancellation, HeadwaterError};
 use tokio::runtime::Builder;
 
 use self::call::Call;
+use self::caller::CALLER;
 
 /// Ends a running request.
 type Cancel = Box<dyn Fn()>;
@@ -21,14 +24,18 @@ fn main() -> Result<(), BoxError> {
         Some("blocking") => serve(blocking::client, |client, call| {
             let cancellation = Cancellation::new();
             let (client, signal) = (client.with_cancellation(&cancellation), cancellation.clone());
-            thread::spawn(move || call.reply(blocking::run(&client, &call, &signal)));
+            let caller = call.caller.clone().unwrap_or_default();
+            let run = move || call.reply(blocking::run(&client, &call, &signal));
+            thread::spawn(|| CALLER.sync_scope(caller, run));
             Box::new(move || cancellation.cancel())
         }),
         Some("async") => {
             let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
             let result = serve(asynchronous::client, |client, call| {
                 let (client, own) = (client.clone(), call.clone());
-                let task = runtime.spawn(async move { asynchronous::run(&client, &own).await });
+                let run = async move { asynchronous::run(&client, &own).await };
+                let task =
+                    runtime.spawn(CALLER.scope(call.caller.clone().unwrap_or_default(), run));
                 let abort = task.abort_handle();
                 runtime.spawn(async move {
                     call.reply(task.await.unwrap_or(Err(HeadwaterError::Cancelled)));

@@ -52,6 +52,7 @@ impl<const VERSION: u64> State for Ledger<VERSION> {
 }
 
 impl<const VERSION: u64> VersionedState for Ledger<VERSION> {
+    const STATE_NAME: &str = "Ledger ü";
     const VERSION: u64 = VERSION;
 
     fn migrate(version: u64, snapshot: &[u8]) -> Option<Self> {
@@ -61,6 +62,23 @@ impl<const VERSION: u64> VersionedState for Ledger<VERSION> {
         }
         Some(ledger)
     }
+}
+
+/// A second state of the same stream.
+#[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
+struct Count(u64);
+
+impl State for Count {
+    type Event = Value;
+
+    fn fold(&mut self, _: Value) {
+        self.0 += 1;
+    }
+}
+
+impl VersionedState for Count {
+    const STATE_NAME: &str = "count";
+    const VERSION: u64 = 1;
 }
 
 #[derive(Deserialize)]
@@ -76,6 +94,7 @@ enum Operation {
     Update { key: String, booking: Booking },
     Load,
     Follow,
+    Count,
 }
 
 fn show<S: Serialize>(Loaded { state, offset, .. }: Loaded<S>) -> Value {
@@ -90,6 +109,9 @@ fn run<const VERSION: u64>(
     let reader = stream.state::<Ledger<VERSION>>();
     match operation {
         Operation::Load => reader.load().map(show),
+        Operation::Count => {
+            stream.state::<Count>().with_snapshots().on_error(drop).load().map(show)
+        }
         Operation::Follow => reader.follow().map(|loaded| loaded.map(show)).collect(),
         Operation::Update { key, booking } => {
             kept.update(Some(&key), |ledger| Ok(ledger.decide(&booking))).map(|updated| {
