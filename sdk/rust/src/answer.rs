@@ -161,6 +161,14 @@ impl AsyncStream {
     /// Fails with `Conflict` if another writer has started. If `tokens` fails, the answer ends
     /// with [`EndReason::Error`], and that error is returned. If this future is dropped, a task
     /// ends the answer with [`EndReason::Stopped`].
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let model = futures_util::stream::iter([Ok::<_, BoxError>("Your order "), Ok("is paid.")]);
+    /// stream.write_answer(model).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn write_answer<E: From<HeadwaterError>>(
         &self,
         tokens: impl Stream<Item = Result<impl Into<String>, E>>,
@@ -185,6 +193,19 @@ impl AsyncStream {
     }
 
     /// Starts an answer on this empty stream, for a caller that passes each token itself.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let answer = stream.start_answer().await?;
+    /// for token in ["Your order ", "is paid."] {
+    ///     if !answer.write(token).await? {
+    ///         break;
+    ///     }
+    /// }
+    /// answer.finish(EndReason::Complete).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn start_answer(&self) -> Result<AsyncAnswer> {
         let answer = AsyncAnswer::spawn(self, None);
         answer.started().await?;

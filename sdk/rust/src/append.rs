@@ -46,17 +46,37 @@ pub struct Appended {
     pub incarnation: Option<String>,
     /// On a JSON stream, the number of its first record, unless it was sent as a batch.
     pub(crate) first_record: Option<u64>,
-    /// On a JSON stream, the number of the record behind its last one.
+    /// On a JSON stream, the number of the record after its last one.
     pub(crate) next_record: Option<u64>,
 }
 
 impl AsyncStream {
     /// Stores a message, once.
+    ///
+    /// Fails with `STREAM_NOT_FOUND` or `STREAM_CLOSED` unless the stream exists and is open.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let appended = stream.append(json!({ "type": "paid" })).await?;
+    /// println!("the message ends at {}", appended.offset);
+    /// # Ok(()) }
+    /// ```
     pub async fn append(&self, message: impl Into<Message>) -> Result<Appended> {
         self.append_with([message.into()], AppendOptions::default()).await
     }
 
     /// Stores messages in one step, once. Only JSON streams take more than one.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let options = AppendOptions { key: Some("payment-3"), ..Default::default() };
+    /// stream.append_with([json!("paid"), json!("shipped")], options).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn append_with(
         &self,
         messages: impl IntoIterator<Item = impl Into<Message>>,

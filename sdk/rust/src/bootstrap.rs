@@ -1,4 +1,4 @@
-//! The snapshot of a stream, with the messages behind it.
+//! The snapshot of a stream, with the messages after it.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -25,7 +25,7 @@ pub struct AsyncBootstrap {
     pub snapshot: Option<Vec<u8>>,
     /// The offset before the first message.
     pub(crate) start: u64,
-    /// The offset behind the last message.
+    /// The offset after the last message.
     pub offset: String,
     /// Whether the stream is complete.
     pub closed: bool,
@@ -125,7 +125,7 @@ pub(crate) fn knows_producer(headers: &HeaderMap) -> Option<bool> {
     header::<u64>(headers, "producer-expected-seq").map(|seq| seq > 0)
 }
 
-/// What a bootstrap does if its response is cut behind the snapshot.
+/// What a bootstrap does if its response is cut after the snapshot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum OnCut {
     ReadOn,
@@ -137,10 +137,10 @@ struct Messages {
     source: Source,
     stream: AsyncStream,
     on_cut: OnCut,
-    /// The offset behind the last message that was returned.
+    /// The offset after the last message that was returned.
     position: u64,
     end: u64,
-    /// What offsets count behind each message: 1 for JSON, else 0.
+    /// What offsets count after each message: 1 for JSON, else 0.
     separator: u64,
 }
 

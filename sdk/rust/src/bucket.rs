@@ -94,6 +94,16 @@ impl AsyncBucket {
     }
 
     /// The streams. Fetches pages as they are needed.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(bucket: AsyncBucket) -> Result<(), BoxError> {
+    /// let mut entries = bucket.list(ListOptions { prefix: "order-", ..Default::default() });
+    /// while let Some(entry) = entries.next().await {
+    ///     println!("{}", entry?.stream_id);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn list(&self, options: ListOptions<'_>) -> Items<StreamEntry> {
         let request = self
             .session

@@ -21,7 +21,7 @@ use crate::sse::{self, Events};
 /// With more events waiting for a slow reader, the connection is closed.
 const MAX_QUEUED_EVENTS: usize = 64;
 
-/// One answer of the change feed.
+/// One response of the change feed.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Changes {

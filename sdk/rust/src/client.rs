@@ -31,6 +31,15 @@ impl AsyncHeadwater {
     /// A client that acts with `token`, for example for the user of one request to a backend.
     ///
     /// It has the options and the connection pool of this client, and shares no request with it.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # async fn run(headwater: AsyncHeadwater, user_token: &str) -> Result<(), BoxError> {
+    /// let cart = headwater.with_token(user_token).stream("shop/cart-7")?;
+    /// cart.append(json!({ "add": "tea" })).await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn with_token(&self, token: &str) -> Self {
         self.clone().with(|settings| settings.credentials = Credentials::Fixed(token.into()))
@@ -59,6 +68,17 @@ impl AsyncHeadwater {
     ///
     /// Writers and answers send from tasks of their own, which lack the caller's task-local and
     /// thread-local values. Create those through [`Self::with_token`].
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(url: &str, user_token: String) -> Result<(), BoxError> {
+    /// tokio::task_local!(static TOKEN: String);
+    /// let headwater = AsyncHeadwater::new(url, None)
+    ///     .with_token_function(|| async { Ok(TOKEN.try_with(String::clone).unwrap_or_default()) })
+    ///     .cache_token(false);
+    /// TOKEN.scope(user_token, headwater.stream("shop/cart-7")?.head()).await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn cache_token(self, is_on: bool) -> Self {
         self.with(|settings| {
@@ -87,6 +107,8 @@ impl AsyncHeadwater {
     }
 
     /// How long a response or a token function may be silent. Default: 40 seconds.
+    ///
+    /// Each 32 KiB of a request adds a second, since the progress of an upload is not visible.
     #[must_use]
     pub fn with_timeout(self, timeout: Duration) -> Self {
         self.with(|settings| settings.timeout = timeout)
@@ -113,6 +135,9 @@ impl AsyncHeadwater {
     /// Without a token, the package assumes that `client` adds each caller's credential. Appends
     /// then do not [share requests](Self::multiplex). A state handle reads before each update, and
     /// a follower checks its access before it yields a batch of a shared connection.
+    ///
+    /// Build `client` without redirects, and without a total timeout below a minute. The package
+    /// follows redirects itself, with your client only within the origin of its URL.
     #[must_use]
     pub fn with_http_client(self, client: impl HttpClient) -> Self {
         self.with(|settings| {

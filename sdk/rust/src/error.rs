@@ -27,7 +27,7 @@ pub enum HeadwaterError {
     Refused {
         /// The HTTP status.
         status: u16,
-        /// The server's error code. Answers to `HEAD`, and those of proxies, have none.
+        /// The server's error code. Responses to `HEAD`, and those of proxies, have none.
         code: Option<String>,
         /// An explanation for people.
         detail: String,

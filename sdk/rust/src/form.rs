@@ -19,6 +19,7 @@ const OFFSET_DIGITS: usize = 20;
 /// What each successful response to a request has. It serves the callers of
 /// [`Headwater::raw`](crate::Headwater::raw); all other methods check their responses.
 #[derive(Debug, Clone, Copy)]
+#[doc(hidden)]
 pub struct ResponseForm(Form);
 
 #[derive(Debug, Clone, Copy)]

@@ -1,8 +1,27 @@
 //! A client for Headwater, a server for durable streams over HTTP.
 //!
-//! Start with [`AsyncHeadwater`] on Tokio, or with the blocking [`Headwater`]. Both have the same
-//! methods. Requests are repeated while the server is unavailable, and a repeated append is stored
-//! once.
+//! Start with [`AsyncHeadwater`] on Tokio, or with the blocking [`Headwater`]. Requests are
+//! repeated while the server is unavailable, and a repeated append is stored once.
+//!
+//! ```no_run
+//! use headwater_client::Headwater;
+//! use serde_json::json;
+//!
+//! let order = Headwater::new("http://127.0.0.1:4437", None).stream("demo/order-1")?;
+//! order.create()?;
+//! order.append(json!({ "type": "placed" }))?;
+//! # headwater_client::Result::<()>::Ok(())
+//! ```
+//!
+//! | to | on Tokio | blocking |
+//! | --- | --- | --- |
+//! | append and read | [`AsyncStream`] | [`Stream`] |
+//! | fold events into a state | [`AsyncStateHandle`] | [`StateHandle`] |
+//! | append in the background | [`AsyncWriter`] | [`Writer`] |
+//! | list or follow many streams | [`AsyncBucket`] | [`Bucket`] |
+//! | process messages in workers | [`AsyncSubscription`] | [`Subscription`] |
+//!
+//! Each operation fails with a [`HeadwaterError`].
 
 mod answer;
 mod append;
@@ -72,3 +91,8 @@ pub use subscription::{
 };
 pub use transport::{HttpClient, ResponseBody, ResponseFuture};
 pub use writer::AsyncWriter;
+
+/// The crates whose types are in this package's signatures, in the versions that it uses.
+pub mod reexports {
+    pub use {bytes, futures_util, http, serde, serde_json, ureq};
+}

@@ -74,13 +74,14 @@ pub(crate) fn encode(messages: &[Message], content_type: &str) -> Vec<u8> {
     }
 }
 
-/// Adds a frame to `body`: `content`, which is below 4 GiB, behind its length as a big-endian u32.
+/// Adds a frame to `body`: `content`, which is below 4 GiB, after its length as a big-endian u32.
+#[doc(hidden)]
 pub fn push_frame(body: &mut Vec<u8>, content: &[u8]) {
     body.extend(u32::try_from(content.len()).unwrap_or(u32::MAX).to_be_bytes());
     body.extend(content);
 }
 
-/// The content of the first frame and the bytes behind it, if that frame is complete.
+/// The content of the first frame and the bytes after it, if that frame is complete.
 pub(crate) fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)

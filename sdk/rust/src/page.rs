@@ -18,7 +18,7 @@ pub(crate) const RECORDS: &str = "application/vnd.durable-stream-records+ndjson"
 pub struct Gap {
     /// The offset before them.
     pub from_offset: String,
-    /// The offset behind them.
+    /// The offset after them.
     pub to_offset: String,
 }
 
@@ -44,7 +44,7 @@ pub struct Batch {
     /// With [`Start::with_times`](crate::Start::with_times), the time of each message in Unix
     /// milliseconds. Messages that an old version of the server has stored have `None`.
     pub times: Vec<Option<u64>>,
-    /// The offset behind them.
+    /// The offset after them.
     pub offset: String,
     /// Whether that is the present end of the stream.
     pub up_to_date: bool,

@@ -51,7 +51,7 @@ impl Probe {
     pub(crate) fn judge(&mut self, answer: Option<Response<Vec<u8>>>) -> Result<Option<Duration>> {
         let Some(answer) = answer else { return self.retry(None).map(Some) };
         let is_confirmed = match answer.status().as_u16() {
-            // A busy gateway sends these, whatever is behind it.
+            // A busy gateway sends these, whatever is after it.
             408 | 429 | 503 | 504 => return self.retry(retry_after(answer.headers())).map(Some),
             status @ 300.. => status >= 400,
             status => {

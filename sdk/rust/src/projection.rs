@@ -32,7 +32,7 @@ pub struct BucketFollowOptions<'a> {
     pub deletions: bool,
     /// Begins with the snapshot if a stream has no position, or if that was discarded.
     pub bootstrap: bool,
-    /// Continues behind discarded messages with a gap, instead of failing with `OFFSET_TRIMMED`.
+    /// Continues after discarded messages with a gap, instead of failing with `OFFSET_TRIMMED`.
     pub skip_gaps: bool,
 }
 
@@ -49,6 +49,19 @@ impl AsyncBucket {
     /// The new messages of many streams, with no order between streams. For projections.
     ///
     /// `positions` has the position of each stream's last processed batch, by the stream's name.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(bucket: AsyncBucket, saved: Vec<(String, Position)>) -> Result<(), BoxError> {
+    /// let options = BucketFollowOptions { prefix: "order-", ..Default::default() };
+    /// let mut batches = bucket.follow(saved, options);
+    /// while let Some(batch) = batches.next().await {
+    ///     let batch = batch?;
+    ///     // Store the position in one transaction with the results of the messages.
+    ///     println!("{} is at {:?}", batch.stream_id, batch.position());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn follow(
         &self,
         positions: impl IntoIterator<Item = (String, Position)>,
@@ -66,6 +79,19 @@ impl AsyncBucket {
     ///
     /// The first [`BucketItem::CaughtUp`] comes after all that the bucket had when the reader
     /// began, also if nothing was unread. Another one comes whenever it has caught up again.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(bucket: AsyncBucket) -> Result<(), BoxError> {
+    /// let mut items = bucket.follow_with_progress([], BucketFollowOptions::default());
+    /// while let Some(item) = items.next().await {
+    ///     match item? {
+    ///         BucketItem::Batch(batch) => println!("{} has changed", batch.stream_id),
+    ///         BucketItem::CaughtUp => break,
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn follow_with_progress(
         &self,
         positions: impl IntoIterator<Item = (String, Position)>,

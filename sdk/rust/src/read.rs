@@ -21,7 +21,7 @@ const QUIET_TIME: Duration = Duration::from_secs(25);
 /// How a stream is read.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ReadOptions {
-    /// Continues behind discarded messages with a [`Gap`], instead of failing with
+    /// Continues after discarded messages with a [`Gap`], instead of failing with
     /// `OFFSET_TRIMMED`. A reader that starts at `oldest` always does.
     pub skip_gaps: bool,
 }
@@ -83,6 +83,20 @@ impl Start {
 impl AsyncStream {
     /// The messages from an offset to the present end. `-1` is the beginning, and `oldest` is
     /// the first message that retention has left.
+    ///
+    /// Fails with `OFFSET_TRIMMED` if messages after the offset are discarded.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let mut batches = stream.read("-1");
+    /// while let Some(batch) = batches.next().await {
+    ///     for message in batch?.messages {
+    ///         println!("{}", message.parse::<String>()?);
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn read(&self, offset: &str) -> Items<Batch> {
         self.read_from(Start::offset(offset))
     }
@@ -100,6 +114,18 @@ impl AsyncStream {
     /// Like [`AsyncStream::read`], then waits for messages until the stream is closed.
     ///
     /// A quiet stream yields an empty batch at least every 30 seconds.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let mut batches = stream.follow("now");
+    /// while let Some(batch) = batches.next().await {
+    ///     for message in batch?.messages {
+    ///         println!("{}", message.parse::<String>()?);
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn follow(&self, offset: &str) -> Items<Batch> {
         self.follow_from(Start::offset(offset))
     }

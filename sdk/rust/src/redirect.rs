@@ -39,6 +39,7 @@ pub(crate) enum Trust {
 
 /// Where redirects have led a request. Its text omits user and query, which can be credentials.
 #[derive(Clone)]
+#[doc(hidden)]
 pub struct Redirect {
     url: Url,
     hops: u8,

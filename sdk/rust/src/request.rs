@@ -103,7 +103,7 @@ impl Request {
         Self { pin: pin.cloned(), ..self }.query("incarnation", pin.and_then(IncarnationPin::get))
     }
 
-    /// The request for the page behind `page`, unless that is the last one of a listing.
+    /// The request for the page after `page`, unless that is the last one of a listing.
     pub(crate) fn next_page(&self, page: &Value) -> Option<Self> {
         // A server that repeats a cursor would cause an endless loop.
         let next = page["next_cursor"].as_str().filter(|it| self.after.as_deref() != Some(it))?;

@@ -69,6 +69,7 @@ impl Patience {
 
 /// Delays that double, less up to half at random.
 #[derive(Debug, Clone)]
+#[doc(hidden)]
 pub struct Backoff {
     next: Duration,
     max: Duration,

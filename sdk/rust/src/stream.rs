@@ -98,6 +98,16 @@ impl AsyncStream {
     }
 
     /// Like [`AsyncStream::create`], with options.
+    ///
+    /// Fails with `STREAM_EXISTS` if the stream exists with another configuration.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let options = CreateOptions { ttl_seconds: Some(3600), ..Default::default() };
+    /// stream.create_with(options).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn create_with(&self, options: CreateOptions<'_>) -> Result<()> {
         self.creation(options).send().await.map(drop)
     }

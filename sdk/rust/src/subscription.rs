@@ -29,7 +29,7 @@ use crate::stream::AsyncStream;
 
 /// Durable cursors for streams of one bucket, or of the base surface.
 ///
-/// Its methods name a stream by its id, or by its path behind `/v1/stream/`.
+/// Its methods name a stream by its id, or by its path after `/v1/stream/`.
 #[derive(Debug, Clone)]
 pub struct AsyncSubscription {
     session: Session,
@@ -107,7 +107,7 @@ pub struct SubscriptionInfo {
     pub description: Option<String>,
     /// The worker that has the lease.
     pub holder: Option<String>,
-    /// The number of streams with messages behind their cursors.
+    /// The number of streams with messages after their cursors.
     #[serde(default)]
     pub pending_streams: u64,
 }
@@ -123,7 +123,7 @@ pub struct LinkedStream {
     pub acked_offset: String,
     /// Its end.
     pub tail_offset: String,
-    /// Whether it has messages, or a gap, behind the cursor.
+    /// Whether it has messages, or a gap, after the cursor.
     pub has_pending: bool,
     /// Messages that were discarded before they were acknowledged.
     pub discarded: Option<Gap>,

@@ -48,7 +48,7 @@ struct Queue {
     count: u64,
     /// Those that the server has acknowledged.
     stored: u64,
-    /// Behind the last stored message, if that is known.
+    /// After the last stored message, if that is known.
     offset: Option<String>,
     /// With the number of the next message. `None` uses the pool.
     producer: Option<Producer>,
@@ -69,6 +69,18 @@ enum Report {
 
 impl AsyncStream {
     /// A writer that sends in the background.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let writer = stream.writer();
+    /// for reading in 0..1000 {
+    ///     writer.append(json!(reading)).await?;
+    /// }
+    /// writer.flush().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn writer(&self) -> AsyncWriter {
         AsyncWriter::new(self, None, self.session.patience(), None)
     }
@@ -126,7 +138,7 @@ impl AsyncWriter {
         [&queue.in_flight[..], &queue.messages].concat()
     }
 
-    /// After `flush`, the offset behind this writer's last message.
+    /// After `flush`, the offset after this writer's last message.
     ///
     /// Messages of other writers can be before it, and a snapshot at it has to include them.
     /// It is `None` before the first message, and if the end of a retried append cannot be found.
@@ -243,7 +255,7 @@ impl Shared {
         Ok(())
     }
 
-    /// Returns the offset behind the messages, if that can be found. `known_end` is where the
+    /// Returns the offset after the messages, if that can be found. `known_end` is where the
     /// stream ended before the append.
     async fn store(
         &self,

@@ -68,7 +68,7 @@ fn batch_result(frames: Vec<FrameResult>, incarnation: Option<String>) -> Attemp
             return Err(refusal(frame.status, frame.code, detail, None).into());
         }
         let offset = frame.stream_next_offset.unwrap_or_default();
-        // A frame that the server stores now ends behind the previous one.
+        // A frame that the server stores now ends after the previous one.
         appended.duplicate = offset == appended.offset;
         appended.offset = offset;
         appended.next_record = frame.stream_record_next;

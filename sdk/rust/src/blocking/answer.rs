@@ -45,6 +45,19 @@ impl Stream {
     }
 
     /// Starts an answer on this empty stream, for a caller that passes each token itself.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn run(stream: Stream) -> Result<(), BoxError> {
+    /// let answer = stream.start_answer()?;
+    /// for token in ["Your order ", "is paid."] {
+    ///     if !answer.write(token)? {
+    ///         break;
+    ///     }
+    /// }
+    /// answer.finish(EndReason::Complete)?;
+    /// # Ok(()) }
+    /// ```
     pub fn start_answer(&self) -> Result<Answer> {
         self.runner.check()?;
         let inner = block_on(async { AsyncAnswer::spawn(&self.inner, self.runner.0.clone()) })?;

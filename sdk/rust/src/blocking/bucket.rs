@@ -38,6 +38,15 @@ impl Bucket {
     }
 
     /// The streams. Fetches pages as they are needed.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn run(bucket: Bucket) -> Result<(), BoxError> {
+    /// for entry in bucket.list(ListOptions { prefix: "order-", ..Default::default() }) {
+    ///     println!("{}", entry?.stream_id);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn list(&self, options: ListOptions<'_>) -> impl Iterator<Item = Result<StreamEntry>> {
         self.runner.iterate(self.inner.list(options))
     }
@@ -52,6 +61,18 @@ impl Bucket {
     }
 
     /// The new messages of many streams: see [`AsyncBucket::follow`].
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn run(bucket: Bucket, saved: Vec<(String, Position)>) -> Result<(), BoxError> {
+    /// let options = BucketFollowOptions { prefix: "order-", ..Default::default() };
+    /// for batch in bucket.follow(saved, options) {
+    ///     let batch = batch?;
+    ///     // Store the position in one transaction with the results of the messages.
+    ///     println!("{} is at {:?}", batch.stream_id, batch.position());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn follow<P: IntoIterator<Item = (String, Position)>>(
         &self,
         positions: P,

@@ -35,6 +35,15 @@ impl Headwater {
     }
 
     /// A client that acts with `token`: see [`AsyncHeadwater::with_token`].
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # fn run(headwater: Headwater, user_token: &str) -> Result<(), BoxError> {
+    /// let cart = headwater.with_token(user_token).stream("shop/cart-7")?;
+    /// cart.append(json!({ "add": "tea" }))?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn with_token(&self, token: &str) -> Self {
         self.clone().map(|inner| inner.with_token(token))
@@ -127,7 +136,8 @@ impl Headwater {
 
     /// Uses the certificates, proxy and connection pool of `agent`, like [`Self::with_http_client`].
     ///
-    /// Each request in flight then takes a thread of a pool.
+    /// Each request in flight then takes a thread of a pool. A cancelled request keeps its
+    /// connection until the next bytes or the timeout.
     #[must_use]
     pub fn with_agent(self, agent: ureq::Agent) -> Self {
         Self { agent: Some(agent.clone()), ..self.with_http_client(AgentClient(agent)) }

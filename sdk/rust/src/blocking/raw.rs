@@ -42,11 +42,12 @@ impl RawRequest {
     }
 
     /// Makes the request fail with `STREAM_REPLACED` unless the stream is that of `pin`.
+    #[doc(hidden)]
     pub fn pinned(self, pin: &IncarnationPin) -> Self {
         Self { inner: self.inner.pinned(Some(pin)), ..self }
     }
 
-    /// The request for the page behind `page`, unless that is the last one of a listing.
+    /// The request for the page after `page`, unless that is the last one of a listing.
     pub fn next_page(&self, page: &Value) -> Option<Self> {
         Some(Self { inner: self.inner.next_page(page)?, agent: self.agent.clone() })
     }
@@ -68,6 +69,7 @@ impl RawRequest {
     /// Like [`ResponseForm::check`], but it accepts a success that a proxy may have rewritten. For
     /// such a write, it warns once, or sends a probe under strict writes. Such a read of a stream
     /// lacks its headers. `sent` is the request's JSON, if any.
+    #[doc(hidden)]
     pub fn confirm<B>(
         &self,
         form: ResponseForm,
@@ -93,6 +95,7 @@ impl RawRequest {
     }
 
     /// Where the request goes, if it comes from [`RawRequest::next_hop`].
+    #[doc(hidden)]
     pub fn redirect(&self) -> Option<&Redirect> {
         self.inner.redirect()
     }

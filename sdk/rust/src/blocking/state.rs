@@ -19,6 +19,20 @@ pub struct StateHandle<S> {
 
 impl Stream {
     /// A handle of this stream's state. Sends no request.
+    ///
+    /// [`VersionedState`] shows how to define `Balance`.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    /// # struct Balance(i64);
+    /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # fn run(stream: Stream) -> Result<(), BoxError> {
+    /// let account = stream.state::<Balance>().with_snapshots();
+    /// println!("{} cents", account.load()?.state.0);
+    /// # Ok(()) }
+    /// ```
     pub fn state<S: VersionedState>(&self) -> StateHandle<S> {
         StateHandle { inner: self.inner.state(), runner: self.runner.clone() }
     }
@@ -61,6 +75,21 @@ impl<S: VersionedState> StateHandle<S> {
     }
 
     /// Appends the events that `decide` returns for the state: see [`AsyncStateHandle::update`].
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    /// # struct Balance(i64);
+    /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # fn run(account: StateHandle<Balance>) -> Result<(), BoxError> {
+    /// let withdraw = |balance: &Balance| -> Result<_, BoxError> {
+    ///     if balance.0 >= 80 { Ok(vec![-80]) } else { Err("no funds".into()) }
+    /// };
+    /// let updated = account.update(Some("payment-3"), withdraw)?;
+    /// println!("{} cents are left", updated.state.0);
+    /// # Ok(()) }
+    /// ```
     pub fn update<E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
@@ -71,6 +100,19 @@ impl<S: VersionedState> StateHandle<S> {
     }
 
     /// The present state, then each new one: see [`AsyncStateHandle::follow`].
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    /// # struct Balance(i64);
+    /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # fn run(account: StateHandle<Balance>) -> Result<(), BoxError> {
+    /// for loaded in account.follow() {
+    ///     println!("{} cents", loaded?.state.0);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn follow(&self) -> impl Iterator<Item = Result<Loaded<S>>> + use<S> {
         self.runner.iterate(self.inner.follow())
     }

@@ -28,7 +28,7 @@ pub struct Stream {
 pub struct Bootstrap {
     /// `None` if the stream has none, or only the placeholder of a retention rule.
     pub snapshot: Option<Vec<u8>>,
-    /// The offset behind the last message.
+    /// The offset after the last message.
     pub offset: String,
     /// Whether the stream is complete.
     pub closed: bool,
@@ -75,6 +75,16 @@ impl Stream {
     }
 
     /// Like [`Stream::create`], with options.
+    ///
+    /// Fails with `STREAM_EXISTS` if the stream exists with another configuration.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn run(stream: Stream) -> Result<(), BoxError> {
+    /// let options = CreateOptions { ttl_seconds: Some(3600), ..Default::default() };
+    /// stream.create_with(options)?;
+    /// # Ok(()) }
+    /// ```
     pub fn create_with(&self, options: CreateOptions<'_>) -> Result<()> {
         self.runner.run(self.inner.create_with(options))
     }
@@ -107,11 +117,31 @@ impl Stream {
     }
 
     /// Stores a message, once.
+    ///
+    /// Fails with `STREAM_NOT_FOUND` or `STREAM_CLOSED` unless the stream exists and is open.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # fn run(stream: Stream) -> Result<(), BoxError> {
+    /// let appended = stream.append(json!({ "type": "paid" }))?;
+    /// println!("the message ends at {}", appended.offset);
+    /// # Ok(()) }
+    /// ```
     pub fn append(&self, message: impl Into<Message>) -> Result<Appended> {
         self.runner.run(self.inner.append(message.into()))
     }
 
     /// Stores messages in one step, once. Only JSON streams take more than one.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # fn run(stream: Stream) -> Result<(), BoxError> {
+    /// let options = AppendOptions { key: Some("payment-3"), ..Default::default() };
+    /// stream.append_with([json!("paid"), json!("shipped")], options)?;
+    /// # Ok(()) }
+    /// ```
     pub fn append_with(
         &self,
         messages: impl IntoIterator<Item = impl Into<Message>>,
@@ -128,6 +158,19 @@ impl Stream {
 
     /// The messages from an offset to the present end. `-1` is the beginning, and `oldest` is
     /// the first message that retention has left.
+    ///
+    /// Fails with `OFFSET_TRIMMED` if messages after the offset are discarded.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn run(stream: Stream) -> Result<(), BoxError> {
+    /// for batch in stream.read("-1") {
+    ///     for message in batch?.messages {
+    ///         println!("{}", message.parse::<String>()?);
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn read(&self, offset: &str) -> impl Iterator<Item = Result<Batch>> + use<> {
         self.runner.iterate(self.inner.read(offset))
     }
@@ -149,6 +192,17 @@ impl Stream {
     /// Like [`Stream::read`], then waits for messages until the stream is closed.
     ///
     /// A quiet stream yields an empty batch at least every 30 seconds.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn run(stream: Stream) -> Result<(), BoxError> {
+    /// for batch in stream.follow("now") {
+    ///     for message in batch?.messages {
+    ///         println!("{}", message.parse::<String>()?);
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn follow(&self, offset: &str) -> impl Iterator<Item = Result<Batch>> + use<> {
         self.runner.iterate(self.inner.follow(offset))
     }

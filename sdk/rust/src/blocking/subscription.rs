@@ -12,7 +12,7 @@ use crate::subscription::{
 
 /// Durable cursors for streams of one bucket, or of the base surface.
 ///
-/// Its methods name a stream by its id, or by its path behind `/v1/stream/`.
+/// Its methods name a stream by its id, or by its path after `/v1/stream/`.
 #[derive(Debug, Clone)]
 pub struct Subscription {
     pub(super) inner: AsyncSubscription,
@@ -79,6 +79,17 @@ impl Subscription {
     /// Runs a worker on this thread: see [`AsyncSubscription::work`].
     ///
     /// A cancellation takes effect when the handler returns.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn run(mailer: Subscription) -> Result<(), BoxError> {
+    /// let handler = |delivery: Delivery| {
+    ///     println!("{} has {} messages", delivery.stream, delivery.batch.messages.len());
+    ///     Ok(())
+    /// };
+    /// mailer.work("worker-1", handler, |stream, error| eprintln!("{stream}: {error}"))?;
+    /// # Ok(()) }
+    /// ```
     pub fn work(
         &self,
         worker: &str,

@@ -19,6 +19,18 @@ pub struct Writer {
 
 impl Stream {
     /// A writer that sends in the background.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # fn run(stream: Stream) -> Result<(), BoxError> {
+    /// let writer = stream.writer();
+    /// for reading in 0..1000 {
+    ///     writer.append(json!(reading))?;
+    /// }
+    /// writer.flush()?;
+    /// # Ok(()) }
+    /// ```
     pub fn writer(&self) -> Writer {
         Writer::new(self, None)
     }
@@ -52,7 +64,7 @@ impl Writer {
         self.inner.unsent()
     }
 
-    /// After `flush`, the offset behind this writer's last message.
+    /// After `flush`, the offset after this writer's last message.
     ///
     /// Messages of other writers can be before it, and a snapshot at it has to include them.
     /// It is `None` before the first message, and if the end of a retried append cannot be found.

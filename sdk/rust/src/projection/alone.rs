@@ -46,7 +46,7 @@ impl OwnRead {
         self.snapshot().await
     }
 
-    /// A batch with the snapshot or the gap. The messages behind it come from pages.
+    /// A batch with the snapshot or the gap. The messages after it come from pages.
     async fn snapshot(&mut self) -> Result<BucketBatch> {
         let session = &self.stream.session;
         let mut retry = session.retry(session.settings.live_patience);

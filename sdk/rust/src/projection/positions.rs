@@ -14,7 +14,7 @@ const DELETED_IDS: usize = 100_000;
 /// An offset, and the stream that it belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    /// The offset behind the last processed message.
+    /// The offset after the last processed message.
     pub offset: String,
     /// Without it, a re-created stream is detected only if it is shorter.
     pub incarnation: Option<String>,

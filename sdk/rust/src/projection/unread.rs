@@ -24,7 +24,7 @@ pub struct BucketBatch {
     pub gap: Option<Gap>,
     /// The messages, in order.
     pub messages: Vec<Message>,
-    /// The offset behind them.
+    /// The offset after them.
     pub offset: String,
     /// Identifies the stream of the offset.
     pub incarnation: Option<String>,

@@ -23,6 +23,21 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     ///
     /// Updates in a tight loop can starve other writers of the stream, which then fail with
     /// [`HeadwaterError::Conflict`]. Return many events from one update instead.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    /// # struct Balance(i64);
+    /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # async fn run(account: AsyncStateHandle<Balance>) -> Result<(), BoxError> {
+    /// let withdraw = |balance: &Balance| -> Result<_, BoxError> {
+    ///     if balance.0 >= 80 { Ok(vec![-80]) } else { Err("no funds".into()) }
+    /// };
+    /// let updated = account.update(Some("payment-3"), withdraw).await?;
+    /// println!("{} cents are left", updated.state.0);
+    /// # Ok(()) }
+    /// ```
     pub async fn update<E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
@@ -163,14 +178,14 @@ impl<S: VersionedState> Attempts<'_, S> {
         }
     }
 
-    /// The response to a retry has the end of the stream, which can be behind other events.
+    /// The response to a retry has the end of the stream, which can be after other events.
     async fn advance(
         &mut self,
         next: Option<S>,
         messages: &[Message],
         appended: Appended,
     ) -> Result<()> {
-        // Offsets count a separator behind each JSON message.
+        // Offsets count a separator after each JSON message.
         let bytes: u64 = messages.iter().map(|message| message.0.len() as u64 + 1).sum();
         if appended.offset.parse() != Ok(self.folded.position() + bytes) {
             return self.folded.catch_up().await;

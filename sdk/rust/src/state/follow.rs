@@ -11,6 +11,20 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     /// The present state, then the state after each batch of events, until the stream is closed.
     ///
     /// It continues from the snapshot after a trim, and fails if the stream is deleted or replaced.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    /// # struct Balance(i64);
+    /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # async fn run(account: AsyncStateHandle<Balance>) -> Result<(), BoxError> {
+    /// let mut states = account.follow();
+    /// while let Some(loaded) = states.next().await {
+    ///     println!("{} cents", loaded?.state.0);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn follow(&self) -> Items<Loaded<S>> {
         let handle = self.clone();
         Items::unfold(None, move |follower: Option<Follower<S>>| {

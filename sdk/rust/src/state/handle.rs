@@ -37,7 +37,7 @@ pub struct AsyncStateHandle<S> {
 pub struct Loaded<S> {
     /// The fold of all events before `offset`. Later events do not change it.
     pub state: Arc<S>,
-    /// The offset behind the last folded event.
+    /// The offset after the last folded event.
     pub offset: String,
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
@@ -49,7 +49,7 @@ pub struct Loaded<S> {
 pub struct Updated<S: State> {
     /// The fold of all events before `offset`, which include those of the update.
     pub state: Arc<S>,
-    /// The offset behind the last folded event.
+    /// The offset after the last folded event.
     pub offset: String,
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
@@ -72,6 +72,20 @@ impl<S> Loaded<S> {
 
 impl AsyncStream {
     /// A handle of this stream's state. Sends no request.
+    ///
+    /// [`VersionedState`] shows how to define `Balance`.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    /// # struct Balance(i64);
+    /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let account = stream.state::<Balance>().with_snapshots();
+    /// println!("{} cents", account.load().await?.state.0);
+    /// # Ok(()) }
+    /// ```
     pub fn state<S: VersionedState>(&self) -> AsyncStateHandle<S> {
         const { assert!(S::VERSION > 0, "the versions of a state begin at 1") };
         AsyncStateHandle {

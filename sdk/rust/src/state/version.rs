@@ -12,6 +12,27 @@ use crate::snapshot_info::{Owner, SnapshotInfo};
 
 /// The state of a [`StateHandle`](crate::StateHandle). Its snapshot is its JSON, so a handle does
 /// not call [`State::restore`]. A clone must share nothing that `fold` changes.
+///
+/// ```
+/// use headwater_client::{State, VersionedState};
+/// use serde::{Deserialize, Serialize};
+///
+/// #[derive(Default, Clone, PartialEq, Serialize, Deserialize)]
+/// struct Balance(i64);
+///
+/// impl State for Balance {
+///     type Event = i64;
+///
+///     fn fold(&mut self, cents: i64) {
+///         self.0 += cents;
+///     }
+/// }
+///
+/// impl VersionedState for Balance {
+///     const STATE_NAME: &str = "balance";
+///     const VERSION: u64 = 1;
+/// }
+/// ```
 pub trait VersionedState:
     State + Clone + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static
 {

@@ -43,6 +43,17 @@ impl AsyncSubscription {
     /// `on_error` gets a stream's name and the error of its handler or its read. These messages
     /// come again after a delay of 1 to 60 seconds, and other streams go on. The worker runs until
     /// it is dropped, or the server refuses a claim. `worker` is a name for people.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(mailer: AsyncSubscription) -> Result<(), BoxError> {
+    /// let handler = async |delivery: Delivery| {
+    ///     println!("{} has {} messages", delivery.stream, delivery.batch.messages.len());
+    ///     Ok(())
+    /// };
+    /// mailer.work("worker-1", handler, |stream, error| eprintln!("{stream}: {error}")).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn work<F>(
         &self,
         worker: &str,

@@ -21,7 +21,7 @@ pub(super) async fn end_before_record(stream: &AsyncStream, next_record: u64) ->
     next_offset(request.send().await.ok()?.headers()).ok()
 }
 
-/// The offset behind `messages`, if the stream has them at `offset`. For streams without records.
+/// The offset after `messages`, if the stream has them at `offset`. For streams without records.
 pub(super) async fn end_if_at(
     stream: &AsyncStream,
     offset: &str,

@@ -28,6 +28,7 @@ impl State for Due {
 }
 
 impl VersionedState for Due {
+    const STATE_NAME: &str = "due";
     const VERSION: u64 = 1;
 }
 
