@@ -52,13 +52,26 @@ def faults(modules: list[Module]) -> Iterator[str]:
                 yield f"{member.fullname} has the type {path}, which is not exported"
 
 
+def describe_aliases(module: Module) -> None:
+    """pdoc misses the docstring of a type alias or a constant that a module only imports."""
+    private = [name for name in sys.modules if name.startswith("headwater_client._")]
+    for alias in module.variables:
+        for name in private:
+            if not alias.docstring and hasattr(sys.modules[name], alias.name):
+                found = Module.from_name(name).members.get(alias.name)
+                alias.docstring = found.docstring if found else ""
+
+
 def main(package: Path, output: Path) -> int:
     sys.path.insert(0, str(package / "src"))
     files = sorted(package.glob("src/headwater_client/[a-z]*.py"))
     names = ["headwater_client", *(f"headwater_client.{file.stem}" for file in files)]
+    modules = [Module.from_name(name) for name in names]
+    for module in modules:
+        describe_aliases(module)
     pdoc.render.configure(docformat="google", show_source=False)
     pdoc.pdoc(*names, output_directory=output)
-    found = list(faults([Module.from_name(name) for name in names]))
+    found = list(faults(modules))
     for fault in found:
         print(f"error: {fault}", file=sys.stderr)
     return 1 if found else 0
