@@ -115,7 +115,7 @@ export class Publisher<T, S> {
     this.#notBefore = offset + this.#threshold
     const request = { pin: new Pin(loaded.incarnation), retryForMs: 0, signal }
     try {
-      if (this.#visible === undefined) await this.#fetchVisible(request)
+      if (this.#visible === undefined || this.#hasLostRace) await this.#fetchVisible(request)
       if (this.#isDue(offset, hasManyEvents)) {
         await this.#publish(await this.#stateToPublish(loaded, request), request)
       }
@@ -185,8 +185,8 @@ export class Publisher<T, S> {
       this.#visible = visibleIn(headers, type, body.length)
     } catch (error) {
       if (!hasCode(error, ...LOST_RACE)) throw error
-      this.#hasLostRace = true
       await this.#fetchVisible(request)
+      this.#hasLostRace = true
     }
   }
 
