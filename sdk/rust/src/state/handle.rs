@@ -172,7 +172,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     pub(super) async fn refresh(&self, folded: &mut Folded<CopyOnWrite<S>>) -> Result<()> {
         match folded.catch_up().await {
             Err(error) if error.code() == Some(REPLACED_CODE) => {
-                *folded = self.load_anew(folded.patience).await?
+                *folded = self.load_anew(folded.patience).await?;
             }
             result => result?,
         }
