@@ -1,5 +1,5 @@
 // How far a live projection in TypeScript is behind its writers: `node live-lag.mjs URL KEY SECONDS`.
-// Prints the milliseconds from the start of an append to its batch, as JSON.
+// Prints the milliseconds from the start of a write to its batch, as JSON.
 
 import { strictEqual } from "node:assert"
 import { randomUUID } from "node:crypto"
@@ -14,7 +14,8 @@ const HANG_MS = 120_000
 
 const [url, key, seconds] = process.argv.slice(2)
 const orders = ORDERS_A_SECOND * Number(seconds)
-const bucket = await new Headwater(url, key).bucket(randomUUID()).create()
+const headwater = new Headwater(url, key)
+const bucket = await headwater.bucket(randomUUID()).create()
 
 /** The server's URL behind a delay. A new connection takes one round trip more. */
 async function distantUrl() {
@@ -35,11 +36,15 @@ async function distantUrl() {
   return `http://127.0.0.1:${/** @type {import("node:net").AddressInfo} */ (relay.address()).port}`
 }
 
-/** @param {number} number */
+/**
+ * One request creates an order with its event, so that the feed gets the orders at an even rate.
+ * @param {number} number
+ */
 async function place(number) {
   await sleep((1000 * number) / ORDERS_A_SECOND)
-  const stream = await bucket.stream(`order-${number}`).create()
-  await stream.append([performance.now()])
+  const headers = { "content-type": "application/json" }
+  const request = { method: "PUT", headers, body: Buffer.from(`${performance.now()}`) }
+  await (await headwater.request(`/${bucket.id}/order-${number}`, request)).arrayBuffer()
 }
 
 async function project() {
