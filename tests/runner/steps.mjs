@@ -991,7 +991,7 @@ const GROUPS = {
       seconds: 35,
       run: [UNOPTIMISED_TESTS, "cargo test --quiet $WORKSPACE --doc"],
       needs: ["compile"],
-      paths: ["tests/unit/rustc"],
+      paths: ["tests/unit/rustc", "sdk/rust/src/"],
       reads: CARGO,
     },
     rolling_upgrade: {
