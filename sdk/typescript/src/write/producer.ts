@@ -34,7 +34,7 @@ export function encodeId(id: string): string {
 }
 
 /** A stream at its limit of producers forgets those with this prefix first. */
-const TEMPORARY_PREFIX = "hw-tmp-"
+export const TEMPORARY_PREFIX = "hw-tmp-"
 /** A Worker's cancelled request never frees its slot. With so many in use, the pool starts anew. */
 const MAX_SLOTS = 100_000
 
