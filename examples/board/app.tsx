@@ -34,7 +34,8 @@ export function App({ headwater, start }: { headwater: Headwater; start: Start }
 async function post(id: string, event: BoardEvent, { key, signal }: CommandAttempt) {
   const body = JSON.stringify({ event, key })
   const response = await fetch(`/boards/${id}`, { method: "POST", body, signal })
-  if (!response.ok) throw new Error(await response.text())
+  const { ok, status } = response
+  if (!ok) throw Object.assign(new Error(await response.text()), { status })
 }
 
 function Board({ id, stream, preloaded }: Start & { stream: Stream<BoardEvent> }) {
@@ -43,7 +44,11 @@ function Board({ id, stream, preloaded }: Start & { stream: Stream<BoardEvent> }
     waitForCreation: true,
   })
   const edit: Edit = useCallback(
-    (event) => command([event], (attempt) => post(id, event, attempt), { retry: true }),
+    (event) =>
+      command([event], (attempt) => post(id, event, attempt), {
+        retry: true,
+        matches: (stored) => stored.id === event.id,
+      }),
     [command, id],
   )
   const add = (form: FormData) => {

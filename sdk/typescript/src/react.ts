@@ -2,14 +2,7 @@
 
 /** Hooks for React. They send no request on the server, and read nothing after an unmount. */
 
-import {
-  useCallback,
-  useEffect,
-  useInsertionEffect,
-  useRef,
-  useState,
-  useSyncExternalStore,
-} from "react"
+import { useEffect, useInsertionEffect, useRef, useState, useSyncExternalStore } from "react"
 import type { ConnectionState } from "./http/connection.js"
 import type { Batch, FollowOptions } from "./read/reader.js"
 import type { Gap } from "./read/retention.js"
@@ -146,11 +139,7 @@ export function useStreamState<T, S>(
   const client = useClient(stream?.endpoint.connection, store)
   // This runs before the effects of children, which may append.
   useInsertionEffect(() => client && store.setClient(client), [store, client])
-  const subscribe = useCallback(
-    (onChange: () => void) => (client ? store.subscribe(onChange) : () => {}),
-    [store, client],
-  )
-  return useSyncExternalStore(subscribe, store.view, store.serverView)
+  return useSyncExternalStore(store.subscribe, store.view, store.serverView)
 }
 
 type Store<T, S> = Pick<OptimisticState<T, S>, "subscribe" | "setClient" | "view" | "serverView">

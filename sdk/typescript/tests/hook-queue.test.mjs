@@ -4,8 +4,18 @@ import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { test } from "node:test"
 import { promisify } from "node:util"
+import { Headwater } from "headwater-client"
 import { Outbox } from "../dist/state/outbox.js"
-import { connect, gate, IMMUTABLE, MUTABLE, mountLive, offline, pass } from "./hook-support.mjs"
+import {
+  connect,
+  gate,
+  IMMUTABLE,
+  MUTABLE,
+  mount,
+  mountLive,
+  offline,
+  pass,
+} from "./hook-support.mjs"
 import { range, setUp, until } from "./support.mjs"
 
 const { server } = await setUp()
@@ -129,6 +139,35 @@ test("a component that creates its client in each render keeps the first", async
   await page.hook.append(["a"])
   await page.shows("live a")
   assert.equal(new Set(network.requests.map(({ user }) => user)).size, 1)
+})
+
+test("the state loads although a parent passes a new client during each read", async (t) => {
+  const { clientOf, path, stream, other, network } = await connect(server)
+  await other.append(["a"])
+  network.read = async (send) => {
+    if (page.hook.status !== "live") page.render({ stream: clientOf("bob").stream(path) })
+    await new Promise(setImmediate)
+    return send()
+  }
+  const page = mount(t, { stream })
+  await page.shows("live a")
+  await until(() => network.requests.at(-1).user === "bob")
+})
+
+test("a new client's calls keep their order through a remount and the other's discard", async (t) => {
+  const { client, clientOf, path, network, stored, page, append } = await open(t)
+  network.write = (send, body) => (body.includes("a") ? offline() : send())
+  append(["a"])
+  const stream = clientOf("bob").stream(path)
+  page.render({ stream })
+  page.hook.append(["b"])
+  page.render({ stream, key: "again" })
+  const last = page.hook.append(["c"])
+  await page.shows("retrying abc")
+  client.discardUnsent()
+  await last
+  await page.shows("live bc")
+  assert.equal(await stored(), "bc")
 })
 
 test("180 calls during one round trip leave in the next request", async (t) => {
@@ -262,6 +301,43 @@ test("retry repeats a command with its key, without a limit only in an outage", 
   await command(["a"], send, { retry: true })
   await assert.rejects(command(["b"], offline, { retry: true }), TypeError)
   await page.shows("live A")
+})
+
+test("retry repeats a 502 and what its function selects, while other events show", async (t) => {
+  const { other, page, command } = await open(t)
+  const errors = [{ status: 502 }, { message: "deploy" }, { status: 409 }]
+  const send = async () => {
+    if (errors.length === 2) await other.append(["b"]).then(() => page.shows("retrying ba"))
+    throw errors.shift()
+  }
+  const options = { retry: ({ message }) => message === "deploy", matches: (it) => it === "a" }
+  await assert.rejects(command(["a"], send, options), { status: 409 })
+  await page.shows("live b")
+})
+
+test("a command is stored once on a stream that accepts no further key", async (t) => {
+  const backend = new Headwater(server.url, null, { retryForMs: 0 })
+  const { path, stream } = await connect(server)
+  const full = backend.stream(path)
+  for (const round of range(10)) {
+    await Promise.all(range(1000).map((n) => full.append([""], { key: `${round}.${n}` })))
+  }
+  await assert.rejects(full.append(["x"], { key: "further" }), { code: "PRODUCER_LIMIT" })
+  const page = await mountLive(t, { stream })
+  const save = ({ key }) => full.state(MUTABLE).update(() => ["A"], { key })
+  const repeated = await page.hook.command(["a"], (it) => save(it).then(() => save(it)))
+  assert.ok(repeated.duplicate)
+  await page.shows("live A")
+})
+
+test("coalesce sends the last of consecutive waiting commands, and all get its outcome", async (t) => {
+  const { other, page, command } = await open(t)
+  const save = (event) => (event === "y" ? Promise.reject("!") : other.append([event]))
+  const set = ([event, coalesce]) =>
+    command([event], () => save(event).then(() => event), { coalesce }).catch(String)
+  const results = await Promise.all(["a1", "b1", "c2", "d1", "e", "f", "x1", "y1"].map(set))
+  assert.equal(results.join(""), "bbcdef!!")
+  await page.shows("live bcdef")
 })
 
 test("a command without a response is aborted and taken back", async (t) => {

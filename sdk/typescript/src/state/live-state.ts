@@ -48,7 +48,10 @@ export interface UseStreamStateResult<T, S> extends LiveState<T, S> {
 
 /** What `command` passes to its function `send`. */
 export interface CommandAttempt {
-  /** An idempotency key for the backend's `update`. All attempts of a command have the same one. */
+  /**
+   * An idempotency key for the backend's `update`. All attempts of a command have the same one.
+   * Pass it on unchanged: its prefix exempts it from the stream's limit of keys.
+   */
   key: string
   /** Aborts after the client's `timeoutMs`, and at `discardUnsent()`. */
   signal: AbortSignal
@@ -57,10 +60,16 @@ export interface CommandAttempt {
 /** The options of `command`. */
 export interface CommandOptions<T> {
   /**
-   * Calls `send` again after a time-out, or after a `TypeError`, by which `fetch` reports a network
-   * failure. The backend has to pass the `key` to `update`, or it can store the command twice.
+   * Calls `send` again after a time-out, a network failure (any `TypeError`), or an error whose
+   * `status` is 408, 429, 500, 502, 503 or 504. A function selects further errors.
+   * The backend has to pass the `key` to `update`, or it can store the command twice.
    */
-  retry?: boolean
+  retry?: boolean | ((error: Error) => boolean)
+  /**
+   * Names a value that the command overwrites, such as that of a slider. Of consecutive waiting
+   * commands with the same name, only the last is sent, and all get its result.
+   */
+  coalesce?: string
   /**
    * Says whether a stored event can come from this command. Such an event, and all after it, show
    * only when `send` has ended. Default: each event can.

@@ -47,6 +47,8 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   #connection: { status: Status; error?: unknown } = { status: "connecting" }
   #refusal?: unknown
   #following?: AbortController
+  /** The client of the latest reader, and whether that reader has had a result. */
+  #reader?: { client: Session; hasReported: boolean }
   #onChange?: () => void
   #view?: View<T, S>
   #serverView?: View<T, S>
@@ -75,7 +77,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   }
 
   /** Follows the stream for one listener, until the result is called. */
-  subscribe(onChange: () => void): () => void {
+  readonly subscribe = (onChange: () => void): (() => void) => {
     this.#onChange = onChange
     this.#join().refresh()
     void this.#follow()
@@ -86,11 +88,12 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     }
   }
 
-  /** Later calls and subscriptions use this client. */
+  /** Later calls and reads use this client. */
   setClient(connection: Session): void {
     if (connection === this.#endpoint.connection) return
     this.#endpoint = { ...this.#endpoint, connection }
-    this.#takenFrom = "other client"
+    // React allows no update during this call, and a token function might cause one.
+    void Promise.resolve().then(() => this.#replaceOutdatedReader())
   }
 
   /** Returns the same object until something changes. */
@@ -217,24 +220,40 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     this.#endpoint = { ...this.#endpoint, pin: this.#givenPin ?? new Pin(start?.incarnation) }
   }
 
+  /** It waits for a first result, which a parent with a new client in each render would prevent. */
+  #replaceOutdatedReader(): void {
+    if (!this.#onChange || !this.#reader?.hasReported) return
+    if (this.#reader.client !== this.#endpoint.connection) void this.#follow()
+  }
+
   async #follow(): Promise<void> {
+    const reader = { client: this.#endpoint.connection, hasReported: false }
+    if (this.#reader && this.#reader.client !== reader.client) this.#takenFrom = "other client"
+    this.#reader = reader
+    this.#following?.abort()
     this.#following = childController()
     const { signal } = this.#following
+    const report = (status: Status, error?: unknown) => {
+      if (signal.aborted) return
+      reader.hasReported = true
+      this.#show(status, error)
+      this.#replaceOutdatedReader()
+    }
     let isGone = false
     const onState = (status: ConnectionState) => {
       isGone = status === "gone"
-      if (status === "retrying") this.#show(status)
+      if (status === "retrying") report(status)
     }
     try {
       for await (const loaded of live({ signal, onState }, (request) => this.#states(request))) {
         if (signal.aborted) return
         this.#followed = loaded
         this.#takenFrom = undefined
-        this.#show("live")
+        report("live")
       }
-      if (!signal.aborted) this.#show("closed")
+      report("closed")
     } catch (error) {
-      if (!signal.aborted) this.#show(isGone ? "gone" : "failed", error)
+      report(isGone ? "gone" : "failed", error)
     }
   }
 

@@ -39,6 +39,7 @@ export interface Subscriber<T> {
 }
 
 interface Queued<T> extends Call<T>, UnsentCall {
+  readonly outbox: Outbox<T>
   readonly sending: AbortController
   settle(outcome: Outcome): void
 }
@@ -63,6 +64,11 @@ export class Outbox<T> {
   #leftAt = performance.now()
 
   static find<T>(endpoint: Endpoint<T>): Outbox<T> | undefined {
+    // After a change of the client, its calls can wait in the outbox of the previous one.
+    for (const call of endpoint.connection.unsent.calls as Set<Queued<T>>) {
+      const isSameName = call.endpoint.path.name === endpoint.path.name
+      if (isSameName && keyOf(call.endpoint) === keyOf(endpoint)) return call.outbox
+    }
     return outboxes.get(endpoint.connection)?.get(keyOf(endpoint)) as Outbox<T> | undefined
   }
 
@@ -105,6 +111,7 @@ export class Outbox<T> {
     }
     return new Promise((resolve, reject) => {
       const queued: Queued<T> = Object.assign(call, {
+        outbox: this,
         isTokenForgotten: false,
         sending: childController(),
         discard: () => this.#discard(call.endpoint.connection),
@@ -145,8 +152,9 @@ export class Outbox<T> {
   /** Settles the calls. It halves a refused batch until it has found the refused calls. */
   async #send(batch: Batch<Queued<T>>): Promise<void> {
     const [first] = batch
+    const command = batch[batch.length - 1]?.command
     try {
-      await (first.command ? this.#command(first, first.command) : this.#append(batch))
+      await (command ? this.#command(batch, command) : this.#append(batch))
     } catch (error) {
       if (batch.length > 1 && (await maySplit(first, error, this.isRetrying))) {
         return this.#sendHalves(batch)
@@ -183,32 +191,34 @@ export class Outbox<T> {
   }
 
   /** A failed command may be stored too. Whatever it has stored is before the tail at its end. */
-  async #command(call: Queued<T>, command: OwnCommand<T>): Promise<void> {
-    const { endpoint, sending } = call
-    this.#openSpan([call], command.matches ?? (() => true))
-    const outcome = await sendCommand(endpoint, command, this.#requestOf(call))
+  async #command(batch: Batch<Queued<T>>, command: OwnCommand<T>): Promise<void> {
+    const [first] = batch
+    const { endpoint, sending } = first
+    this.#openSpan(batch, command.matches ?? (() => true))
+    const outcome = await sendCommand(endpoint, command, this.#requestOf(first))
     try {
       const given = "result" in outcome ? offsetIn(outcome.result, endpoint) : undefined
       const end = given ?? (await probeTail(endpoint, sending.signal))
-      if (end !== undefined) this.#closeSpan(call, end)
-      else if ("result" in outcome) void this.#closeSpanAfterOutage(call)
-      else this.#remove(call)
+      if (end !== undefined) this.#closeSpan(first, end)
+      else if ("result" in outcome) void this.#closeSpanAfterOutage(batch)
+      else this.#remove(...batch)
     } catch {
       // The stream is missing or cannot be read, which its reader reports.
-      this.#remove(call)
+      this.#remove(...batch)
     }
-    this.#settle(call, outcome)
+    for (const call of batch) this.#settle(call, outcome)
   }
 
-  async #closeSpanAfterOutage(call: Queued<T>): Promise<void> {
+  async #closeSpanAfterOutage(batch: Batch<Queued<T>>): Promise<void> {
+    const [first] = batch
     const request = {
       signal: this.#lifetime.signal,
       retryForMs: Infinity,
       pause: sleepInBackground,
     }
-    await readTail(call.endpoint, request).then(
-      (tail) => this.#closeSpan(call, tail),
-      () => this.#remove(call),
+    await readTail(first.endpoint, request).then(
+      (tail) => this.#closeSpan(first, tail),
+      () => this.#remove(...batch),
     )
     this.refresh()
   }
@@ -273,9 +283,11 @@ export class Outbox<T> {
     return this.#unsent.delete(call)
   }
 
-  #remove(call: Call<T>): void {
-    if (this.calls.delete(call)) this.#bytes -= byteLength(call.encoded)
-    if (call === this.lastSent) this.lastSent = undefined
+  #remove(...calls: Call<T>[]): void {
+    for (const call of calls) {
+      if (this.calls.delete(call)) this.#bytes -= byteLength(call.encoded)
+      if (call === this.lastSent) this.lastSent = undefined
+    }
   }
 
   #freeIfUnused(): void {

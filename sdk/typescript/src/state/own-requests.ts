@@ -19,25 +19,29 @@ import { type Call, isAbsentAt, type OwnCommand } from "./own-events.js"
 const MAX_BATCH_BYTES = 256 << 10
 /** How long the next call, or the end of a refused command, waits to learn the tail. */
 const TAIL_DEADLINE_MS = 3000
+const RETRIED_STATUSES = [408, 429, 500, 502, 503, 504]
 
 export type Batch<C> = [C, ...C[]]
 export type Outcome = { result: unknown } | { error: unknown }
 
-/** The first calls that can share a request. Only JSON is stored completely or not at all. */
+/** The first calls that can share a request. */
 export function firstBatch<T, C extends Call<T>>([first, ...others]: Batch<C & Call<T>>): Batch<C> {
-  const { connection, codec, pin } = first.endpoint
   const batch: Batch<C> = [first]
-  if (first.command || !codec.isJson) return batch
   let bytes = byteLength(first.encoded)
   for (const call of others) {
-    const { endpoint, encoded, command } = call
-    bytes += byteLength(encoded)
-    const isAlike =
-      endpoint.connection === connection && endpoint.pin?.incarnation === pin?.incarnation
-    if (command || !isAlike || bytes > MAX_BATCH_BYTES) break
+    bytes += byteLength(call.encoded)
+    if (!canShare(first, call) || (!first.command && bytes > MAX_BATCH_BYTES)) break
     batch.push(call)
   }
   return batch
+}
+
+function canShare<T>({ endpoint, command }: Call<T>, next: Call<T>): boolean {
+  if (next.endpoint.connection !== endpoint.connection) return false
+  if (next.endpoint.pin?.incarnation !== endpoint.pin?.incarnation) return false
+  if (command) return Boolean(command.coalesce) && command.coalesce === next.command?.coalesce
+  // Only JSON is stored completely or not at all.
+  return !next.command && endpoint.codec.isJson
 }
 
 /**
@@ -45,7 +49,7 @@ export function firstBatch<T, C extends Call<T>>([first, ...others]: Batch<C & C
  * the earlier attempts have stored nothing if the content is refused, or if the stream lacks it.
  */
 export async function maySplit<T>(first: Call<T>, error: unknown, wasRetried: boolean) {
-  if (!(error instanceof HeadwaterError && error.status >= 400)) return false
+  if (first.command || !(error instanceof HeadwaterError && error.status >= 400)) return false
   if (hasCode(error, ...STREAM_ENDED, "STREAM_CLOSED") || hasStatus(error, 401)) return false
   if (!wasRetried || hasStatus(error, 400, 413, 422)) return true
   const tail = await probeTail(first.endpoint).catch(() => undefined)
@@ -68,14 +72,15 @@ export function sendCommand<T>(
   request: Request,
 ): Promise<Outcome> {
   const { connection } = endpoint
-  const key = randomId()
+  // With ordinary keys, a busy stream would refuse all commands for days.
+  const key = `hw-tmp-${randomId()}`
   const call = (deadline: AbortSignal) => callWithKey(send, key, deadline)
   let onlineSince = performance.now()
   return connection.retry<Outcome>(request, async () => {
     try {
       return { result: await withDeadline(connection.timeoutMs, request.signal, call) }
     } catch (error) {
-      if (!retry || !(isTypeError(error) || isTimeout(error))) return { error }
+      if (!isRetried(error, retry)) return { error }
       const probed = await probeTail(endpoint, request.signal).catch(() => 0)
       if (probed === undefined) onlineSince = performance.now()
       else if (performance.now() - onlineSince > connection.retryForMs) return { error }
@@ -92,8 +97,13 @@ async function callWithKey<T>(send: OwnCommand<T>["send"], key: string, deadline
   return unlessAborted(sent, deadline).finally(detach)
 }
 
-/** Unlike `instanceof`, it suits jsdom. */
-const isTypeError = (error: unknown) => (error as Error | undefined)?.name === "TypeError"
+function isRetried<T>(error: unknown, retry: OwnCommand<T>["retry"]): boolean {
+  if (!retry) return false
+  // Unlike `instanceof`, the name suits jsdom.
+  const { name, status } = Object(error)
+  if (name === "TypeError" || isTimeout(error) || RETRIED_STATUSES.includes(status)) return true
+  return typeof retry === "function" && retry(Object(error))
+}
 
 export async function readTail<T>({ connection, path, pin }: Endpoint<T>, request: Request) {
   const query = { offset: "now" }
