@@ -18,6 +18,8 @@ export type { RequestOptions }
  *
  * @example
  * ```ts
+ * import { Headwater } from "headwater-client"
+ *
  * const client = new Headwater("http://127.0.0.1:4437")
  * const notes = await client.bucket("demo").stream<{ text: string }>("notes").create()
  * await notes.append([{ text: "hello" }])
