@@ -142,13 +142,13 @@ def ceph() -> Iterator[Store]:
 
 
 @contextmanager
-def minio() -> Iterator[Store]:
-    """MinIO with one drive."""
+def minio(parent: str | None = None) -> Iterator[Store]:
+    """MinIO with one drive, in a new folder below `parent`."""
     program = CONDA / "bin/minio"
     _require(program)
     switches = {f"MINIO_{name}": "off" for name in ("BROWSER", "CALLHOME_ENABLE", "UPDATE")}
     account = {"MINIO_ROOT_USER": ACCOUNT, "MINIO_ROOT_PASSWORD": SECRET}
-    with _processes(_memory_folder(), **account, **switches) as processes:
+    with _processes(parent or _memory_folder(), **account, **switches) as processes:
         port = free_port()
         flags = ["--quiet", "--address", f"{HOST}:{port}", "--certs-dir", "certs"]
         processes.start(program, "server", *flags, "data")

@@ -14,10 +14,13 @@ use crate::file_set::FileId;
 use crate::full_body::FullBody;
 use crate::health::Health;
 use crate::inventory::PAGE_FILES;
-use crate::layout::{FULL_PART_MULTIPLE, FileName, ListRef, PART_BYTES, Slot, StoredFile};
+use crate::layout::{FULL_PART_MULTIPLE, FileName, ListRef, LogName, PART_BYTES, Slot, StoredFile};
 use crate::log::{RemoteLog, SlotContent};
 use crate::upload::FileUploads;
 use crate::{parallel, repair};
+
+/// Without a listing, a step downloads this many slots.
+const STEP_SLOTS: usize = 64;
 
 /// One pass over the slots, segment lists, files and blobs in use.
 pub(crate) struct Audit {
@@ -98,12 +101,17 @@ impl Audit {
         let prefix = first.split_inclusive('/').next().unwrap_or_default();
         // Without its last digit, a key sorts before itself.
         let after = self.listed.as_deref().unwrap_or(&first[..first.len() - 1]);
-        let page = subject.client.list(prefix, after)?;
-        let page: BTreeMap<_, _> = page.into_iter().map(|it| (it.key, it.len)).collect();
+        let page = match prefix {
+            LogName::PREFIX => subject.client.list_quickly(prefix, after),
+            _ => Some(subject.client.list(prefix, after)?),
+        };
+        let (pages, covered_max) = if page.is_some() { (1, usize::MAX) } else { (0, STEP_SLOTS) };
+        let page: BTreeMap<_, _> = page.into_iter().flatten().map(|it| (it.key, it.len)).collect();
         let last = page.keys().next_back();
         let is_covered =
             |it: &&Expected| it.key.starts_with(prefix) && last.is_none_or(|last| it.key <= *last);
-        let covered: Vec<_> = self.pending.iter().take_while(is_covered).collect();
+        let covered: Vec<_> =
+            self.pending.iter().take_while(is_covered).take(covered_max).collect();
 
         let is_suspect = |expected: &&Expected| match expected.object {
             Object::List(_) if self.reads_lists => true,
@@ -129,7 +137,7 @@ impl Audit {
         self.listed = last.filter(|_| covered.is_empty()).cloned();
         self.pending.drain(..covered.len());
         later_parts.into_iter().rev().for_each(|part| self.pending.push_front(part));
-        self.pages += 1;
+        self.pages += pages;
         (self.lost, self.repaired) = (self.lost + lost, self.repaired + repaired);
         Ok(true)
     }

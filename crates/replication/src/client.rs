@@ -7,6 +7,7 @@
 //! | damaged content, or none for an object that must exist | [`DAMAGE_PAUSES`] | `Corrupt` |
 
 mod hedging;
+mod long_listings;
 mod timeouts;
 
 use std::cell::Cell;
@@ -22,9 +23,10 @@ use headwater_store_client::{Copied, StoreUrl};
 use parking_lot::Mutex;
 
 use self::hedging::{HEDGED_BYTES_MAX, Hedging};
+use self::long_listings::ListingPace;
 use self::timeouts::{Class, Timeouts};
 use crate::clock::Clock;
-use crate::layout::{Heartbeat, Member, Mode};
+use crate::layout::{Heartbeat, LogName, Member, Mode, Version};
 use crate::settings::Settings;
 
 /// The first pause between two attempts, and the longest one. It doubles each time.
@@ -64,6 +66,7 @@ pub struct Client {
     deadline: OnceLock<Duration>,
     timeouts: Timeouts,
     hedging: Mutex<Hedging>,
+    listing_pace: Mutex<ListingPace>,
     requests: [AtomicU64; 4],
     failures: AtomicU64,
     unsupported_conditions: AtomicU64,
@@ -84,6 +87,7 @@ impl Client {
             deadline,
             timeouts,
             hedging: Mutex::default(),
+            listing_pace: Mutex::default(),
             requests,
             failures,
             unsupported_conditions,
@@ -174,7 +178,10 @@ impl Client {
                 self.clock.sleep(pause);
             }
             if pauses.len() == 0 {
-                self.list(key.split_inclusive('/').next().unwrap_or(key), key)?;
+                match key.split_inclusive('/').next().unwrap_or(key) {
+                    LogName::PREFIX | Version::PREFIX => self.rule_out_gateway()?,
+                    prefix => drop(self.list(prefix, key)?),
+                }
                 listings += 1;
             }
         }
@@ -370,7 +377,11 @@ impl Client {
             let deadline =
                 if class == Class::Foreground { Some(&until) } else { self.deadline.get() };
             let result = attempt(deadline.map_or(usual, |it| it.saturating_sub(began).min(usual)));
-            self.timeouts.adapt(class, usual, self.now().saturating_sub(began), result.is_ok());
+            let took = self.now().saturating_sub(began);
+            self.timeouts.adapt(class, usual, took, result.is_ok());
+            if class == Class::Small && result.is_ok() {
+                self.listing_pace.lock().response_time = took;
+            }
             let error = match result {
                 Ok(result) => return Ok(result),
                 Err(error) => error,

@@ -96,6 +96,13 @@ impl Copies {
         }
     }
 
+    /// The slots of `log` that have a copy.
+    pub(crate) fn slots(&self, log: LogName) -> Result<Vec<u64>> {
+        let keys = self.or_missing(self.keys().map_err(|e| Error::io(DIR, "listing", e)))?;
+        let prefix = log.prefix();
+        Ok(keys.iter().filter_map(|key| layout::number_of(key.strip_prefix(&prefix)?)).collect())
+    }
+
     /// Removes the copies of slots if the disk is short of space.
     pub(crate) fn trim(&self) {
         if self.disk.available().is_ok_and(|free| free < self.free_bytes_min) {

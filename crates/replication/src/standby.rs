@@ -289,7 +289,7 @@ impl Standby {
         let log = self.newest().and_then(|it| it.tail.last());
         let Some(log) = log.filter(|_| self.silence.needs_log_end()) else { return Ok(()) };
         let first = self.silence.log_end().unwrap_or(log.first);
-        let end = tail::find_end(&self.client, TailLog { first, ..*log })?;
+        let end = tail::apparent_end(&self.client, TailLog { first, ..*log })?;
         self.silence.note_log_end(end);
         Ok(())
     }

@@ -14,7 +14,7 @@ use headwater_format::names::{DIRS, STORE_CACHE, UPLOAD_AGAIN};
 use crate::cache::BLOCK_DIR;
 use crate::client::Client;
 use crate::copies::{Copies, LOST_DIR};
-use crate::layout::{self, Heartbeat, Slot, TailLog, Version};
+use crate::layout::{Heartbeat, Slot, TailLog, Version};
 use crate::{local, tail, versions};
 
 /// Adds the advice to start the last owner, if `error` is about a lost or damaged object.
@@ -125,10 +125,8 @@ impl StartRepair {
             return Ok(());
         }
         let Some(log) = own.tail.last() else { return Ok(()) };
-        let after = log.first.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
-        let listed = self.client.list(&log.name.prefix(), &after)?;
-        let seal = listed.iter().find(|object| object.len == Slot::TAG_BYTES);
-        let Some(end) = seal.and_then(|seal| layout::number_of(&seal.key)) else { return Ok(()) };
+        let copied = self.copies.slots(log.name)?;
+        let Some(end) = tail::first_seal(&self.client, log.name, &copied)? else { return Ok(()) };
         let lost = (end..).map_while(|slot| self.slot(log.name.key(slot)).transpose());
         let lost: Vec<_> = lost.map(|slot| Ok(slot?.0)).collect::<Result<_>>()?;
         if !lost.is_empty() {

@@ -4,13 +4,17 @@
 //! reader needs an object from before the horizon's epoch, unless the horizon names it. So garbage
 //! is deleted even if no single run lasts as long as the delay.
 
+mod old_logs;
+
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
 use headwater_core::ids::NodeTime;
 use headwater_format::error::Result;
 use headwater_store_client::Listed;
 
+use self::old_logs::{OldLogs, Step};
 use crate::claim::Claim;
 use crate::client::Client;
 use crate::clock::millis;
@@ -50,6 +54,7 @@ struct Pass {
     prefixes: Vec<&'static str>,
     /// The last key that was listed.
     after: String,
+    old_logs: OldLogs,
 }
 
 impl Sweep {
@@ -82,7 +87,9 @@ impl Sweep {
     ) -> Result<bool> {
         let (time, delay) = (claim.client.now(), claim.client.settings().delete_after);
         if let Some(pass) = &mut self.pass {
-            pass.step(claim, disk)?;
+            if !pass.step(claim, disk)? {
+                return Ok(false);
+            }
             let ended = self.pass.take_if(|pass| pass.prefixes.is_empty());
             self.swept = ended.map_or(self.swept, |pass| pass.epoch);
         } else if (self.search_due..self.last_due).contains(&time) {
@@ -92,7 +99,8 @@ impl Sweep {
         } else if let Some((after, lists)) = &self.marking {
             self.marking = mark_unused_blobs(claim, disk, after, *lists)?;
         } else if time >= self.last_due && self.swept < newest.epoch {
-            self.pass = Some(Pass::new(newest.epoch, self.inherited_lists.clone()));
+            self.pass =
+                Some(Pass::new(self.swept..newest.epoch, newest, self.inherited_lists.clone()));
         } else {
             return Ok(false);
         }
@@ -117,7 +125,7 @@ impl Sweep {
         if name.epoch <= self.swept || name.epoch == newest.epoch {
             return Ok(None);
         }
-        let mut pass = Pass::new(name.epoch, self.inherited_lists.clone());
+        let mut pass = Pass::new(self.swept..name.epoch, newest, self.inherited_lists.clone());
         // The body is gone if an earlier owner had a shorter delay.
         let kept = versions::unless_unreadable(pass.keep(client, disk, horizon, full))?;
         Ok(kept.map(|()| pass))
@@ -154,13 +162,15 @@ fn mark_unused_blobs(
 }
 
 impl Pass {
-    fn new(epoch: u64, lists: BTreeSet<ListName>) -> Self {
-        let others = [UnusedBlobs::PREFIX, Heartbeat::PREFIX, BodyName::PREFIX, LogName::PREFIX];
+    fn new(epochs: Range<u64>, newest: &Version, lists: BTreeSet<ListName>) -> Self {
+        let others = [UnusedBlobs::PREFIX, Heartbeat::PREFIX, BodyName::PREFIX];
         Self {
-            epoch,
+            epoch: epochs.end,
+            old_logs: OldLogs::new(epochs, newest),
             named: BTreeSet::new(),
             lists,
-            prefixes: [&FILE_PREFIXES[..], &others].concat(),
+            // Logs come last, since their listing may be slow or fail.
+            prefixes: [&[LogName::PREFIX][..], &FILE_PREFIXES, &others].concat(),
             after: String::new(),
         }
     }
@@ -191,11 +201,20 @@ impl Pass {
         Ok(())
     }
 
-    fn step(&mut self, claim: &Claim, disk: &TieredDisk) -> Result<()> {
+    /// Returns false while it waits for a listing.
+    fn step(&mut self, claim: &Claim, disk: &TieredDisk) -> Result<bool> {
         let client = &*claim.client;
-        let Some(prefix) = self.prefixes.last().copied() else { return Ok(()) };
-        let mut page = client.list(prefix, &self.after)?;
-        page.retain(|object| layout::epoch_of(&object.key).is_none_or(|it| it <= self.epoch));
+        let Some(prefix) = self.prefixes.last().copied() else { return Ok(true) };
+        let (mut page, end_epoch) = match prefix {
+            LogName::PREFIX => match self.old_logs.step(claim, &self.after)? {
+                // The horizon's own epoch may have millions of slots.
+                Step::Page(page) => (page, self.epoch),
+                Step::Worked => return Ok(true),
+                Step::Waiting => return Ok(false),
+            },
+            _ => (client.list(prefix, &self.after)?, self.epoch + 1),
+        };
+        page.retain(|object| layout::epoch_of(&object.key).is_none_or(|it| it < end_epoch));
         let mut leftovers = Vec::new();
         if prefix == UnusedBlobs::PREFIX {
             // Each list names a page of objects.
@@ -220,7 +239,7 @@ impl Pass {
             self.prefixes.pop();
         }
         self.after = page.pop().map(|object| object.key).unwrap_or_default();
-        Ok(())
+        Ok(true)
     }
 
     /// Whether an object is from before the horizon and not needed. Seals and foreign keys stay.

@@ -1,31 +1,108 @@
 //! The logs of other processes: finding the end of one, and sealing it.
 
-use headwater_format::error::{Error, Result};
+use std::ops::Range;
+
+use bytes::Bytes;
+use headwater_format::error::{Error, Kind, Result};
 
 use crate::client::Client;
-use crate::layout::{self, Batch, Mode, Slot, TailLog, Version};
+use crate::layout::{self, Batch, LogName, Mode, Slot, TailLog, Version};
 use crate::parallel;
+use crate::versions::unless_unreadable;
+
+/// The bytes that tell a seal from a slot with frames.
+const SLOT_START: Range<u64> = 0..Slot::TAG_BYTES + 1;
 
 /// How far ahead of a writing owner a second seal is placed at first.
 const SEAL_AHEAD_SLOTS: u64 = 8;
 
-/// The first slot of `log` that is free or has a seal.
-///
-/// A listing gives the search its start. This saves requests, and a slot that somebody has deleted
-/// is then reported by the restore instead of ending the log.
+/// Without a listing, the slots of this many log files are read after a free slot. The tail of an
+/// owner whose uploads work is shorter.
+const LOOK_AHEAD_FILES: u64 = 2;
+
+/// The first slot of `log` that is free or has a seal, and has no frames after it. So a slot that
+/// somebody has deleted does not end the log, and the restore reports it.
 pub(crate) fn find_end(client: &Client, log: TailLog) -> Result<u64> {
-    let after = log.first.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
-    let listed = client.list(&log.name.prefix(), &after)?;
-    let with_frames = listed.iter().filter(|object| object.len > Slot::TAG_BYTES);
-    let last = with_frames.rev().find_map(|object| layout::number_of(&object.key));
-    let start = last.map_or(log.first, |last| last + 1);
+    let end = apparent_end(client, log)?;
+    // Only the writer of the log makes such a seal, and it knows the end.
+    if read_start(client, &log.name.key(end), Ok)? == Some(Slot::Seal { is_clean: true }.encode()) {
+        return Ok(end);
+    }
+    let last = last_with_frames(client, TailLog { first: end, ..log })?;
+    let start = last.map_or(end, |last| last + 1);
     parallel::first_missing(start, client.settings().concurrency, |slot| {
-        let key = log.name.key(slot);
-        let no_slot = || Error::corrupt(&key, 0, "the object is not a slot of a log");
-        client.read(&key, Some(0..Slot::TAG_BYTES + 1), |start| {
-            start.map_or(Ok(false), |start| Slot::has_frames(&start).ok_or_else(no_slot))
-        })
+        has_frames(client, log.name, slot)
     })
+}
+
+/// Like [`find_end`], but a deleted or damaged slot may pass for the end. No data may rest on it.
+pub(crate) fn apparent_end(client: &Client, log: TailLog) -> Result<u64> {
+    parallel::first_missing(log.first, client.settings().concurrency, |slot| {
+        is_intact(client, log.name, slot)
+    })
+}
+
+/// The slots of `log`, with the replaced ones before them that are not deleted yet. A deleted or
+/// damaged slot may hide further ones.
+pub(crate) fn kept_slots(client: &Client, log: TailLog) -> Result<Range<u64>> {
+    let replaced = parallel::first_missing(0, client.settings().concurrency, |back| {
+        log.first.checked_sub(back + 1).map_or(Ok(false), |slot| is_intact(client, log.name, slot))
+    })?;
+    Ok(log.first - replaced..apparent_end(client, log)?)
+}
+
+/// The lowest of `slots` that has a seal.
+pub(crate) fn first_seal(client: &Client, log: LogName, slots: &[u64]) -> Result<Option<u64>> {
+    let seals = parallel::map(slots, client.settings().concurrency, |slot| {
+        let start = read_start(client, &log.key(*slot), Ok)?;
+        Ok(start.is_some_and(|it| Slot::has_frames(&it) == Some(false)).then_some(*slot))
+    })?;
+    Ok(seals.into_iter().flatten().min())
+}
+
+/// The last slot with frames in one page of a listing, or else among the first slots of `log`.
+fn last_with_frames(client: &Client, log: TailLog) -> Result<Option<u64>> {
+    let after = log.first.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
+    if let Some(listed) = client.list_quickly(&log.name.prefix(), &after) {
+        let with_frames = listed.iter().filter(|object| object.len > Slot::TAG_BYTES);
+        return Ok(with_frames.rev().find_map(|object| layout::number_of(&object.key)));
+    }
+    let settings = client.settings();
+    let slots = Vec::from_iter(log.first..=log.first + LOOK_AHEAD_FILES * settings.file_slots_max);
+    let written = parallel::map(&slots, settings.concurrency, |slot| {
+        // The restore reports or repairs a damaged slot.
+        let found = unless_unreadable(has_frames(client, log.name, *slot))?;
+        Ok((found != Some(false)).then_some(*slot))
+    })?;
+    client.rule_out_gateway()?;
+    Ok(written.into_iter().flatten().max())
+}
+
+/// Whether a slot begins like one with frames.
+pub(crate) fn is_intact(client: &Client, log: LogName, slot: u64) -> Result<bool> {
+    Ok(unless_unreadable(has_frames(client, log, slot))? == Some(true))
+}
+
+fn has_frames(client: &Client, log: LogName, slot: u64) -> Result<bool> {
+    let key = log.key(slot);
+    let no_slot = || Error::corrupt(&key, 0, "the object is not a slot of a log");
+    read_start(client, &key, |start| {
+        start.map_or(Ok(false), |start| Slot::has_frames(&start).ok_or_else(no_slot))
+    })
+}
+
+fn read_start<T>(
+    client: &Client,
+    key: &str,
+    decode: impl Fn(Option<Bytes>) -> Result<T>,
+) -> Result<T> {
+    match client.read(key, Some(SLOT_START), &decode) {
+        // A store refuses each range of an object that has been emptied.
+        Err(error) if error.kind == Kind::Unavailable && client.answers(key) => {
+            client.read(key, None, decode)
+        }
+        result => result,
+    }
 }
 
 /// The tail of `version`, with the current end of its last log.
@@ -57,8 +134,7 @@ pub(crate) fn last_batch(client: &Client, log: TailLog) -> Result<Option<Batch>>
 /// Whether the owner of `log` has sealed it at a clean stop.
 pub(crate) fn has_clean_seal(client: &Client, log: TailLog) -> Result<bool> {
     let key = log.name.key(find_end(client, log)?);
-    let is_clean =
-        |bytes: bytes::Bytes| Ok(Slot::decode(&key, &bytes)? == Slot::Seal { is_clean: true });
+    let is_clean = |bytes: Bytes| Ok(Slot::decode(&key, &bytes)? == Slot::Seal { is_clean: true });
     Ok(client.get(&key, is_clean)?.unwrap_or(false))
 }
 

@@ -8,6 +8,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use headwater_core::ids::NodeTime;
 use headwater_format::error::{Error, Kind, Result};
@@ -58,6 +59,8 @@ struct Work {
     /// The number of the last list of this epoch.
     last_list: u64,
     sweep: Option<Sweep>,
+    /// Until then, garbage goes first: it gets as much time as a failed step of the sweep took.
+    sweep_yields_until: Duration,
     auditor: Auditor,
 }
 
@@ -144,7 +147,8 @@ impl Uploader {
         }
         let mut work = self.work.lock();
         let newest = self.newest.lock().clone();
-        let (Some(newest), Work { next: None, sweep: Some(sweep), .. }) = (newest, &mut *work)
+        let (Some(newest), Work { next: None, sweep: Some(sweep), sweep_yields_until, .. }) =
+            (newest, &mut *work)
         else {
             return Ok(false);
         };
@@ -158,7 +162,16 @@ impl Uploader {
             return Err(error);
         }
         self.disk.garbage.note_deleted(&unused);
-        let has_swept = sweep.step(&self.claim, &self.disk, newest.version(), &newest.full, now)?;
+        let client = &self.claim.client;
+        let began = client.now();
+        if has_garbage && began < *sweep_yields_until {
+            return Ok(true);
+        }
+        let has_swept = sweep
+            .step(&self.claim, &self.disk, newest.version(), &newest.full, now)
+            .inspect_err(|_| {
+                *sweep_yields_until = client.now() + client.now().saturating_sub(began);
+            })?;
         self.swept.store(sweep.swept(), Ordering::Release);
         Ok(has_swept || has_garbage)
     }

@@ -3,10 +3,14 @@
 use headwater_core::ids::Lsn;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::manifest::Manifest;
+use headwater_store_client::Listed;
 
 use crate::client::Client;
 use crate::layout::{self, Body, BodyName, Heartbeat, Mode, Origin, Version};
 use crate::parallel;
+
+/// Without a listing, this many versions after the newest known one are read.
+const LOOK_AHEAD_VERSIONS: u64 = 16;
 
 pub(crate) fn read(client: &Client, number: u64) -> Result<Option<Version>> {
     client.get(&Version::key(number), |bytes| Version::decode(number, &bytes))
@@ -21,8 +25,8 @@ pub(crate) fn is_stored(client: &Client, version: &Version) -> Result<bool> {
 
 /// The newest version among those from `first` on.
 pub(crate) fn newest_from(client: &Client, first: u64) -> Result<Option<Version>> {
-    let exists = |number| Ok(unless_unreadable(read(client, number))? != Some(None));
-    let end = parallel::first_missing(first, client.settings().concurrency, exists)?;
+    let end =
+        parallel::first_missing(first, client.settings().concurrency, |it| exists(client, it))?;
     if end == first {
         return Ok(None);
     }
@@ -93,14 +97,43 @@ pub(crate) fn later_epoch(client: &Client, epoch: u64) -> Result<Option<u64>> {
 pub(crate) fn newest_remaining(client: &Client) -> Result<Option<Version>> {
     let mut newest = newest_from(client, 0)?;
     loop {
-        let after = newest.as_ref().map(|newest| Version::key(newest.number)).unwrap_or_default();
-        let listed = client.list(Version::PREFIX, &after)?;
-        let last = listed.iter().rev().find_map(|object| layout::number_of(&object.key));
+        let last = later_number(client, newest.as_ref())?;
         match last.map(|last| newest_from(client, last)).transpose()?.flatten() {
             Some(later) => newest = Some(later),
             None => return Ok(newest),
         }
     }
+}
+
+/// The number of some version after `known`, also beyond deleted ones.
+fn later_number(client: &Client, known: Option<&Version>) -> Result<Option<u64>> {
+    let after = known.map(|known| Version::key(known.number)).unwrap_or_default();
+    if let Some(known) = known {
+        if let Some(listed) = client.list_quickly(Version::PREFIX, &after) {
+            return Ok(last_number(&listed));
+        }
+        // Each version but a claim has a body with its number, and old bodies are deleted.
+        let body = known.body.map(BodyName::key).unwrap_or_default();
+        let last_body = last_number(&client.list(BodyName::PREFIX, &body)?);
+        let next = Vec::from_iter(known.number + 1..=known.number + LOOK_AHEAD_VERSIONS);
+        let found = parallel::map(&next, client.settings().concurrency, |number| {
+            Ok(exists(client, *number)?.then_some(*number))
+        })?;
+        let found = found.into_iter().flatten().max();
+        // A body is written before its version.
+        if found.is_some() || last_body.is_none_or(|number| number <= known.number + 1) {
+            return Ok(found);
+        }
+    }
+    Ok(last_number(&client.list_patiently(Version::PREFIX, &after)?))
+}
+
+fn last_number(listed: &[Listed]) -> Option<u64> {
+    listed.iter().rev().find_map(|object| layout::number_of(&object.key))
+}
+
+fn exists(client: &Client, number: u64) -> Result<bool> {
+    Ok(unless_unreadable(read(client, number))? != Some(None))
 }
 
 /// The last version up to `newest` that `is_early`, which must hold for all versions before it too.

@@ -67,8 +67,11 @@ impl Status {
     /// `Format` if the store was never used.
     pub fn read(client: &Client) -> Result<Self> {
         let version = newest(client)?;
-        let tail = tail::with_end(client, &version)?;
-        let tail_slots = tail.iter().filter_map(|log| log.end?.checked_sub(log.first)).sum();
+        let mut tail_slots = 0;
+        for log in &version.tail {
+            let end = log.end.map_or_else(|| tail::apparent_end(client, *log), Ok)?;
+            tail_slots += end.saturating_sub(log.first);
+        }
         let heartbeat = versions::heartbeat(client, version.epoch)?;
         let restorable = history::range(client, &version, heartbeat);
         let members = if version.mode == Mode::Durable { client.members()? } else { Vec::new() };

@@ -6,6 +6,10 @@ use headwater_format::names::DIRS;
 use super::Standby;
 use crate::cache::{BLOCK_DIR, is_block};
 use crate::layout::{self, TailLog};
+use crate::{parallel, tail};
+
+/// Without a listing, the bytes of a log are estimated from this many of its slots.
+const SAMPLE_SLOTS: u64 = 16;
 
 impl Standby {
     /// About how many bytes a take-over would copy to the disk now: the slots of the tail. They are
@@ -35,10 +39,16 @@ impl Standby {
     }
 
     fn bytes_of(&self, log: TailLog) -> Result<u64> {
+        // The usual case after a clean stop, in which writers should not wait for a listing.
+        if !tail::is_intact(&self.client, log.name, log.first + SAMPLE_SLOTS)? {
+            return self.estimate_bytes(log);
+        }
         let mut after = log.first.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
         let mut bytes = 0;
         loop {
-            let mut page = self.client.list(&log.name.prefix(), &after)?;
+            let Some(mut page) = self.client.list_quickly(&log.name.prefix(), &after) else {
+                return self.estimate_bytes(log);
+            };
             page.retain(|object| {
                 layout::number_of(&object.key).is_some_and(|it| log.end.is_none_or(|end| it < end))
             });
@@ -46,5 +56,18 @@ impl Standby {
             let Some(last) = page.pop() else { return Ok(bytes) };
             after = last.key;
         }
+    }
+
+    fn estimate_bytes(&self, log: TailLog) -> Result<u64> {
+        let client = &*self.client;
+        let end = log.end.map_or_else(|| tail::apparent_end(client, log), Ok)?;
+        let slots = end.saturating_sub(log.first);
+        let samples = slots.min(SAMPLE_SLOTS);
+        let keys: Vec<_> =
+            (0..samples).map(|no| log.name.key(log.first + no * slots / samples)).collect();
+        let lens = parallel::map(&keys, client.settings().concurrency, |key| {
+            client.get(key, |slot| Ok(slot.len() as u64))
+        })?;
+        Ok(lens.into_iter().flatten().sum::<u64>() * slots / samples.max(1))
     }
 }

@@ -13,6 +13,7 @@ mod position;
 mod purge;
 mod replica;
 mod segment_lists;
+mod slow_listings;
 mod start_repair;
 mod support;
 mod takeover;

@@ -49,6 +49,8 @@ pub(crate) struct World {
     pub(crate) memory: MemoryStore,
     /// The other prefix, to which objects are copied.
     pub(crate) sibling: OnceLock<Arc<World>>,
+    /// A prefix, and how long each listing below it takes.
+    pub(crate) slow_listing: OnceLock<(&'static str, Duration)>,
     faults: Mutex<Option<Faults>>,
     time: Mutex<Duration>,
     ids: AtomicU64,
@@ -265,6 +267,10 @@ impl ObjectStore for World {
     }
 
     fn list(&self, prefix: &str, after: &str, timeout: Duration) -> objects::Result<Vec<Listed>> {
+        if let Some((_, time)) = self.slow_listing.get().filter(|it| prefix.starts_with(it.0)) {
+            self.sleep(timeout.min(*time));
+            with((timeout < *time).then_some(AWAY), || Ok(()))?;
+        }
         with(self.fault("list", prefix), || self.memory.list(prefix, after, timeout))
     }
 }

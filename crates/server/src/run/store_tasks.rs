@@ -100,8 +100,12 @@ impl StoreTasks {
             |_| CHECK_INTERVAL,
             |shared| {
                 let began = Instant::now();
-                shared.remote.upload(shared.now())?;
-                if let Remote::Owner(owner) = &shared.remote {
+                // If only listings or uploads fail, deletions must go on, or the store only grows.
+                let uploaded = match shared.remote.upload(shared.now()) {
+                    Err(error) if error.kind != Kind::Unavailable => return Err(error),
+                    uploaded => uploaded,
+                };
+                if let (Remote::Owner(owner), Ok(_)) = (&shared.remote, &uploaded) {
                     owner.fill_cache();
                 }
                 // Deletions get as much time as uploads, so that they keep up under load.
@@ -110,7 +114,7 @@ impl StoreTasks {
                     && shared.remote.collect_garbage(shared.now())?
                     && Instant::now() < until
                 {}
-                Ok(())
+                uploaded.map(drop)
             },
         )
     }

@@ -9,8 +9,8 @@
 //!
 //! Start reading at `chaos.rs` and `process.rs`. `ledger.rs` checks the responses, and `bucket.rs`
 //! the objects. `shortcut.rs` has bugs that these checks must find. `scenarios.rs`, `progress.rs`,
-//! `slow_store.rs` and `loss.rs` have planned faults. `uplinks.rs` has clients of the standbys.
-//! `prepared.rs` compares each prepared take-over with a cold one.
+//! `slow_store.rs`, `slow_listings.rs` and `loss.rs` have planned faults. `uplinks.rs` has clients
+//! of the standbys. `prepared.rs` compares each prepared take-over with a cold one.
 
 mod bucket;
 mod chaos;
@@ -31,6 +31,7 @@ mod scenarios;
 mod setup;
 mod shortcut;
 mod shortcut_store;
+mod slow_listings;
 mod slow_store;
 pub mod split;
 mod task;
@@ -46,6 +47,7 @@ pub use loss::{
 pub use progress::{crash_loop, refuse_commits, refuse_heartbeats, short_runs};
 pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_takeovers, ttl_lifetimes};
 pub use shortcut::Shortcut;
+pub use slow_listings::{delete_unlisted_slots, sweep_without_listings, time_take_overs};
 pub use slow_store::{lose_commit, slow_down_store};
 
 use self::nodes::Nodes;
@@ -75,6 +77,10 @@ pub fn run(seed: u64, config: Config) -> Report {
         setup.settings.lists_from_segments = usize::MAX;
     }
     let mut nodes = Nodes::new(setup, config);
+    if config.shortcut.is_none() && seed % 3 == 2 {
+        // Too slow for all but the last listings of a sweep.
+        nodes.env.bucket.lock().slot_listing_delay = 3 * task::SECOND;
+    }
     let run = if config.has_uplinks { uplinks::run } else { chaos::run };
     let violation = guarded(|| run(&mut nodes)).err();
     let (trace, coverage) = (&nodes.env.trace, nodes.env.counts());

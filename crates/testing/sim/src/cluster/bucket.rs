@@ -41,6 +41,8 @@ pub(super) struct Bucket {
     pub(super) deleted_at: Micros,
     /// The time that a slow store adds to each request.
     pub(super) delay: Micros,
+    /// The time that it adds to each listing of slots.
+    pub(super) slot_listing_delay: Micros,
 }
 
 /// The manifest version in an object, if it is one.

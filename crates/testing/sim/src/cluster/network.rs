@@ -72,6 +72,13 @@ impl ObjectStore for Host {
         if !task::can_sleep() {
             return Ok(self.env.bucket.lock().list(prefix, after, Micros::MAX));
         }
+        let delay = self.env.bucket.lock().slot_listing_delay;
+        if delay > 0 && prefix.starts_with(LogName::PREFIX) {
+            task::sleep(delay.min(micros(timeout)));
+            if delay >= micros(timeout) {
+                return Err(transient());
+            }
+        }
         self.request(prefix, None, timeout, || {
             let is_late = self.happens(5, "fault: late listing");
             let lag = if is_late { self.env.below(LATE_MAX) } else { 0 };

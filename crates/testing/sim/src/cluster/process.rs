@@ -390,7 +390,8 @@ impl takeover::Candidate for Start<'_> {
             if it.engine().was_prepared() {
                 it.reading(|| it.owner().fill_cache());
             }
-            store_step(uploaded.and_then(|_| it.owner().collect_garbage(it.now())))
+            store_step(uploaded)?;
+            store_step(it.owner().collect_garbage(it.now()))
         });
         process.repeat(&self.engine_threads, 40 * MS, |it| it.engine().commit());
         process.repeat(&self.engine_threads, 150 * MS, |it| it.reading(|| it.engine().maintain()));

@@ -45,7 +45,7 @@ impl Ending {
     /// All endings.
     pub const ALL: [Self; 4] = [Self::Crash, Self::CleanStop, Self::CutOff, Self::FalseSuspicion];
 
-    fn apply(self, owner: &Process, successor: &Process) {
+    pub(super) fn apply(self, owner: &Process, successor: &Process) {
         match self {
             Self::Crash => owner.host.end(),
             Self::CleanStop => owner.must_stop.set(true),
@@ -117,7 +117,7 @@ pub(super) fn used_store(setup: Setup, duration: Micros) -> Check<(Nodes, Rc<Pro
     Ok((nodes, owner))
 }
 
-fn check_successor(nodes: &mut Nodes, owner: &Process, successor: &Process) -> Check {
+pub(super) fn check_successor(nodes: &mut Nodes, owner: &Process, successor: &Process) -> Check {
     nodes.run_until_serving(successor)?;
     nodes.run_until("the lease", || successor.has_lease())?;
     check_equal(owner.engine(), successor.engine())?;

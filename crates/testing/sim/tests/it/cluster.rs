@@ -142,6 +142,28 @@ fn an_owner_stays_ready_while_the_store_is_slow() {
 }
 
 #[test]
+fn slow_listings_add_less_than_a_second_to_a_take_over() {
+    for (seed, ending) in seeds(4).zip(Ending::ALL.into_iter().cycle()) {
+        let [fast, slow] = cluster::time_take_overs(seed, ending).unwrap();
+        assert!(slow <= fast + Duration::from_secs(1), "seed {seed}: {fast:?}, {slow:?}");
+    }
+}
+
+#[test]
+fn deleted_slots_do_not_end_a_log_that_cannot_be_listed() {
+    for seed in seeds(6) {
+        assert_eq!(cluster::delete_unlisted_slots(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn old_logs_are_deleted_without_a_listing() {
+    for seed in seeds(3) {
+        assert_eq!(cluster::sweep_without_listings(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
 fn writers_wait_less_than_half_a_second_for_a_lost_put() {
     for seed in seeds(4) {
         let waited = cluster::lose_commit(seed).unwrap().as_millis();

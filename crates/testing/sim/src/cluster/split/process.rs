@@ -275,11 +275,14 @@ impl takeover::Candidate for Start<'_> {
         process.engine.get_or_init(|| engine);
         (process.hooks.opened)(process);
         process.repeat(100 * MS, |it| {
-            it.owner().upload(it.now())?;
+            let uploaded = match it.owner().upload(it.now()) {
+                Err(error) if error.kind != Kind::Unavailable => return Err(error),
+                uploaded => uploaded,
+            };
             if it.engine().was_prepared() {
                 it.reading(|| it.owner().fill_cache());
             }
-            it.owner().collect_garbage(it.now()).map(|_| false)
+            it.owner().collect_garbage(it.now()).and(uploaded).map(|_| false)
         });
         process.repeat(40 * MS, |it| Ok(it.unless_failed(it.engine().commit())));
         process.repeat(150 * MS, |it| Ok(it.unless_failed(it.reading(|| it.engine().maintain()))));

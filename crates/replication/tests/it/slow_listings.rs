@@ -1,0 +1,107 @@
+//! A store that cannot list its slots, or lists its manifest versions slowly.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use headwater_replication::{Clock, Owner, Settings, StoreView};
+use headwater_storage::{Kind, MemDisk};
+use headwater_testkit::wait;
+
+use crate::audit::{AUDIT_PAUSE, fill, lose};
+use crate::support::{AWAY, History, World, settings};
+
+const SLOW: Duration = Duration::from_secs(22);
+
+/// An owner with 10 slots, of which no heartbeat knows. A listing of `prefix` is slow.
+fn slow_store(prefix: &'static str) -> (Arc<World>, Arc<Owner>, History) {
+    let (world, mut history) = (World::new(), History::new());
+    let (owner, store) = world.owner();
+    (0..10).for_each(|_| history.append(&store, 0, 10).unwrap());
+    world.slow_listing.get_or_init(|| (prefix, SLOW));
+    (world, owner, history)
+}
+
+fn slots_with_frames(world: &World) -> usize {
+    world
+        .memory
+        .objects()
+        .iter()
+        .filter(|(key, it)| key.starts_with("log/") && it.len() > 4)
+        .count()
+}
+
+#[test]
+fn a_backup_and_a_take_over_wait_half_a_second_each_and_not_at_all_after_a_clean_stop() {
+    for (is_clean, waited_ms) in [(false, 1_000), (true, 0)] {
+        let (world, owner, history) = slow_store("log/");
+        if is_clean {
+            owner.release(world.moment()).unwrap();
+        }
+        let began = world.now();
+        history.assert_complete(&world.view().unwrap());
+        assert!(world.standby(&MemDisk::new(), settings()).unwrap().tail_bytes().unwrap() > 100);
+        history.assert_complete(&world.owner().1);
+        assert_eq!(world.now(), began + Duration::from_millis(waited_ms));
+    }
+}
+
+#[test]
+fn each_run_of_deleted_slots_is_reported() {
+    for run in (1..10).flat_map(|end| (0..end).map(move |start| start..end)) {
+        let (world, _owner, _) = slow_store("log/");
+        for key in &world.keys("log/")[run.clone()] {
+            world.lose(key);
+        }
+        let backup = StoreView::open(&world.client(settings())).err();
+        let take_over = world.take_over(&MemDisk::new(), settings()).err();
+        for error in [backup, take_over] {
+            assert_eq!(error.map(|it| it.kind), Some(Kind::Corrupt), "{run:?}");
+        }
+    }
+}
+
+#[test]
+fn an_owner_repairs_and_deletes_its_slots() {
+    let (world, mut history) = (World::new(), History::new());
+    let (owner, store) = world.owner();
+    world.settle(&owner).unwrap();
+    world.inject(|method, key| (method == "list" && key.starts_with("log/")).then_some(AWAY));
+    fill(&mut history, &store, || world.settle(&owner).unwrap());
+    assert!(slots_with_frames(&world) <= 6);
+    lose(&world, "log/");
+    world.sleep(AUDIT_PAUSE);
+    world.settle(&owner).unwrap();
+    history.assert_complete(&world.owner().1);
+}
+
+#[test]
+fn a_listing_in_the_background_finds_the_old_slots_after_a_gap() {
+    let (world, _first, history) = slow_store("log/");
+    let threaded = Settings { concurrency: 2, ..settings() };
+    let (owner, _store) = world.take_over(&MemDisk::new(), threaded).unwrap();
+    world.lose(&world.keys("log/")[1]);
+    world.sleep(Duration::from_secs(3));
+    wait::eventually("the old slots are deleted", || {
+        world.settle(&owner).unwrap();
+        slots_with_frames(&world) == 0
+    });
+    history.assert_complete(&world.view().unwrap());
+}
+
+#[test]
+fn a_take_over_waits_for_a_listing_of_manifest_versions_only_if_many_are_deleted() {
+    for (deleted, waits) in [(0..0, false), (1..10, false), (1..25, true), (0..1, true)] {
+        let (world, mut history) = (World::new(), History::new());
+        let (owner, store) = world.owner();
+        while world.keys("manifest/").len() < 30 {
+            history.append(&store, 0, 10).unwrap();
+            world.settle(&owner).unwrap();
+        }
+        for key in &world.keys("manifest/")[deleted.clone()] {
+            world.lose(key);
+        }
+        world.slow_listing.get_or_init(|| ("manifest/", SLOW));
+        history.assert_complete(&world.owner().1);
+        assert_eq!(world.now() >= SLOW, waits, "{deleted:?}");
+    }
+}
