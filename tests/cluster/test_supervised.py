@@ -1,10 +1,8 @@
 """Nodes under Kubernetes or systemd: at their limits, and stopped right after a readiness check."""
 
-import contextlib
 import json
 import os
 import signal
-import socket
 import threading
 import time
 
@@ -52,22 +50,6 @@ class Supervised(ClusterTest):
         self.expect(204, standby, "POST", "/demo/0-0", "1", JSON)
         self.assertEqual(self.expect(200, standby, "GET", "/demo/0-0").body, b"[1]")
         self.expect(204, standby, "DELETE", "/demo/0-0")
-
-    def test_a_full_node_leaves_the_balancer_but_passes_the_check_of_its_container(self):
-        self.node("owner")
-        standby = self.node("standby", "--max-connections", "8")
-
-        def has_status(status):
-            return lambda: readiness(standby, "?role=any")["status"] == status
-
-        with contextlib.ExitStack() as clients:
-            for _ in range(10):
-                client = socket.create_connection(("127.0.0.1", standby.port))
-                clients.enter_context(client).sendall(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            wait_until("a full node", has_status("connections_full"))
-            self.expect(503, standby, "GET", "/-/readyz?role=standby")
-            self.tool("check", "--role", "any", "--url", f"http://127.0.0.1:{standby.port}")
-        wait_until("room", has_status("standby"))
 
     def test_a_claim_does_not_let_a_load_exceed_the_memory(self):
         owner = self.node("owner", "--log-file-size", "1MiB")

@@ -6,6 +6,7 @@
 //!     └──────────────────────▲
 //! ```
 
+mod occupancy;
 mod successors;
 
 use std::io;
@@ -16,7 +17,7 @@ use std::time::Duration;
 use headwater_core::ids::{NodeTime, WallTime};
 use headwater_core::state::Now;
 use headwater_engine::clock::{Clock as _, SystemClock};
-use headwater_engine::{Engine, Preparedness, Quotas};
+use headwater_engine::{Engine, Preparedness, Quotas, Remote};
 use headwater_os::{platform, random};
 use headwater_replication::failover::Contact;
 use headwater_replication::layout::Heartbeat;
@@ -26,6 +27,7 @@ use headwater_uplink::{AccessCopy, ReadCounts};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, SetOnce, watch};
 
+pub(crate) use self::occupancy::{Occupancy, REPORT_LIFETIME, RoomElsewhere};
 pub(crate) use self::successors::Successor;
 use self::successors::Successors;
 use crate::certificates::node_key::NodeKey;
@@ -71,6 +73,8 @@ pub(crate) struct Cluster {
     /// Whether this node has the state in memory, while it is a standby.
     pub(crate) preparedness: watch::Sender<Preparedness>,
     role: watch::Sender<Role>,
+    /// Set when this node first stands by for its own store.
+    store_id: OnceLock<u128>,
     /// `None` until this node may write its object: before the first claim, the store stays empty.
     listing: watch::Sender<Option<Listing>>,
     contact: Mutex<Contact>,
@@ -185,6 +189,7 @@ impl Cluster {
             first_uplink: SetOnce::new(),
             was_ready,
             role,
+            store_id: OnceLock::new(),
             listing,
             contact,
             contact_changed,
@@ -209,8 +214,22 @@ impl Cluster {
         self.role.borrow().clone()
     }
 
+    /// The id of this node's store, once it is known.
+    pub(crate) fn store_id(&self) -> Option<u128> {
+        match self.engine().and_then(|engine| engine.remote()) {
+            Some(Remote::Owner(owner)) => Some(owner.store_id()),
+            _ => self.store_id.get().copied(),
+        }
+    }
+
     /// Returns whether the role has changed.
     pub(crate) fn set_role(&self, new: &Role) -> bool {
+        if let Role::Standby { claim, .. } = new
+            && !claim.is_of_source
+            && claim.epoch > 0
+        {
+            self.store_id.get_or_init(|| claim.store);
+        }
         self.role.send_if_modified(|role| std::mem::replace(role, new.clone()) != *new)
     }
 

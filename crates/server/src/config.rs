@@ -280,7 +280,7 @@ impl ObjectStore {
     }
 
     /// See [`Self::window`].
-    pub(crate) fn window(&self) -> Duration {
+    pub fn window(&self) -> Duration {
         let default_ms = if self.replicate.is_some() { 500 } else { 50 };
         self.window.unwrap_or(Duration::from_millis(default_ms))
     }

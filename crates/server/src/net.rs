@@ -127,7 +127,8 @@ async fn serve_protocol(
             let io = if permit.is_admitted() {
                 Some(io.into())
             } else {
-                Box::pin(waiting::hold_http1(io, &permit)).await
+                let store = service.cluster().and_then(|cluster| cluster.store_id());
+                Box::pin(waiting::hold_http1(io, &permit, store)).await
             };
             let Some(io) = io else { return ConnectionOutcome::Closed };
             let (state, is_of_standby) = (table.register().await, false.into());

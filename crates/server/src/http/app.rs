@@ -3,12 +3,15 @@
 
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use super::access::ClockAndBuckets;
 use super::snapshot_cache::SnapshotCache;
 use super::sse_cache::Events;
 use super::{Access, Bodies, Budgets, Encoders, Shutdown, Telemetry};
 use crate::auth::BadKeys;
 use crate::blocking::WorkerLoad;
+use crate::cluster::Occupancy;
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 
@@ -23,6 +26,8 @@ pub(crate) struct App {
     pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) events: Events,
     pub(crate) load: Arc<WorkerLoad>,
+    /// Kept up to date only in a cluster.
+    pub(crate) occupancy: Arc<Mutex<Occupancy>>,
 }
 
 impl App {
@@ -42,6 +47,7 @@ impl App {
             snapshots: SnapshotCache::new(config.buffers.snapshot_cache_bytes),
             events: Events::default(),
             load: Arc::new(WorkerLoad::new(1)),
+            occupancy: Arc::default(),
             config,
             access,
             telemetry,
@@ -60,6 +66,7 @@ impl App {
             encoders: self.encoders.for_worker(),
             snapshots: Arc::clone(&self.snapshots),
             shutdown: Arc::clone(&self.shutdown),
+            occupancy: Arc::clone(&self.occupancy),
             events: Events::default(),
             access,
             telemetry,

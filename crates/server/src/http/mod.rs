@@ -60,4 +60,4 @@ pub(crate) use service::{Service, StartAs};
 pub(crate) use shutdown::Shutdown;
 pub(crate) use telemetry::Telemetry;
 pub(crate) use telemetry::otel::Traces;
-pub(crate) use uplink::identity::{Upgrade, closing_response, is_owner_check};
+pub(crate) use uplink::identity::{Upgrade, closing_response, is_owner_check, names_store};

@@ -259,6 +259,14 @@ impl Service {
         std::future::pending::<()>().await;
     }
 
+    /// Finds out whether this node is full while others of its cluster have room. Never returns.
+    pub(crate) async fn watch_room(&self, connections_max: usize) {
+        match self.standby() {
+            Some(standby) => Box::pin(standby.watch_room(connections_max)).await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Starts the tasks of a worker.
     pub(crate) fn start_tasks(&self) {
         if let Some(standby) = self.standby() {

@@ -9,6 +9,7 @@ mod forward;
 mod link;
 mod monitor;
 mod reads;
+mod room;
 mod serve;
 mod welcome;
 

@@ -10,12 +10,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, SetOnce};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
 use tokio::time::Instant;
 
-use super::queue::{Admission, ConnectionQueue};
+use super::queue::{Admission, ConnectionQueue, acquire};
 use crate::blocking::WorkerLoad;
 use crate::descriptors::DescriptorLimits;
 use crate::limits::ConnectionShare;
@@ -40,6 +41,9 @@ pub(super) struct ConnectionPermit {
 struct PermitGuard {
     /// Empty while the connection waits. It is returned first, so that the next one need not wait.
     served: SetOnce<OwnedSemaphorePermit>,
+    /// The reserve for other nodes, and the permit of it with which one is served until its turn.
+    for_peers: Option<Arc<Semaphore>>,
+    reserved: Mutex<Option<OwnedSemaphorePermit>>,
     open: OwnedSemaphorePermit,
     load: Arc<WorkerLoad>,
     share: Arc<ConnectionShare>,
@@ -47,15 +51,43 @@ struct PermitGuard {
 
 impl ConnectionPermit {
     /// A permit that also counts in `load` while it exists.
-    pub(super) fn new(open: OwnedSemaphorePermit, load: Arc<WorkerLoad>) -> Self {
+    pub(super) fn new(
+        open: OwnedSemaphorePermit,
+        for_peers: Option<Arc<Semaphore>>,
+        load: Arc<WorkerLoad>,
+    ) -> Self {
         load.add();
-        let held = PermitGuard { served: SetOnce::new(), open, load, share: Arc::default() };
+        let held = PermitGuard {
+            served: SetOnce::new(),
+            for_peers,
+            reserved: Mutex::default(),
+            open,
+            load,
+            share: Arc::default(),
+        };
         Self { held: Arc::new(held) }
     }
 
     /// Lets the connection serve all requests.
     pub(super) fn admit(&self, served: OwnedSemaphorePermit) {
         let _admitted_already = self.held.served.set(served).is_err();
+        self.leave_reserve();
+    }
+
+    /// Waits for a permit of the reserve for other nodes.
+    pub(super) async fn enter_reserve(&self) {
+        if let Some(permits) = &self.held.for_peers {
+            let permit = acquire(Arc::clone(permits)).await;
+            *self.held.reserved.lock() = Some(permit);
+        }
+    }
+
+    pub(super) fn leave_reserve(&self) {
+        *self.held.reserved.lock() = None;
+    }
+
+    pub(super) fn is_in_reserve(&self) -> bool {
+        self.held.reserved.lock().is_some()
     }
 
     pub(super) fn is_admitted(&self) -> bool {
@@ -109,7 +141,7 @@ impl Acceptor {
                 socket_options::tune_for_loopback(&listener.into());
             }
         }
-        let queue = ConnectionQueue::new(limits.connections, limits.waiting);
+        let queue = ConnectionQueue::new(limits);
         Self { listeners, queue, logged: None }
     }
 

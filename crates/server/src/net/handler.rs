@@ -54,6 +54,16 @@ pub(super) fn handle(
     Handler { work: Some(RunningHandler { answer, on_panic }), runs_to_its_end: !only_reads }
 }
 
+impl<P: OnPanic> Handler<P> {
+    /// Lets the handler begin only after `wait`.
+    pub(super) fn delay(&mut self, wait: impl Future<Output = ()> + Send + 'static) {
+        self.work = self.work.take().map(|RunningHandler { answer, on_panic }| RunningHandler {
+            answer: Box::pin(wait.then(|()| answer)),
+            on_panic,
+        });
+    }
+}
+
 impl<P: OnPanic> Future for Handler<P> {
     type Output = Reply;
 

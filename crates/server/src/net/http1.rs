@@ -29,6 +29,7 @@ use super::io::{Io, Plain, SHUTDOWN, Secure};
 use super::resumed::Resumed;
 use super::sendfile;
 use super::timeout_socket::TimeoutSocket;
+use super::waiting::hold_live_read;
 use crate::config::Config;
 use crate::http::{
     CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, Service, Upgrade,
@@ -148,9 +149,9 @@ impl Http1 {
         // A file in an object store could block the worker in `sendfile`.
         let may_sendfile = matches!(io.io, Plain(_)) && config.store.durable_in.is_none();
         let respond = service_fn(|request| self.respond(request, may_sendfile, &continuation));
-        // A connection beyond the limit gets only the request that has let it pass.
+        // A client beyond the limit gets only the request that has let it pass.
         let mut connection = builder(config)
-            .keep_alive(self.permit.is_admitted())
+            .keep_alive(self.permit.is_admitted() || self.permit.is_in_reserve())
             .serve_connection(TokioIo::new(io), respond);
         let stop = self
             .drive(|cx, ends_keep_alive| {
@@ -270,7 +271,10 @@ impl Http1 {
         permit.share().attach(request.extensions_mut());
         let (head, body) = request.into_parts();
         signals.set_tenant(service.app.access.reader_of(&head));
-        let handler = handle(Arc::clone(service), permit.clone(), head, body.into(), *peer);
+        let mut handler = handle(Arc::clone(service), permit.clone(), head, body.into(), *peer);
+        if is_live && permit.is_in_reserve() {
+            handler.delay(hold_live_read(permit.clone(), Arc::clone(signals)));
+        }
         state.step(Stage::Answering);
         signals.set_waiting(is_live);
         handler.map(move |mut reply| {

@@ -2,6 +2,7 @@
 //!
 //! In the kernel's queue, a health check would wait behind all clients. So the server accepts
 //! further connections, and answers only health checks and metrics on them until their turn.
+//! Connections of other nodes are served meanwhile, up to a small reserve.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,13 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
+use crate::descriptors::DescriptorLimits;
 use crate::limits;
+
+/// The reserve has this many connections for proxied requests, and the uplinks of this many
+/// standbys with as many workers as this node. It takes at most half of the queue.
+const RESERVED_REQUESTS: usize = 64;
+const RESERVED_STANDBYS: usize = 4;
 
 /// The shortest interval between warnings about a full queue.
 const WARN_EVERY: Duration = Duration::from_secs(10);
@@ -18,6 +25,7 @@ pub(super) struct ConnectionQueue {
     /// A permit for each open connection, served or waiting.
     open: Arc<Semaphore>,
     served: Arc<Semaphore>,
+    for_peers: Arc<Semaphore>,
     warned_at: Option<Instant>,
 }
 
@@ -28,19 +36,36 @@ pub(super) enum Admission {
 }
 
 /// A place in the queue.
-pub(super) struct Turn(Arc<Semaphore>);
+pub(super) struct Turn {
+    served: Arc<Semaphore>,
+    for_peers: Arc<Semaphore>,
+}
+
+impl Admission {
+    /// The reserve, if the connection may need it.
+    pub(super) fn for_peers(&self) -> Option<Arc<Semaphore>> {
+        match self {
+            Self::Served(_) => None,
+            Self::Waiting(turn) => Some(Arc::clone(&turn.for_peers)),
+        }
+    }
+}
 
 impl Turn {
     pub(super) async fn wait(self) -> OwnedSemaphorePermit {
-        acquire(self.0).await
+        acquire(self.served).await
     }
 }
 
 impl ConnectionQueue {
-    pub(super) fn new(served_max: usize, waiting_max: usize) -> Self {
+    pub(super) fn new(shares: DescriptorLimits) -> Self {
+        let DescriptorLimits { connections: served_max, waiting: waiting_max, workers, .. } =
+            shares;
+        let reserved = (RESERVED_REQUESTS + RESERVED_STANDBYS * workers).min(waiting_max / 2);
         Self {
             open: limits::permits(served_max.saturating_add(waiting_max)),
             served: limits::permits(served_max),
+            for_peers: limits::permits(reserved),
             warned_at: None,
         }
     }
@@ -63,10 +88,13 @@ impl ConnectionQueue {
                 "so many connections wait that health checks wait too: raise --max-connections"
             );
         }
-        Admission::Waiting(Turn(Arc::clone(&self.served)))
+        Admission::Waiting(Turn {
+            served: Arc::clone(&self.served),
+            for_peers: Arc::clone(&self.for_peers),
+        })
     }
 }
 
-async fn acquire(permits: Arc<Semaphore>) -> OwnedSemaphorePermit {
+pub(super) async fn acquire(permits: Arc<Semaphore>) -> OwnedSemaphorePermit {
     permits.acquire_owned().await.expect("the semaphore is never closed")
 }

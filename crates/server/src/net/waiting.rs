@@ -1,4 +1,5 @@
-//! What a connection beyond the limit may do until its turn: health checks and metrics.
+//! What a connection beyond the limit may do until its turn: health checks and metrics. That of
+//! another node may do all but live reads, while the reserve lasts.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use super::accept::ConnectionPermit;
 use super::io::{Io, timeout_socket};
 use super::queue::Turn;
 use super::resumed::Resumed;
-use crate::http::Service;
+use crate::http::{ConnectionSignals, Service, names_store};
 use crate::metrics::OpenGuard;
 
 const MONITORING_METHODS: [&str; 2] = ["GET", "HEAD"];
@@ -20,6 +21,10 @@ const MONITORING_PATHS: [&str; 3] = ["/-/healthz", "/-/readyz", "/-/metrics"];
 
 /// Enough of a request for such a method and path, and the byte after them. No request is shorter.
 const BEGINNING_BYTES: u64 = 16;
+
+/// How each connection of another node begins, and the most bytes that are read of that request.
+const PEER_BEGINNING: &[u8] = b"OPTIONS / ";
+const PEER_HEAD_BYTES_MAX: u64 = 4096;
 
 /// How often a waiting connection checks whether its client has given up. A socket with an unread
 /// request is always readable, so it cannot signal that.
@@ -48,8 +53,13 @@ pub(super) async fn serve_in_turn(
 }
 
 /// Holds an HTTP/1.1 connection until it is admitted, has ended, or begins with a request of
-/// monitoring. It has no buffers of hyper meanwhile. `None` if it is [`abandoned`].
-pub(super) async fn hold_http1(mut io: Io, permit: &ConnectionPermit) -> Option<Resumed> {
+/// monitoring. One of a node that knows `store` waits only for the reserve. It has no buffers of
+/// hyper meanwhile. `None` if it is [`abandoned`].
+pub(super) async fn hold_http1(
+    mut io: Io,
+    permit: &ConnectionPermit,
+    store: Option<u128>,
+) -> Option<Resumed> {
     let mut beginning = Vec::new();
     let may_pass = async {
         let mut limited = (&mut io).take(BEGINNING_BYTES);
@@ -57,9 +67,12 @@ pub(super) async fn hold_http1(mut io: Io, permit: &ConnectionPermit) -> Option<
         if limited.limit() > 0 || begins_monitoring(&beginning) {
             return true;
         }
+        let is_peer = is_of_peer(&mut io, &mut beginning, store).await;
         let socket = timeout_socket(&io).socket();
-        abandoned(socket, permit).await;
-        false
+        tokio::select! {
+            () = permit.enter_reserve(), if is_peer => true,
+            () = abandoned(socket, permit) => false,
+        }
     };
     let goes_on = tokio::select! {
         biased;
@@ -67,6 +80,28 @@ pub(super) async fn hold_http1(mut io: Io, permit: &ConnectionPermit) -> Option<
         may_pass = may_pass => may_pass,
     };
     goes_on.then(|| Resumed { unused: beginning.into(), io })
+}
+
+/// Whether a request is the check of a node that knows `store`. Adds what it reads to `head`.
+async fn is_of_peer(io: &mut Io, head: &mut Vec<u8>, store: Option<u128>) -> bool {
+    let Some(store) = store.filter(|_| head.starts_with(PEER_BEGINNING)) else { return false };
+    let mut limited = io.take(PEER_HEAD_BYTES_MAX);
+    while let Ok(1..) = limited.read_buf(head).await {
+        if names_store(head, store) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Holds a proxied live read until its turn, or until its client has left. It would keep a permit
+/// of the reserve for good.
+pub(super) async fn hold_live_read(permit: ConnectionPermit, signals: Arc<ConnectionSignals>) {
+    permit.leave_reserve();
+    tokio::select! {
+        () = permit.admitted() => {}
+        () = signals.closed() => {}
+    }
 }
 
 /// Resolves when the client has closed its side and the queue is full. Clients that time out and

@@ -99,7 +99,8 @@ impl Workers {
     pub(crate) fn serve(&self, Accepted { socket, permit, admission }: Accepted) {
         let idlest = self.workers.iter().min_by_key(|worker| worker.load.get());
         if let Some(worker) = idlest {
-            let permit = ConnectionPermit::new(permit, Arc::clone(&worker.load));
+            let permit =
+                ConnectionPermit::new(permit, admission.for_peers(), Arc::clone(&worker.load));
             // A worker that has ended accepts no connections.
             let _draining = worker.sockets.send(Assigned { socket, permit, admission }).is_err();
         }

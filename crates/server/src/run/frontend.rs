@@ -60,6 +60,7 @@ pub(super) struct Prepared {
 pub(super) struct Frontend {
     pub(super) service: Arc<Service>,
     acceptor: Acceptor,
+    connections_max: usize,
     has_passed_sockets: bool,
     workers: Workers,
     certificates: Option<Certificates>,
@@ -93,6 +94,7 @@ impl Frontend {
         Ok(Self {
             service,
             acceptor,
+            connections_max: shares.connections,
             has_passed_sockets,
             workers,
             certificates,
@@ -127,6 +129,7 @@ impl Frontend {
                 () = announce(service, tls, ready) => {}
                 () = notify_systemd(service) => {}
                 () = service.monitor_owner() => {}
+                () = service.watch_room(self.connections_max) => {}
                 () = metrics.keep_history() => {}
                 () = report_dropped_audit_records(service) => {}
                 () = watch_for_pauses(metrics) => {}

@@ -83,14 +83,17 @@ pub(crate) async fn ready_state(
         Node::Owner(it) if !it.engine.log.reaches_store() => ("store_unavailable", false),
         Node::Owner(_) => (disk_status, disk_status == "ready"),
     };
-    // Only a cluster has other nodes for these clients. `headwater check` takes this status for
-    // success, so it must hide no other one.
-    let is_full = is_ready && wanted != ReadyRole::Owner && has_waiting_connections(app);
+    let occupancy = *app.occupancy.lock();
+    // `headwater check` takes this status for success, so it must hide no other one.
+    let is_full = is_ready && occupancy.should_leave(cluster::now(), wanted);
     let status = if is_full { "connections_full" } else { status };
     let code = if is_ready && !is_full { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let recovered = cluster.is_none();
     let mut body =
         json!({ "status": status, "recovered": recovered, "disk": disk, "draining": draining });
+    if wanted != ReadyRole::Owner && app.config.store.durable_in.is_some() {
+        body["room"] = (is_ready && occupancy.has_room()).into();
+    }
     if let Some(cluster) = cluster {
         cluster.was_ready.fetch_or(is_ready, Ordering::Relaxed);
         let role = cluster.role();
@@ -101,11 +104,6 @@ pub(crate) async fn ready_state(
         }
     }
     Ok(Health { status: code, body })
-}
-
-/// Whether a connection waits beyond `--max-connections`. It may be that of the check.
-fn has_waiting_connections(app: &App) -> bool {
-    app.telemetry.metrics().sum(|worker| worker.waiting_connections.get()) > 0
 }
 
 /// Status and body for a health check that is refused.

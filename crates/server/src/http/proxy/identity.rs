@@ -118,8 +118,16 @@ pub(in crate::http) async fn is_ready(
     connection: &mut Connection,
     url: &NodeUrl,
 ) -> io::Result<bool> {
+    Ok(ask_if_ready(connection, url).await?.status() == StatusCode::OK)
+}
+
+/// The peer's response to the check of a load balancer.
+pub(in crate::http) async fn ask_if_ready(
+    connection: &mut Connection,
+    url: &NodeUrl,
+) -> io::Result<Response<Vec<u8>>> {
     let request = Request::get("/-/readyz?role=any").header(header::HOST, url.authority.as_str());
-    Ok(connection.ask(request).await?.status() == StatusCode::OK)
+    connection.ask(request).await
 }
 
 /// The id of the standby whose member object has `token_hash`, as the peer names it.

@@ -148,11 +148,19 @@ impl Pool {
         store: u128,
         token_hash: &[u8; 32],
     ) -> io::Result<Claim> {
-        let unknown = Claim::of_standby(store, 0);
-        let tls = self.shared.tls.as_ref();
-        let mut connection = Connection::open(url, unknown, tls, self.descriptor().await?).await?;
+        let mut connection = self.open_unchecked(url, store).await?;
         let node_id = identity::standby_id(&mut connection, url, token_hash).await?;
         Ok(Claim::of_standby(store, node_id))
+    }
+
+    /// A new connection to whoever listens at `url`. It must get nothing private.
+    pub(in crate::http) async fn open_unchecked(
+        &self,
+        url: &NodeUrl,
+        store: u128,
+    ) -> io::Result<Connection> {
+        let (unknown, tls) = (Claim::of_standby(store, 0), self.shared.tls.as_ref());
+        Connection::open(url, unknown, tls, self.descriptor().await?).await
     }
 
     /// A new connection, and whether its peer knows [`identity::check`].

@@ -103,6 +103,12 @@ pub(crate) fn is_owner_check<B>(request: &Request<B>) -> bool {
     request.method() == Method::OPTIONS && request.headers().contains_key(STORE)
 }
 
+/// Whether the unparsed `head` of a request has the id of `store`, which clients do not know.
+pub(crate) fn names_store(head: &[u8], store: u128) -> bool {
+    let wanted = format!("{STORE}: {store:032x}\r");
+    head.split(|byte| *byte == b'\n').any(|line| line.eq_ignore_ascii_case(wanted.as_bytes()))
+}
+
 /// The last bytes that a draining server sends on an idle connection of a standby. A request that
 /// crosses the close gets them as its response, which proves that it was not applied.
 pub(crate) fn closing_response() -> Vec<u8> {

@@ -122,7 +122,7 @@ mod tests {
         // A connection beyond the limit reads little more.
         let before = body.flow_control().used_capacity();
         let open = permits(1).try_acquire_owned().unwrap();
-        let permit = ConnectionPermit::new(open, Arc::new(WorkerLoad::new(1)));
+        let permit = ConnectionPermit::new(open, None, Arc::new(WorkerLoad::new(1)));
         let waiting = wait_for_turn(&mut connection, &unread, &permit);
         assert!(tokio::time::timeout(Duration::from_millis(300), waiting).await.is_err());
         let read = body.flow_control().used_capacity() - before;

@@ -25,6 +25,7 @@ pub(crate) const READINESS: Schema = object(
         optional("epoch", COUNT_OR_NULL),
         optional("owner", Text),
         optional("prepared", Boolean),
+        optional("room", Boolean),
     ]],
 );
 

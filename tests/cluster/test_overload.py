@@ -1,0 +1,137 @@
+"""Nodes at `--max-connections`, and a store that cannot list its commits."""
+
+import socket
+import time
+import urllib.parse
+
+from tests.cluster.gateway import DENY
+from tests.cluster.nodes import SMALL_FILES, is_ready, metric, read_all, readiness, wait_until
+from tests.cluster.uplinks import STREAM, TEXT, ClusterTest, finish, wait_for_uplinks, workers
+
+CONNECTIONS = 8
+LIMIT = ("--max-connections", str(CONNECTIONS))
+#: Longer than a full node takes to leave the balancer.
+OBSERVED_SECONDS = 5
+
+
+def is_in_balancer(node, role="any"):
+    return node.ask("GET", f"/-/readyz?role={role}").status == 200
+
+
+def waiting(node):
+    return metric(node, "headwater_connections_waiting")
+
+
+class FullNodes(ClusterTest):
+    def send(self, node, line, header="Accept: */*"):
+        client = self.enterContext(socket.create_connection(("127.0.0.1", node.port)))
+        client.sendall(f"{line} HTTP/1.1\r\nHost: localhost\r\n{header}\r\n\r\n".encode())
+        return client
+
+    def fill(self, node):
+        """Live readers take all connections for good, and some wait."""
+        line = f"GET {STREAM}?offset=now&live=sse"
+        readers = [self.send(node, line) for _ in range(CONNECTIONS + 2)]
+        wait_until("a queue", lambda: waiting(node) > 2)
+        return readers
+
+    def owner(self, *flags):
+        owner = self.node("owner", *flags)
+        self.expect(201, owner, "PUT", STREAM, None, TEXT)
+        return owner
+
+    def test_one_full_node_leaves_the_balancer_but_passes_the_check_of_its_container(self):
+        self.owner()
+        full = self.node("full", *LIMIT)
+        began = time.monotonic()
+        readers = self.fill(full)
+        wait_until("it leaves", lambda: readiness(full, "?role=any")["status"] == "connections_full")
+        self.assertGreater(time.monotonic() - began, 2, "a short burst has taken it out")
+        self.tool("check", "--role", "any", "--url", f"http://127.0.0.1:{full.port}")
+
+        self.assertTrue(is_in_balancer(full, "standby"), "that balancer has no other node")
+        self.node("added")
+        wait_until("it leaves that one too", lambda: not is_in_balancer(full, "standby"))
+        for reader in readers:
+            reader.close()
+        wait_until("room", lambda: is_in_balancer(full))
+
+    def test_all_nodes_stay_in_the_balancer_while_all_are_full(self):
+        nodes = [self.owner(*LIMIT), self.node("second", *LIMIT), self.node("third", *LIMIT)]
+        readers = [self.fill(node) for node in nodes]
+        wait_until("no room", lambda: not any(readiness(it, "?role=any")["room"] for it in nodes))
+        wait_until("all nodes", lambda: all(map(is_in_balancer, nodes)))
+        until = time.monotonic() + OBSERVED_SECONDS
+        while time.monotonic() < until:
+            for node in nodes:
+                self.assertNotEqual(readiness(node, "?role=any")["status"], "connections_full")
+            time.sleep(0.1)
+
+        for reader in readers[2]:
+            reader.close()
+        wait_until("the full ones leave", lambda: not any(map(is_in_balancer, nodes[:2])))
+        nodes[2].kill()
+        wait_until("they return", lambda: all(map(is_in_balancer, nodes[:2])))
+
+    def test_a_full_owner_serves_an_added_standby_but_no_further_client(self):
+        owner = self.owner(*LIMIT)
+        self.fill(owner)
+        stranger = self.send(owner, "OPTIONS /", f"Headwater-Store: {'0' * 32}")
+        standby = self.node("added")
+        wait_for_uplinks(standby)
+        wait_until("readiness", lambda: is_in_balancer(standby))
+
+        # More proxied live reads than the reserve has connections, and then as many creates.
+        many, before = 70 + 4 * workers(owner), waiting(owner)
+        for _ in range(many):
+            self.send(standby, "GET /-/changes/demo?live=sse")
+        wait_until("the live reads wait", lambda: waiting(owner) >= before + many - 2)
+        creates = [self.begin(standby, "PUT", f"/demo/{no}") for no in range(many)]
+        self.assertEqual({finish(it).status for it in creates}, {201})
+        with self.assertRaises(BlockingIOError):
+            stranger.recv(1, socket.MSG_DONTWAIT)
+
+
+def deny_listings(folder):
+    def fault(_method, path):
+        query = urllib.parse.parse_qs(urllib.parse.urlsplit(path).query)
+        return DENY if folder in query.get("prefix", [""])[0] else None
+
+    return fault
+
+
+class FailingListings(ClusterTest):
+    def test_commits_are_deleted_while_each_audit_fails(self):
+        gateway = self.gateway()
+        gateway.fault = deny_listings("/file/")
+        flags = (*SMALL_FILES, "--store-delete-after", "1s", "--takeover-after", "1s")
+        owner = self.node("owner", *flags, gateway=gateway)
+        self.expect(201, owner, "PUT", STREAM, None, TEXT)
+
+        def commits(method):
+            return {path for it, path, _ in gateway.requests[:] if it == method and "/log/" in path}
+
+        def fill_log_files():
+            for _ in range(4):
+                self.expect(204, owner, "POST", STREAM, "x" * 40_000, TEXT)
+
+        def has_failed_audit():
+            listings = (path for _, path, _ in gateway.requests[:] if "start-after" in path)
+            return any(gateway.fault("GET", path) for path in listings)
+
+        fill_log_files()
+        wait_until("a failed audit", has_failed_audit)
+        old = commits("PUT")
+        fill_log_files()
+        wait_until("the deletions", lambda: old <= commits("DELETE"))
+
+    def test_a_backup_and_a_start_after_a_crash_need_no_listing_of_commits(self):
+        gateway = self.gateway()
+        gateway.fault = deny_listings("/log/")
+        owner = self.node("owner", gateway=gateway)
+        self.expect(201, owner, "PUT", STREAM, "kept", TEXT)
+        owner.kill()
+        self.tool("backup", self.url, "backup", gateway=gateway)
+        owner.start()
+        wait_until("the start", lambda: is_ready(owner))
+        self.assertEqual(read_all(owner, STREAM), b"kept")
