@@ -173,6 +173,10 @@ class Chart(unittest.TestCase):
         ]:
             self.assertEqual(manifests(LEAST | changes, chart), manifests(LEAST | changes), changes)
 
+    def test_a_level_needs_no_quotes(self):
+        template = pod_template(manifests({**LEAST, "env": {"HEADWATER_DEFAULTS": 0.7}}))
+        self.assertEqual(variables(template)["HEADWATER_DEFAULTS"], "0.7")
+
     def test_env_cannot_repeat_what_the_chart_sets(self):
         own = variables(pod_template(manifests({**MOST, "env": {}})))
         for name in own.keys() - {"POD_NAME", "HEADWATER_COMPRESS_NEARBY"}:

@@ -86,6 +86,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.server)?;
     files::require_empty(&args.out)?;
     let mut results = Results::new(COLUMNS, screen, args.json);
+    results.summary.has_times = args.records;
     let mut namespace = None;
     let mut index = Index::new(&args.out);
     let export = |stream: &StreamAddress| {

@@ -114,6 +114,22 @@ pub(super) fn log_unmet_settings(config: &Config, is_given: impl Fn(&str) -> boo
         }
     }
     log_late_erasure(config, is_given("purge-within"));
+    warn_of_many_commits(config);
+}
+
+/// Each commit is an object in one folder, and stays for `--store-delete-after`.
+fn warn_of_many_commits(config: &Config) {
+    const MILLIONS_TOO_MANY: u128 = 2;
+    // Hardly any store takes a commit in less than a millisecond.
+    let window_ms = config.store.window().as_millis().max(1);
+    let millions = config.store.delete_after.as_millis() / window_ms / 1_000_000;
+    if config.store.url().is_some() && millions >= MILLIONS_TOO_MANY {
+        tracing::warn!(
+            "under constant writes, the object store keeps {millions} million objects for commits; \
+             if it has a file for each, as MinIO does, raise --store-window or lower \
+             --store-delete-after"
+        );
+    }
 }
 
 /// It is a warning only if the operator has asked for a deadline, which the server then misses.

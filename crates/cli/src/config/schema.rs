@@ -37,7 +37,12 @@ fn property(setting: &Setting) -> Value {
         Kind::Count => json!({ "type": "integer", "minimum": 0 }),
         Kind::Size => json!({ "$ref": "#/$defs/size" }),
         Kind::Duration => json!({ "$ref": "#/$defs/duration" }),
-        Kind::Choice(words) => json!({ "enum": words }),
+        Kind::Choice(words) => {
+            // A level needs no quotes.
+            let numbers = words.iter().filter_map(|word| word.parse().ok().map(Value::Number));
+            let texts = words.iter().cloned().map(Value::String);
+            json!({ "enum": texts.chain(numbers).collect::<Vec<_>>() })
+        }
         Kind::Address | Kind::Path | Kind::Text => json!({ "type": "string" }),
     };
     let several = json!({ "type": "array", "items": one });

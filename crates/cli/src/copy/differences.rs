@@ -46,6 +46,8 @@ pub(crate) struct Differences(BTreeSet<Difference>);
 #[derive(Default)]
 pub(crate) struct Summary {
     streams: BTreeMap<Difference, Names>,
+    /// Whether the copies have the times of messages, as with `export --records`.
+    pub(crate) has_times: bool,
     /// Notes that are not about single streams.
     notes: BTreeSet<String>,
 }
@@ -61,8 +63,8 @@ pub(crate) struct Names {
 const NAMES_MAX: usize = 5;
 
 /// Applies to all copies. A server does not show whether a stream has producers or is a fork.
-const NEVER_COPIED: &str = "producers, Stream-Seq and the times of messages are not copied, so \
-    producers have to start at sequence number 0; the copy of a fork is an independent stream";
+const NEVER_COPIED: &str = "are not copied, so producers have to start at sequence number 0; \
+    the copy of a fork is an independent stream";
 
 impl Difference {
     fn text(self) -> &'static str {
@@ -142,7 +144,12 @@ impl Differences {
 impl Summary {
     /// Adds a stream that was copied.
     pub(crate) fn add(&mut self, stream: &StreamAddress, differences: &Differences) {
-        self.notes.insert(NEVER_COPIED.to_owned());
+        let omitted = if self.has_times {
+            "producers and Stream-Seq"
+        } else {
+            "producers, Stream-Seq and the times of messages"
+        };
+        self.notes.insert(format!("{omitted} {NEVER_COPIED}"));
         for difference in &differences.0 {
             self.add_one(stream, *difference);
         }

@@ -52,6 +52,26 @@ fn the_level_does_not_move_the_deadline_of_erasure() {
 }
 
 #[test]
+fn a_level_needs_no_quotes() {
+    assert_eq!(of_level("defaults = 0.7", "", &[]), of_level(LEVEL, "", &[]));
+    let directory = with_file("defaults = 0.70");
+    assert!(finish(&mut inside(&directory, &["config", "check"])).fails_with(2).contains("one of"));
+}
+
+#[test]
+fn check_warns_if_the_store_may_keep_millions_of_commits() {
+    let check = |settings: &str| {
+        let directory = with_file(&format!("{LEVEL}durable-in = 's3://store'\n{settings}"));
+        finish(&mut inside(&directory, &["config", "check"])).stderr
+    };
+    assert!(check("store-window = '5ms'").contains("15 million objects"));
+    for settings in ["", "store-window = '5ms'\nstore-delete-after = '2h'"] {
+        let said = check(settings);
+        assert!(said.contains("no mistakes") && !said.contains("million"), "{said}");
+    }
+}
+
+#[test]
 fn an_unknown_level_names_the_known_ones() {
     assert!(run(&["config", "show", "--defaults", "latest"]).fails_with(2).contains("0.7"));
     let directory = with_file("defaults = '0.6'");

@@ -53,7 +53,9 @@ fn records_have_their_number_and_time_over_several_pages() {
     let plain = Directory::new();
     let out = Directory::new();
     let rows = server.run(&["export", "demo", plain.text()]).ok();
-    assert_eq!(server.run(&["export", "demo", out.text(), "--records"]).ok(), rows);
+    let exported = server.run(&["export", "demo", out.text(), "--records"]);
+    assert!(exported.stderr.contains("producers and Stream-Seq are not copied"), "{exported:?}");
+    assert_eq!(exported.ok(), rows);
 
     let messages = lines(&text(&plain, "streams/ev.ndjson"));
     let records = lines(&text(&out, "streams/ev.ndjson"));
