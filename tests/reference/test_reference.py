@@ -63,7 +63,7 @@ class Gaps(unittest.TestCase):
 class Site(unittest.TestCase):
     def test_the_navigation_and_the_manual_link_to_each_reference(self):
         pages = {
-            "typescript": ("classes/headwater-client.Stream.html", "publishSnapshot"),
+            "typescript": ("interfaces/headwater-client.Stream.html", "publishSnapshot"),
             "python": ("headwater_client.html", "publish_snapshot"),
             "rust": ("headwater_client/struct.Stream.html", "publish_snapshot"),
         }
