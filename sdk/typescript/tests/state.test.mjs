@@ -93,6 +93,31 @@ test("the lookup of a key outlasts an outage, and ends on a mock that lacks it",
   assert.deepEqual(await update(), [])
 })
 
+/** A refused `stream.update` with a stored key. `intercept` gets the requests after its load. */
+async function repeatUpdate(options, intercept) {
+  const { stream, other, network } = await openStream(server, options)
+  await other.append([1], { key: "k" })
+  const decide = () => {
+    network.intercept = intercept
+    return []
+  }
+  return stream.update({ ...SUM, decide, key: "k" })
+}
+
+test("stream.update does not take a proxy's 502 for a refusal, and warns if it gives up", async (t) => {
+  const badGateway = (headers) => new Response("", { status: 502, headers })
+  const responses = [badGateway(), badGateway({ "retry-after": "4" })]
+  assert.deepEqual(await repeatUpdate({}, (_, send) => responses.shift() ?? send()), [1])
+  const once = { retryForMs: 0 }
+  await assert.rejects(
+    repeatUpdate(once, () => badGateway()),
+    { status: 502 },
+  )
+  const warn = t.mock.method(console, "warn", () => {})
+  assert.deepEqual(await repeatUpdate(once, () => Promise.reject(new TypeError())), [])
+  assert.match(warn.mock.calls[0].arguments[0], /may be a duplicate/)
+})
+
 for (const contentType of ["application/json", "text/plain"]) {
   test(`${contentType}: after a lost answer, the state has each event once`, async () => {
     const { stream, other, network } = await openStream(server, { contentType })

@@ -33,7 +33,7 @@ interface Producers {
 export async function findKey<T>(
   endpoint: Endpoint<T>,
   key: string,
-  request: Pick<Request, "signal" | "retryForMs">,
+  request: Pick<Request, "signal" | "retryForMs" | "onRetry">,
 ): Promise<StoredKey | undefined> {
   const { signal } = request
   let isStored: boolean | undefined
@@ -47,7 +47,8 @@ export async function findKey<T>(
     if (isTemporary(error)) {
       const maxRounds = isStored && !isTimeout(error) ? MAX_ROUNDS_IF_STORED : MAX_ROUNDS
       if (hasServerCode(error) || ++rounds < maxRounds) throw error
-      if (!isStored) warnOfProxy(endpoint, error)
+      if (!isStored)
+        warnOfUnknownKey(endpoint, error, "let your proxy pass on GET {stream}/producers")
     }
     return isStored ? {} : undefined
   }
@@ -69,9 +70,9 @@ const isFailedLookup = (error: unknown): error is HeadwaterError =>
 const hasServerCode = (error: HeadwaterError): boolean =>
   !hasCode(error, "UNREACHABLE", `HTTP_${error.status}`)
 
-function warnOfProxy<T>({ path }: Endpoint<T>, error: unknown): void {
+export function warnOfUnknownKey<T>({ path }: Endpoint<T>, error: unknown, advice: string): void {
   const problem = `a refused command on ${path.name} may be a duplicate (${error})`
-  console.warn(`headwater: ${problem}: let your proxy pass on GET {stream}/producers`)
+  console.warn(`headwater: ${problem}: ${advice}`)
 }
 
 /** Whether the key is stored. Undefined if the response does not say, or the request is refused. */

@@ -3,18 +3,20 @@
 import { parseJson } from "../codec.js"
 import { copy } from "../copy.js"
 import type { Endpoint } from "../endpoint.js"
-import { Conflict, HeadwaterError, hasCode } from "../errors.js"
+import { Conflict, HeadwaterError, hasCode, hasStatus, Timeout, unreachable } from "../errors.js"
 import type { Bytes } from "../frames.js"
-import { throwIfAborted, withDeadline } from "../signals.js"
+import { isTemporary } from "../http/retry.js"
+import { childController, throwIfAborted } from "../signals.js"
 import { append } from "../write/append.js"
 import { keyed, keyOf } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
-import { findKey, storedMessages, take } from "./stored-key.js"
+import { findKey, type StoredKey, storedMessages, take, warnOfUnknownKey } from "./stored-key.js"
 
 export const MAX_ATTEMPTS = 1000
 /** Outlasts a restart. A mock that was written for `update` looks like an endless outage. */
 const LOOKUP_DEADLINE_MS = 4000
+const OUTAGE_STATUSES = [502, 503, 504]
 
 /** The options of `stream.update`. Its successor is the handle that `stream.state` returns. */
 export interface Update<T, S> {
@@ -32,7 +34,12 @@ export interface Update<T, S> {
   fold: (state: S, message: T) => S
   /** Returns the messages to append. Runs again after a conflict, up to 1,000 times. */
   decide: (state: S) => T[] | Promise<T[]>
-  /** Idempotency key: a later update with the same key stores nothing. */
+  /**
+   * Idempotency key: a later update with the same key stores nothing. If `decide` refuses, the call
+   * asks whether the key is stored. It retries the statuses 502 to 504 as usual, and then throws.
+   * Without a response, it gives up after 4 seconds, logs a warning and reports the refusal,
+   * although the command may be stored. A state handle throws in every outage.
+   */
   key?: string
   /** Ends the call, which then throws the signal's reason. The messages may have been stored. */
   signal?: AbortSignal
@@ -79,20 +86,41 @@ export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>)
   }
 }
 
-/** Undefined unless the server says promptly that the key is stored. */
+/** Undefined unless the server says that the key is stored. */
 async function messagesOfKey<T, S>(
   endpoint: Endpoint<T>,
   { key, signal }: Update<T, S>,
 ): Promise<T[] | undefined> {
-  const find = async (deadline: AbortSignal) => {
-    const id = keyOf(key)
-    return id === undefined ? undefined : findKey(endpoint, id, { signal: deadline })
-  }
-  if (key === undefined) return undefined
-  const stored = await withDeadline(LOOKUP_DEADLINE_MS, signal, find).catch(() =>
-    throwIfAborted(signal),
-  )
+  const stored = key !== undefined && (await lookUp(endpoint, key, signal))
   return stored ? storedMessages(endpoint, stored, signal) : undefined
+}
+
+/** Gives up at the deadline, unless a response shows that the outage is real. */
+async function lookUp<T>(
+  endpoint: Endpoint<T>,
+  key: string,
+  signal?: AbortSignal,
+): Promise<StoredKey | undefined> {
+  const lookup = childController(signal)
+  const timer = setTimeout(() => lookup.abort(unreachable(new Timeout())), LOOKUP_DEADLINE_MS)
+  let isOutage = false
+  const noteFailure = (error: unknown) => {
+    isOutage ||= hasStatus(error, ...OUTAGE_STATUSES)
+    if (isOutage) clearTimeout(timer)
+  }
+  try {
+    const id = keyOf(key)
+    if (id === undefined) return undefined
+    return await findKey(endpoint, id, { signal: lookup.signal, onRetry: noteFailure })
+  } catch (error) {
+    throwIfAborted(signal)
+    noteFailure(error)
+    if (isOutage) throw error
+    if (isTemporary(error)) warnOfUnknownKey(endpoint, error, "use stream.state(definition).update")
+  } finally {
+    clearTimeout(timer)
+    lookup.abort()
+  }
 }
 
 function parseState<S>(snapshot: Uint8Array): S {
