@@ -79,7 +79,7 @@ await serve({
     await states.next()
     const before = process.cpuUsage()
     for (let visits = 1; visits <= updates; visits++) {
-      if (way === "update") await handle.update(() => [{ visits }])
+      if (way === "update") await handle.update((state) => [{ visits: state.visits + 1 }])
       else await stream.append([{ visits }]).then(() => states.next())
     }
     const { user, system } = process.cpuUsage(before)

@@ -80,15 +80,22 @@ def forgetful(count, event):
 
 def test_no_descendant_of_none_is_published(stream, caplog):
     stream.append("a", "unknown", "b")
-    handle = stream.state(replace(NAMED, fold=forgetful), snapshot_every=1)
+    errors = []
+    handle = stream.state(replace(NAMED, fold=forgetful), snapshot_every=1, on_error=errors.append)
     assert [store(handle, event).state for event in (LARGE, "unknown", "c")] == [2, None, 1]
     assert (snapshot(stream), caplog.text.count("fold has returned None")) == (None, 1)
+    assert ["returned None" in str(error) for error in errors] == [True] * 3
 
 
-def test_a_state_that_begins_as_none_may_return_to_it(stream, caplog):
-    stream.append("a", "unknown")
-    store(stream.state(replace(NAMED, initial=None, fold=forgetful), snapshots=True), LARGE)
-    assert (snapshot(stream), caplog.messages) == (1, [])
+def test_a_state_that_begins_as_none_may_return_to_it(stream, caplog, monkeypatch):
+    monkeypatch.setattr("headwater_client._state.folding._reported_folds", set())
+    optional = replace(NAMED, initial=None, fold=forgetful)
+    stream.append("unknown", "a")
+    assert (stream.state(optional).load().state, caplog.messages) == (1, [])
+    for _ in range(2):
+        stream.append("unknown")
+        store(stream.state(optional, snapshots=True), LARGE)
+    assert (snapshot(stream), caplog.text.count("resets the state")) == (1, 1)
 
 
 def test_the_error_of_a_fold_names_its_event(stream, path, caplog):

@@ -90,13 +90,17 @@ test("after a fold has returned nothing, the handle warns and publishes nothing"
   assert.equal(await snapshotOf(stream), 'state-version=1 {"7":true}')
 })
 
-test("a state that begins as undefined may return to that", async (t) => {
-  const warn = t.mock.method(console, "warn")
-  const { stream } = await openStream(server)
-  await stream
-    .state({ version: 1, initial: undefined, fold: positives }, EACH)
-    .update(() => [1, 0, 2])
-  assert.deepEqual([await snapshotOf(stream), textsOf(warn)], ['state-version=1 {"2":true}', []])
+test("a state that begins as undefined may return to that, with one warning", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {})
+  for (const _ of range(2)) {
+    const { stream } = await openStream(server)
+    const fold = (state, event) => positives(state, event)
+    await stream.append([1, 0])
+    await stream.state({ version: 1, initial: undefined, fold }, EACH).update(() => [1, 0, 2])
+    assert.equal(await snapshotOf(stream), 'state-version=1 {"2":true}')
+  }
+  assert.equal(warn.mock.callCount(), 1)
+  assert.match(textsOf(warn)[0], /event at offset 0+2 .* use null/)
 })
 
 const failingAtZero = (error) => ({
@@ -154,6 +158,25 @@ test("with a function as `initial`, a reset shares nothing between streams", asy
   }
 })
 
+test("without a name, a function of an event can be the state itself", async () => {
+  const { stream } = await openStream(server)
+  const paid = () => paid
+  const open = ({ cents }) => (cents > 0 ? paid : open)
+  await stream.append([{ cents: 0 }, { cents: 5 }])
+  const machine = { version: 1, initial: open, fold: (state, event) => state(event) }
+  assert.equal(await load(stream, machine), paid)
+  assert.equal(await load(stream, { ...COUNT, initial: (start) => start ?? 10 }), 12)
+})
+
+test("each decide that can reach the state gets a copy", async () => {
+  const { stream } = await openStream(server)
+  const handle = stream.state(LIST)
+  const change = (items = []) => items.push("changed") && []
+  for (const decide of [change, change.bind(), async (...args) => change(...args)]) {
+    assert.deepEqual((await handle.update(decide)).state, [])
+  }
+})
+
 const merge = (state, event) => ({ ...state, ...event })
 
 test("an immutable state is neither copied nor visited", async () => {
@@ -192,7 +215,7 @@ test("an update copies a large state for its result only if the caller reads it"
   await handle.load()
   copies = 0
   const first = await handle.update(() => [{ visits: 1 }])
-  assert.equal(copies, 2)
+  assert.equal(copies, 1)
   const second = await handle.update(() => [{ visits: 2 }])
   assert.deepEqual({ ...first }.state, { ...initial, visits: 1 })
   second.state.items.pop()

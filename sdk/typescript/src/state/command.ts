@@ -8,7 +8,8 @@ import { append } from "../write/append.js"
 import { keyed, keyOf } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 import type { StateCache } from "./cache.js"
-import { type Folded, foldEncoded, isLost, type Loaded, warnOfLoss } from "./fold.js"
+import { type Folded, foldEncoded, type Loaded } from "./fold.js"
+import { isLost } from "./loss.js"
 import type { Publisher } from "./publisher.js"
 import { findKey, type StoredKey, storedMessages } from "./stored-key.js"
 import { MAX_ATTEMPTS } from "./update.js"
@@ -128,7 +129,8 @@ export class Command<T, S> {
   /** It folds before the append, so that an event on which `fold` throws is never stored. */
   async #decideOn(state: S): Promise<Accepted<T, S> | Refused> {
     try {
-      const events = await this.decide(this.#cache.reducer.copy(state))
+      const shown = ignoresArguments(this.decide) ? state : this.#cache.reducer.copy(state)
+      const events = await this.decide(shown)
       if (!Array.isArray(events)) throw new TypeError("decide returns an array of events")
       return events.length === 0 ? {} : this.#fold(state, events)
     } catch (error) {
@@ -143,7 +145,7 @@ export class Command<T, S> {
     let losesState = false
     const fold = (state: S, event: T) => {
       const next = reducer.fold(state, event)
-      losesState ||= isLost(reducer, state, next)
+      losesState ||= isLost(state, next)
       return next
     }
     const state = foldEncoded(endpoint, { ...reducer, fold }, before, encoded)
@@ -178,15 +180,13 @@ export class Command<T, S> {
     { encoded, state, losesState }: Accepted<T, S>,
     offset: string,
   ): Promise<Folded<S>> {
-    const end = Number(before.offset) + this.#cache.endpoint.codec.lengthOf(encoded)
+    const { reducer, endpoint } = this.#cache
+    const end = Number(before.offset) + endpoint.codec.lengthOf(encoded)
     // The response to a retry has the tail, which can be after the events of other writers.
     if (Number(offset) !== end) return this.#cache.catchUp(before, this.#request)
     const eventCount = (before.eventCount ?? 0) + encoded.length
-    let { lostAt } = before
-    if (losesState)
-      lostAt ??= warnOfLoss(
-        `an event after offset ${before.offset} of ${this.#cache.endpoint.path.name}`,
-      )
+    const describe = () => `an event after offset ${before.offset} of ${endpoint.path.name}`
+    const lostAt = before.lostAt ?? (losesState ? reducer.reportLoss?.(describe) : undefined)
     return this.#cache.keep({ ...before, state, offset, eventCount, lostAt })
   }
 
@@ -202,6 +202,10 @@ export class Command<T, S> {
     return { after: await this.#cache.catchUp(before, this.#request), events, duplicate: true }
   }
 }
+
+/** True for `() => …`. Other functions of length 0 can have rest parameters, or use `arguments`. */
+const ignoresArguments = (decide: Decide<unknown, never>): boolean =>
+  decide.length === 0 && /^(async\s*)?\(\)\s*=>/.test(Function.prototype.toString.call(decide))
 
 function refusal<T, S>(current: Folded<S>, refused: Refused): Outcome<T, S> {
   if ("error" in refused) throw refused.error

@@ -14,6 +14,7 @@ import {
   parseLabel,
   SNAPSHOT_TYPE_HEADER,
 } from "./label.js"
+import { lossReporterOf } from "./loss.js"
 import { clone, findDifference } from "./values.js"
 
 // biome-ignore lint/suspicious/noExplicitAny: as from `JSON.parse`
@@ -84,14 +85,17 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
   if (typeof definition.fold !== "function") throw new TypeError("a state needs a function fold")
   const label = labelOf(definition)
   const copy = copierOf(definition)
-  const isFunction = typeof initial === "function"
-  const detach = isFunction || copy === same ? same : detacherOf(initial as S)
+  // In a definition without a name, a state machine's state can itself be a function of an event.
+  const isFactory = typeof initial === "function" && (initial.length === 0 || label.name !== "")
+  const initialState = () => (isFactory ? (initial as () => S).call(definition) : (initial as S))
+  const detach = isFactory || copy === same ? same : detacherOf(initial as S)
   return {
     // A function can return a constant too.
-    initial: () => copy(isFunction ? (initial as () => S).call(definition) : initial),
+    initial: () => copy(initialState()),
     fold: (state, event) => definition.fold(detach(state), event),
     copy,
-    reportsFaults: true,
+    annotatesErrors: true,
+    reportLoss: lossReporterOf(definition.fold, initialState),
     restore(snapshot, headers, isHistoryDiscarded) {
       const type = headers.get(SNAPSHOT_TYPE_HEADER)
       if (!type) return undefined

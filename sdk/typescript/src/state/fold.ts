@@ -7,6 +7,7 @@ import type { Request } from "../http/connection.js"
 import { type Batch, batches } from "../read/reader.js"
 import { retainedOffset } from "../read/retention.js"
 import { annotate, describeEvent } from "./fold-error.js"
+import { isLost, type ReportLoss } from "./loss.js"
 
 /** The state after the events before `offset`. */
 export interface Loaded<S> {
@@ -51,8 +52,9 @@ export interface Reducer<T, S> {
   ): S | undefined | Promise<S | undefined>
   /** The error if `restore` has declined a snapshot, and the beginning is discarded. */
   unusableSnapshot?(headers: Headers): Error
-  /** Names the event on which `fold` throws or returns nothing. */
-  reportsFaults?: boolean
+  /** Adds the event to an error of `fold`. */
+  annotatesErrors?: boolean
+  reportLoss?: ReportLoss
   onBootstrap?(headers: Headers, snapshotBytes: number): void
 }
 
@@ -98,20 +100,6 @@ export function foldEncoded<T, S>(
   return encoded.reduce(step, reducer.copy(state))
 }
 
-/** Whether `fold` has returned nothing, although that is not the initial state. */
-export function isLost<T, S>(reducer: Reducer<T, S>, before: S, after: S): boolean {
-  if (after !== undefined || before === undefined) return false
-  return Boolean(reducer.reportsFaults) && reducer.initial() !== undefined
-}
-
-export const explainLoss = (event: string): string =>
-  `fold has returned nothing for ${event}, so the state is lost: return the state for each event`
-
-export function warnOfLoss(event: string): string {
-  console.warn(`headwater: ${explainLoss(event)}`)
-  return event
-}
-
 /** Folds a batch that begins at the offset of `from`. It may change the state of `from`. */
 function foldBatch<T, S>(
   { codec, path }: Endpoint<T>,
@@ -126,12 +114,12 @@ function foldBatch<T, S>(
   try {
     for (const event of batch.messages) {
       const next = reducer.fold(state, event)
-      if (!lostAt && isLost(reducer, state, next)) lostAt = warnOfLoss(describe())
+      if (isLost(state, next)) lostAt ??= reducer.reportLoss?.(describe)
       state = next
       index++
     }
   } catch (error) {
-    if (reducer.reportsFaults) annotate(error, describe())
+    if (reducer.annotatesErrors) annotate(error, describe())
     throw error
   }
   const { offset, incarnation } = batch

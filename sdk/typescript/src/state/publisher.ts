@@ -9,7 +9,7 @@ import { discardsMessages, hasPlaceholder, publishEmptySnapshot } from "../read/
 import { withDeadline } from "../signals.js"
 import { type SnapshotRule, snapshotThreshold } from "../snapshot-rule.js"
 import { type AnyStateDefinition, encodeSnapshot, reducerOf } from "./definition.js"
-import { explainLoss, type Folded, firstOf, states } from "./fold.js"
+import { type Folded, firstOf, states } from "./fold.js"
 import {
   explainOwner,
   type Label,
@@ -18,6 +18,7 @@ import {
   SNAPSHOT_TYPE_HEADER,
   snapshotType,
 } from "./label.js"
+import { explainLoss } from "./loss.js"
 
 const RULE: SnapshotRule = { minBytes: 8 << 10, maxSizeRatio: 1 }
 /** A call waits so long for a request, plus the time of an upload at `UPLOAD_BYTES_PER_MS`. */

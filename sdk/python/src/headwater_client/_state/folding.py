@@ -13,6 +13,13 @@ NO_RESULT = (
     "fold has returned None for an event of %s, so the state may be wrong, and is not published "
     "as a snapshot. Let fold return the unchanged state for an event that it does not know"
 )
+BACK_TO_NONE = (
+    "fold has returned None for an event of %s, which resets the state. If that is not intended, "
+    "let fold return the unchanged state for an event that it does not know"
+)
+
+# By their code, because a program can create its definition anew for each request.
+_reported_folds: set[object] = set()
 
 
 @dataclass(slots=True)
@@ -59,12 +66,13 @@ class Reducer(Generic[State]):
     def after(self, before: Folded[State], events: list[Any]) -> Folded[State]:
         state, has_returned_none = before.for_application(), False
         for index, event in enumerate(events):
+            had_state = state is not None
             try:
                 state = self._fold(state, event)
             except Exception as error:
                 raise FoldFailure(error, index) from None
             if state is None and not has_returned_none:
-                has_returned_none = self._warn_of_none()
+                has_returned_none = self._warn_of_none(had_state)
         count = before.event_count + len(events)
         return Folded(state, count, before.descends_from_none or has_returned_none)
 
@@ -73,9 +81,20 @@ class Reducer(Generic[State]):
         state: State = initial() if self._has_factory else initial
         return state
 
-    def _warn_of_none(self) -> bool:
+    def _warn_of_none(self, had_state: bool) -> bool:
         """False for a state that begins as None, and so can be None on purpose."""
-        if not self._has_warned and self._initial_value() is not None:
+        if self._has_warned:
+            return True
+        if self._initial_value() is not None:
             self._has_warned = True
             log.warning(NO_RESULT, self._path)
+        elif had_state:
+            _warn_of_reset(self.definition.fold, self._path)
         return self._has_warned
+
+
+def _warn_of_reset(fold: object, path: str) -> None:
+    code = getattr(fold, "__code__", type(fold))
+    if code not in _reported_folds:
+        _reported_folds.add(code)
+        log.warning(BACK_TO_NONE, path)

@@ -99,7 +99,7 @@ class Publisher(Generic[State]):
     async def publish_if_due(self, folded: Folded[State], offset: str, every: int | None) -> None:
         new_events = folded.event_count - self._event_count_at_attempt
         has_enough_events = every is not None and new_events >= every
-        if folded.descends_from_none or not self._is_due(int(offset), has_enough_events):
+        if not self._is_due(int(offset), has_enough_events):
             return
         session = self._endpoint.session
         self._event_count_at_attempt = folded.event_count
@@ -140,6 +140,8 @@ class Publisher(Generic[State]):
         return self._label.may_replace(visible.label)
 
     def _encode(self, folded: Folded[State]) -> bytes:
+        if folded.descends_from_none:
+            raise ValueError("fold has returned None for an event, so the state may be wrong")
         definition = self._definition
         # The application's `encode` may change its argument.
         state = folded.for_application() if has_own_encode(definition) else folded.state
