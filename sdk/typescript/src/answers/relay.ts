@@ -15,7 +15,12 @@ const GRACE_MS = 2000
  */
 export type EndReason = "complete" | "stopped" | "error" | "interrupted"
 /** The last message of an answer or a run. */
-export type End = { type: "end"; reason: EndReason }
+export type End = {
+  /** Tells this message from the events before it. */
+  type: "end"
+  /** Why nothing follows. */
+  reason: EndReason
+}
 /** The output of a model or an agent. */
 export type Source<T> = AsyncIterable<T> | Iterable<T>
 
