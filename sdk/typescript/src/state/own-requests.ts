@@ -13,7 +13,7 @@ import { byteLength } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { isFromProxy, isTemporary } from "../http/retry.js"
 import { childController, onAbort, unlessAborted, withDeadline } from "../signals.js"
-import { randomId } from "../write/producer.js"
+import { randomId, TEMPORARY_PREFIX } from "../write/producer.js"
 import { type Call, isAbsentAt, type OwnCommand } from "./own-events.js"
 
 const MAX_BATCH_BYTES = 256 << 10
@@ -73,7 +73,7 @@ export function sendCommand<T>(
 ): Promise<Outcome> {
   const { connection } = endpoint
   // With ordinary keys, a busy stream would refuse all commands for days.
-  const key = `hw-tmp-${randomId()}`
+  const key = TEMPORARY_PREFIX + randomId()
   const call = (deadline: AbortSignal) => callWithKey(send, key, deadline)
   let onlineSince = performance.now()
   return connection.retry<Outcome>(request, async () => {
