@@ -8,7 +8,7 @@ import { type BucketBatch, BucketFollower, type BucketFollowOptions } from "./pr
 import { type LiveOptions, live } from "./read/live.js"
 import type { Session } from "./session.js"
 import { throwIfAborted } from "./signals.js"
-import type { StateDefinition } from "./state/definition.js"
+import type { AnyStateDefinition } from "./state/definition.js"
 import type { StateHandle } from "./state/handle.js"
 import { keptHandles, type StatesOptions } from "./state/handles.js"
 import { Stream, type StreamOptions } from "./stream.js"
@@ -125,12 +125,12 @@ export class Bucket {
    * @example
    * ```ts
    * const fold = (sum: number, amount: number) => sum + amount
-   * const account = bucket.states({ name: "balance", version: 1, initial: 0, fold })
+   * const account = bucket.states({ name: "balance", version: 1, initial: () => 0, fold })
    * await account("ada").update((balance) => (balance >= 5 ? [-5] : []))
    * ```
    */
   states<T, S>(
-    definition: StateDefinition<T, S>,
+    definition: AnyStateDefinition<T, S>,
     options: StatesOptions = {},
   ): (id: string) => StateHandle<T, S> {
     return keptHandles((id) => this.stream<T>(id).state(definition, options), options.maxHandles)
