@@ -6,8 +6,8 @@ import { once } from "node:events"
 import { text } from "node:stream/consumers"
 import { test } from "node:test"
 import { until } from "../support/server.mjs"
-import { openThread } from "./guide.mjs"
-import { finishTool, hasFile, python, runs, server } from "./support.mjs"
+import { openThread, watchThread } from "./guide.mjs"
+import { bucket, finishTool, hasFile, python, runs, server } from "./support.mjs"
 
 const GUARD = { timeout: 120_000 }
 
@@ -65,6 +65,26 @@ test("a reloaded tab shows the conversation once", GUARD, async () => {
     "next",
     "You asked: hello, next",
   ])
+})
+
+test("a tab that has missed a turn shows it in its place", GUARD, async () => {
+  const [tab, stale] = [openTab(first, "missed"), openTab(second, "missed")]
+  await tab.ask("hello")
+  await stale.ask("next")
+  assert.deepEqual(stale.texts(), [...tab.texts(), "next", "You asked: hello, next"])
+})
+
+test("tabs that watch a thread show each other's turns", GUARD, async (t) => {
+  const tabs = [openTab(first, "watch"), openTab(second, "watch")]
+  const leaving = new AbortController()
+  t.after(() => leaving.abort())
+  for (const { load } of tabs) watchThread(bucket, "watch", load, leaving.signal)
+  const allShow = (text) =>
+    until(() => tabs.every(({ agent, texts }) => !agent.isRunning && texts().join("|") === text))
+  await tabs[0].ask("a")
+  await allShow("a|You asked: a")
+  await tabs[1].ask("b")
+  await allShow("a|You asked: a|b|You asked: a, b")
 })
 
 test("of two questions at once, one is refused before its model is called", GUARD, async () => {

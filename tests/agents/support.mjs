@@ -24,7 +24,8 @@ export const server = await startServer(process.env.HEADWATER_BINARY, [
 ])
 const { keys } = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY)
 const { token } = await keys.create({ scopes: ["demo:read,create,append,delete"] })
-export const runs = new RunStore(new Headwater(server.url, token).bucket("demo"))
+export const bucket = new Headwater(server.url, token).bucket("demo")
+export const runs = new RunStore(bucket)
 
 after(async () => {
   for (const child of children) child.kill("SIGKILL")
