@@ -6,7 +6,14 @@ from contextlib import aclosing
 from contextvars import ContextVar
 
 import pytest
-from headwater_client import AsyncHeadwater, AsyncRunStore, Conflict, HeadwaterError, drain_answers
+from headwater_client import (
+    AsyncHeadwater,
+    AsyncRunStore,
+    Conflict,
+    HeadwaterError,
+    drain_answers,
+    finish_interrupted,
+)
 from support import GUARD_SECONDS, until
 
 KEY = "0" * 16
@@ -161,6 +168,36 @@ async def test_a_drain_interrupts_a_run(runs, bucket, name):
     await until(lambda: agent.was_called)
     await drain_answers(bucket, timeout=0)
     assert await shown(run) == ["a", "interrupted"]
+
+
+async def test_a_revoked_key_cancels_a_silent_agent(server, async_client, runs, name):
+    agent, errors = Agent(), []
+    key = await async_client.create_key(["demo:read,create,append"])
+    async with AsyncHeadwater(server.url, key.token) as worker:
+        store = AsyncRunStore(worker.bucket("demo"), on_error=lambda error, _: errors.append(error))
+        run = await store.start(name, agent.events())
+        async with aclosing(runs.get(run.id).follow()) as items:
+            await anext(items)
+        await async_client.revoke_key(key.key_id)
+        await until(lambda: errors)
+        assert (errors[0].status, agent.was_cancelled) == (401, True)
+
+
+async def test_finish_interrupted_spares_a_thread(runs, bucket, name):
+    await (await runs.start(name, [])).wait()
+    await create(bucket, f"thread-{name}-answer", {"type": "start"})
+    await finish_interrupted(bucket, f"thread-{name}", silence=0)
+    assert [entry.closed async for entry in bucket.list(prefix=f"thread-{name}")] == [False, True]
+
+
+async def test_a_thread_goes_on_after_an_older_package_has_closed_it(runs, bucket, name):
+    run = await runs.start(name, Agent().events())
+    await bucket.stream(f"thread-{name}").close({"type": "end", "reason": "interrupted"})
+    assert (await runs.newest(name)).id == run.id
+    with pytest.raises(Conflict):
+        await runs.start(name, [])
+    await runs.stop(name)
+    assert await shown(await runs.start(name, [1])) == [1, "complete"]
 
 
 async def test_bare_events_are_readable(runs, bucket, name):

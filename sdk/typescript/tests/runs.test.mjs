@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import { describe, test } from "node:test"
 import { setTimeout } from "node:timers/promises"
-import { Conflict, drainAnswers, Headwater, RunStore } from "headwater-client"
+import { Conflict, drainAnswers, finishInterrupted, Headwater, RunStore } from "headwater-client"
 import { all, openProxy, range, setUp, until } from "./support.mjs"
 
 const unguarded = await setUp()
@@ -213,6 +213,66 @@ describe("runs", { concurrency: true, timeout: 180_000 }, () => {
     await caller.run(ada, () => store.delete("ada.1"))
   })
 
+  test("a revoked key cancels a silent agent, and is reported", async () => {
+    const key = await root.keys.create({ scopes: ["demo:read,create,append"] })
+    const [agent, statuses] = [withTool(), []]
+    const store = new RunStore(new Headwater(server.url, key.token).bucket("demo"), {
+      onError: ({ status }) => statuses.push(status),
+    })
+    const run = runs.get((await store.start("revoked", agent.events)).id)
+    for await (const _ of run.follow()) break
+    await root.keys.revoke(key.id)
+    await until(() => statuses.length > 0)
+    assert.deepEqual([statuses, agent.signal.aborted], [[401], true])
+    assert.equal(await run.wait(), "interrupted")
+  })
+
+  test("finishInterrupted spares a thread, but no answer with such a name", async () => {
+    await (await runs.start("job", [])).wait()
+    await (await bucket.stream("thread-job-answer").create()).append([{ type: "start" }])
+    await finishInterrupted(bucket, "thread-job", { silenceMs: 0 })
+    const [thread, answer] = await all(bucket.list({ prefix: "thread-job" }))
+    assert.deepEqual([thread.closed, answer.closed], [false, true])
+  })
+
+  test("a thread goes on after the finishInterrupted of 0.7.0 has closed it", async () => {
+    const run = await runs.start("closed", withTool().events)
+    await bucket.stream("thread-closed").close({ type: "end", reason: "interrupted" })
+    assert.equal((await runs.newest("closed")).id, run.id)
+    await assert.rejects(runs.start("closed", []), Conflict)
+    await runs.stop("closed")
+    const starts = await Promise.allSettled(
+      range(2).map(() => runs.start("closed", withTool().events)),
+    )
+    assert.deepEqual(starts.map(({ reason }) => reason?.code).sort(), ["THREAD_BUSY", undefined])
+    await runs.delete("closed")
+  })
+
+  test("runs whose writers are held up send only a few further heartbeats at once", async () => {
+    const [gate, beats] = [new AbortController(), []]
+    const released = once(gate.signal, "abort")
+    let [isHolding, mostOpen] = [false, 0]
+    async function holding(url, init) {
+      if (isHolding && !new Headers(init.headers).has("producer-id")) {
+        beats.push(init.signal)
+        mostOpen = Math.max(mostOpen, beats.filter(({ aborted }) => !aborted).length)
+        await once(init.signal, "abort")
+      } else if (isHolding) await released
+      return fetch(url, init)
+    }
+    const [store, agent] = [storeWith(rootKey, { fetch: holding, multiplex: false }), withTool()]
+    const started = await Promise.all(
+      range(20).map((at) => store.start(`held-${at}`, agent.events)),
+    )
+    isHolding = true
+    await until(() => beats.length > 16)
+    isHolding = false
+    gate.abort()
+    agent.finish()
+    for (const run of started) assert.equal(await run.wait(), "complete")
+    assert.equal(mostOpen, 8)
+  })
+
   test("bad input changes nothing", async () => {
     for (const id of ["", undefined, "bad/a"]) await assert.rejects(runs.start(id, []), TypeError)
     for (const events of ["text", {}, null, Promise.resolve([])]) {
@@ -227,7 +287,7 @@ describe("runs", { concurrency: true, timeout: 180_000 }, () => {
   })
 })
 
-test("a start reads only the last of 5,000 claims", async (t) => {
+test("a start reads only the last two of 5,000 claims", async (t) => {
   const thread = await unguarded.client.bucket("demo").stream("thread-long").create()
   await thread.append(range(5000).map((at) => ({ run: keyOf(at) })))
   const { client, requests } = await openProxy(t, unguarded.server)
@@ -235,7 +295,7 @@ test("a start reads only the last of 5,000 claims", async (t) => {
   const reads = requests.filter(({ method, url }) => method === "GET" && url.includes("thread-"))
   assert.deepEqual(
     reads.map(({ url }) => url),
-    ["/demo/thread-long?tail_records=1"],
+    ["/demo/thread-long?tail_records=2"],
   )
 })
 

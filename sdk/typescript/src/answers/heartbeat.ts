@@ -11,14 +11,13 @@ import { STREAM_CLOSED_HEADER, STREAM_TTL_HEADER } from "@durable-streams/client
 import { jsonBody } from "../codec.js"
 import type { Endpoint } from "../endpoint.js"
 import { hasCode, ignore } from "../errors.js"
-import type { Request } from "../http/connection.js"
+import type { Connection, Request } from "../http/connection.js"
 import { childController, sleep } from "../signals.js"
 
 export const HEARTBEAT_SUFFIX = ".hw-alive"
+export const RUN_HEARTBEAT = { type: "heartbeat" }
 /** The time between two heartbeats, and the timeout of each. */
 const INTERVAL_MS = 2000
-/** The second start of a thread waits for a heartbeat of the open run before it is refused. */
-const RUN_INTERVAL_MS = 1000
 /** Longer than an outage through which `finishInterrupted` retries. */
 const TTL_SECONDS = 120
 /** With `--conceal`, a missing scope is a 404. */
@@ -29,6 +28,10 @@ const CANNOT_CREATE = [
   "STREAM_LIMIT",
   "BUCKET_STREAM_LIMIT",
 ]
+/** Overload holds up the writers of all runs, and a request for each of them would prolong it. */
+const MAX_OPEN_RUN_HEARTBEATS = 8
+
+const openRunHeartbeats = new WeakMap<Connection, Set<object>>()
 
 export class Heartbeat<T> {
   readonly #answer: Endpoint<T>
@@ -56,13 +59,14 @@ export class Heartbeat<T> {
   async #run(countStored: () => number) {
     for (;;) {
       const stored = countStored()
-      await sleep(this.#form === "run" ? RUN_INTERVAL_MS : INTERVAL_MS, this.#ended.signal)
+      await sleep(INTERVAL_MS, this.#ended.signal)
       // The next heartbeat is the retry.
       if (countStored() === stored) await this.#beat().catch(() => {})
     }
   }
 
   async #beat() {
+    if (this.#form === "run") return this.#beatInRun()
     this.#form ??= "stream"
     if (this.#form === "stream") {
       try {
@@ -72,12 +76,20 @@ export class Heartbeat<T> {
         this.#form = "token"
       }
     }
+    await this.#append({ type: "token", text: "" })
+  }
+
+  async #beatInRun() {
+    const { connection } = this.#answer
+    const open = openRunHeartbeats.get(connection) ?? new Set()
+    if (open.size >= MAX_OPEN_RUN_HEARTBEATS) return
+    openRunHeartbeats.set(connection, open.add(this))
+    await this.#append(RUN_HEARTBEAT).finally(() => open.delete(this))
+  }
+
+  async #append(message: object) {
     const { path, pin } = this.#answer
-    await this.#send(path.encoded, {
-      method: "POST",
-      ...jsonBody(this.#form === "run" ? { type: "heartbeat" } : { type: "token", text: "" }),
-      pin,
-    })
+    await this.#send(path.encoded, { method: "POST", ...jsonBody(message), pin })
   }
 
   async #setAttrs() {

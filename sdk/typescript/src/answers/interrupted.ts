@@ -7,6 +7,8 @@ import { HEARTBEAT_SUFFIX } from "./heartbeat.js"
 import type { End } from "./relay.js"
 import { PROBE_MS, SILENCE_MS, staysSilent } from "./silence.js"
 
+/** Marks the stream of a thread of runs, which stays open and is no answer. */
+export const THREAD_ATTR = "hw-thread"
 const MAX_CONCURRENT_ENDS = 256
 
 /** The options of `finishInterrupted`. */
@@ -87,6 +89,7 @@ async function survey(bucket: Bucket, prefix: string, signal?: AbortSignal) {
   const [open, heartbeats] = [[] as StreamEntry[], new Map<string, unknown>()]
   for await (const entry of bucket.list({ prefix, attrs: true, signal })) {
     const { id, closed, offset, attrs } = entry
+    if (attrs?.[THREAD_ATTR] === true) continue
     if (!closed && Number(offset) > 0) open.push(entry)
     else if (id.endsWith(HEARTBEAT_SUFFIX)) {
       heartbeats.set(id.slice(0, -HEARTBEAT_SUFFIX.length), attrs?.heartbeat)

@@ -1,8 +1,17 @@
+import { THREAD_ATTR } from "../answers/interrupted.js"
 import type { Bucket } from "../bucket.js"
 import { Conflict, ignore, STREAM_ENDED } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import type { Stream } from "../stream.js"
-import { isKey, KEY_SEPARATOR, newKey, RUN_PREFIX, readTail, THREAD_PREFIX } from "./format.js"
+import {
+  endOf,
+  isKey,
+  KEY_SEPARATOR,
+  newKey,
+  RUN_PREFIX,
+  readTail,
+  THREAD_PREFIX,
+} from "./format.js"
 import { hasWorker } from "./liveness.js"
 import { Run } from "./run.js"
 import { discard, type RunSource, requireSource, writeRun } from "./worker.js"
@@ -112,9 +121,13 @@ export class RunStore<E = unknown> {
   }
 
   /** Creates a run, and makes it the thread's newest. */
-  async #claim(threadId: string, signal?: AbortSignal) {
-    const { thread, offset, runId: previous } = await this.#readThread(threadId, signal)
+  async #claim(threadId: string, signal?: AbortSignal): Promise<{ id: string; stream: Stream }> {
+    const { thread, offset, closed, runId: previous } = await this.#readThread(threadId, signal)
     if (previous && (await hasWorker(this.#streamOf(previous), signal))) throw busy()
+    if (closed) {
+      await thread.delete({ signal }).catch(ignore("STREAM_REPLACED"))
+      return this.#claim(threadId, signal)
+    }
     const key = newKey()
     const id = threadId + KEY_SEPARATOR + key
     const stream = this.#streamOf(id).withIncarnation()
@@ -124,8 +137,8 @@ export class RunStore<E = unknown> {
     try {
       // The start precedes the claim, because nothing would end an empty run.
       await stream.append([{ type: "start" }], { signal })
-      if (!offset)
-        await thread.create({ ...options, ttlSeconds: this.#ttlSeconds + MAX_RUN_SECONDS })
+      const ttlSeconds = this.#ttlSeconds + MAX_RUN_SECONDS
+      if (!offset) await thread.create({ ...options, ttlSeconds, attrs: { [THREAD_ATTR]: true } })
       await thread.append([{ run: key }], { expectOffset: offset ?? "-1", signal })
       return { id, stream }
     } catch (error) {
@@ -141,12 +154,18 @@ export class RunStore<E = unknown> {
   async #readThread(threadId: string, signal?: AbortSignal) {
     const name = THREAD_PREFIX + checkedId(threadId)
     const thread = this.#bucket.stream(name).withIncarnation()
-    const tail = await readTail(thread, { last: 1, signal }).catch(ignore(...STREAM_ENDED))
+    const tail = await readTail(thread, { last: 2, signal }).catch(ignore(...STREAM_ENDED))
     if (!tail?.messages.length) return { thread, offset: tail?.offset }
-    const { run: key } = Object(tail.messages.at(-1))
+    // The `finishInterrupted` of 0.7.0 takes a thread for an answer, and ends it.
+    const { run: key } = Object(tail.messages.at(endOf(tail) ? -2 : -1))
     if (!isKey(key))
       throw new TypeError(`the stream ${name} has messages that are not of a RunStore`)
-    return { thread, offset: tail.offset, runId: threadId + KEY_SEPARATOR + key }
+    return {
+      thread,
+      offset: tail.offset,
+      closed: tail.closed,
+      runId: threadId + KEY_SEPARATOR + key,
+    }
   }
 
   #streamOf(runId: string): Stream {

@@ -1,7 +1,7 @@
 /** Writes the events of a run that has claimed its thread. */
 
 import { drainable } from "../answers/drain.js"
-import { Heartbeat } from "../answers/heartbeat.js"
+import { Heartbeat, RUN_HEARTBEAT } from "../answers/heartbeat.js"
 import { iteratorOf, relay, type Source, withGrace } from "../answers/relay.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import type { Stream } from "../stream.js"
@@ -28,6 +28,8 @@ export async function discard<E>(events: RunSource<E>): Promise<void> {
 
 /** Throws the error of the agent or of the stream, unless the run was deleted. */
 export async function writeRun<E>(run: Stream, events: RunSource<E>): Promise<void> {
+  // Heartbeats go through the writer, so runs share requests, and a refusal cancels the agent.
+  // This sends further ones while the writer is held up, as by a long upload.
   const heartbeat = new Heartbeat(run.endpoint, "run")
   try {
     await drainable(run, undefined, (stop) =>
@@ -35,6 +37,7 @@ export async function writeRun<E>(run: Stream, events: RunSource<E>): Promise<vo
         relay(run, {
           source: (signal) => (typeof events === "function" ? awaited(events(signal)) : events),
           toEvent,
+          heartbeat: RUN_HEARTBEAT,
           checkEveryMs: STOP_CHECK_MS,
           onStart: (countStored) => heartbeat.start(countStored),
           signal: stop,

@@ -84,8 +84,6 @@ class Answer:
     """Copies the output of a model into a stream, and ends the stream with the reason."""
 
     _heartbeat_type = Heartbeat
-    # A stop reaches a silent model within twice this time.
-    _check_seconds = SILENCE_SECONDS
 
     def __init__(self, stream: AsyncStream, tokens: Tokens) -> None:
         self._stream = stream.with_incarnation()
@@ -174,7 +172,7 @@ class Answer:
         can_read = True
         while True:
             count = self._token_count
-            await self._scheduler.sleep(self._check_seconds)
+            await self._scheduler.sleep(SILENCE_SECONDS)
             if self._outbox.error:
                 raise self._outbox.error
             if can_read and count == self._token_count:

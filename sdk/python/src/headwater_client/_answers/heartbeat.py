@@ -24,12 +24,15 @@ from .._session import Session
 from .._stream import AsyncStream
 
 SUFFIX = ".hw-alive"
+RUN_HEARTBEAT = {"type": "heartbeat"}
 # The time between two heartbeats, and the timeout of each.
 INTERVAL_SECONDS = 2.0
 # An event loop that is late by this time counts as blocked.
 LATE_SECONDS = 0.5
 # Longer than an outage through which `finish_interrupted` retries.
 TTL_SECONDS = 120
+# Overload holds up the writers of all runs, and a request for each of them would prolong it.
+MAX_OPEN_RUN_HEARTBEATS = 8
 # With `--conceal`, a missing scope is a 404.
 CANNOT_CREATE = (
     "FORBIDDEN",
@@ -42,8 +45,6 @@ CANNOT_CREATE = (
 
 class Heartbeat:
     """`count_stored` returns the number of acknowledged tokens."""
-
-    _pause_seconds = INTERVAL_SECONDS
 
     def __init__(self, answer: AsyncStream, count_stored: Callable[[], int]) -> None:
         self.checked_at = time.monotonic()
@@ -93,7 +94,7 @@ class Heartbeat:
                     await self._register(watchdog)
                 slept_at = time.monotonic()
                 try:
-                    await self._session.scheduler.sleep(self._pause_seconds)
+                    await self._session.scheduler.sleep(INTERVAL_SECONDS)
                 finally:
                     was_blocked = time.monotonic() - slept_at > 2 * INTERVAL_SECONDS
                     if watchdog and was_blocked:
@@ -128,14 +129,24 @@ class Heartbeat:
 
 
 class RunHeartbeat(Heartbeat):
-    """A run has its heartbeats in its own stream, where a reader with a signed link sees them."""
+    """Shows life while the writer of a run is held up, as by a long upload or a blocked loop.
 
-    # The second start of a thread waits for a heartbeat of the open run before it is refused.
-    _pause_seconds = 1.0
+    A run has its heartbeats in its own stream, where a reader with a signed link sees them.
+    """
 
     async def beat(self, session: Session) -> None:
+        # The watchdog would take a slow response for a blocked loop.
+        self.checked_at = time.monotonic()
         with suppress(Exception):
-            await self._append(session, {"type": "heartbeat"})
+            slots = session.part(_RunHeartbeatSlots)
+            if not slots.locked():
+                async with slots:
+                    await self._append(session, RUN_HEARTBEAT)
+
+
+class _RunHeartbeatSlots(asyncio.Semaphore):
+    def __init__(self, _: Session) -> None:
+        super().__init__(MAX_OPEN_RUN_HEARTBEATS)
 
 
 async def _send(session: Session, request: Request, pin: Pin | None = None) -> None:

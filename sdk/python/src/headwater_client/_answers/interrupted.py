@@ -19,6 +19,8 @@ SILENCE_SECONDS = 10.0
 PROBE_SECONDS = 1.0
 MAX_OUTAGES = 10
 MAX_CONCURRENT_ENDS = 256
+# Marks the stream of a thread of runs, which stays open and is no answer.
+THREAD_ATTR = "hw-thread"
 
 Identity = tuple[str, str | None]
 
@@ -76,6 +78,8 @@ async def _survey(bucket: AsyncBucket, prefix: str) -> tuple[list[StreamEntry], 
     """The started, open answers, and the last heartbeats by the id of their answer."""
     answers, heartbeats = [], {}
     async for entry in bucket.list(prefix=prefix, attrs=True):
+        if entry.attrs and entry.attrs.get(THREAD_ATTR) is True:
+            continue
         if not entry.closed and int(entry.offset):
             answers.append(entry)
         elif entry.stream_id.endswith(SUFFIX) and entry.attrs:

@@ -5,11 +5,12 @@ from collections.abc import AsyncIterable, Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
+from .._answers.interrupted import THREAD_ATTR
 from .._bucket import AsyncBucket
 from .._errors import STREAM_ENDED, Conflict, ignoring, log
 from .._scheduler import GRACE_SECONDS
 from .._stream import AsyncStream
-from .format import KEY_SEPARATOR, RUN_PREFIX, THREAD_PREFIX, is_key, new_key, read_tail
+from .format import KEY_SEPARATOR, RUN_PREFIX, THREAD_PREFIX, end_of, is_key, new_key, read_tail
 from .liveness import has_worker
 from .run import AsyncRun
 from .worker import start_writing
@@ -28,6 +29,7 @@ class _Thread(NamedTuple):
     stream: AsyncStream
     offset: str | None = None
     run_id: str | None = None
+    closed: bool = False
 
 
 class AsyncRunStore:
@@ -137,6 +139,10 @@ class AsyncRunStore:
         thread = await self._read_thread(thread_id)
         if thread.run_id and await has_worker(self._stream_of(thread.run_id)):
             raise _busy()
+        if thread.closed:
+            with ignoring("STREAM_REPLACED"):
+                await thread.stream.delete()
+            return await self._claim(thread_id)
         key = new_key()
         run_id = thread_id + KEY_SEPARATOR + key
         stream = self._stream_of(run_id).with_incarnation()
@@ -145,7 +151,8 @@ class AsyncRunStore:
             # The start precedes the claim, because nothing would end an empty run.
             await stream.append({"type": "start"})
             if not thread.offset:
-                await _create(thread.stream, self._ttl_seconds + MAX_RUN_SECONDS)
+                ttl_seconds = self._ttl_seconds + MAX_RUN_SECONDS
+                await _create(thread.stream, ttl_seconds, {THREAD_ATTR: True})
             await thread.stream.append({"run": key}, expect_offset=thread.offset or "-1")
         except BaseException as error:
             # This frees the thread if the claim was stored after all. If it fails, the run expires.
@@ -161,12 +168,15 @@ class AsyncRunStore:
         name = THREAD_PREFIX + _checked_id(thread_id)
         stream = self._bucket.stream(name).with_incarnation()
         with ignoring(*STREAM_ENDED):
-            tail = await read_tail(stream, 1)
-            match tail.messages:
-                case []:
-                    return _Thread(stream, tail.offset)
+            tail = await read_tail(stream, 2)
+            if not tail.messages:
+                return _Thread(stream, tail.offset)
+            # The `finish_interrupted` of 0.7.0 takes a thread for an answer, and ends it.
+            match tail.messages[:-1] if end_of(tail) else tail.messages:
                 case [*_, {"run": str(key)}] if is_key(key):
-                    return _Thread(stream, tail.offset, thread_id + KEY_SEPARATOR + key)
+                    return _Thread(
+                        stream, tail.offset, thread_id + KEY_SEPARATOR + key, tail.closed
+                    )
             raise ValueError(f"the stream {name} has messages that are not of an AsyncRunStore")
         return _Thread(stream)
 
@@ -174,9 +184,11 @@ class AsyncRunStore:
         return self._bucket.stream(RUN_PREFIX + _checked_id(run_id))
 
 
-async def _create(stream: AsyncStream, ttl_seconds: int) -> None:
+async def _create(
+    stream: AsyncStream, ttl_seconds: int, attrs: Mapping[str, object] | None = None
+) -> None:
     # A bucket's retention rule could discard a claim, or the first events of a run.
-    await stream.create(ttl_seconds=ttl_seconds, inherit_rule=False, if_missing=True)
+    await stream.create(attrs=attrs, ttl_seconds=ttl_seconds, inherit_rule=False, if_missing=True)
 
 
 def _checked_id(name: str) -> str:

@@ -5,10 +5,13 @@ from collections.abc import AsyncIterable, Callable, Iterable
 from typing import Any
 
 from .._answers.answer import Answer, make_drainable
-from .._answers.heartbeat import RunHeartbeat
+from .._answers.heartbeat import RUN_HEARTBEAT, RunHeartbeat
 from .._errors import STREAM_ENDED, ClientClosed, HeadwaterError, log
 from .._messages import to_json
 from .._stream import AsyncStream
+
+# Leaves a second of the two in which a stop has to reach a silent tool.
+STOP_CHECK_SECONDS = 0.5
 
 
 def start_writing(
@@ -24,8 +27,6 @@ def start_writing(
 
 class _Worker(Answer):
     _heartbeat_type = RunHeartbeat
-    # Leaves a second of the two in which a stop has to reach a silent tool.
-    _check_seconds = 0.5
 
     async def work(self, on_error: Callable[[Exception], object]) -> None:
         """Reports the error of the agent or of the stream, unless the run was deleted."""
@@ -51,6 +52,15 @@ class _Worker(Answer):
     async def _begin(self) -> None:
         # The tools of an asynchronous agent can block the event loop too.
         self._heartbeat.start(may_block=True)
+
+    async def _watch(self) -> None:
+        """Queues heartbeats like events, so runs share requests. Raises if one is refused."""
+        while True:
+            count = self._token_count
+            await self._scheduler.sleep(STOP_CHECK_SECONDS)
+            if count == self._token_count:
+                await self._outbox.put(to_json(RUN_HEARTBEAT))
+            await self._outbox.flush()
 
     def _encode(self, event: object) -> bytes:
         self._token_count += 1
