@@ -167,6 +167,28 @@ async def test_stalled_appends_are_bounded_and_delay_nothing_else():
         assert len(stalled) == 99
 
 
+async def test_the_backlog_of_one_user_does_not_delay_another():
+    users, responses = [], asyncio.Semaphore(0)
+
+    async def respond(request):
+        users.append(caller.get())
+        await responses.acquire()
+        return httpx.Response(403)
+
+    http = httpx.AsyncClient(transport=httpx.MockTransport(respond))
+    client = AsyncHeadwater("http://127.0.0.1", caller.get, cache_token=False, http=http)
+    async with client:
+        appends = []
+        for user in ["busy"] * 100 + ["other"]:
+            caller.set(user)
+            appends.append(asyncio.create_task(client.stream("demo/a").append(1)))
+        await until(lambda: len(users) == MAX_OPEN_REQUESTS)
+        for _ in appends:
+            responses.release()
+        await asyncio.gather(*appends, return_exceptions=True)
+    assert (users.index("other"), len(users)) == (MAX_OPEN_REQUESTS + 1, 101)
+
+
 @pytest.mark.parametrize("way", ["httpx", "aiohttp"])
 async def test_more_readers_than_connections_block_no_append(way):
     # Unlike the other tests' server, this one keeps a long-poll waiting.

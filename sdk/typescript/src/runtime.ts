@@ -16,10 +16,16 @@ export const hasFewConnections = () =>
 
 /** Whether the program can serve several users, unlike one in a browser or on React Native. */
 export function isBackend(): boolean {
-  if (isolatesRequests || !hasFewConnections()) return true
-  // Some libraries give Node.js an `XMLHttpRequest`.
-  const isNode = Boolean(Reflect.get(globalThis, "process")?.versions?.node)
-  return isNode && !globalThis.document && globalThis.navigator?.product !== "ReactNative"
+  return isolatesRequests || !hasFewConnections() || (isNode() && !globalThis.document)
+}
+
+/** Also true for Node.js with a global DOM, which is a test of a web page or a backend. */
+export const mayBeBackend = () => isBackend() || isNode()
+
+/** Some libraries give Node.js an `XMLHttpRequest`. An Electron window has that of a browser. */
+function isNode(): boolean {
+  const { node, electron } = Reflect.get(globalThis, "process")?.versions ?? {}
+  return Boolean(node) && !electron && globalThis.navigator?.product !== "ReactNative"
 }
 
 type Scheduler = (task: () => void) => object

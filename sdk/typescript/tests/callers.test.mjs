@@ -61,12 +61,57 @@ test("cancelled calls send nothing more, and free their places", async (t) => {
   }
 })
 
+test("token functions that are slow, or that use the client, keep no request waiting", async (t) => {
+  const token = () =>
+    caller.getStore() === "service" ? "key" : append("service").then(() => "jwt")
+  const { requests, append } = heldClient(t, token, { cacheToken: false })
+  for (const id of range(100)) void append(id)
+  await nextTurn()
+  assert.equal(requests.length, 32)
+})
+
+test("the backlog of one user does not delay another", async (t) => {
+  const { requests, append } = heldClient(t, () => caller.getStore(), { cacheToken: false })
+  for (const _ of range(100)) void append("busy")
+  void append("other")
+  await nextTurn()
+  for (const { respond } of requests.splice(0).slice(0, 3)) respond(stored())
+  await nextTurn()
+  assert.deepEqual(
+    requests.map(({ caller }) => caller),
+    ["busy", "other", "busy"],
+  )
+})
+
+test("a fetch that may replace the token gets the appends of two tasks separately", async (t) => {
+  const { requests, append } = heldClient(t, "key")
+  const shared = Promise.all([append("a"), append("a")])
+  await nextTurn()
+  const results = range(2).map(() => ({ stream: "a", status: 200, next_offset: "2" }))
+  requests.pop().respond(Response.json({ results }))
+  await shared
+  await nextTurn()
+  for (const id of ["a", "b"]) setImmediate(append, id)
+  await nextTurn()
+  assert.deepEqual(
+    requests.map(({ caller }) => caller),
+    ["a", "b"],
+  )
+})
+
 const XMLHttpRequest = class {}
 const SETUPS = {
   "a backend": { expected: 2 },
   "a backend with a token": { token: "key", expected: 1 },
   "a backend with multiplex": { options: { multiplex: true }, expected: 1 },
   "a backend with a polyfill": { globals: { XMLHttpRequest }, expected: 2 },
+  "a backend with an empty token": { token: "", expected: 2 },
+  "a backend with jsdom and an uncached token": {
+    token: () => "jwt",
+    options: { cacheToken: false },
+    globals: { XMLHttpRequest, document: {} },
+    expected: 2,
+  },
   "a browser": { globals: { XMLHttpRequest, document: {} }, expected: 1 },
 }
 for (const [name, { token, options, globals = {}, expected }] of Object.entries(SETUPS)) {

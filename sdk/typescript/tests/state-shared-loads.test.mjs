@@ -96,6 +96,14 @@ for (const [name, sharedRead] of Object.entries(ROUTES)) {
   })
 }
 
+test("the first loads of a client use only the URLs that a stub knows", async () => {
+  const { streams, reads } = await accounts(2)
+  const client = new Headwater(server.url, "key")
+  const same = streams.map(({ url }) => client.stream(decodeURIComponent(new URL(url).pathname)))
+  assert.deepEqual(await sumsOf(same), [0, 1])
+  assert.deepEqual(reads, ["bootstrap", "bootstrap"])
+})
+
 const ownFetch = (...all) => globalThis.fetch(...all)
 
 const ONE_IDENTITY = {

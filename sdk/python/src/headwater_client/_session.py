@@ -130,11 +130,11 @@ class Session:
         part: T = parts[kind]
         return part
 
-    def slot_for(self, request: Request) -> AbstractAsyncContextManager[None]:
+    def slot_for(self, request: Request, token: str) -> AbstractAsyncContextManager[None]:
         """Waits until the request may begin."""
         if not self.credential_varies or "live" in request.query:
             return nullcontext()
-        return self.state.request_slots.take(request.method, request.path, self.timeout)
+        return self.state.request_slots.take(request.method, request.path, token, self.timeout)
 
     def following(self, retry_for: float | None) -> Retries:
         return Retries(self._follow_for if retry_for is None else retry_for, is_live=True)
@@ -228,7 +228,7 @@ class Session:
         prepared, token_number = await self._prepare(request, pin)
         redirects = Redirects(state.transport, prepared)
         with redirects.naming_target():
-            async with self.slot_for(request):
+            async with self.slot_for(request, _token_of(prepared)):
                 response = await state.scheduler.run(redirects.send())
             self.writes += request.method not in ("GET", "HEAD")
             self._require_success(request, response, token_number)
@@ -268,7 +268,7 @@ class Session:
 
         try:
             with redirects.naming_target():
-                async with self.slot_for(request):
+                async with self.slot_for(request, _token_of(prepared)):
                     return await state.scheduler.run(start())
         except BaseException:
             if response:
@@ -324,3 +324,7 @@ class Session:
         if error.status == 403 and request.bearer is None:
             error._forbidden_token = token_number
         raise error
+
+
+def _token_of(request: Prepared) -> str:
+    return request.headers.get("Authorization", "").removeprefix("Bearer ")

@@ -4,7 +4,13 @@ import { hasCode, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { LINK_PREFIX } from "../link.js"
 import type { Pin } from "../pin.js"
-import { hasResponseStreams, isBackend, isolatesRequests, requireStandardUrl } from "../runtime.js"
+import {
+  hasResponseStreams,
+  isBackend,
+  isolatesRequests,
+  mayBeBackend,
+  requireStandardUrl,
+} from "../runtime.js"
 import { sleep, throwIfAborted } from "../signals.js"
 import { Credential, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange, type Incoming, readAll } from "./exchange.js"
@@ -109,6 +115,8 @@ export class Connection {
   readonly credentialVaries: boolean
   /** Whether `fetch` yields a body while it arrives. Undefined until a response has shown that. */
   hasStreamingFetch?: boolean
+  /** Whether a request with several appends has succeeded. */
+  hasSharedAppends = false
   readonly #options: ClientOptions
   readonly #credential: Credential
   readonly #limit?: RequestLimit
@@ -128,7 +136,9 @@ export class Connection {
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs, options.cacheToken)
     const leavesItToFetch = Boolean(options.fetch) && !token
-    this.credentialVaries = isBackend() && (this.#credential.isPerRequest || leavesItToFetch)
+    this.credentialVaries = this.#credential.isPerRequest
+      ? mayBeBackend()
+      : leavesItToFetch && isBackend()
     if (!this.sharesAppends && !isolatesRequests) this.#limit = new RequestLimit(this.timeoutMs)
     if (typeof options.headers === "function") warnOnce(HEADERS_WARNING)
   }
@@ -139,12 +149,17 @@ export class Connection {
   }
 
   /**
-   * The same for loads. The application's `fetch` may replace the token by each caller's, and
-   * without a token, a wrapper of the global `fetch` may add one.
+   * Whether calls wait for those of other tasks, to share a request. A proxy or a stub may know only
+   * the URLs of streams, and the application's `fetch` may replace the token by each caller's.
    */
+  get sharesAcrossTasks(): boolean {
+    return this.hasSharedAppends && !this.#options.fetch
+  }
+
+  /** Without a token, a wrapper of the global `fetch` may add each caller's own. */
   get sharesLoads(): boolean {
-    const { multiplex, fetch } = this.#options
-    return multiplex === true || (this.#credential.hasOneToken && !fetch)
+    if (this.#options.multiplex === true) return true
+    return this.#credential.hasOneToken && this.sharesAcrossTasks
   }
 
   /** Live readers retry as after a network failure, and so get a new token. */
@@ -167,18 +182,22 @@ export class Connection {
     return this.retry(request, () => this.attempt(path, request, consume))
   }
 
-  attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
+  async attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
+    const send = (token: MaybeToken) => this.#exchange(path, request, token)
     // A live read stays open, so a limit would keep further readers out.
-    if (!this.#limit || request.query?.live) return this.#attempt(path, request, consume)
-    return this.#limit.run(path, request, () => this.#attempt(path, request, consume))
-  }
-
-  async #attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
-    const send = (token?: string | null) => this.#exchange(path, request, token)
-    const { token, signal } = request
-    const result = await consume(await (token ? send(token) : this.#credential.use(send, signal)))
+    const limit = request.query?.live ? undefined : this.#limit
+    // A token function can be slow or use this client, so it runs before the request is counted.
+    const result = limit
+      ? await this.#withToken(request, (token) =>
+          limit.run(path, { ...request, token }, () => send(token).then(consume)),
+        )
+      : await consume(await this.#withToken(request, send))
     this.#hasAnswered = true
     return result
+  }
+
+  #withToken<R>({ token, signal }: Request, send: (token: MaybeToken) => Promise<R>): Promise<R> {
+    return token ? send(token) : this.#credential.use(send, signal)
   }
 
   async retry<R>(request: Request, attempt: (isRetry: boolean) => Promise<R>): Promise<R> {

@@ -2,6 +2,7 @@
 
 import { unreachable } from "../errors.js"
 import { unlessAborted } from "../signals.js"
+import type { MaybeToken } from "./credential.js"
 import { isTemporary } from "./retry.js"
 
 /** As many as shared appends open while the server stalls. */
@@ -9,10 +10,45 @@ const MAX_OPEN_REQUESTS = 32
 
 const BUCKET_OF_PATH = /^(?:\/ds|\/-\/(?!keys\/)[^/]+)?\/([^/]*)/
 
+interface Call {
+  method?: string
+  token: MaybeToken
+  signal?: AbortSignal
+}
+
+type Start = () => void
+
+/** The tokens take turns, so that one user's backlog does not delay the other users. */
+class Waiting {
+  readonly #byToken = new Map<MaybeToken, Set<Start>>()
+
+  add(token: MaybeToken, start: Start): void {
+    this.#byToken.set(token, (this.#byToken.get(token) ?? new Set<Start>()).add(start))
+  }
+
+  delete(token: MaybeToken, start: Start): boolean {
+    const starts = this.#byToken.get(token)
+    if (!starts?.delete(start)) return false
+    if (starts.size === 0) this.#byToken.delete(token)
+    return true
+  }
+
+  takeNext(): Start | undefined {
+    const [first] = this.#byToken
+    if (!first) return undefined
+    const [token, starts] = first
+    const [start] = starts
+    // This moves the token to the end.
+    this.#byToken.delete(token)
+    this.#byToken.set(token, starts)
+    if (start) this.delete(token, start)
+    return start
+  }
+}
+
 interface Queue {
   open: number
-  /** Each function starts one request. They are in the order of their calls. */
-  waiting: Set<() => void>
+  waiting: Waiting
   /** Counts the requests that have ended without a sign of an outage. */
   completed: number
 }
@@ -30,17 +66,14 @@ export class RequestLimit {
   }
 
   /** Calls `send` in the caller's async context, once it is its turn. */
-  async run<R>(
-    path: string,
-    { method = "GET", signal }: { method?: string; signal?: AbortSignal },
-    send: () => Promise<R>,
-  ): Promise<R> {
+  async run<R>(path: string, call: Call, send: () => Promise<R>): Promise<R> {
+    const { method = "GET", signal } = call
     const isRead = /^(GET|HEAD)$/i.test(method) || path.startsWith("/-/read")
     const name = `${isRead ? "read" : "write"} ${BUCKET_OF_PATH.exec(path)?.[1]}`
-    const queue = this.#queues.get(name) ?? { open: 0, waiting: new Set(), completed: 0 }
+    const queue = this.#queues.get(name) ?? { open: 0, waiting: new Waiting(), completed: 0 }
     this.#queues.set(name, queue)
     if (queue.open < MAX_OPEN_REQUESTS) queue.open++
-    else await this.#wait(name, queue, signal)
+    else await this.#wait(name, queue, call)
     try {
       const result = await send()
       queue.completed++
@@ -54,7 +87,7 @@ export class RequestLimit {
   }
 
   /** Fails if no request completes within the timeout. A long queue that moves does not fail. */
-  async #wait(name: string, queue: Queue, signal?: AbortSignal): Promise<void> {
+  async #wait(name: string, queue: Queue, { token, signal }: Call): Promise<void> {
     let start = () => {}
     let timer: ReturnType<typeof setInterval> | undefined
     const turn = new Promise<void>((resolve, reject) => {
@@ -65,12 +98,12 @@ export class RequestLimit {
         completed = queue.completed
       }, this.#timeoutMs)
     })
-    queue.waiting.add(start)
+    queue.waiting.add(token, start)
     try {
       await unlessAborted(turn, signal)
     } catch (error) {
       // Its turn may have come together with the failure.
-      if (!queue.waiting.delete(start)) this.#passOn(name, queue)
+      if (!queue.waiting.delete(token, start)) this.#passOn(name, queue)
       throw error
     } finally {
       clearInterval(timer)
@@ -78,12 +111,8 @@ export class RequestLimit {
   }
 
   #passOn(name: string, queue: Queue): void {
-    const [start] = queue.waiting
-    if (start) {
-      queue.waiting.delete(start)
-      start()
-    } else if (--queue.open === 0) {
-      this.#queues.delete(name)
-    }
+    const start = queue.waiting.takeNext()
+    if (start) start()
+    else if (--queue.open === 0) this.#queues.delete(name)
   }
 }

@@ -83,8 +83,6 @@ export class SharedAppends {
   readonly #queues = new Map<string, Queue>()
   /** The requests of all queues. */
   #inFlight = 0
-  /** False until a shared request has succeeded, since a proxy may know only the URLs of streams. */
-  #sharesAcrossTasks = false
 
   constructor(connection: Connection, suspended: Suspensions) {
     this.#connection = connection
@@ -103,7 +101,7 @@ export class SharedAppends {
 
   /** Appends of the same task join the request, and if possible those of the loop's other tasks. */
   #flushSoon(route: string) {
-    const schedule = (this.#sharesAcrossTasks && afterPendingIo) || queueMicrotask
+    const schedule = (this.#connection.sharesAcrossTasks && afterPendingIo) || queueMicrotask
     schedule(() => this.#flush(route))
   }
 
@@ -160,7 +158,7 @@ export class SharedAppends {
     })
     try {
       const results = await this.#connection.attempt(route, request, consume)
-      this.#sharesAcrossTasks = true
+      this.#connection.hasSharedAppends = true
       return results
     } catch (error) {
       if (!isTemporary(error) && !hasStatus(error, 400, 413)) this.#suspended.add(route)

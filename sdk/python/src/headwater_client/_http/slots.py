@@ -16,23 +16,23 @@ BUCKET_IN_PATH = re.compile(r"/(?:ds/|-/\w+/)?([^/]*)")
 
 
 class Slots:
-    """Tasks get a slot in the order in which they ask."""
+    """The tokens take turns, so that one user's backlog does not delay the other users."""
 
     def __init__(self, scheduler: Scheduler, count: float) -> None:
         self.holders: set[object] = set()
         self._scheduler = scheduler
         self._count = count
-        self._waiting: OrderedDict[object, Signal] = OrderedDict()
+        self._waiting: OrderedDict[str, OrderedDict[object, Signal]] = OrderedDict()
         self._progress_at = -math.inf
 
     def note_progress(self) -> None:
         self._progress_at = self._scheduler.loop.time()
 
     @asynccontextmanager
-    async def take(self, seconds: float) -> AsyncIterator[bool]:
+    async def take(self, seconds: float, token: str = "") -> AsyncIterator[bool]:
         """Yields false after `seconds` without a slot and without progress."""
         task = asyncio.current_task()
-        signal = self._waiting[task] = Signal()
+        signal = self._waiting.setdefault(token, OrderedDict())[task] = Signal()
         try:
             self._admit()
             while task not in self.holders:
@@ -40,16 +40,25 @@ class Slots:
                 await self._scheduler.until(signal, lambda: task in self.holders, seconds)
                 if self._progress_at < began:
                     break
-            self._waiting.pop(task, None)
+            self._stop_waiting(token, task)
             yield task in self.holders
         finally:
-            self._waiting.pop(task, None)
+            self._stop_waiting(token, task)
             self.holders.discard(task)
             self._admit()
 
+    def _stop_waiting(self, token: str, task: object) -> None:
+        if tasks := self._waiting.get(token):
+            tasks.pop(task, None)
+            if not tasks:
+                del self._waiting[token]
+
     def _admit(self) -> None:
         while self._waiting and len(self.holders) + 1 <= self._count:
-            task, signal = self._waiting.popitem(last=False)
+            token, tasks = self._waiting.popitem(last=False)
+            task, signal = tasks.popitem(last=False)
+            if tasks:
+                self._waiting[token] = tasks
             self.holders.add(task)
             signal.notify()
 
@@ -61,15 +70,16 @@ class RequestSlots:
         self._slots: dict[tuple[str, bool], Slots] = {}
 
     @asynccontextmanager
-    async def take(self, method: str, path: str, timeout: float) -> AsyncIterator[None]:
+    async def take(self, method: str, path: str, token: str, timeout: float) -> AsyncIterator[None]:
         """A task that has the slot already keeps it."""
-        kind = BUCKET_IN_PATH.findall(path)[0], method in ("GET", "HEAD")
+        is_read = method in ("GET", "HEAD") or path.startswith("/-/read")
+        kind = BUCKET_IN_PATH.findall(path)[0], is_read
         slots = self._slots.setdefault(kind, Slots(self._scheduler, MAX_OPEN_REQUESTS))
         if asyncio.current_task() in slots.holders:
             yield
             return
         try:
-            async with slots.take(timeout) as has_slot:
+            async with slots.take(timeout, token) as has_slot:
                 if not has_slot:
                     raise incomplete("the earlier requests have no response")
                 yield

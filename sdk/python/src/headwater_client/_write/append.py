@@ -57,7 +57,7 @@ class Append:
     async def send_alone(self, session: Session) -> Appended:
         # The age of a retry must include the waits for the token and for a slot.
         token = await session.credentials.get(session.scheduler, session.timeout)
-        async with session.slot_for(Request("POST", self.address.path)):
+        async with session.slot_for(Request("POST", self.address.path), token):
             return await self._send(session, token if session.credentials.is_per_request else None)
 
     async def _send(self, session: Session, bearer: str | None) -> Appended:
