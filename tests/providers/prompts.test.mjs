@@ -19,7 +19,9 @@ after(() => Promise.all([python.close(), api.close(), server.stop()]))
 const question = (text) => ({ id: text, role: "user", parts: [{ type: "text", text }] })
 const asJson = (value) => JSON.parse(JSON.stringify(value))
 
-const askAgain = (messages) => [...messages, question("two")]
+/** A page posts its messages without their `answerState`. */
+const retry = (messages) => messages.map(({ metadata: _, ...message }) => message)
+const askAgain = (messages) => [...retry(messages), question("two")]
 function bringResult(messages) {
   Object.assign(messages[1].parts.at(-1), { state: "output-available", output: "north" })
   return messages
@@ -66,10 +68,21 @@ function openaiCases({ reasoning, text, search, call, textCall, end }) {
       sdk: ["assistant Half"],
       pydantic: ["assistant Half"],
     },
+    "a stop between reasoning and text leaves nothing": {
+      steps: [[reasoning("rs_1")]],
+      stopAt: '"done"',
+      sdk: [],
+    },
+    "a loaded answer that was stopped after its text has no reference": {
+      steps: [[text("msg_1", "All")]],
+      stopAt: '"done"',
+      next: (messages) => [...messages, question("two")],
+      sdk: ["assistant All"],
+    },
     "a retry after a stop in a search begins again": {
       steps: [[reasoning("rs_1"), cut(search("ws_1"))]],
       stopAt: "input-available",
-      next: (messages) => messages,
+      next: retry,
       sdk: [],
     },
     "a call that the token limit has cut has an object as its input": {
@@ -77,13 +90,14 @@ function openaiCases({ reasoning, text, search, call, textCall, end }) {
       sdk: ["function_call {}", "function_call_output"],
     },
     "a failed call whose input is text stays": {
-      steps: [[reasoning("rs_1"), textCall("ctc_1", "SELECT 1"), end()], [end()]],
+      steps: [[reasoning("rs_1"), textCall("ctc_1", "{ orders { id } }"), end()], [end()]],
       sdk: ["item_reference rs_1", "item_reference ctc_1", "custom_tool_call_output"],
     },
   }
 }
 
 function anthropicCases({ reasoning, text, script, call, callBy, end }) {
+  const paused = [[reasoning("signed"), text("Wait"), script("srvtoolu_1"), end("pause_turn")]]
   const waiting = [[script("srvtoolu_1"), callBy("srvtoolu_1"), end("tool_use")]]
   return {
     "a stop in the text keeps the signed reasoning": {
@@ -97,6 +111,12 @@ function anthropicCases({ reasoning, text, script, call, callBy, end }) {
       next: bringResult,
       sdk: ["server_tool_use", "tool_use {} srvtoolu_1", "tool_result"],
     },
+    "a paused turn goes on with its call": {
+      steps: paused,
+      next: retry,
+      sdk: ["thinking signed", "assistant Wait", "server_tool_use"],
+    },
+    "a question ends a paused turn": { steps: paused, sdk: ["thinking signed", "assistant Wait"] },
     "a question ends a script that waits": { steps: waiting, sdk: ["tool_use {}", "tool_result"] },
     "a call that the token limit has cut has an object as its input": {
       steps: [
@@ -152,6 +172,25 @@ test("OpenAI, Pydantic AI: the guide's own adapter also sends only the stopped t
   assert.deepEqual(await nextRequest(backend, OPENAI, { steps, stopAt: "Half" }), [
     "assistant Half",
   ])
+})
+
+test("approvals load as AI SDK 7 builds them", async () => {
+  const request = (id, members) => [
+    { type: "tool-input-available", toolCallId: id, toolName: "pay", input: {} },
+    { type: "tool-approval-request", toolCallId: id, approvalId: id, ...members },
+  ]
+  const chunks = [
+    ...request("a", { approvalDescriptor: { sum: 7 }, inputSchemaInput: null, isAutomatic: false }),
+    ...request("b", { reason: "costly", isAutomatic: true, signature: "signed" }),
+    { type: "tool-approval-response", approvalId: "b", approved: false, reason: "no budget" },
+  ]
+  const id = randomUUID()
+  await ended(await (await sdk7.chats.respond(id, [question("one")], () => chunks)).json())
+  let message
+  for await (message of sdk7.ai.readUIMessageStream({ stream: ReadableStream.from(chunks) }));
+  for (const backend of [python, sdk7]) {
+    assert.deepEqual(asJson((await backend.load(id))[1].parts), asJson(message.parts))
+  }
 })
 
 test("a chat with asynchronous tools loads as AI SDK 7 builds it, and stays intact", async () => {

@@ -4,9 +4,12 @@
  */
 
 import type { UIMessage } from "ai"
+import { answerState } from "./answer-state.js"
 import { hasItemId, type ProviderPart, withoutItemId } from "./item-ids.js"
 
 const INTERRUPTED = "The tool call was interrupted. It may or may not have taken effect."
+/** The beginning of a JSON object, which can be empty. */
+const OBJECT_START = /^\s*(\{\s*"|\{\s*$|$)/
 
 /** The members that the rules read, of all kinds of parts. */
 interface Part extends ProviderPart {
@@ -39,7 +42,9 @@ export function repairMessages<M extends Omit<UIMessage, "id">>(messages: M[]): 
   return messages.flatMap((message, index) => {
     if (message.role !== "assistant") return [message]
     const isContinued = index === messages.length - 1
-    const parts = stepsOf(message.parts).flatMap((step) => repairStep(step, isContinued))
+    const steps = stepsOf(message.parts)
+    const aborted = answerState({ ...message, id: "" }) === "complete" ? undefined : steps.at(-1)
+    const parts = steps.flatMap((step) => repairStep(step, isContinued, step === aborted))
     return parts.every(({ type }) => type === "step-start") ? [] : [{ ...message, parts }]
   })
 }
@@ -54,37 +59,50 @@ function stepsOf(parts: Part[]): Part[][] {
   return steps
 }
 
-function repairStep(step: Part[], isContinued: boolean): Part[] {
-  const waiting = new Set(isContinued ? waitingCalls(step) : [])
+/** `isAborted` is false if that is unknown: the messages of a POST do not say how they have ended. */
+function repairStep(step: Part[], isContinued: boolean, isAborted: boolean): Part[] {
+  const waiting = new Set(isContinued ? waitingCalls(step, isAborted) : [])
   const parts = step.flatMap((part) => (waiting.has(part) ? [part] : repair(part, isContinued)))
   const isBroken =
+    // While the application's tools run, the response is complete.
+    (isAborted && !step.some(isOwnCall)) ||
     step.some((part) => isCut(part) && !waiting.has(part)) ||
     withoutLoneReasoning(step).length < step.length
   return withoutLoneReasoning(isBroken && step.some(hasItemId) ? withoutReferences(parts) : parts)
 }
 
 /** The calls that rightly lack a result when the model goes on with their message. */
-function waitingCalls(step: Part[]): Part[] {
+function waitingCalls(step: Part[], isAborted: boolean): Part[] {
   const running = new Set<unknown>(step[0]?.runningToolResults?.map((call) => call.toolCallId))
   // A provider pauses its own calls until it has the results of the application's tools.
   const bringsResult = step.some((part) => isOwnCall(part) && repair(part, true).length > 0)
+  const resumes = bringsResult || (!isAborted && mayBePaused(step))
   return step.filter(
     ({ state, providerExecuted, toolCallId }) =>
-      state === "input-available" && (providerExecuted ? bringsResult : running.has(toolCallId)),
+      state === "input-available" && (providerExecuted ? resumes : running.has(toolCallId)),
   )
+}
+
+/** Anthropic can end a response before it runs its calls (`pause_turn`). OpenAI never does. */
+function mayBePaused(step: Part[]): boolean {
+  return !step.some((part) => isOwnCall(part) || isStreaming(part) || hasItemId(part))
 }
 
 /** Whether the response has ended within this part. */
 function isCut(part: Part): boolean {
   const { state, providerExecuted, preliminary } = part
   if (providerExecuted && (state === "input-available" || preliminary)) return true
-  return state === "streaming" || state === "input-streaming" || hasCutInput(part)
+  return isStreaming(part) || hasCutInput(part)
+}
+
+function isStreaming({ state }: Part): boolean {
+  return state === "streaming" || state === "input-streaming"
 }
 
 /** The SDK keeps JSON that it cannot parse as a string. Other strings are the input of their tool. */
 function hasCutInput({ state, input, rawInput }: Part): boolean {
   const text = input ?? rawInput
-  if (state !== "output-error" || typeof text !== "string" || !/^\s*(\{|$)/.test(text)) return false
+  if (state !== "output-error" || typeof text !== "string" || !OBJECT_START.test(text)) return false
   try {
     JSON.parse(text)
     return false

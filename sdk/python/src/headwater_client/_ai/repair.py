@@ -1,12 +1,16 @@
 """Makes a conversation with interrupted answers acceptable to a model, as `ai/repair.ts` does."""
 
 import json
+import re
 from collections.abc import Sequence
 
-from .changes import Json, without
+from .changes import Json, state_of, without
 from .item_ids import has_item_id, without_item_id
 
 INTERRUPTED = "The tool call was interrupted. It may or may not have taken effect."
+# The beginning of a JSON object, which can be empty.
+OBJECT_START = re.compile(r'\s*(\{\s*"|\{\s*$|$)')
+STREAMING = ("streaming", "input-streaming")
 
 
 def repair_messages(messages: Sequence[Json]) -> list[Json]:
@@ -21,8 +25,10 @@ def repair_messages(messages: Sequence[Json]) -> list[Json]:
             repaired.append(message)
             continue
         is_continued = index == len(messages) - 1
+        steps = _steps(message["parts"])
+        aborted = steps[-1] if steps and state_of(message) != "complete" else None
         parts = [
-            part for step in _steps(message["parts"]) for part in _repair_step(step, is_continued)
+            part for step in steps for part in _repair_step(step, is_continued, step is aborted)
         ]
         if any(part["type"] != "step-start" for part in parts):
             repaired.append(message | {"parts": parts})
@@ -39,28 +45,39 @@ def _steps(parts: list[Json]) -> list[list[Json]]:
     return steps
 
 
-def _repair_step(step: list[Json], is_continued: bool) -> list[Json]:
-    waiting = _waiting_calls(step) if is_continued else []
+def _repair_step(step: list[Json], is_continued: bool, is_aborted: bool) -> list[Json]:
+    """`is_aborted` is false if that is unknown, as for the messages of a POST."""
+    waiting = _waiting_calls(step, is_aborted) if is_continued else []
     repaired = (part if part in waiting else _repair(part, is_continued) for part in step)
     parts = [part for part in repaired if part]
     has_cut_part = any(_is_cut(part) and part not in waiting for part in step)
-    is_broken = has_cut_part or len(_without_lone_reasoning(step)) < len(step)
+    # While the application's tools run, the response is complete.
+    ends_early = is_aborted and not any(map(_is_own_call, step))
+    is_broken = ends_early or has_cut_part or len(_without_lone_reasoning(step)) < len(step)
     if is_broken and any(map(has_item_id, step)):
         parts = _without_references(parts)
     return _without_lone_reasoning(parts)
 
 
-def _waiting_calls(step: list[Json]) -> list[Json]:
+def _waiting_calls(step: list[Json], is_aborted: bool) -> list[Json]:
     """The calls that rightly lack a result when the model goes on with their message."""
     running = {call["toolCallId"] for call in step[0].get("runningToolResults") or ()}
     # A provider pauses its own calls until it has the results of the application's tools.
     brings_result = any(_is_own_call(part) and _repair(part, True) for part in step)
+    resumes = brings_result or (not is_aborted and _may_be_paused(step))
     return [
         part
         for part in step
         if part.get("state") == "input-available"
-        and (brings_result if part.get("providerExecuted") else part.get("toolCallId") in running)
+        and (resumes if part.get("providerExecuted") else part.get("toolCallId") in running)
     ]
+
+
+def _may_be_paused(step: list[Json]) -> bool:
+    """Anthropic can end a response before it runs its calls (`pause_turn`). OpenAI never does."""
+    return not any(
+        _is_own_call(part) or part.get("state") in STREAMING or has_item_id(part) for part in step
+    )
 
 
 def _is_cut(part: Json) -> bool:
@@ -68,7 +85,7 @@ def _is_cut(part: Json) -> bool:
     state = part.get("state")
     if part.get("providerExecuted") and (state == "input-available" or part.get("preliminary")):
         return True
-    return state in ("streaming", "input-streaming") or _has_cut_input(part)
+    return state in STREAMING or _has_cut_input(part)
 
 
 def _has_cut_input(part: Json) -> bool:
@@ -76,7 +93,7 @@ def _has_cut_input(part: Json) -> bool:
     text = part.get("rawInput") if part.get("input") is None else part["input"]
     if part.get("state") != "output-error" or not isinstance(text, str):
         return False
-    if text.lstrip()[:1] not in ("{", ""):
+    if not OBJECT_START.match(text):
         return False
     try:
         json.loads(text)
