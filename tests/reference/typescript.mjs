@@ -13,7 +13,7 @@ const typedoc = await Application.bootstrap({
   name,
   entryPoints: Object.values(exports).map(sourceOf),
   tsconfig: resolve(folder, "tsconfig.json"),
-  readme: "none",
+  readme: name === "headwater-client" ? resolve(import.meta.dirname, "typescript.md") : "none",
   disableSources: true,
   excludeExternals: true,
   excludeInternal: true,
