@@ -87,12 +87,16 @@ impl Sweep {
     ) -> Result<bool> {
         let (time, delay) = (claim.client.now(), claim.client.settings().delete_after);
         if let Some(pass) = &mut self.pass {
-            if !pass.step(claim, disk)? {
-                return Ok(false);
+            let stepped = pass.step(claim, disk);
+            if pass.prefixes.is_empty() {
+                (self.swept, self.pass) = (pass.epoch, None);
+            } else if stepped.is_err() && pass.epoch < newest.epoch && time >= self.search_due {
+                // A later horizon may delete the slots that keep this pass from listing.
+                self.pass = None;
             }
-            let ended = self.pass.take_if(|pass| pass.prefixes.is_empty());
-            self.swept = ended.map_or(self.swept, |pass| pass.epoch);
-        } else if (self.search_due..self.last_due).contains(&time) {
+            return stepped;
+        }
+        if (self.search_due..self.last_due).contains(&time) {
             let old = NodeTime(now.0.saturating_sub(millis(delay)));
             self.pass = self.find_horizon(claim, disk, newest, full, old)?;
             self.search_due = time + delay / SEARCHES;

@@ -3,12 +3,14 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use headwater_core::ids::Lsn;
 use headwater_format::error::{Error, Kind, Result};
+use headwater_store_client::Listed;
 
 use crate::client::Client;
 use crate::layout::{self, Batch, LogName, Mode, Slot, TailLog, Version};
 use crate::parallel;
-use crate::versions::unless_unreadable;
+use crate::versions::{self, unless_unreadable};
 
 /// The bytes that tell a seal from a slot with frames.
 const SLOT_START: Range<u64> = 0..Slot::TAG_BYTES + 1;
@@ -19,6 +21,7 @@ const SEAL_AHEAD_SLOTS: u64 = 8;
 /// Without a listing, the slots of this many log files are read after a free slot. The tail of an
 /// owner whose uploads work is shorter.
 const LOOK_AHEAD_FILES: u64 = 2;
+const LOOK_AHEAD_SLOTS_MAX: u64 = 1_000;
 
 /// The first slot of `log` that is free or has a seal, and has no frames after it. So a slot that
 /// somebody has deleted does not end the log, and the restore reports it.
@@ -28,11 +31,27 @@ pub(crate) fn find_end(client: &Client, log: TailLog) -> Result<u64> {
     if read_start(client, &log.name.key(end), Ok)? == Some(Slot::Seal { is_clean: true }.encode()) {
         return Ok(end);
     }
-    let last = last_with_frames(client, TailLog { first: end, ..log })?;
-    let start = last.map_or(end, |last| last + 1);
-    parallel::first_missing(start, client.settings().concurrency, |slot| {
-        has_frames(client, log.name, slot)
-    })
+    let search_after = |last: Option<u64>| {
+        let start = last.map_or(end, |last| last + 1);
+        parallel::first_missing(start, client.settings().concurrency, |slot| {
+            has_frames(client, log.name, slot)
+        })
+    };
+    let prefix = log.name.prefix();
+    let after = end.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
+    if let Some(listed) = client.list_quickly(&prefix, &after) {
+        return search_after(last_with_frames(&listed));
+    }
+    let heartbeat = versions::heartbeat(client, log.name.epoch)?;
+    let found = search_after(look_ahead(client, log.name, end)?)?;
+    let lsn = lsn_before(client, log.name, found)?;
+    if heartbeat.is_some_and(|it| it.lag.stored <= lsn) {
+        return Ok(found);
+    }
+    // The gap may be longer. Or the log has no slots left, and then its listing is fast.
+    search_after(
+        last_with_frames(&client.list_patiently(&prefix, &after)?).max(found.checked_sub(1)),
+    )
 }
 
 /// Like [`find_end`], but a deleted or damaged slot may pass for the end. No data may rest on it.
@@ -60,18 +79,29 @@ pub(crate) fn first_seal(client: &Client, log: LogName, slots: &[u64]) -> Result
     Ok(seals.into_iter().flatten().min())
 }
 
-/// The last slot with frames in one page of a listing, or else among the first slots of `log`.
-fn last_with_frames(client: &Client, log: TailLog) -> Result<Option<u64>> {
-    let after = log.first.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
-    if let Some(listed) = client.list_quickly(&log.name.prefix(), &after) {
-        let with_frames = listed.iter().filter(|object| object.len > Slot::TAG_BYTES);
-        return Ok(with_frames.rev().find_map(|object| layout::number_of(&object.key)));
-    }
+fn last_with_frames(listed: &[Listed]) -> Option<u64> {
+    let with_frames = listed.iter().filter(|object| object.len > Slot::TAG_BYTES);
+    with_frames.rev().find_map(|object| layout::number_of(&object.key))
+}
+
+/// The last group of the slot before `end`, or 0 if that is unknown.
+fn lsn_before(client: &Client, log: LogName, end: u64) -> Result<Lsn> {
+    let Some(key) = end.checked_sub(1).map(|slot| log.key(slot)) else { return Ok(Lsn::ZERO) };
+    let lsn = client.get(&key, |bytes| match Slot::decode(&key, &bytes)? {
+        Slot::Frames { batch: Some(batch), .. } => Ok(batch.last_lsn),
+        _ => Ok(Lsn::ZERO),
+    });
+    Ok(unless_unreadable(lsn)?.flatten().unwrap_or(Lsn::ZERO))
+}
+
+/// The last slot with frames among those that closely follow `first`.
+fn look_ahead(client: &Client, log: LogName, first: u64) -> Result<Option<u64>> {
     let settings = client.settings();
-    let slots = Vec::from_iter(log.first..=log.first + LOOK_AHEAD_FILES * settings.file_slots_max);
+    let count = (LOOK_AHEAD_FILES * settings.file_slots_max).min(LOOK_AHEAD_SLOTS_MAX);
+    let slots = Vec::from_iter(first..=first + count);
     let written = parallel::map(&slots, settings.concurrency, |slot| {
         // The restore reports or repairs a damaged slot.
-        let found = unless_unreadable(has_frames(client, log.name, *slot))?;
+        let found = unless_unreadable(has_frames(client, log, *slot))?;
         Ok((found != Some(false)).then_some(*slot))
     })?;
     client.rule_out_gateway()?;

@@ -16,6 +16,10 @@ const QUICK_TIMEOUT_REQUESTS: u32 = 10;
 /// How long none is tried after that timeout. An abandoned listing still loads the store.
 const PAUSE_AFTER_TIMEOUT: Duration = Duration::from_mins(5);
 
+/// After any other failure, a quick listing is repeated.
+const QUICK_ATTEMPTS: u32 = 3;
+const QUICK_RETRY_PAUSE: Duration = Duration::from_millis(50);
+
 /// The timeouts of the last attempts of a listing for which there is no substitute.
 const PATIENT_TIMEOUTS: [Duration; 2] = [Duration::from_secs(40), Duration::from_mins(5)];
 
@@ -41,11 +45,18 @@ impl Client {
             return None;
         }
         let timeout = (response_time * QUICK_TIMEOUT_REQUESTS).min(self.settings.timeout);
-        let page = self.try_list(prefix, after, timeout.max(QUICK_TIMEOUT_MIN));
-        if let Err(Unlisted::TimedOut) = page {
-            self.listing_pace.lock().paused_until = self.now() + PAUSE_AFTER_TIMEOUT;
+        for _ in 0..QUICK_ATTEMPTS {
+            match self.try_list(prefix, after, timeout.max(QUICK_TIMEOUT_MIN)) {
+                Ok(page) => return Some(page),
+                Err(Unlisted::Failed) => self.clock.sleep(QUICK_RETRY_PAUSE),
+                Err(Unlisted::TimedOut) => {
+                    tracing::info!(prefix, "a listing is slow; reading objects by their numbers");
+                    self.listing_pace.lock().paused_until = self.now() + PAUSE_AFTER_TIMEOUT;
+                    break;
+                }
+            }
         }
-        page.ok()
+        None
     }
 
     /// Like [`Self::list`], but waits for minutes while the store answers other requests.
@@ -79,8 +90,11 @@ impl Client {
         let timeout =
             self.deadline.get().map_or(timeout, |it| it.saturating_sub(began).min(timeout));
         self.count(Operation::List).list(prefix, after, timeout).map_err(|error| {
-            tracing::debug!(prefix, %error, "a listing has failed or is slow");
-            if self.now() >= began + timeout { Unlisted::TimedOut } else { Unlisted::Failed }
+            if self.now() >= began + timeout {
+                return Unlisted::TimedOut;
+            }
+            self.note_failure(prefix, &error);
+            Unlisted::Failed
         })
     }
 }

@@ -5,19 +5,20 @@ use std::time::Duration;
 
 use headwater_replication::{Clock, Owner, Settings, StoreView};
 use headwater_storage::{Kind, MemDisk};
-use headwater_testkit::wait;
+use headwater_testkit::eventually;
 
 use crate::audit::{AUDIT_PAUSE, fill, lose};
 use crate::support::{AWAY, History, World, settings};
 
 const SLOW: Duration = Duration::from_secs(22);
 
-/// An owner with 10 slots, of which no heartbeat knows. A listing of `prefix` is slow.
-fn slow_store(prefix: &'static str) -> (Arc<World>, Arc<Owner>, History) {
+/// An owner with 10 slots, of which no heartbeat knows. A listing of them is slow.
+fn slow_store() -> (Arc<World>, Arc<Owner>, History) {
     let (world, mut history) = (World::new(), History::new());
     let (owner, store) = world.owner();
+    owner.heartbeat(world.moment()).unwrap();
     (0..10).for_each(|_| history.append(&store, 0, 10).unwrap());
-    world.slow_listing.get_or_init(|| (prefix, SLOW));
+    world.slow_listing.get_or_init(|| ("log/", SLOW));
     (world, owner, history)
 }
 
@@ -33,7 +34,7 @@ fn slots_with_frames(world: &World) -> usize {
 #[test]
 fn a_backup_and_a_take_over_wait_half_a_second_each_and_not_at_all_after_a_clean_stop() {
     for (is_clean, waited_ms) in [(false, 1_000), (true, 0)] {
-        let (world, owner, history) = slow_store("log/");
+        let (world, owner, history) = slow_store();
         if is_clean {
             owner.release(world.moment()).unwrap();
         }
@@ -48,7 +49,7 @@ fn a_backup_and_a_take_over_wait_half_a_second_each_and_not_at_all_after_a_clean
 #[test]
 fn each_run_of_deleted_slots_is_reported() {
     for run in (1..10).flat_map(|end| (0..end).map(move |start| start..end)) {
-        let (world, _owner, _) = slow_store("log/");
+        let (world, _owner, _) = slow_store();
         for key in &world.keys("log/")[run.clone()] {
             world.lose(key);
         }
@@ -76,12 +77,12 @@ fn an_owner_repairs_and_deletes_its_slots() {
 
 #[test]
 fn a_listing_in_the_background_finds_the_old_slots_after_a_gap() {
-    let (world, _first, history) = slow_store("log/");
+    let (world, _first, history) = slow_store();
     let threaded = Settings { concurrency: 2, ..settings() };
     let (owner, _store) = world.take_over(&MemDisk::new(), threaded).unwrap();
     world.lose(&world.keys("log/")[1]);
     world.sleep(Duration::from_secs(3));
-    wait::eventually("the old slots are deleted", || {
+    eventually("the old slots are deleted", || {
         world.settle(&owner).unwrap();
         slots_with_frames(&world) == 0
     });
@@ -104,4 +105,38 @@ fn a_take_over_waits_for_a_listing_of_manifest_versions_only_if_many_are_deleted
         history.assert_complete(&world.owner().1);
         assert_eq!(world.now() >= SLOW, waits, "{deleted:?}");
     }
+}
+
+#[test]
+fn a_long_gap_before_the_heartbeat_is_not_sealed_so_its_slots_can_be_put_back() {
+    let (world, mut history) = (World::new(), History::new());
+    let (owner, store) = world.owner();
+    (0..30).for_each(|_| history.append(&store, 0, 10).unwrap());
+    owner.heartbeat(world.moment()).unwrap();
+    world.slow_listing.get_or_init(|| ("log/", SLOW));
+    let remove = |key| world.memory.objects().remove_entry(key).unwrap();
+    let keys = world.keys("log/");
+    let deleted: Vec<_> = keys[1..29].iter().map(remove).collect();
+    assert_eq!(world.take_over(&MemDisk::new(), settings()).err().unwrap().kind, Kind::Corrupt);
+    world.memory.objects().extend(deleted);
+    history.assert_complete(&world.owner().1);
+}
+
+#[test]
+fn the_slots_of_all_earlier_owners_are_deleted_although_no_listing_succeeds() {
+    let (world, mut history) = (World::new(), History::new());
+    let keeping = Settings { delete_after: Duration::from_mins(1), ..settings() };
+    world.inject(|method, key| (method == "list" && key.starts_with("log/")).then_some(AWAY));
+    for commits in [20, 20, 0] {
+        let (owner, store) = world.take_over(&MemDisk::new(), keeping.clone()).unwrap();
+        owner.heartbeat(world.moment()).unwrap();
+        for round in 0..20 {
+            if round < commits {
+                history.append(&store, 0, 10).unwrap();
+            }
+            world.sleep(Duration::from_secs(10));
+            drop(world.settle(&owner));
+        }
+    }
+    assert_eq!(slots_with_frames(&world), 0);
 }
