@@ -10,8 +10,8 @@ from tests.cluster.uplinks import STREAM, TEXT, ClusterTest, finish, wait_for_up
 
 CONNECTIONS = 8
 LIMIT = ("--max-connections", str(CONNECTIONS))
-#: Longer than a full node takes to leave the balancer.
-OBSERVED_SECONDS = 5
+#: Longer than a full node takes to learn of a new node, and to leave the balancer.
+OBSERVED_SECONDS = 8
 
 
 def is_in_balancer(node, role="any"):
@@ -61,17 +61,20 @@ class FullNodes(ClusterTest):
         readers = [self.fill(node) for node in nodes]
         wait_until("no room", lambda: not any(readiness(it, "?role=any")["room"] for it in nodes))
         wait_until("all nodes", lambda: all(map(is_in_balancer, nodes)))
+        # The balancer may not know an added node yet.
+        nodes.append(self.node("added"))
         until = time.monotonic() + OBSERVED_SECONDS
         while time.monotonic() < until:
             for node in nodes:
                 self.assertNotEqual(readiness(node, "?role=any")["status"], "connections_full")
             time.sleep(0.1)
 
-        for reader in readers[2]:
+        for reader in readers[1] + readers[2]:
             reader.close()
-        wait_until("the full ones leave", lambda: not any(map(is_in_balancer, nodes[:2])))
-        nodes[2].kill()
-        wait_until("they return", lambda: all(map(is_in_balancer, nodes[:2])))
+        wait_until("the full one leaves", lambda: not is_in_balancer(nodes[0]))
+        for node in nodes[1:]:
+            node.kill()
+        wait_until("it returns", lambda: is_in_balancer(nodes[0]))
 
     def test_a_full_owner_serves_an_added_standby_but_no_further_client(self):
         owner = self.owner(*LIMIT)
@@ -87,9 +90,20 @@ class FullNodes(ClusterTest):
             self.send(standby, "GET /-/changes/demo?live=sse")
         wait_until("the live reads wait", lambda: waiting(owner) >= before + many - 2)
         creates = [self.begin(standby, "PUT", f"/demo/{no}") for no in range(many)]
-        self.assertEqual({finish(it).status for it in creates}, {201})
+        for response in map(finish, creates):
+            self.assertEqual(response.status, 201, response.body)
         with self.assertRaises(BlockingIOError):
             stranger.recv(1, socket.MSG_DONTWAIT)
+
+    def test_the_slow_requests_of_one_bucket_do_not_take_the_whole_reserve(self):
+        owner = self.owner(*LIMIT)
+        self.fill(owner)
+        standby = self.node("added")
+        self.expect(201, standby, "PUT", "/other")
+        for no in range(70 + 4 * workers(owner)):
+            self.send(standby, f"PUT /demo/{no}", "Content-Length: 1000000").sendall(bytes(100_000))
+        wait_until("a refusal", lambda: b"OVERLOADED" in standby.ask("GET", "/-/refusals").body)
+        self.expect(201, standby, "PUT", "/other/s")
 
 
 def deny_listings(folder):

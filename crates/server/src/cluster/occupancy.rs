@@ -1,5 +1,5 @@
 //! Whether a node at `--max-connections` leaves the load balancer. It does so only while it knows
-//! of another node with room, so an overload of all nodes only makes clients wait.
+//! of other nodes with room, so an overload of all nodes only makes clients wait.
 //!
 //! The nodes cannot all be out at once: a report of room expires before its sender can have been
 //! full for long enough to leave.
@@ -25,12 +25,12 @@ pub(crate) struct Occupancy {
     elsewhere: RoomElsewhere,
 }
 
-/// Which other nodes have reported room.
+/// Whether enough other nodes have reported room: among all, and among the standbys.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RoomElsewhere {
     pub(crate) asked_at: Duration,
-    pub(crate) on_any_node: bool,
-    pub(crate) on_a_standby: bool,
+    pub(crate) among_all: bool,
+    pub(crate) among_standbys: bool,
 }
 
 impl Occupancy {
@@ -57,8 +57,8 @@ impl Occupancy {
     pub(crate) fn should_leave(&self, now: Duration, role: ReadyRole) -> bool {
         let has_alternative = match role {
             ReadyRole::Owner => false,
-            ReadyRole::Any => self.elsewhere.on_any_node,
-            ReadyRole::Standby => self.elsewhere.on_a_standby,
+            ReadyRole::Any => self.elsewhere.among_all,
+            ReadyRole::Standby => self.elsewhere.among_standbys,
         };
         has_alternative
             && now < self.elsewhere.asked_at + REPORT_LIFETIME
@@ -73,7 +73,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn on_the_owner(asked_at: Duration) -> RoomElsewhere {
-        RoomElsewhere { asked_at, on_any_node: true, on_a_standby: false }
+        RoomElsewhere { asked_at, among_all: true, among_standbys: false }
     }
 
     #[test]

@@ -12,6 +12,8 @@ use super::{Budget, Permit, Tenant};
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionShare {
     permit: Mutex<Option<Permit>>,
+    /// Replaces the budget of the node while the connection is served beyond the limit.
+    reserve: Mutex<Option<Arc<Budget>>>,
     /// The permit is charged to no bucket, so later requests cannot change it.
     is_settled: AtomicBool,
 }
@@ -30,11 +32,17 @@ impl ConnectionShare {
         let mut permit = self.permit.lock();
         if permit.as_ref().is_none_or(|it| it.charged() != Some(tenant)) {
             *permit = None;
-            *permit = budget.take(tenant, 1);
+            *permit = self.reserve.lock().as_ref().unwrap_or(budget).take(tenant, 1);
             let is_uncharged = permit.as_ref().is_some_and(|it| it.charged().is_none());
             self.is_settled.store(is_uncharged, Ordering::Relaxed);
         }
         permit.is_some()
+    }
+
+    /// Lets the next requests count in `reserve`, or in the budget of the node again.
+    pub(crate) fn set_reserve(&self, reserve: Option<Arc<Budget>>) {
+        *self.reserve.lock() = reserve;
+        self.release();
     }
 
     /// Called at the latest when the connection has ended. Its requests may outlive it.

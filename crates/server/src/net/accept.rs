@@ -13,10 +13,10 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::net::TcpListener;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SetOnce};
+use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::Instant;
 
-use super::queue::{Admission, ConnectionQueue, acquire};
+use super::queue::{Admission, ConnectionQueue, Reserve};
 use crate::blocking::WorkerLoad;
 use crate::descriptors::DescriptorLimits;
 use crate::limits::ConnectionShare;
@@ -42,7 +42,7 @@ struct PermitGuard {
     /// Empty while the connection waits. It is returned first, so that the next one need not wait.
     served: SetOnce<OwnedSemaphorePermit>,
     /// The reserve for other nodes, and the permit of it with which one is served until its turn.
-    for_peers: Option<Arc<Semaphore>>,
+    for_peers: Option<Arc<Reserve>>,
     reserved: Mutex<Option<OwnedSemaphorePermit>>,
     open: OwnedSemaphorePermit,
     load: Arc<WorkerLoad>,
@@ -53,7 +53,7 @@ impl ConnectionPermit {
     /// A permit that also counts in `load` while it exists.
     pub(super) fn new(
         open: OwnedSemaphorePermit,
-        for_peers: Option<Arc<Semaphore>>,
+        for_peers: Option<Arc<Reserve>>,
         load: Arc<WorkerLoad>,
     ) -> Self {
         load.add();
@@ -76,14 +76,23 @@ impl ConnectionPermit {
 
     /// Waits for a permit of the reserve for other nodes.
     pub(super) async fn enter_reserve(&self) {
-        if let Some(permits) = &self.held.for_peers {
-            let permit = acquire(Arc::clone(permits)).await;
+        if let Some(reserve) = &self.held.for_peers {
+            let permit = reserve.wait().await;
+            self.held.share.set_reserve(Some(Arc::clone(&reserve.shares)));
             *self.held.reserved.lock() = Some(permit);
         }
     }
 
     pub(super) fn leave_reserve(&self) {
-        *self.held.reserved.lock() = None;
+        if let Some(_returned_last) = self.held.reserved.lock().take() {
+            self.held.share.set_reserve(None);
+        }
+    }
+
+    /// Whether it has a permit of the reserve for which others may be waiting.
+    pub(super) fn blocks_reserve(&self) -> bool {
+        let is_exhausted = |it: &OwnedSemaphorePermit| it.semaphore().available_permits() == 0;
+        !self.is_admitted() && self.held.reserved.lock().as_ref().is_some_and(is_exhausted)
     }
 
     pub(super) fn is_in_reserve(&self) -> bool {

@@ -288,7 +288,9 @@ impl Http1 {
                 *continuation.lock() = Some(Continuation::Body { body, in_chunks });
             } else if reply.status() == StatusCode::SWITCHING_PROTOCOLS {
                 *continuation.lock() = Upgrade::of(reply.headers()).map(Continuation::Upgrade);
-            } else if service.app.shutdown.is_closing() && !stays_open {
+            } else if (service.app.shutdown.is_closing() && !stays_open)
+                || (!is_check && permit.blocks_reserve())
+            {
                 reply.headers_mut().insert(header::CONNECTION, CLOSE);
             }
             Ok(reply.map(|body| TrackedBody::new(body, state)))

@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::descriptors::DescriptorLimits;
-use crate::limits;
+use crate::limits::{self, Budget};
 
 /// The reserve has this many connections for proxied requests, and the uplinks of this many
 /// standbys with as many workers as this node. It takes at most half of the queue.
@@ -25,8 +25,21 @@ pub(super) struct ConnectionQueue {
     /// A permit for each open connection, served or waiting.
     open: Arc<Semaphore>,
     served: Arc<Semaphore>,
-    for_peers: Arc<Semaphore>,
+    for_peers: Arc<Reserve>,
     warned_at: Option<Instant>,
+}
+
+/// The connections of other nodes that are served while they wait.
+pub(super) struct Reserve {
+    permits: Arc<Semaphore>,
+    /// Divides them among the buckets.
+    pub(super) shares: Arc<Budget>,
+}
+
+impl Reserve {
+    pub(super) async fn wait(&self) -> OwnedSemaphorePermit {
+        acquire(Arc::clone(&self.permits)).await
+    }
 }
 
 /// Whether a new connection is within the limit.
@@ -38,12 +51,12 @@ pub(super) enum Admission {
 /// A place in the queue.
 pub(super) struct Turn {
     served: Arc<Semaphore>,
-    for_peers: Arc<Semaphore>,
+    for_peers: Arc<Reserve>,
 }
 
 impl Admission {
     /// The reserve, if the connection may need it.
-    pub(super) fn for_peers(&self) -> Option<Arc<Semaphore>> {
+    pub(super) fn for_peers(&self) -> Option<Arc<Reserve>> {
         match self {
             Self::Served(_) => None,
             Self::Waiting(turn) => Some(Arc::clone(&turn.for_peers)),
@@ -65,7 +78,10 @@ impl ConnectionQueue {
         Self {
             open: limits::permits(served_max.saturating_add(waiting_max)),
             served: limits::permits(served_max),
-            for_peers: limits::permits(reserved),
+            for_peers: Arc::new(Reserve {
+                permits: limits::permits(reserved),
+                shares: Budget::new(reserved),
+            }),
             warned_at: None,
         }
     }
@@ -95,6 +111,6 @@ impl ConnectionQueue {
     }
 }
 
-pub(super) async fn acquire(permits: Arc<Semaphore>) -> OwnedSemaphorePermit {
+async fn acquire(permits: Arc<Semaphore>) -> OwnedSemaphorePermit {
     permits.acquire_owned().await.expect("the semaphore is never closed")
 }

@@ -77,16 +77,18 @@ impl Standby {
         loop {
             self.until_full().await;
             let urls = others.borrow().clone();
-            let mut room = RoomElsewhere { asked_at: cluster::now(), ..RoomElsewhere::default() };
+            let asked_at = cluster::now();
             let asking: Vec<_> = urls
                 .iter()
                 .map(|url| timeout(REPORT_LIFETIME / 3, self.readiness_of(url)))
                 .collect();
             let reports = join_all(asking).await;
-            for report in reports.iter().flatten().flatten().filter(|it| it["room"] == true) {
-                room.on_any_node = true;
-                room.on_a_standby |= report["status"] == "standby";
-            }
+            let all = || reports.iter().flatten().flatten();
+            let room = RoomElsewhere {
+                asked_at,
+                among_all: half_have_room(all()),
+                among_standbys: half_have_room(all().filter(|it| it["recovered"] == false)),
+            };
             self.app.occupancy.lock().note_room(room);
             sleep(REPORT_LIFETIME / 4).await;
         }
@@ -96,4 +98,11 @@ impl Standby {
         let mut connection = self.pool.open_unchecked(url, 0).await?;
         Ok(serde_json::from_slice(identity::ask_if_ready(&mut connection, url).await?.body())?)
     }
+}
+
+/// Whether at least half of the nodes have room, with this full one. A single node would not do,
+/// since the balancer may not use it yet.
+fn half_have_room<'a>(reports: impl Iterator<Item = &'a Value>) -> bool {
+    let (with_room, without): (Vec<_>, Vec<_>) = reports.partition(|it| it["room"] == true);
+    with_room.len() > without.len()
 }
