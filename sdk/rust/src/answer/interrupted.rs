@@ -19,6 +19,8 @@ const SILENCE: Duration = Duration::from_secs(10);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_OUTAGES: u32 = 10;
 const MAX_CONCURRENT_ENDS: usize = 256;
+/// Marks the stream of a thread of runs, which stays open and is no answer.
+const THREAD_ATTR: &str = "hw-thread";
 
 type Identity = (String, Option<String>);
 
@@ -83,7 +85,8 @@ impl AsyncBucket {
         let mut entries = self.list(ListOptions { prefix, attrs: true, ..ListOptions::default() });
         while let Some(mut entry) = entries.next().await.transpose()? {
             let attrs = entry.attrs.take();
-            if !entry.closed && entry.offset.parse() != Ok(0_u64) {
+            let is_thread = attrs.as_ref().is_some_and(|attrs| attrs[THREAD_ATTR] == true);
+            if !is_thread && !entry.closed && entry.offset.parse() != Ok(0_u64) {
                 answers.push(entry);
             } else if let Some((id, attrs)) = entry.stream_id.strip_suffix(SUFFIX).zip(attrs) {
                 heartbeats.insert(id.to_owned(), attrs["heartbeat"].clone());

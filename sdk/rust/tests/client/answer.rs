@@ -180,3 +180,14 @@ fn finish_interrupted_ends_only_started_open_answers_with_the_prefix() -> Result
     assert!(!empty.head()?.closed && !other.head()?.closed);
     Ok(())
 }
+
+#[test]
+fn finish_interrupted_leaves_a_thread_of_runs_open() -> Result<()> {
+    let server = Server::new();
+    let thread = new_stream(&server, "thread-a")?;
+    thread.set_attrs(&json!({ "hw-thread": true }))?;
+    thread.append(json!({ "run": "0123456789abcdef" }))?;
+    server.client().bucket("demo")?.finish_interrupted_after("", Duration::ZERO)?;
+    assert!(!thread.head()?.closed);
+    Ok(())
+}
