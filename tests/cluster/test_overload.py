@@ -35,6 +35,10 @@ class FullNodes(ClusterTest):
         wait_until("a queue", lambda: waiting(node) > 2)
         return readers
 
+    def stall_creates(self, node, count):
+        for no in range(count):
+            self.send(node, f"PUT /demo/slow{no}", "Content-Length: 200000").sendall(bytes(100_000))
+
     def owner(self, *flags):
         owner = self.node("owner", *flags)
         self.expect(201, owner, "PUT", STREAM, None, TEXT)
@@ -45,7 +49,7 @@ class FullNodes(ClusterTest):
         full = self.node("full", *LIMIT)
         began = time.monotonic()
         readers = self.fill(full)
-        wait_until("it leaves", lambda: readiness(full, "?role=any")["status"] == "connections_full")
+        wait_until("503", lambda: readiness(full, "?role=any")["status"] == "connections_full")
         self.assertGreater(time.monotonic() - began, 2, "a short burst has taken it out")
         self.tool("check", "--role", "any", "--url", f"http://127.0.0.1:{full.port}")
 
@@ -92,6 +96,10 @@ class FullNodes(ClusterTest):
         creates = [self.begin(standby, "PUT", f"/demo/{no}") for no in range(many)]
         for response in map(finish, creates):
             self.assertEqual(response.status, 201, response.body)
+
+        self.stall_creates(standby, many)
+        wait_until("they wait too", lambda: waiting(owner) >= before + 2 * many - 2)
+        wait_for_uplinks(self.node("last"))
         with self.assertRaises(BlockingIOError):
             stranger.recv(1, socket.MSG_DONTWAIT)
 
@@ -100,8 +108,7 @@ class FullNodes(ClusterTest):
         self.fill(owner)
         standby = self.node("added")
         self.expect(201, standby, "PUT", "/other")
-        for no in range(70 + 4 * workers(owner)):
-            self.send(standby, f"PUT /demo/{no}", "Content-Length: 1000000").sendall(bytes(100_000))
+        self.stall_creates(standby, 70)
         wait_until("a refusal", lambda: b"OVERLOADED" in standby.ask("GET", "/-/refusals").body)
         self.expect(201, standby, "PUT", "/other/s")
 

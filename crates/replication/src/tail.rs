@@ -98,7 +98,7 @@ fn lsn_before(client: &Client, log: LogName, end: u64) -> Result<Lsn> {
 fn look_ahead(client: &Client, log: LogName, first: u64) -> Result<Option<u64>> {
     let settings = client.settings();
     let count = (LOOK_AHEAD_FILES * settings.file_slots_max).min(LOOK_AHEAD_SLOTS_MAX);
-    let slots = Vec::from_iter(first..=first + count);
+    let slots: Vec<_> = (first..=first + count).collect();
     let written = parallel::map(&slots, settings.concurrency, |slot| {
         // The restore reports or repairs a damaged slot.
         let found = unless_unreadable(has_frames(client, log, *slot))?;

@@ -115,7 +115,7 @@ fn later_number(client: &Client, known: Option<&Version>) -> Result<Option<u64>>
         // Each version but a claim has a body with its number, and old bodies are deleted.
         let body = known.body.map(BodyName::key).unwrap_or_default();
         let last_body = last_number(&client.list(BodyName::PREFIX, &body)?);
-        let next = Vec::from_iter(known.number + 1..=known.number + LOOK_AHEAD_VERSIONS);
+        let next: Vec<_> = (known.number + 1..=known.number + LOOK_AHEAD_VERSIONS).collect();
         let found = parallel::map(&next, client.settings().concurrency, |number| {
             Ok(exists(client, *number)?.then_some(*number))
         })?;

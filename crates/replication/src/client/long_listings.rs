@@ -1,5 +1,5 @@
-//! Listings of slots and manifest versions, of which a store may have millions. MinIO reads a whole
-//! folder for each page, so such a listing can take minutes while all other requests are fast.
+//! Listings of slots and manifest versions, of which a store may have millions. `MinIO` reads a
+//! whole folder for each page, so such a listing can take minutes while other requests are fast.
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::Instant;
 
-use super::queue::{Admission, ConnectionQueue, Reserve};
+use super::queue::{Admission, ConnectionQueue, Reserve, acquire};
 use crate::blocking::WorkerLoad;
 use crate::descriptors::DescriptorLimits;
 use crate::limits::ConnectionShare;
@@ -77,7 +77,26 @@ impl ConnectionPermit {
     /// Waits for a permit of the reserve for other nodes.
     pub(super) async fn enter_reserve(&self) {
         if let Some(reserve) = &self.held.for_peers {
-            let permit = reserve.wait().await;
+            let permit = acquire(Arc::clone(&reserve.links)).await;
+            *self.held.reserved.lock() = Some(permit);
+        }
+    }
+
+    /// Whether it is in the reserve, and has not had a proxied request.
+    pub(super) fn is_reserved_link(&self) -> bool {
+        self.held.for_peers.as_ref().is_some_and(|reserve| {
+            self.held
+                .reserved
+                .lock()
+                .as_ref()
+                .is_some_and(|it| Arc::ptr_eq(it.semaphore(), &reserve.links))
+        })
+    }
+
+    /// Waits for a permit of the reserve for proxied requests.
+    pub(super) async fn enter_reserve_for_requests(&self) {
+        if let Some(reserve) = &self.held.for_peers {
+            let permit = acquire(Arc::clone(&reserve.requests)).await;
             self.held.share.set_reserve(Some(Arc::clone(&reserve.shares)));
             *self.held.reserved.lock() = Some(permit);
         }

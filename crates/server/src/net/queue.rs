@@ -13,8 +13,8 @@ use tokio::time::Instant;
 use crate::descriptors::DescriptorLimits;
 use crate::limits::{self, Budget};
 
-/// The reserve has this many connections for proxied requests, and the uplinks of this many
-/// standbys with as many workers as this node. It takes at most half of the queue.
+/// The reserve has this many connections for proxied requests. As many are for handshakes, beside
+/// the uplinks of this many standbys with as many workers as this node.
 const RESERVED_REQUESTS: usize = 64;
 const RESERVED_STANDBYS: usize = 4;
 
@@ -31,14 +31,25 @@ pub(super) struct ConnectionQueue {
 
 /// The connections of other nodes that are served while they wait.
 pub(super) struct Reserve {
-    permits: Arc<Semaphore>,
-    /// Divides them among the buckets.
+    /// For handshakes, checks and uplinks, which no client can hold up.
+    pub(super) links: Arc<Semaphore>,
+    /// For proxied requests.
+    pub(super) requests: Arc<Semaphore>,
+    /// Divides the latter among the buckets.
     pub(super) shares: Arc<Budget>,
 }
 
 impl Reserve {
-    pub(super) async fn wait(&self) -> OwnedSemaphorePermit {
-        acquire(Arc::clone(&self.permits)).await
+    /// A third of the queue stays for clients and health checks.
+    fn new(waiting_max: usize, workers: usize) -> Self {
+        let [links, requests] =
+            [RESERVED_REQUESTS + RESERVED_STANDBYS * workers, RESERVED_REQUESTS]
+                .map(|count| count.min(waiting_max / 3));
+        Self {
+            links: limits::permits(links),
+            requests: limits::permits(requests),
+            shares: Budget::new(requests),
+        }
     }
 }
 
@@ -74,14 +85,10 @@ impl ConnectionQueue {
     pub(super) fn new(shares: DescriptorLimits) -> Self {
         let DescriptorLimits { connections: served_max, waiting: waiting_max, workers, .. } =
             shares;
-        let reserved = (RESERVED_REQUESTS + RESERVED_STANDBYS * workers).min(waiting_max / 2);
         Self {
             open: limits::permits(served_max.saturating_add(waiting_max)),
             served: limits::permits(served_max),
-            for_peers: Arc::new(Reserve {
-                permits: limits::permits(reserved),
-                shares: Budget::new(reserved),
-            }),
+            for_peers: Arc::new(Reserve::new(waiting_max, workers)),
             warned_at: None,
         }
     }
@@ -111,6 +118,6 @@ impl ConnectionQueue {
     }
 }
 
-async fn acquire(permits: Arc<Semaphore>) -> OwnedSemaphorePermit {
+pub(super) async fn acquire(permits: Arc<Semaphore>) -> OwnedSemaphorePermit {
     permits.acquire_owned().await.expect("the semaphore is never closed")
 }

@@ -13,7 +13,7 @@ use super::accept::ConnectionPermit;
 use super::io::{Io, timeout_socket};
 use super::queue::Turn;
 use super::resumed::Resumed;
-use crate::http::{ConnectionSignals, Service, names_store};
+use crate::http::{ConnectionSignals, Service, is_owner_check, names_store};
 use crate::metrics::OpenGuard;
 
 const MONITORING_METHODS: [&str; 2] = ["GET", "HEAD"];
@@ -94,13 +94,27 @@ async fn is_of_peer(io: &mut Io, head: &mut Vec<u8>, store: Option<u128>) -> boo
     false
 }
 
-/// Holds a proxied live read until its turn, or until its client has left. It would keep a permit
-/// of the reserve for good.
-pub(super) async fn hold_live_read(permit: ConnectionPermit, signals: Arc<ConnectionSignals>) {
+/// Whether `request` is a proxied one that needs [`hold_proxied`].
+pub(super) fn must_hold<B>(request: &Request<B>, is_live: bool, permit: &ConnectionPermit) -> bool {
+    if is_live {
+        return permit.is_in_reserve();
+    }
+    permit.is_reserved_link() && !is_owner_check(request) && request.uri().path() != "/-/readyz"
+}
+
+/// Holds a proxied request until its turn, or until the reserve has room for it. A live read would
+/// keep that room for good, so it gets none.
+pub(super) async fn hold_proxied(
+    is_live: bool,
+    permit: ConnectionPermit,
+    signals: Arc<ConnectionSignals>,
+) {
     permit.leave_reserve();
     tokio::select! {
+        biased;
         () = permit.admitted() => {}
-        () = signals.closed() => {}
+        () = permit.enter_reserve_for_requests(), if !is_live => {}
+        () = signals.closed(), if is_live => {}
     }
 }
 

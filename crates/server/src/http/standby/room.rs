@@ -83,11 +83,15 @@ impl Standby {
                 .map(|url| timeout(REPORT_LIFETIME / 3, self.readiness_of(url)))
                 .collect();
             let reports = join_all(asking).await;
-            let all = || reports.iter().flatten().flatten();
+            // A node that refuses the connection is gone. One that is silent may be overloaded.
+            let reports: Vec<_> = reports
+                .into_iter()
+                .filter_map(|it| it.map_or(Some(Value::Null), Result::ok))
+                .collect();
             let room = RoomElsewhere {
                 asked_at,
-                among_all: half_have_room(all()),
-                among_standbys: half_have_room(all().filter(|it| it["recovered"] == false)),
+                among_all: half_have_room(reports.iter()),
+                among_standbys: half_have_room(reports.iter().filter(|it| it["recovered"] != true)),
             };
             self.app.occupancy.lock().note_room(room);
             sleep(REPORT_LIFETIME / 4).await;

@@ -47,7 +47,7 @@ pub fn delete_unlisted_slots(seed: u64) -> Result<(), Violation> {
     let slots = || {
         let log = first_log();
         let is_stored = |slot: &u64| bucket.lock().get(&log.name.key(*slot)).is_some();
-        Vec::from_iter((log.first..u64::MAX).take_while(is_stored))
+        (log.first..u64::MAX).take_while(is_stored).collect::<Vec<_>>()
     };
     nodes.shared.has_clients.set(true);
     nodes.run_until("a long tail", || slots().len() > 5)?;
