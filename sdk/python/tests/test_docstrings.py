@@ -7,6 +7,8 @@ from pathlib import Path
 
 import headwater_client
 import pytest
+from headwater_client.testing import TemporaryServer
+from server import BINARY
 
 DOCUMENTED = ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef
 EXAMPLES = [
@@ -17,6 +19,13 @@ EXAMPLES = [
     for code in re.findall(r"^```python\n(.*?)^```$", ast.get_docstring(node) or "", re.M | re.S)
 ]
 assert EXAMPLES
+
+
+@pytest.fixture(scope="module")
+def server():
+    """Not the shared server, because the examples write to streams with fixed names."""
+    with TemporaryServer(auth=True, args=["--bucket", "demo"], binary=BINARY) as server:
+        yield server
 
 
 @pytest.mark.parametrize("code", EXAMPLES)
