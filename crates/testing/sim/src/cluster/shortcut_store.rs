@@ -256,6 +256,12 @@ impl ShortcutStore {
         key: &str,
         timeout: Duration,
     ) -> Result<Option<Bytes>> {
+        let stored = self.host.env.bucket.lock().get(key).and_then(|it| version_in(key, &it));
+        if shortcut == Shortcut::ConfirmReadsTriedSlot && stored.is_some_and(|it| it.epoch <= epoch)
+        {
+            // A read of the audit. If it failed, no sweep would get as far as the tried slot.
+            return self.host.get(key, None, timeout);
+        }
         task::wait_until(|| self.needs_renewal());
         let seems_missing = match shortcut {
             Shortcut::SweepBlobsUnconfirmed => {
