@@ -90,12 +90,13 @@ fn a_full_server_answers_monitoring_ahead_of_waiting_clients() {
     let silent = server.connect();
     let mut waiting = server.connect();
     waiting.send(&append);
-    for (method, path, status) in
-        [("GET", "/-/readyz?role=any", 503), ("GET", "/-/readyz", 200), ("HEAD", "/-/healthz", 200)]
+    // The server stays ready, since no other node has room.
+    for (method, path) in
+        [("GET", "/-/readyz?role=any"), ("GET", "/-/readyz"), ("HEAD", "/-/healthz")]
     {
         let mut probe = server.connect();
         probe.send([request(method, path, "", b""), append.clone()].concat());
-        assert_eq!(probe.answer(method).expect(status).get("connection"), Some("close"));
+        assert_eq!(probe.answer(method).expect(200).get("connection"), Some("close"));
         probe.ended();
     }
     wait_for("two clients and the scrape wait", Duration::from_mins(1), || {
