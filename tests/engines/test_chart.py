@@ -169,7 +169,7 @@ class Chart(unittest.TestCase):
             self.assertEqual(self.control.run(f"{CURL} {pod.url}/demo/chat-50000"), '["hello"]')
         self.assert_all_run("new")
 
-    def test_a_pod_with_too_many_clients_is_not_ready_but_passes_its_liveness_probe(self):
+    def test_the_only_pod_stays_ready_with_too_many_clients_and_passes_its_liveness_probe(self):
         self.values["env"]["HEADWATER_MAX_CONNECTIONS"] = 50
         self.install(replicas=1)
         pod = self.owner()
@@ -182,7 +182,7 @@ class Chart(unittest.TestCase):
             eventually("three more probes", lambda: probes("successful", "failed") >= wanted)
             self.assertEqual(probes("failed"), 0)
             self.control.run(f"{CURL} {pod.url}/-/metrics")
-            self.control.wait_for(f"kubectl wait pod {pod.name} --for condition=Ready=false")
+            self.control.run(f"kubectl wait pod {pod.name} --for condition=Ready --timeout 0s")
         self.assertGreaterEqual(report["served_clients"], 50)
         self.assertEqual(self.cluster.pods(), [pod])
 
