@@ -47,7 +47,7 @@ trustedProxies: []
 
 # Further variables for all nodes, from docs/configuration.md and docs/stores.md. No secrets.
 #   AWS_REGION: eu-central-1
-#   HEADWATER_STORE_DELETE_AFTER: 7d
+#   HEADWATER_STORE_DELETE_AFTER: 1d
 # For the new cluster of a split (docs/guides/several-clusters.md), the store.url of the old one:
 #   HEADWATER_SPLIT_FROM: s3://S3_BUCKET/PREFIX
 env: {}
