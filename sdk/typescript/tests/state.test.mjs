@@ -1,6 +1,15 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { answerWith, LIST, loseNextAnswer, openStream, recreate, SUM } from "./state-support.mjs"
+import { setTimeout as sleep } from "node:timers/promises"
+import {
+  answerWith,
+  hideHeader,
+  LIST,
+  loseNextAnswer,
+  openStream,
+  recreate,
+  SUM,
+} from "./state-support.mjs"
 import { messagesOf, range, SURFACES, setUp } from "./support.mjs"
 
 const { server } = await setUp()
@@ -94,8 +103,9 @@ test("the lookup of a key outlasts an outage, and ends on a mock that lacks it",
 })
 
 /** A refused `stream.update` with a stored key. `intercept` gets the requests after its load. */
-async function repeatUpdate(options, intercept) {
+async function repeatUpdate({ hidden, ...options }, intercept) {
   const { stream, other, network } = await openStream(server, options)
+  if (hidden) hideHeader(network, hidden)
   await other.append([1], { key: "k" })
   const decide = () => {
     network.intercept = intercept
@@ -104,7 +114,7 @@ async function repeatUpdate(options, intercept) {
   return stream.update({ ...SUM, decide, key: "k" })
 }
 
-test("stream.update does not take a proxy's 502 for a refusal, and warns if it gives up", async (t) => {
+test("stream.update does not take a proxy's 502 for a refusal", async () => {
   const badGateway = (headers) => new Response("", { status: 502, headers })
   const responses = [badGateway(), badGateway({ "retry-after": "4" })]
   assert.deepEqual(await repeatUpdate({}, (_, send) => responses.shift() ?? send()), [1])
@@ -113,8 +123,23 @@ test("stream.update does not take a proxy's 502 for a refusal, and warns if it g
     repeatUpdate(once, () => badGateway()),
     { status: 502 },
   )
+})
+
+const failFetch = () => Promise.reject(new TypeError("fetch failed"))
+
+test("stream.update takes neither silence nor a failed connection for a refusal", async () => {
+  const silence = sleep(4500)
+  assert.deepEqual(await repeatUpdate({}, (_, send) => silence.then(send)), [1])
+  await assert.rejects(repeatUpdate({ retryForMs: 0 }, failFetch), { code: "UNREACHABLE" })
+})
+
+test("on a mock that serves only the load, stream.update warns and refuses", async (t) => {
   const warn = t.mock.method(console, "warn", () => {})
-  assert.deepEqual(await repeatUpdate(once, () => Promise.reject(new TypeError())), [])
+  const retryForMs = Infinity
+  const written = repeatUpdate({ retryForMs, hidden: "stream-incarnation" }, failFetch)
+  const recorded = repeatUpdate({ retryForMs }, () => Promise.reject(new Error("No match")))
+  assert.deepEqual(await Promise.all([written, recorded]), [[], []])
+  assert.equal(warn.mock.callCount(), 2)
   assert.match(warn.mock.calls[0].arguments[0], /may be a duplicate/)
 })
 

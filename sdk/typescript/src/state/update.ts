@@ -14,9 +14,11 @@ import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
 import { findKey, type StoredKey, storedMessages, take, warnOfUnknownKey } from "./stored-key.js"
 
 export const MAX_ATTEMPTS = 1000
-/** Outlasts a restart. A mock that was written for `update` looks like an endless outage. */
+/** How long the lookup of a key is tried on what may be a mock, which fails it for good. */
 const LOOKUP_DEADLINE_MS = 4000
 const OUTAGE_STATUSES = [502, 503, 504]
+/** The errors of the standard `fetch`. */
+const FETCH_ERRORS = ["TypeError", "AbortError", "TimeoutError"]
 
 /** The options of `stream.update`. Its successor is the handle that `stream.state` returns. */
 export interface Update<T, S> {
@@ -36,9 +38,10 @@ export interface Update<T, S> {
   decide: (state: S) => T[] | Promise<T[]>
   /**
    * Idempotency key: a later update with the same key stores nothing. If `decide` refuses, the call
-   * asks whether the key is stored. It retries the statuses 502 to 504 as usual, and then throws.
-   * Without a response, it gives up after 4 seconds, logs a warning and reports the refusal,
-   * although the command may be stored. A state handle throws in every outage.
+   * asks whether the key is stored, and throws in an outage.
+   *
+   * A mock need not serve that lookup. If the load has had no `Stream-Incarnation`, or `fetch` throws
+   * only errors that its standard lacks, the call warns after 4 seconds, and reports the refusal.
    */
   key?: string
   /** Ends the call, which then throws the signal's reason. The messages may have been stored. */
@@ -53,9 +56,13 @@ export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>)
     fold,
     copy: (state) => state,
   }
-  const throwUnlessStored = async (error: unknown) =>
-    (await messagesOfKey(endpoint, options)) ?? Promise.reject(error)
   let loaded: Loaded<S> | undefined
+  const messagesOfKey = async () => {
+    const stored = key !== undefined && (await lookUp(endpoint, key, loaded?.incarnation, signal))
+    return stored ? storedMessages(endpoint, stored, signal) : undefined
+  }
+  const throwUnlessStored = async (error: unknown) =>
+    (await messagesOfKey()) ?? Promise.reject(error)
   for (let attempt = 1; ; attempt++) {
     loaded = await firstOf(states(endpoint, reducer, loaded, { signal }))
     const { state, offset } = loaded
@@ -66,7 +73,7 @@ export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>)
       return throwUnlessStored(error)
     }
     if (!Array.isArray(messages)) throw new TypeError("decide returns an array of messages")
-    if (messages.length === 0) return (await messagesOfKey(endpoint, options)) ?? messages
+    if (messages.length === 0) return (await messagesOfKey()) ?? messages
     const encoded = messages.map((message) => endpoint.codec.encode(message))
     let appended: Appended
     try {
@@ -86,28 +93,22 @@ export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>)
   }
 }
 
-/** Undefined unless the server says that the key is stored. */
-async function messagesOfKey<T, S>(
-  endpoint: Endpoint<T>,
-  { key, signal }: Update<T, S>,
-): Promise<T[] | undefined> {
-  const stored = key !== undefined && (await lookUp(endpoint, key, signal))
-  return stored ? storedMessages(endpoint, stored, signal) : undefined
-}
-
-/** Gives up at the deadline, unless a response shows that the outage is real. */
+/** Undefined unless the server says that the key is stored. `incarnation` is that of the load. */
 async function lookUp<T>(
   endpoint: Endpoint<T>,
   key: string,
+  incarnation: string | undefined,
   signal?: AbortSignal,
 ): Promise<StoredKey | undefined> {
   const lookup = childController(signal)
-  const timer = setTimeout(() => lookup.abort(unreachable(new Timeout())), LOOKUP_DEADLINE_MS)
-  let isOutage = false
+  // Undefined until the first failure. A mock fails at once, so a real server's silence counts too.
+  let isOutage: boolean | undefined
   const noteFailure = (error: unknown) => {
-    isOutage ||= hasStatus(error, ...OUTAGE_STATUSES)
-    if (isOutage) clearTimeout(timer)
+    isOutage ||= hasStatus(error, ...OUTAGE_STATUSES) || (!!incarnation && isRealFailure(error))
   }
+  const timer = setTimeout(() => {
+    if (!(isOutage ?? incarnation)) lookup.abort(unreachable(new Error("no response")))
+  }, LOOKUP_DEADLINE_MS)
   try {
     const id = keyOf(key)
     if (id === undefined) return undefined
@@ -121,6 +122,13 @@ async function lookUp<T>(
     clearTimeout(timer)
     lookup.abort()
   }
+}
+
+/** False for the errors with which a recorded mock rejects an unknown request. */
+function isRealFailure(error: unknown): boolean {
+  if (!isTemporary(error)) return false
+  const { cause } = error as Error
+  return !(cause instanceof Error) || cause instanceof Timeout || FETCH_ERRORS.includes(cause.name)
 }
 
 function parseState<S>(snapshot: Uint8Array): S {
