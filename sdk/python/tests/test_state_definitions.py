@@ -87,6 +87,13 @@ def test_no_descendant_of_none_is_published(stream, caplog):
     assert ["returned None" in str(error) for error in errors] == [True] * 3
 
 
+def test_a_state_without_a_name_is_published_after_none(stream, caplog, monkeypatch):
+    monkeypatch.setattr("headwater_client._state.folding._reported_folds", set())
+    stream.append("a", "unknown", "b")
+    store(stream.state(replace(COUNT, fold=forgetful), snapshots=True), LARGE)
+    assert (snapshot(stream), caplog.text.count("resets the state")) == (2, 1)
+
+
 def test_a_state_that_begins_as_none_may_return_to_it(stream, caplog, monkeypatch):
     monkeypatch.setattr("headwater_client._state.folding._reported_folds", set())
     optional = replace(NAMED, initial=None, fold=forgetful)

@@ -78,7 +78,7 @@ test("after a fold has returned nothing, the handle warns and publishes nothing"
   const { stream } = await openStream(server)
   const onError = t.mock.fn()
   const open = () =>
-    stream.state({ version: 1, initial: {}, fold: positives }, { ...EACH, onError })
+    stream.state({ name: "all", version: 1, initial: {}, fold: positives }, { ...EACH, onError })
   const [writer, reader] = [open(), open()]
   await writer.update(() => [1, 0, 2, 0, 3])
   for (const handle of [reader, writer]) await handle.update(() => [4])
@@ -87,7 +87,18 @@ test("after a fold has returned nothing, the handle warns and publishes nothing"
   assert.match(textsOf(warn)[1], /returned nothing for the event at offset 0+2 of demo\//)
   await recreate(stream, [7])
   await reader.load()
-  assert.equal(await snapshotOf(stream), 'state-version=1 {"7":true}')
+  assert.equal(await snapshotOf(stream), 'state-version=1; state-name=all {"7":true}')
+})
+
+test("without a name, a fold that returns nothing gets one warning, and its snapshots", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {})
+  const { stream } = await openStream(server)
+  const assignee = { version: 1, initial: "triage", fold: (_, event) => event.user }
+  for (const user of ["ada", "bob"]) {
+    await stream.state(assignee, EACH).update(() => [{}, { user }])
+    assert.equal(await snapshotOf(stream), `state-version=1 "${user}"`)
+  }
+  assert.equal(warn.mock.callCount(), 1)
 })
 
 test("a state that begins as undefined may return to that, with one warning", async (t) => {
@@ -96,8 +107,8 @@ test("a state that begins as undefined may return to that, with one warning", as
     const { stream } = await openStream(server)
     const fold = (state, event) => positives(state, event)
     await stream.append([1, 0])
-    await stream.state({ version: 1, initial: undefined, fold }, EACH).update(() => [1, 0, 2])
-    assert.equal(await snapshotOf(stream), 'state-version=1 {"2":true}')
+    await stream.state({ ...BALANCE, initial: undefined, fold }, EACH).update(() => [1, 0, 2])
+    assert.equal(await snapshotOf(stream), 'state-version=1; state-name=balance {"2":true}')
   }
   assert.equal(warn.mock.callCount(), 1)
   assert.match(textsOf(warn)[0], /event at offset 0+2 .* use null/)
@@ -134,6 +145,15 @@ test("the error of a fold keeps its type, and names the stored event", async () 
     assert.match(error.message, /^zero \(fold failed on the event at offset 0+7 of demo\/[^(]+\)$/)
     assert.ok(error.stack.startsWith(`RangeError: ${error.message}\n`))
   }
+})
+
+test("without a name, the error keeps its message, and a warning names the event", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {})
+  const { stream } = await openStream(server)
+  await stream.append([1, 0])
+  const unnamed = { ...failingAtZero(new Error("zero")), name: undefined }
+  await assert.rejects(load(stream, unnamed), { message: "zero" })
+  assert.match(textsOf(warn)[0], /fold failed on the event at offset 0+2 of demo\//)
 })
 
 test("if the thrown value cannot name the event, a warning does", async (t) => {

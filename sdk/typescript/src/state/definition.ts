@@ -5,6 +5,7 @@ import type { Endpoint } from "../endpoint.js"
 import { HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { Reducer, StateOrigin } from "./fold.js"
+import { annotate, warnOfError } from "./fold-error.js"
 import { detacherOf } from "./initial.js"
 import {
   explainOwner,
@@ -85,8 +86,10 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
   if (typeof definition.fold !== "function") throw new TypeError("a state needs a function fold")
   const label = labelOf(definition)
   const copy = copierOf(definition)
-  // In a definition without a name, a state machine's state can itself be a function of an event.
-  const isFactory = typeof initial === "function" && (initial.length === 0 || label.name !== "")
+  // Definitions of 0.7.0 have no name. Their state can be a function of an event or `undefined`,
+  // and their callers can compare the message of an error.
+  const hasName = label.name !== ""
+  const isFactory = typeof initial === "function" && (initial.length === 0 || hasName)
   const initialState = () => (isFactory ? (initial as () => S).call(definition) : (initial as S))
   const detach = isFactory || copy === same ? same : detacherOf(initial as S)
   return {
@@ -94,8 +97,8 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
     initial: () => copy(initialState()),
     fold: (state, event) => definition.fold(detach(state), event),
     copy,
-    annotatesErrors: true,
-    reportLoss: lossReporterOf(definition.fold, initialState),
+    reportError: hasName ? annotate : warnOfError,
+    reportLoss: lossReporterOf(definition.fold, () => !hasName || initialState() === undefined),
     restore(snapshot, headers, isHistoryDiscarded) {
       const type = headers.get(SNAPSHOT_TYPE_HEADER)
       if (!type) return undefined

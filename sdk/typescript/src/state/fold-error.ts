@@ -26,18 +26,21 @@ export function describeEvent<T>(
   return `event ${index + 1} after offset ${formatOffset(start)}`
 }
 
+export function warnOfError(event: string): void {
+  console.warn(`headwater: fold failed on ${event}`)
+}
+
 /** Adds the event to the error's message, or logs it if the message cannot be changed. */
-export function annotate(error: unknown, event: string): void {
-  const note = `fold failed on ${event}`
+export function annotate(event: string, error: unknown): void {
   if (isObject(error) && "message" in error && typeof error.message === "string") {
     const { message: original, stack } = error as Error
-    const message = `${original.replace(EARLIER_NOTE, "")} (${note})`
+    const message = `${original.replace(EARLIER_NOTE, "")} (fold failed on ${event})`
     if (Reflect.set(error, "message", message)) {
       if (typeof stack === "string") Reflect.set(error, "stack", restate(stack, original, message))
       return
     }
   }
-  console.warn(`headwater: ${note}`)
+  warnOfError(event)
 }
 
 /** Node.js prints the stack, which begins with the message of the time of its creation. */

@@ -6,7 +6,7 @@ import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { type Batch, batches } from "../read/reader.js"
 import { retainedOffset } from "../read/retention.js"
-import { annotate, describeEvent } from "./fold-error.js"
+import { describeEvent } from "./fold-error.js"
 import { isLost, type ReportLoss } from "./loss.js"
 
 /** The state after the events before `offset`. */
@@ -52,8 +52,8 @@ export interface Reducer<T, S> {
   ): S | undefined | Promise<S | undefined>
   /** The error if `restore` has declined a snapshot, and the beginning is discarded. */
   unusableSnapshot?(headers: Headers): Error
-  /** Adds the event to an error of `fold`. */
-  annotatesErrors?: boolean
+  /** Says on which event `fold` has thrown `error`. */
+  reportError?(event: string, error: unknown): void
   reportLoss?: ReportLoss
   onBootstrap?(headers: Headers, snapshotBytes: number): void
 }
@@ -119,7 +119,7 @@ function foldBatch<T, S>(
       index++
     }
   } catch (error) {
-    if (reducer.annotatesErrors) annotate(error, describe())
+    reducer.reportError?.(describe(), error)
     throw error
   }
   const { offset, incarnation } = batch

@@ -12,14 +12,14 @@ export const isLost = (before: unknown, after: unknown): boolean =>
 export const explainLoss = (event: string): string =>
   `fold has returned nothing for ${event}, so the state is lost: return the state for each event`
 
-export function lossReporterOf(fold: unknown, initial: () => unknown): ReportLoss {
+/** `mayBeIntended` says whether the definition can return nothing on purpose. */
+export function lossReporterOf(fold: unknown, mayBeIntended: () => boolean): ReportLoss {
   return (describeEvent) => {
-    if (initial() !== undefined) {
+    if (!mayBeIntended()) {
       const event = describeEvent()
       console.warn(`headwater: ${explainLoss(event)}`)
       return event
     }
-    // A state that begins as undefined can return to that on purpose.
     if (!reportedFolds.has(String(fold))) {
       reportedFolds.add(String(fold))
       console.warn(`headwater: ${explainLoss(describeEvent())}, and use null for an empty state`)

@@ -41,7 +41,7 @@ class StateDefinition(Generic[State]):
 
     It gets the event as a JSON value, also if you have stored a model. It must return the state
     also for an unknown event: after `None`, the handle warns and publishes no snapshot. If the
-    initial state is `None`, it only warns.
+    definition has no name, or the initial state is `None`, it only warns.
     """
     immutable: bool = False
     """Promises that your code changes no state in place, so that the handle copies nothing.

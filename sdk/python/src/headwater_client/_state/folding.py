@@ -82,10 +82,10 @@ class Reducer(Generic[State]):
         return state
 
     def _warn_of_none(self, had_state: bool) -> bool:
-        """False for a state that begins as None, and so can be None on purpose."""
+        """False if None can be intended: the state begins as None, or has no name as in 0.7.0."""
         if self._has_warned:
             return True
-        if self._initial_value() is not None:
+        if self.definition.name and self._initial_value() is not None:
             self._has_warned = True
             log.warning(NO_RESULT, self._path)
         elif had_state:
