@@ -193,6 +193,17 @@ test("approvals load as AI SDK 7 builds them", async () => {
   }
 })
 
+test("Python also has the reason of an open approval where 0.7.0 had it", async () => {
+  const chunks = [
+    { type: "tool-input-available", toolCallId: "a", toolName: "pay", input: {} },
+    { type: "tool-approval-request", toolCallId: "a", approvalId: "a", reason: "costly" },
+  ]
+  const id = randomUUID()
+  await ended(await (await sdk7.chats.respond(id, [question("one")], () => chunks)).json())
+  const [{ approval }] = (await python.load(id))[1].parts
+  assert.deepEqual(approval, { id: "a", requestReason: "costly", reason: "costly" })
+})
+
 test("a chat with asynchronous tools loads as AI SDK 7 builds it, and stays intact", async () => {
   const step = (chunks, members) => [
     { type: "start-step" },

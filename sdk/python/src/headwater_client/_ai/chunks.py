@@ -177,6 +177,8 @@ def _requested_approval(chunk: Json) -> Json:
         "id": chunk.get("approvalId"),
         "descriptor": chunk.get("approvalDescriptor"),
         "requestReason": chunk.get("reason"),
+        # Where programs of 0.7.0 read it.
+        "reason": chunk.get("reason"),
         "isAutomatic": chunk.get("isAutomatic") or None,
         "signature": chunk.get("signature"),
     }
