@@ -29,6 +29,9 @@ const [newer] = await importRecipes("docs/guides/tiptap.md", (code) =>
     .replace("{ Editor }", "{ Editor, Extension, Mark, Node }")
     .replace("StarterKit.configure({", `${EXTENSIONS} $& listItem: false,`),
 )
+const [strict] = await importRecipes("docs/guides/tiptap.md", (code) =>
+  code.replace("onError(error)\n  }", "$&, { strictNesting: true }"),
+)
 
 const text = (letters, ...marks) => ({ type: "text", text: letters, marks })
 const node = (type, ...content) => ({ type, content })
@@ -118,7 +121,8 @@ test("two people who together remove the paragraphs of a list item go on editing
   assert.deepEqual([...author.errors, ...old.errors, ...later.errors], [])
 })
 
-test("after a reload, an old tab removes wrong nesting, and can edit", async (t) => {
+test("after a reload, an old tab removes wrong nesting, warns, and can edit", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {})
   const { author, old: locked, open } = await begin(t, paragraph("Work"))
   author.editor.commands.setContent(node("doc", UNKNOWN.nesting, paragraph("End")))
   await until(() => !locked.editor.isEditable)
@@ -127,4 +131,17 @@ test("after a reload, an old tab removes wrong nesting, and can edit", async (t)
   append(old, " more")
   await until(() => author.editor.getHTML() === "<p>End more</p>")
   assert.deepEqual([...author.errors, ...old.errors], [])
+  assert.match(String(warn.mock.calls.map((call) => call.arguments)), /deletes a listItem node/)
+})
+
+test("with strictNesting, an old tab also locks when it loads new nesting", async (t) => {
+  const { author, old: locked, open } = await begin(t, paragraph("Work"))
+  author.editor.commands.setContent(node("doc", UNKNOWN.nesting, paragraph("End")))
+  await until(() => !locked.editor.isEditable)
+  const old = open(strict)
+  await until(() => old.errors.length > 0)
+  append(author, " done")
+  const reader = open(newer)
+  await reader.shows("End done")
+  assert.match(reader.editor.getHTML(), /<li><h1>Work/)
 })

@@ -13,7 +13,7 @@ import { encodeIds, idsOfDocument, idsOfTransaction, idsOfUpdate } from "./docum
 import type { Stream } from "./stream.js"
 
 export { syncPresence } from "./documents/presence.js"
-export { type EditorSchema, guardSchema } from "./documents/schema-guard.js"
+export { type EditorSchema, type GuardOptions, guardSchema } from "./documents/schema-guard.js"
 
 /**
  * Syncs a Yjs document through a binary stream, until `close` or `doc.destroy`. Content from a

@@ -32,6 +32,15 @@ export interface EditorSchema {
   text(text: string, marks: unknown): { attrs: Record<string, unknown> }
 }
 
+/** The options of `guardSchema`. */
+export interface GuardOptions {
+  /**
+   * Counts all wrong nesting, so that an old version never deletes nesting that a new schema allows.
+   * Two concurrent edits can then lock a document until a job corrects it. Default: `false`.
+   */
+  strictNesting?: boolean
+}
+
 /**
  * Destroys the document, which ends its sync, as soon as `fragment` gets content that does not fit
  * `schema`, and then calls `onMismatch`. Call it before the document has content.
@@ -43,6 +52,7 @@ export function guardSchema(
   fragment: XmlFragment,
   schema: EditorSchema,
   onMismatch: (error: Error) => void,
+  { strictNesting = false }: GuardOptions = {},
 ): void {
   const { doc } = fragment
   if (!doc) throw new TypeError("guardSchema needs a fragment of a document")
@@ -52,7 +62,8 @@ export function guardSchema(
     if (transaction.origin instanceof SharedLog) log = transaction.origin
     if (transaction.local) return
     // Concurrent edits can also leave wrong nesting, so a reload has to get past it.
-    const mustFit = (element: XmlElement) => !!log?.loaded && hasNewContent(element, transaction)
+    const mustFit = (element: XmlElement) =>
+      strictNesting || (!!log?.loaded && hasNewContent(element, transaction))
     try {
       for (const type of changedTypes(fragment, transaction)) toNodes(type, schema, mustFit)
     } catch (cause) {
@@ -103,6 +114,7 @@ function toNodes(
     if (!nodeType?.create || mustFit(type)) throw error
     // `create` does not check the children, so this passes only if they were the cause.
     requireAttributes(nodeType.create(attributes), attributes)
+    console.warn(`headwater: the editor deletes a ${type.nodeName} node, whose nesting is wrong`)
     return []
   }
 }
