@@ -29,6 +29,8 @@ pub(crate) struct Claim {
     confirmed: AtomicU64,
     /// The last version that this process has begun to create. It is at most one after `confirmed`.
     attempted: AtomicU64,
+    /// The first slot in the tail of the last version that this process has added.
+    tail_start: AtomicU64,
     heartbeats: AtomicU64,
     /// When the store has last accepted a heartbeat.
     heartbeat_at: Mutex<Option<Duration>>,
@@ -131,6 +133,7 @@ impl Claim {
             confirmed: version.number.into(),
             attempted: version.number.into(),
             version,
+            tail_start: AtomicU64::default(),
             heartbeats: AtomicU64::default(),
             heartbeat_at: Mutex::default(),
             heartbeats_in_flight: AtomicU64::default(),
@@ -151,7 +154,13 @@ impl Claim {
             return Err(Error::fenced(&Version::key(version.number)));
         }
         self.confirmed.fetch_max(version.number, Ordering::AcqRel);
+        self.tail_start.store(version.tail.last().map_or(0, |log| log.first), Ordering::Relaxed);
         Ok(())
+    }
+
+    /// The first slot of this process's log that a successor has to read.
+    pub(crate) fn tail_start(&self) -> u64 {
+        self.tail_start.load(Ordering::Relaxed)
     }
 
     /// Checks that no other node had claimed the store when this call began. Versions are never

@@ -52,6 +52,8 @@ struct State {
     written: VecDeque<SlotContent>,
     /// The end of the last batch.
     end: Option<LogEnd>,
+    /// The slot after that batch.
+    end_slot: u64,
     /// The slot after the first batch that has ended in the file of `end`.
     file_start: u64,
 }
@@ -104,14 +106,20 @@ impl RemoteLog {
     /// Records that the store has all frames up to `end`, and the blobs that they refer to.
     pub(crate) fn end_batch(&self, end: LogEnd) {
         let mut state = self.state.lock();
+        state.end_slot = state.slots().end;
         if state.end.replace(end).unwrap_or_default().file != end.file {
-            state.file_start = state.slots().end;
+            state.file_start = state.end_slot;
         }
     }
 
     /// The end of the last batch.
     pub(crate) fn end(&self) -> Option<LogEnd> {
         self.state.lock().end
+    }
+
+    /// The slot after the last batch.
+    pub(crate) fn end_slot(&self) -> u64 {
+        self.state.lock().end_slot
     }
 
     /// The written slots, without those before the last result of [`Self::tail_after`].

@@ -1,5 +1,6 @@
 //! The owner of a store in which data is durable: a commit ends when the store has its frame.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ use crate::preload::{Deferred, preload};
 use crate::purge::StorePurge;
 use crate::restore::Restore;
 use crate::start_repair::StartRepair;
+use crate::tail::LOOK_AHEAD_SLOTS;
 use crate::uploader::Uploader;
 
 /// The pause before a commit is tried again after the store has refused it or timed out.
@@ -58,6 +60,8 @@ pub struct Owner {
     node_time: Option<InheritedTime>,
     /// The last heartbeat of the previous owner.
     last_heartbeat: Option<Heartbeat>,
+    /// The slot after the commit that this owner's stored heartbeat names.
+    heartbeat_slot: AtomicU64,
     follows_clean_stop: bool,
     deferred_preload: Mutex<Deferred>,
     /// The slot for the next frame, if that was prepared.
@@ -104,6 +108,7 @@ impl Owner {
             opened_at,
             node_time,
             last_heartbeat,
+            heartbeat_slot: AtomicU64::default(),
             follows_clean_stop: !must_wait,
             deferred_preload,
             next_slot,
@@ -324,7 +329,9 @@ impl Owner {
     }
 
     fn write_heartbeat(&self, now: Now, has_stopped: bool) -> Result<()> {
+        let slot = self.log.get().map_or(0, |log| log.end_slot());
         let written = self.claim.write_heartbeat(now, self.progress(), has_stopped)?;
+        self.heartbeat_slot.store(slot, Ordering::Relaxed);
         self.repair.copies.save(&Heartbeat::key(self.epoch()), &written);
         Ok(())
     }
@@ -349,7 +356,8 @@ impl Owner {
         let timeout = client.settings().timeout.max(client.settings().takeover_after);
         let key = self.log().name.key(self.log().slots().end);
         loop {
-            let error = match self.log().append(client, content, slot) {
+            let ready = self.stay_within_look_ahead(content.batch.node);
+            let error = match ready.and_then(|()| self.log().append(client, content, slot)) {
                 Err(error) if error.kind == Kind::Unavailable && !client.is_closed() => error,
                 result => return result.map(|()| self.repair.copies.save(&key, slot)),
             };
@@ -363,6 +371,15 @@ impl Owner {
             tracing::warn!(%error, "a commit is waiting for the object store");
             client.clock().sleep(COMMIT_PAUSE);
         }
+    }
+
+    /// Writes a heartbeat early if a successor that cannot list could otherwise miss the next slot.
+    fn stay_within_look_ahead(&self, node: NodeTime) -> Result<()> {
+        let recorded = self.heartbeat_slot.load(Ordering::Relaxed).max(self.claim.tail_start());
+        if self.log().slots().end <= recorded + LOOK_AHEAD_SLOTS {
+            return Ok(());
+        }
+        self.write_heartbeat(Now::new(node, self.client().clock().wall_time()), false)
     }
 
     /// A long frame takes several slots, so that no request is larger than those of the probe.

@@ -8,6 +8,9 @@ const KEY_WRITE_LIMIT: Duration = Duration::from_secs(1);
 /// That time with a margin, since requests take different times to arrive.
 const KEY_WRITE_INTERVAL: Duration = Duration::from_millis(1_200);
 
+/// The default of [`Settings::file_slots_max`].
+pub(crate) const FILE_SLOTS_MAX: u64 = 500;
+
 /// One start of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
@@ -61,7 +64,7 @@ impl Default for Settings {
             cache_bytes: 8 << 30,
             memory_cache_bytes: 32 << 20,
             free_bytes_min: 0,
-            file_slots_max: 500,
+            file_slots_max: FILE_SLOTS_MAX,
             lists_from_segments: 4_096,
             list_segments_max: 1_024,
             concurrency: 32,

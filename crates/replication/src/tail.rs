@@ -10,6 +10,7 @@ use headwater_store_client::Listed;
 use crate::client::Client;
 use crate::layout::{self, Batch, LogName, Mode, Slot, TailLog, Version};
 use crate::parallel;
+use crate::settings::FILE_SLOTS_MAX;
 use crate::versions::{self, unless_unreadable};
 
 /// The bytes that tell a seal from a slot with frames.
@@ -18,14 +19,18 @@ const SLOT_START: Range<u64> = 0..Slot::TAG_BYTES + 1;
 /// How far ahead of a writing owner a second seal is placed at first.
 const SEAL_AHEAD_SLOTS: u64 = 8;
 
-/// Without a listing, the slots of this many log files are read after a free slot. The tail of an
-/// owner whose uploads work is shorter.
+/// Without a listing, this many slots are read after a free one. That finds each later slot, since
+/// an owner writes at most as many beyond both its heartbeat and its newest manifest version.
+pub(crate) const LOOK_AHEAD_SLOTS: u64 = 1_000;
+
+/// Tests with short log files read only the slots of this many files.
 const LOOK_AHEAD_FILES: u64 = 2;
-const LOOK_AHEAD_SLOTS_MAX: u64 = 1_000;
+const _: () = assert!(LOOK_AHEAD_FILES * FILE_SLOTS_MAX >= LOOK_AHEAD_SLOTS);
 
 /// The first slot of `log` that is free or has a seal, and has no frames after it. So a slot that
-/// somebody has deleted does not end the log, and the restore reports it.
-pub(crate) fn find_end(client: &Client, log: TailLog) -> Result<u64> {
+/// somebody has deleted does not end the log, and the restore reports it. `mode` is that of the
+/// log's writer.
+pub(crate) fn find_end(client: &Client, log: TailLog, mode: Mode) -> Result<u64> {
     let end = apparent_end(client, log)?;
     // Only the writer of the log makes such a seal, and it knows the end.
     if read_start(client, &log.name.key(end), Ok)? == Some(Slot::Seal { is_clean: true }.encode()) {
@@ -41,6 +46,10 @@ pub(crate) fn find_end(client: &Client, log: TailLog) -> Result<u64> {
     let after = end.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
     if let Some(listed) = client.list_quickly(&prefix, &after) {
         return search_after(last_with_frames(&listed));
+    }
+    // A replica does not keep to `LOOK_AHEAD_SLOTS`.
+    if mode == Mode::Replica {
+        return search_after(last_with_frames(&client.list_patiently(&prefix, &after)?));
     }
     let heartbeat = versions::heartbeat(client, log.name.epoch)?;
     let found = search_after(look_ahead(client, log.name, end)?)?;
@@ -84,11 +93,14 @@ fn last_with_frames(listed: &[Listed]) -> Option<u64> {
     with_frames.rev().find_map(|object| layout::number_of(&object.key))
 }
 
-/// The last group of the slot before `end`, or 0 if that is unknown.
+/// The last group of the slot before `end`, or 0 if that is unknown. If the slot does not end its
+/// batch, it is the group before, so that a heartbeat which names that batch is ahead of it.
 fn lsn_before(client: &Client, log: LogName, end: u64) -> Result<Lsn> {
     let Some(key) = end.checked_sub(1).map(|slot| log.key(slot)) else { return Ok(Lsn::ZERO) };
     let lsn = client.get(&key, |bytes| match Slot::decode(&key, &bytes)? {
-        Slot::Frames { batch: Some(batch), .. } => Ok(batch.last_lsn),
+        Slot::Frames { batch: Some(batch), ends_batch, .. } => {
+            Ok(Lsn(batch.last_lsn.0.saturating_sub(u64::from(!ends_batch))))
+        }
         _ => Ok(Lsn::ZERO),
     });
     Ok(unless_unreadable(lsn)?.flatten().unwrap_or(Lsn::ZERO))
@@ -97,7 +109,7 @@ fn lsn_before(client: &Client, log: LogName, end: u64) -> Result<Lsn> {
 /// The last slot with frames among those that closely follow `first`.
 fn look_ahead(client: &Client, log: LogName, first: u64) -> Result<Option<u64>> {
     let settings = client.settings();
-    let count = (LOOK_AHEAD_FILES * settings.file_slots_max).min(LOOK_AHEAD_SLOTS_MAX);
+    let count = (LOOK_AHEAD_FILES * settings.file_slots_max).min(LOOK_AHEAD_SLOTS);
     let slots: Vec<_> = (first..=first + count).collect();
     let written = parallel::map(&slots, settings.concurrency, |slot| {
         // The restore reports or repairs a damaged slot.
@@ -139,14 +151,14 @@ fn read_start<T>(
 pub(crate) fn with_end(client: &Client, version: &Version) -> Result<Vec<TailLog>> {
     let mut tail = version.tail.clone();
     if let Some(last) = tail.last_mut() {
-        last.end = Some(find_end(client, *last)?);
+        last.end = Some(find_end(client, *last, version.mode)?);
     }
     Ok(tail)
 }
 
-/// The last complete batch of `log`. `None` if it has none, or is of format 1.
+/// The last complete batch of a replica's `log`. `None` if it has none, or is of format 1.
 pub(crate) fn last_batch(client: &Client, log: TailLog) -> Result<Option<Batch>> {
-    for slot in (log.first..find_end(client, log)?).rev() {
+    for slot in (log.first..find_end(client, log, Mode::Replica)?).rev() {
         let key = log.name.key(slot);
         let (ends_batch, batch) = client.require(&key, None, |bytes| {
             Ok(match Slot::decode(&key, &bytes)? {
@@ -161,9 +173,9 @@ pub(crate) fn last_batch(client: &Client, log: TailLog) -> Result<Option<Batch>>
     Ok(None)
 }
 
-/// Whether the owner of `log` has sealed it at a clean stop.
+/// Whether a replica has sealed its `log` at a clean stop.
 pub(crate) fn has_clean_seal(client: &Client, log: TailLog) -> Result<bool> {
-    let key = log.name.key(find_end(client, log)?);
+    let key = log.name.key(find_end(client, log, Mode::Replica)?);
     let is_clean = |bytes: Bytes| Ok(Slot::decode(&key, &bytes)? == Slot::Seal { is_clean: true });
     Ok(client.get(&key, is_clean)?.unwrap_or(false))
 }
@@ -174,7 +186,7 @@ pub(crate) struct Seal {
     pub(crate) is_clean: bool,
 }
 
-/// Seals `log` at its first free slot, unless it has a seal.
+/// Seals `log` at its first free slot, unless it has a seal. The log of a replica must have one.
 pub(crate) fn seal(client: &Client, mut log: TailLog) -> Result<Seal> {
     let seal = Slot::Seal { is_clean: false }.encode();
     let create = |key: &str| {
@@ -182,7 +194,7 @@ pub(crate) fn seal(client: &Client, mut log: TailLog) -> Result<Seal> {
     };
     let mut ahead = SEAL_AHEAD_SLOTS;
     loop {
-        let end = find_end(client, log)?;
+        let end = find_end(client, log, Mode::Durable)?;
         let key = log.name.key(end);
         if let Slot::Seal { is_clean } = Slot::decode(&key, &create(&key)?)? {
             return Ok(Seal { slot: end, is_clean });

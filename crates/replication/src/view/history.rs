@@ -140,8 +140,8 @@ pub(super) fn restore(
     for log in tail::with_end(client, version)? {
         restore.add_log(log)?;
     }
-    let next = next.and_then(|next| Some((next.history?, *next.tail.last()?)));
-    if let (None, Some((next, log))) = (restore.stop, next)
+    let next = next.and_then(|next| Some((next.history?, *next.tail.last()?, next.mode)));
+    if let (None, Some((next, log, mode))) = (restore.stop, next)
         && next.state_lsn > restore.last_lsn
     {
         let last = version.tail.last().map(|last| last.name).filter(|last| *last != log.name);
@@ -151,7 +151,8 @@ pub(super) fn restore(
         let until = complete_until(heartbeat.filter(|_| last.epoch < log.name.epoch));
         let until = until.max(restore.complete_until).max(state_at);
         let log = TailLog { first: 0, ..log };
-        match restore.add_log(TailLog { end: Some(tail::find_end(client, log)?), ..log }) {
+        let end = Some(tail::find_end(client, log, mode)?);
+        match restore.add_log(TailLog { end, ..log }) {
             Err(error) if error.kind != Kind::Corrupt => return Err(error),
             _ if restore.stop.is_some() || restore.last_lsn >= next.state_lsn || time <= until => {}
             _ => return Ok(Err(Gap { before: until, after: next.state_at })),

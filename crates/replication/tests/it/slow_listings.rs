@@ -123,6 +123,60 @@ fn a_long_gap_before_the_heartbeat_is_not_sealed_so_its_slots_can_be_put_back() 
 }
 
 #[test]
+fn a_long_gap_is_reported_although_no_heartbeat_or_upload_was_due_since_its_start() {
+    let (world, mut history) = (World::new(), History::new());
+    let settings = Settings { file_slots_max: 500, ..settings() };
+    let (owner, store) = world.take_over(&MemDisk::new(), settings.clone()).unwrap();
+    owner.heartbeat(world.moment()).unwrap();
+    world.slow_listing.get_or_init(|| ("log/", SLOW));
+    for commits in 1..=1_003 {
+        history.append(&store, 0, 10).unwrap();
+        if commits < 1_000 {
+            continue;
+        }
+        let keys = world.keys("log/");
+        let remove = |key| world.memory.objects().remove_entry(key).unwrap();
+        let deleted: Vec<_> = keys[..commits - 1].iter().map(remove).collect();
+        let error = StoreView::open(&world.client(settings.clone())).err();
+        assert_eq!(error.map(|it| it.kind), Some(Kind::Corrupt), "{commits} commits");
+        world.memory.objects().extend(deleted);
+    }
+}
+
+#[test]
+fn without_heartbeats_an_owner_goes_on_as_long_as_its_uploads_work() {
+    for (has_uploads, expected) in [(true, 1_100), (false, 1_001)] {
+        let (world, mut history) = (World::new(), History::new());
+        let settings = Settings { file_slots_max: 500, ..settings() };
+        let (owner, store) = world.take_over(&MemDisk::new(), settings).unwrap();
+        owner.client().close_after(Duration::from_hours(1));
+        world.inject(|method, key| (method == "put" && key.starts_with("node/")).then_some(AWAY));
+        let commits = (0..1_100).take_while(|_| {
+            while has_uploads && owner.upload(world.moment()).unwrap() {}
+            history.append(&store, 0, 10).is_ok()
+        });
+        assert_eq!(commits.count(), expected);
+    }
+}
+
+#[test]
+fn the_restore_of_a_replica_waits_for_the_listing() {
+    let (world, mut history) = (World::new(), History::new());
+    let (replicator, store) = world.replicate(&MemDisk::new()).unwrap();
+    world.catch_up(&replicator).unwrap();
+    replicator.heartbeat(world.moment()).unwrap();
+    for _ in 0..30 {
+        history.append(&store, 0, 10).unwrap();
+        replicator.ship(world.moment()).unwrap();
+    }
+    while world.keys("log/").len() > 1 {
+        world.lose(&world.keys("log/")[0]);
+    }
+    world.slow_listing.get_or_init(|| ("log/", SLOW));
+    assert_eq!(world.view().err().map(|it| it.kind), Some(Kind::Corrupt));
+}
+
+#[test]
 fn the_slots_of_all_earlier_owners_are_deleted_although_no_listing_succeeds() {
     let (world, mut history) = (World::new(), History::new());
     let keeping = Settings { delete_after: Duration::from_mins(1), ..settings() };

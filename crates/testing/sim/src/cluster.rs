@@ -47,7 +47,9 @@ pub use loss::{
 pub use progress::{crash_loop, refuse_commits, refuse_heartbeats, short_runs};
 pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_takeovers, ttl_lifetimes};
 pub use shortcut::Shortcut;
-pub use slow_listings::{delete_unlisted_slots, sweep_without_listings, time_take_overs};
+pub use slow_listings::{
+    delete_many_unlisted_slots, delete_unlisted_slots, sweep_without_listings, time_take_overs,
+};
 pub use slow_store::{lose_commit, slow_down_store};
 
 use self::nodes::Nodes;

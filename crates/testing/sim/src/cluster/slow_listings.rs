@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use headwater_replication::layout::{self, LogName};
+use headwater_replication::layout::{self, BodyName, LogName};
 use headwater_storage::MemDisk;
 
 use super::nodes::Nodes;
@@ -41,7 +41,30 @@ pub fn time_take_overs(seed: u64, ending: Ending) -> Result<[Duration; 2], Viola
 /// After a crash, somebody deletes some slots before the last one. The claim of the successor must
 /// still name all, so that it fails instead of serving a shorter history.
 pub fn delete_unlisted_slots(seed: u64) -> Result<(), Violation> {
-    let (mut nodes, owner) = busy_owner(seed, SLOW_LISTING)?;
+    let (nodes, owner) = busy_owner(seed, SLOW_LISTING)?;
+    delete_from_tail(nodes, &owner, 6, usize::MAX)
+}
+
+/// The same with over 1,000 slots, which the owner has written before a heartbeat or a manifest
+/// version was due.
+pub fn delete_many_unlisted_slots(seed: u64) -> Result<(), Violation> {
+    let mut setup = Setup { write_interval: 5 * MS, latency: MS, ..Setup::random(seed) };
+    (setup.options.log_file_bytes, setup.options.replay_bytes_max) = (8 << 20, 8 << 20);
+    (setup.settings.file_slots_max, setup.settings.takeover_after) = (500, Duration::from_secs(60));
+    let (nodes, owner) = used_store(setup, 0)?;
+    nodes.env.bucket.lock().slot_listing_delay = SLOW_LISTING;
+    owner.host.state.lock().refused_prefix = Some(BodyName::PREFIX);
+    delete_from_tail(nodes, &owner, 1_100, 50)
+}
+
+/// Kills `owner` when its tail has `tail_slots`. Only the last one and fewer than `kept_max` of the
+/// first ones remain.
+fn delete_from_tail(
+    mut nodes: Nodes,
+    owner: &Process,
+    tail_slots: usize,
+    kept_max: usize,
+) -> Check {
     let bucket = &owner.host.env.bucket;
     let first_log = || bucket.lock().newest.as_ref().expect("a claim").tail[0];
     let slots = || {
@@ -50,11 +73,11 @@ pub fn delete_unlisted_slots(seed: u64) -> Result<(), Violation> {
         (log.first..u64::MAX).take_while(is_stored).collect::<Vec<_>>()
     };
     nodes.shared.has_clients.set(true);
-    nodes.run_until("a long tail", || slots().len() > 5)?;
+    nodes.run_until("a long tail", || slots().len() >= tail_slots)?;
     owner.host.end();
     let (log, mut earlier) = (first_log().name, slots());
     let end = earlier.pop().map(|last| last + 1);
-    let first_deleted = nodes.env.rng.lock().index(earlier.len());
+    let first_deleted = nodes.env.rng.lock().index(earlier.len().min(kept_max));
     for slot in &earlier[first_deleted..] {
         bucket.lock().lose(&log.key(*slot));
     }

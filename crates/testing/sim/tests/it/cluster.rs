@@ -160,6 +160,13 @@ fn deleted_slots_do_not_end_a_log_that_cannot_be_listed() {
 }
 
 #[test]
+fn over_a_thousand_deleted_slots_do_not_end_such_a_log_either() {
+    for seed in seeds(2) {
+        assert_eq!(cluster::delete_many_unlisted_slots(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
 fn old_logs_are_deleted_without_a_listing() {
     for seed in seeds(3) {
         assert_eq!(cluster::sweep_without_listings(seed), Ok(()), "seed {seed}");
