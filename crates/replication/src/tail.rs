@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use headwater_core::ids::Lsn;
 use headwater_format::error::{Error, Kind, Result};
-use headwater_store_client::Listed;
+use headwater_store_client::{Listed, PAGE_OBJECTS_MAX};
 
 use crate::client::Client;
 use crate::layout::{self, Batch, LogName, Mode, Slot, TailLog, Version};
@@ -36,31 +36,68 @@ pub(crate) fn find_end(client: &Client, log: TailLog, mode: Mode) -> Result<u64>
     if read_start(client, &log.name.key(end), Ok)? == Some(Slot::Seal { is_clean: true }.encode()) {
         return Ok(end);
     }
-    let search_after = |last: Option<u64>| {
-        let start = last.map_or(end, |last| last + 1);
-        parallel::first_missing(start, client.settings().concurrency, |slot| {
-            has_frames(client, log.name, slot)
-        })
-    };
     let prefix = log.name.prefix();
-    let after = end.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
-    if let Some(listed) = client.list_quickly(&prefix, &after) {
-        return search_after(last_with_frames(&listed));
+    if let Some(page) = client.list_quickly(&prefix, &key_before(log.name, end)) {
+        return end_of_listed(client, log.name, end, page);
     }
     // A replica does not keep to `LOOK_AHEAD_SLOTS`.
-    if mode == Mode::Replica {
-        return search_after(last_with_frames(&client.list_patiently(&prefix, &after)?));
-    }
-    let heartbeat = versions::heartbeat(client, log.name.epoch)?;
-    let found = search_after(look_ahead(client, log.name, end)?)?;
-    let lsn = lsn_before(client, log.name, found)?;
-    if heartbeat.is_some_and(|it| it.lag.stored <= lsn) {
+    let (found, is_certain) = match mode {
+        Mode::Durable => end_without_listing(client, log.name, end)?,
+        Mode::Replica => (end, false),
+    };
+    if is_certain {
         return Ok(found);
     }
     // The gap may be longer. Or the log has no slots left, and then its listing is fast.
-    search_after(
-        last_with_frames(&client.list_patiently(&prefix, &after)?).max(found.checked_sub(1)),
-    )
+    let page = client.list_patiently(&prefix, &key_before(log.name, found))?;
+    end_of_listed(client, log.name, found, page)
+}
+
+fn key_before(log: LogName, slot: u64) -> String {
+    slot.checked_sub(1).map(|before| log.key(before)).unwrap_or_default()
+}
+
+/// The end of `log`, whose slot `end` was free. `page` begins the listing from that slot on.
+fn end_of_listed(
+    client: &Client,
+    log: LogName,
+    mut end: u64,
+    mut page: Vec<Listed>,
+) -> Result<u64> {
+    loop {
+        let was_free = end;
+        // A listing may be late.
+        let listed_end = last_with_frames(&page).map_or(end, |last| last + 1);
+        end = first_without_frames(client, log, listed_end)?;
+        // An owner that is still writing could fill each further page.
+        if page.len() < PAGE_OBJECTS_MAX || end == was_free || is_intact(client, log, was_free)? {
+            return Ok(end);
+        }
+        page = client.list_patiently(&log.prefix(), &key_before(log, end))?;
+    }
+}
+
+/// The end of `log` as far as GETs show it, and whether the heartbeat proves that it is the end.
+fn end_without_listing(client: &Client, log: LogName, mut end: u64) -> Result<(u64, bool)> {
+    let heartbeat = versions::heartbeat(client, log.epoch)?;
+    while let Some(last) = look_ahead(client, log, end)? {
+        let was_free = end;
+        end = first_without_frames(client, log, last + 1)?;
+        // That was no gap: the owner is still writing, and this search would never end.
+        if is_intact(client, log, was_free)? {
+            break;
+        }
+    }
+    let lsn = lsn_before(client, log, end)?;
+    // A gateway's page can pass for a free slot, but not for a heartbeat. A listing would show that
+    // too, but MinIO can queue it behind the abandoned one.
+    let is_from_store = versions::heartbeat(client, log.epoch)?.is_some();
+    Ok((end, is_from_store && heartbeat.is_some_and(|it| it.lag.stored <= lsn)))
+}
+
+fn first_without_frames(client: &Client, log: LogName, start: u64) -> Result<u64> {
+    let concurrency = client.settings().concurrency;
+    parallel::first_missing(start, concurrency, |slot| has_frames(client, log, slot))
 }
 
 /// Like [`find_end`], but a deleted or damaged slot may pass for the end. No data may rest on it.
@@ -116,7 +153,6 @@ fn look_ahead(client: &Client, log: LogName, first: u64) -> Result<Option<u64>> 
         let found = unless_unreadable(has_frames(client, log, *slot))?;
         Ok((found != Some(false)).then_some(*slot))
     })?;
-    client.rule_out_gateway()?;
     Ok(written.into_iter().flatten().max())
 }
 

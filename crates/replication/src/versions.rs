@@ -85,7 +85,7 @@ pub(crate) fn refuse_reserved(newest: &Version) -> Result<()> {
 
 /// The first epoch after `epoch` that has a heartbeat.
 pub(crate) fn later_epoch(client: &Client, epoch: u64) -> Result<Option<u64>> {
-    let listed = client.list(Heartbeat::PREFIX, &Heartbeat::key(epoch))?;
+    let listed = client.list_patiently(Heartbeat::PREFIX, &Heartbeat::key(epoch))?;
     let epoch_of = |key: &str| layout::epoch_of(key).filter(|it| Heartbeat::key(*it) == key);
     Ok(listed.iter().find_map(|object| epoch_of(&object.key)))
 }
@@ -114,7 +114,7 @@ fn later_number(client: &Client, known: Option<&Version>) -> Result<Option<u64>>
         }
         // Each version but a claim has a body with its number, and old bodies are deleted.
         let body = known.body.map(BodyName::key).unwrap_or_default();
-        let last_body = last_number(&client.list(BodyName::PREFIX, &body)?);
+        let last_body = last_number(&client.list_patiently(BodyName::PREFIX, &body)?);
         let next: Vec<_> = (known.number + 1..=known.number + LOOK_AHEAD_VERSIONS).collect();
         let found = parallel::map(&next, client.settings().concurrency, |number| {
             Ok(exists(client, *number)?.then_some(*number))

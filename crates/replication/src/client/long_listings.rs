@@ -1,5 +1,6 @@
 //! Listings of slots and manifest versions, of which a store may have millions. `MinIO` reads a
 //! whole folder for each page, so such a listing can take minutes while other requests are fast.
+//! On some drives, it reads one folder at a time, so that all other listings wait meanwhile.
 
 use std::time::Duration;
 
@@ -76,7 +77,7 @@ impl Client {
 
     /// Fails if a gateway answers in place of the store. Its page can pass for an object or for the
     /// absence of one, but not for a listing. There are only a few heartbeats to list.
-    pub(crate) fn rule_out_gateway(&self) -> Result<()> {
+    pub(super) fn rule_out_gateway(&self) -> Result<()> {
         self.list(Heartbeat::PREFIX, "").map(drop)
     }
 

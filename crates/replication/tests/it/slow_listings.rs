@@ -123,6 +123,37 @@ fn a_long_gap_before_the_heartbeat_is_not_sealed_so_its_slots_can_be_put_back() 
 }
 
 #[test]
+fn a_second_gap_is_not_sealed_either() {
+    for (is_slow, commits) in [(true, 30), (false, 1_030)] {
+        let (world, mut history) = (World::new(), History::new());
+        let (owner, store) = world.owner();
+        (0..commits).for_each(|_| history.append(&store, 0, 10).unwrap());
+        owner.heartbeat(world.moment()).unwrap();
+        (0..9).for_each(|_| history.append(&store, 0, 10).unwrap());
+        if is_slow {
+            world.slow_listing.get_or_init(|| ("log/", SLOW));
+        }
+        let remove = |key| world.memory.objects().remove_entry(key).unwrap();
+        let keys = world.keys("log/");
+        let deleted: Vec<_> = keys[..1].iter().chain(&keys[commits..][..8]).map(remove).collect();
+        assert_eq!(world.take_over(&MemDisk::new(), settings()).err().unwrap().kind, Kind::Corrupt);
+        world.memory.objects().extend(deleted);
+        history.assert_complete(&world.owner().1);
+    }
+}
+
+#[test]
+fn a_backup_and_a_start_wait_if_all_listings_are_slow() {
+    let (world, mut history) = (World::new(), History::new());
+    let (owner, store) = world.owner();
+    history.append(&store, 0, 10).unwrap();
+    owner.heartbeat(world.moment()).unwrap();
+    world.slow_listing.get_or_init(|| ("", SLOW));
+    history.assert_complete(&world.view().unwrap());
+    history.assert_complete(&world.owner().1);
+}
+
+#[test]
 fn a_long_gap_is_reported_although_no_heartbeat_or_upload_was_due_since_its_start() {
     let (world, mut history) = (World::new(), History::new());
     let settings = Settings { file_slots_max: 500, ..settings() };

@@ -43,6 +43,8 @@ pub(super) struct Bucket {
     pub(super) delay: Micros,
     /// The time that it adds to each listing of slots.
     pub(super) slot_listing_delay: Micros,
+    /// If set, other listings wait for one of slots, as on `MinIO`. This is the end of the last one.
+    pub(super) listings_wait_until: Option<Micros>,
 }
 
 /// The manifest version in an object, if it is one.
@@ -60,6 +62,14 @@ fn blob_keys(model: &Model) -> impl Iterator<Item = String> {
 }
 
 impl Bucket {
+    /// Returns the time that a listing takes in addition, also if its client leaves.
+    pub(super) fn begin_listing(&mut self, prefix: &str, now: Micros) -> Micros {
+        let delay = if prefix.starts_with(LogName::PREFIX) { self.slot_listing_delay } else { 0 };
+        let Some(end) = &mut self.listings_wait_until else { return delay };
+        *end = now.max(*end) + delay;
+        *end - now
+    }
+
     pub(super) fn get(&self, key: &str) -> Option<Bytes> {
         self.objects.get(key).cloned()
     }

@@ -72,8 +72,8 @@ impl ObjectStore for Host {
         if !task::can_sleep() {
             return Ok(self.env.bucket.lock().list(prefix, after, Micros::MAX));
         }
-        let delay = self.env.bucket.lock().slot_listing_delay;
-        if delay > 0 && prefix.starts_with(LogName::PREFIX) {
+        let delay = self.env.bucket.lock().begin_listing(prefix, self.env.now());
+        if delay > 0 {
             task::sleep(delay.min(micros(timeout)));
             if delay >= micros(timeout) {
                 return Err(transient());

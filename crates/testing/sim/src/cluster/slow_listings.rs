@@ -28,6 +28,7 @@ fn busy_owner(seed: u64, listing_delay: Micros) -> Check<(Nodes, Rc<Process>)> {
 pub fn time_take_overs(seed: u64, ending: Ending) -> Result<[Duration; 2], Violation> {
     let time = |listing_delay| -> Check<_> {
         let (mut nodes, owner) = busy_owner(seed, listing_delay)?;
+        nodes.env.bucket.lock().listings_wait_until = Some(0);
         let successor = nodes.start(1, MemDisk::new());
         ending.apply(&owner, &successor);
         let began = nodes.env.now();
