@@ -207,14 +207,17 @@ async def test_a_reader_of_an_empty_bucket_has_caught_up(server, name, bucket, a
     assert summary(await anext(async_client.bucket(name).follow(on_caught_up=caught_up))) == "a 1"
 
 
-@pytest.mark.parametrize(("status", "shared", "alone"), [(502, 3, 1), (408, 1, 20), (None, 1, 20)])
+@pytest.mark.parametrize(
+    ("failing", "status", "shared", "alone"),
+    [(1, 502, 3, 1), (1, 408, 1, 20), (1, None, 1, 20), (2, 408, 3, 1)],
+)
 async def test_a_failed_group_is_repeated_unless_its_body_is_lost(
-    server, name, bucket, monkeypatch, status, shared, alone
+    server, name, bucket, monkeypatch, failing, status, shared, alone
 ):
     class Gateway(httpx.AsyncHTTPTransport):
         async def handle_async_request(self, request):
             requests.append(request.url.path.rpartition("/")[0])
-            if request.method == "POST" and requests.count("/-/read") == 1:
+            if request.method == "POST" and requests.count("/-/read") == failing:
                 return httpx.Response(status) if status else await asyncio.Event().wait()
             return await super().handle_async_request(request)
 

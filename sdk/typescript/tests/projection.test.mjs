@@ -156,6 +156,15 @@ for (const [name, answer] of Object.entries(WITHOUT_BODY)) {
   })
 }
 
+test("after a success, one stalled request does not end the groups", async (t) => {
+  const { urls, follow } = await filled(t, 20, () => ["x".repeat(400_000)])
+  const isThird = (url) => url === urls.filter(isShared)[2]
+  const route = (url) => (isThird(url) ? WITHOUT_BODY["a 408"]() : undefined)
+  await take(follow({}, { route }), 20)
+  // The fourth is requested together with the third.
+  assert.ok(urls.filter(isShared).length > 4)
+})
+
 test("a live reader uses its stream's URL if /-/read only gets 408", async (t) => {
   const { name, bucket } = await filled(t, 1)
   const route = async (url, init) => (isShared(url) ? WITHOUT_BODY["a 408"]() : fetch(url, init))

@@ -46,7 +46,11 @@ impl GroupReader {
         }
         match self.read(bucket, &mut group).await {
             Ok(()) => self.failures = 0,
-            Err(failure) if failure.rules_out_endpoint() || failure.error == silence() => {
+            // After a success, one silence is more likely a frozen server than a proxy.
+            Err(failure)
+                if failure.rules_out_endpoint()
+                    || (failure.error == silence() && !std::mem::take(&mut self.has_succeeded)) =>
+            {
                 session.pauses.add(&pause);
             }
             // The first stream's own request waits out an outage. The others then try again.

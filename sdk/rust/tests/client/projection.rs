@@ -1,6 +1,6 @@
 //! Following all streams of a bucket.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use headwater_client::{Bucket, BucketBatch, BucketFollowOptions, BucketItem, Position, Result};
 use http::Request;
@@ -186,6 +186,20 @@ fn a_group_outlasts_one_failure_and_dissolves_after_a_408() -> Result<()> {
         assert_eq!(until_caught_up(client.bucket("demo")?.follow_with_progress([], DELETIONS)), 20);
         assert_eq!((log.count("/-/read"), log.count("/demo/s")), requests);
     }
+    Ok(())
+}
+
+#[test]
+fn after_a_success_one_silence_does_not_end_the_groups() -> Result<()> {
+    let (server, log) = (Server::new(), Log::default());
+    let client = server.client().with_timeout(Duration::from_secs(5));
+    let client = client.with_http_client(log.stalling_once("/-/read", 2));
+    let mut batches = client.bucket("demo")?.follow([], DELETIONS);
+    for _ in 0..2 {
+        fill(&server, 5, 1)?;
+        assert_eq!(take(&mut batches, 5).len(), 5);
+    }
+    assert_eq!(log.count("/-/read"), 3);
     Ok(())
 }
 

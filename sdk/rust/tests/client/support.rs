@@ -79,7 +79,12 @@ impl Log {
 
     /// A client with the root key and this log. The requests with `part` get no response.
     pub(crate) fn stalling(&self, part: &'static str) -> impl HttpClient {
-        Stalling(self.clone(), part, AsCaller::new(ROOT_KEY))
+        Stalling(self.clone(), part, AsCaller::new(ROOT_KEY), None)
+    }
+
+    /// The same for only one of these requests, counted from 1.
+    pub(crate) fn stalling_once(&self, part: &'static str, number: usize) -> impl HttpClient {
+        Stalling(self.clone(), part, AsCaller::new(ROOT_KEY), Some(number))
     }
 
     /// A client without a server. `respond` gets the method and URL.
@@ -91,11 +96,13 @@ impl Log {
     }
 }
 
-struct Stalling(Log, &'static str, AsCaller);
+struct Stalling(Log, &'static str, AsCaller, Option<usize>);
 
 impl HttpClient for Stalling {
     fn send(&self, request: Request<Bytes>) -> ResponseFuture {
-        if self.0.add(&request).contains(self.1) {
+        if self.0.add(&request).contains(self.1)
+            && self.3.is_none_or(|number| self.0.count(self.1) == number)
+        {
             Box::pin(pending())
         } else {
             self.2.send(request)

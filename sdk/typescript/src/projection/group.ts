@@ -73,11 +73,14 @@ export class GroupReader {
   async read<T>(group: Unread<T>[], signal: AbortSignal): Promise<{ canRetry: boolean }> {
     // A proxy can refuse these long bodies, and still pass on those of live readers.
     const suspension = `${this.#route} for groups`
+    const hadSucceeded = this.#hasSucceeded
     try {
       if (!this.#suspended.has(suspension)) await this.#fill(group, signal)
     } catch (error) {
       const hasStalled = isTimeout(error) || hasStatus(error, 408)
-      if (isTemporary(error) && !hasStalled) return { canRetry: true }
+      // After a success, one stall is more likely a frozen server than a proxy.
+      if (hasStalled) this.#hasSucceeded = false
+      if (isTemporary(error) && (!hasStalled || hadSucceeded)) return { canRetry: true }
       if (!signal.aborted) this.#suspended.add(suspension)
     }
     return { canRetry: false }

@@ -115,7 +115,8 @@ class GroupReads:
         request = json_request("POST", shared_path("read", self._bucket), {"streams": positions})
         deadline = time.monotonic() + self._session.timeout
         first_seconds = FIRST_RESPONSE_SECONDS + len(request.body or b"") // SLOWEST_UPLOAD_BYTES
-        seconds = math.inf if self._has_succeeded else first_seconds
+        had_succeeded = self._has_succeeded
+        seconds = math.inf if had_succeeded else first_seconds
         try:
             page = await self._session.scheduler.run(self._session.json(request, NEVER), seconds)
         except TimeoutError:
@@ -125,7 +126,11 @@ class GroupReads:
             if error.status in (401, 403) and self._session.credential_varies:
                 # That says nothing about the readers of other callers.
                 self._refused = Suspensions()
-            if not is_temporary(error) or error.status == 408 or time.monotonic() >= deadline:
+            has_stalled = error.status == 408 or time.monotonic() >= deadline
+            if has_stalled:
+                self._has_succeeded = False
+            # After a success, one stall is more likely a frozen server than a proxy.
+            if not is_temporary(error) or (has_stalled and not had_succeeded):
                 self._refused.add(self._bucket)
             return None
         self._has_succeeded = True
