@@ -243,3 +243,14 @@ async def test_bad_input_changes_nothing(runs, bucket, client, name):
         with pytest.raises(ValueError, match="not of an AsyncRunStore"):
             await call
     assert await ids_with(bucket, f"run-{name}") == []
+
+
+async def test_a_run_can_be_stopped_in_a_full_bucket(async_client, server):
+    bucket = async_client.bucket("full-runs")
+    await bucket.create()
+    runs = AsyncRunStore(bucket, on_error=lambda *_: None)
+    run = await runs.start("thread", Agent().events())
+    headers = {"Authorization": f"Bearer {server.token}", "Content-Type": "application/json"}
+    assert server.ask("PUT", "/-/limits/full-runs", '{"max_bytes":1}', headers).status == 200
+    await runs.stop("thread")
+    assert await run.wait() == "stopped"

@@ -54,6 +54,16 @@ async function deadRun(threadId) {
 
 // Several tests wait for the ten seconds after which a worker counts as dead.
 describe("runs", { concurrency: true, timeout: 180_000 }, () => {
+  test("a run can be stopped in a full bucket", async () => {
+    const store = new RunStore(await root.bucket("full").create(), { onError: () => {} })
+    const run = await store.start("thread", withTool().events)
+    const headers = { authorization: `Bearer ${rootKey}`, "content-type": "application/json" }
+    const limit = { method: "PUT", headers, body: '{"max_bytes":1}' }
+    assert.ok((await fetch(`${server.url}/-/limits/full`, limit)).ok)
+    await store.stop("thread")
+    assert.equal(await run.status(), "stopped")
+  })
+
   test("any JSON value is an event, and earlier runs stay readable", async () => {
     const events = [null, 0, "", [1, [2]], { type: "heartbeat" }, { type: "end", reason: "error" }]
     assert.equal(await runs.newest("json ü?"), undefined)

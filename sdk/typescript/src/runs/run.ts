@@ -1,5 +1,5 @@
 import type { EndReason } from "../answers/relay.js"
-import { ignore, STREAM_ENDED } from "../errors.js"
+import { hasCode, ignore, STREAM_ENDED } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import type { LiveOptions } from "../read/live.js"
 import type { FollowOptions } from "../read/reader.js"
@@ -79,6 +79,11 @@ export class Run<E = unknown> {
   async stop({ signal }: CallOptions = {}): Promise<void> {
     await this.#stream
       .close({ type: "end", reason: "stopped" }, { signal })
+      .catch((error) => {
+        if (!hasCode(error, "BUCKET_BYTES_LIMIT") || isBare(this.id)) throw error
+        // A run that is closed without an end counts as stopped.
+        return this.#stream.close(undefined, { signal })
+      })
       .catch(ignore("STREAM_CLOSED", ...STREAM_ENDED))
   }
 

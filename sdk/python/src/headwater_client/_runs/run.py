@@ -6,7 +6,7 @@ from contextlib import aclosing
 from typing import Any, Literal
 
 from .._answers.answer import stop
-from .._errors import STREAM_ENDED, ignoring
+from .._errors import STREAM_ENDED, HeadwaterError, ignoring
 from .._results import Batch, Link
 from .._stream import AsyncStream
 from .format import EndReason, RunEnd, RunEvent, end_of, is_bare, read_tail, reason_of
@@ -57,7 +57,13 @@ class AsyncRun:
     async def stop(self) -> None:
         """Ends the run if it is open. Its worker cancels the agent within two seconds."""
         with ignoring(*STREAM_ENDED):
-            await stop(self._stream)
+            try:
+                await stop(self._stream)
+            except HeadwaterError as error:
+                if error.code != "BUCKET_BYTES_LIMIT" or is_bare(self.id):
+                    raise
+                # A run that is closed without an end counts as stopped.
+                await self._stream.close()
 
     async def link(self, expires_in_seconds: int = 900) -> Link:
         """Has the server sign a link. A client with the link's `token` can read only this run."""
