@@ -116,6 +116,11 @@ function anthropicCases({ reasoning, text, script, call, callBy, end }) {
       next: retry,
       sdk: ["thinking signed", "assistant Wait", "server_tool_use"],
     },
+    "a retry drops an open call whose id is not one of Anthropic": {
+      steps: [[text("Wait"), script("call_1"), end("pause_turn")]],
+      next: retry,
+      sdk: ["assistant Wait"],
+    },
     "a question ends a paused turn": { steps: paused, sdk: ["thinking signed", "assistant Wait"] },
     "a question ends a script that waits": { steps: waiting, sdk: ["tool_use {}", "tool_result"] },
     "a call that the token limit has cut has an object as its input": {
@@ -174,7 +179,7 @@ test("OpenAI, Pydantic AI: the guide's own adapter also sends only the stopped t
   ])
 })
 
-test("approvals load as AI SDK 7 builds them", async () => {
+test("approvals load as AI SDK 7 builds them, and in Python as with 0.7.0", async () => {
   const request = (id, members) => [
     { type: "tool-input-available", toolCallId: id, toolName: "pay", input: {} },
     { type: "tool-approval-request", toolCallId: id, approvalId: id, ...members },
@@ -188,20 +193,11 @@ test("approvals load as AI SDK 7 builds them", async () => {
   await ended(await (await sdk7.chats.respond(id, [question("one")], () => chunks)).json())
   let message
   for await (message of sdk7.ai.readUIMessageStream({ stream: ReadableStream.from(chunks) }));
-  for (const backend of [python, sdk7]) {
-    assert.deepEqual(asJson((await backend.load(id))[1].parts), asJson(message.parts))
-  }
-})
-
-test("Python also has the reason of an open approval where 0.7.0 had it", async () => {
-  const chunks = [
-    { type: "tool-input-available", toolCallId: "a", toolName: "pay", input: {} },
-    { type: "tool-approval-request", toolCallId: "a", approvalId: "a", reason: "costly" },
-  ]
-  const id = randomUUID()
-  await ended(await (await sdk7.chats.respond(id, [question("one")], () => chunks)).json())
-  const [{ approval }] = (await python.load(id))[1].parts
-  assert.deepEqual(approval, { id: "a", requestReason: "costly", reason: "costly" })
+  assert.deepEqual(asJson((await sdk7.load(id))[1].parts), asJson(message.parts))
+  assert.deepEqual(
+    (await python.load(id))[1].parts.map(({ approval }) => approval),
+    [{ id: "a" }, { id: "b", signature: "signed", approved: false, reason: "no budget" }],
+  )
 })
 
 test("a chat with asynchronous tools loads as AI SDK 7 builds it, and stays intact", async () => {

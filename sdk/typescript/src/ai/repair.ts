@@ -10,6 +10,7 @@ import { hasItemId, type ProviderPart, withoutItemId } from "./item-ids.js"
 const INTERRUPTED = "The tool call was interrupted. It may or may not have taken effect."
 /** The beginning of a JSON object, which can be empty. */
 const OBJECT_START = /^\s*(\{\s*"|\{\s*$|$)/
+const ANTHROPIC_CALL_ID = /^(srv|mcp)toolu_/
 
 /** The members that the rules read, of all kinds of parts. */
 interface Part extends ProviderPart {
@@ -83,9 +84,10 @@ function waitingCalls(step: Part[], isAborted: boolean): Part[] {
   )
 }
 
-/** Anthropic can end a response before it runs its calls (`pause_turn`). OpenAI never does. */
+/** Only Anthropic can end a response before it runs its calls (`pause_turn`). */
 function mayBePaused(step: Part[]): boolean {
-  return !step.some((part) => isOwnCall(part) || isStreaming(part) || hasItemId(part))
+  const isAnthropic = step.some(({ toolCallId }) => ANTHROPIC_CALL_ID.test(String(toolCallId)))
+  return isAnthropic && !step.some((part) => isOwnCall(part) || isStreaming(part))
 }
 
 /** Whether the response has ended within this part. */

@@ -28,6 +28,8 @@ TOOL_STATES = {
 }
 # The members that a tool's part takes from its chunks.
 TOOL_MEMBERS = ("input", "output", "errorText", "title", "toolMetadata", "providerExecuted")
+# Pydantic AI refuses a message with the further members of AI SDK 7.
+APPROVAL_MEMBERS = ("signature", "approved", "reason")
 
 
 def part_key(chunk: Json) -> str | None:
@@ -141,10 +143,8 @@ class _Builder:
             part[f"{phase}ProviderMetadata"] = chunk["providerMetadata"]
         if kind == "tool-input-error" and part["type"] != "dynamic-tool" and "input" in part:
             part["rawInput"] = part.pop("input")
-        if kind == "tool-approval-request":
-            part["approval"] = _requested_approval(chunk)
-        elif kind == "tool-approval-response":
-            given = {name: chunk[name] for name in ("approved", "reason") if name in chunk}
+        if kind.startswith("tool-approval-"):
+            given = {name: chunk[name] for name in APPROVAL_MEMBERS if name in chunk}
             part["approval"] = part.get("approval", {}) | {"id": chunk.get("approvalId")} | given
 
     def _tool_of(self, chunk: Json) -> Json | None:
@@ -170,22 +170,6 @@ class _Builder:
         self._parts.append(without(chunk, "transient"))
         if chunk.get("id") is not None:
             self._data[key] = self._parts[-1]
-
-
-def _requested_approval(chunk: Json) -> Json:
-    members = {
-        "id": chunk.get("approvalId"),
-        "descriptor": chunk.get("approvalDescriptor"),
-        "requestReason": chunk.get("reason"),
-        # Where programs of 0.7.0 read it.
-        "reason": chunk.get("reason"),
-        "isAutomatic": chunk.get("isAutomatic") or None,
-        "signature": chunk.get("signature"),
-    }
-    approval = {name: value for name, value in members.items() if value is not None}
-    if "inputSchemaInput" in chunk:
-        approval["inputSchemaInput"] = chunk["inputSchemaInput"]
-    return approval
 
 
 def _merged(base: object, added: object) -> object:

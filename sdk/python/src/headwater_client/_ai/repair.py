@@ -10,6 +10,7 @@ from .item_ids import has_item_id, without_item_id
 INTERRUPTED = "The tool call was interrupted. It may or may not have taken effect."
 # The beginning of a JSON object, which can be empty.
 OBJECT_START = re.compile(r'\s*(\{\s*"|\{\s*$|$)')
+ANTHROPIC_CALL_IDS = ("srvtoolu_", "mcptoolu_")
 STREAMING = ("streaming", "input-streaming")
 
 
@@ -74,10 +75,10 @@ def _waiting_calls(step: list[Json], is_aborted: bool) -> list[Json]:
 
 
 def _may_be_paused(step: list[Json]) -> bool:
-    """Anthropic can end a response before it runs its calls (`pause_turn`). OpenAI never does."""
-    return not any(
-        _is_own_call(part) or part.get("state") in STREAMING or has_item_id(part) for part in step
-    )
+    """Only Anthropic can end a response before it runs its calls (`pause_turn`)."""
+    if not any(str(part.get("toolCallId")).startswith(ANTHROPIC_CALL_IDS) for part in step):
+        return False
+    return not any(_is_own_call(part) or part.get("state") in STREAMING for part in step)
 
 
 def _is_cut(part: Json) -> bool:
