@@ -107,18 +107,26 @@ test("two people who together empty a list go on editing", async (t) => {
   await author.shows("End more")
 })
 
-test("two people who together remove the paragraphs of a list item go on editing", async (t) => {
+test("two people who together remove the paragraphs of a list item can reload and edit", async (t) => {
   const inner = node("bulletList", node("listItem", paragraph("c")))
   const list = node("bulletList", node("listItem", paragraph("a"), paragraph("b"), inner))
   const { author, old, open } = await begin(t, list, older)
   author.editor.view.dispatch(author.editor.state.tr.delete(2, 5))
   old.editor.view.dispatch(old.editor.state.tr.delete(5, 8))
-  await until(() => [author, old].every(({ editor }) => editor.getHTML() === "<p>End</p>"))
+  await until(() => [author, old].every(({ editor }) => !editor.isEditable))
   const later = open(older)
   await later.shows("End")
   append(later, " more")
-  await Promise.all([author.shows("End more"), old.shows("End more")])
-  assert.deepEqual([...author.errors, ...old.errors, ...later.errors], [])
+  await open(older).shows("End more")
+  assert.deepEqual(later.errors, [])
+})
+
+test("an old tab locks if a deletion leaves new nesting", async (t) => {
+  const item = node("listItem", paragraph("a"), node("heading", text("Work")))
+  const { author, old, open } = await begin(t, node("bulletList", item))
+  author.editor.view.dispatch(author.editor.state.tr.delete(2, 5))
+  await until(() => !old.editor.isEditable)
+  await open(newer).shows("Work")
 })
 
 test("after a reload, an old tab removes wrong nesting, warns, and can edit", async (t) => {

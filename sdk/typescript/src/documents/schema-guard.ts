@@ -35,7 +35,7 @@ export interface EditorSchema {
 /** The options of `guardSchema`. */
 export interface GuardOptions {
   /**
-   * Counts all wrong nesting, so that an old version never deletes nesting that a new schema allows.
+   * Checks the nesting during the load too, so that an old version never deletes new nesting.
    * Two concurrent edits can then lock a document until a job corrects it. Default: `false`.
    */
   strictNesting?: boolean
@@ -45,8 +45,8 @@ export interface GuardOptions {
  * Destroys the document, which ends its sync, as soon as `fragment` gets content that does not fit
  * `schema`, and then calls `onMismatch`. Call it before the document has content.
  *
- * An unknown node, mark or attribute never fits. Wrong nesting counts only if somebody inserts it
- * after the document has loaded. Otherwise the editor removes the node that has the wrong children.
+ * An unknown node, mark or attribute never fits. Wrong nesting counts only after the document has
+ * loaded. Before that, the editor removes the node that has the wrong children.
  */
 export function guardSchema(
   fragment: XmlFragment,
@@ -62,10 +62,9 @@ export function guardSchema(
     if (transaction.origin instanceof SharedLog) log = transaction.origin
     if (transaction.local) return
     // Concurrent edits can also leave wrong nesting, so a reload has to get past it.
-    const mustFit = (element: XmlElement) =>
-      strictNesting || (!!log?.loaded && hasNewContent(element, transaction))
+    const checksNesting = strictNesting || !!log?.loaded
     try {
-      for (const type of changedTypes(fragment, transaction)) toNodes(type, schema, mustFit)
+      for (const type of changedTypes(fragment, transaction)) toNodes(type, schema, checksNesting)
     } catch (cause) {
       // The closed log may still have to send content that the binding is about to delete.
       doc.gc = false
@@ -85,25 +84,11 @@ function changedTypes(fragment: XmlFragment, { changed }: Transaction): unknown[
     .map((type) => (type instanceof XmlText ? type.parent : type))
 }
 
-/** Whether the transaction has added a child to the element, or changed its text. */
-function hasNewContent(element: XmlElement, { beforeState, changed }: Transaction): boolean {
-  const types: ReadonlyMap<unknown, unknown> = changed
-  return element.toArray().some((child) => {
-    const id = child._item?.id
-    const isNew = !!id && id.clock >= (beforeState.get(id.client) ?? 0)
-    return isNew || (child instanceof XmlText && types.has(child))
-  })
-}
-
 /** Throws for content of another schema. Returns nothing for a node that the binding may remove. */
-function toNodes(
-  type: unknown,
-  schema: EditorSchema,
-  mustFit: (element: XmlElement) => boolean,
-): NodeOrMark[] {
+function toNodes(type: unknown, schema: EditorSchema, checksNesting: boolean): NodeOrMark[] {
   if (type instanceof XmlText) return type.toDelta().map((run: TextRun) => toText(run, schema))
   if (!(type instanceof XmlElement)) return []
-  const children = type.toArray().flatMap((child) => toNodes(child, schema, mustFit))
+  const children = type.toArray().flatMap((child) => toNodes(child, schema, checksNesting))
   const nodeType = schema.nodes[type.nodeName]
   // Concurrent deletions can empty a list. No version can show that.
   if (nodeType?.contentMatch.validEnd === false && children.length === 0) return []
@@ -111,7 +96,7 @@ function toNodes(
   try {
     return [requireAttributes(schema.node(type.nodeName, attributes, children), attributes)]
   } catch (error) {
-    if (!nodeType?.create || mustFit(type)) throw error
+    if (!nodeType?.create || checksNesting) throw error
     // `create` does not check the children, so this passes only if they were the cause.
     requireAttributes(nodeType.create(attributes), attributes)
     console.warn(`headwater: the editor deletes a ${type.nodeName} node, whose nesting is wrong`)
