@@ -106,7 +106,7 @@ def test_a_state_that_begins_as_none_may_return_to_it(stream, caplog, monkeypatc
 
 
 def test_the_error_of_a_fold_names_its_event(stream, path, caplog):
-    priced = replace(SUM, fold=lambda total, event: total + event["cents"])
+    priced = replace(SUM, name="sum", fold=lambda total, event: total + event["cents"])
     kept, following = stream.state(priced), stream.state(priced).follow()
     assert kept.load() == next(following)
     offset = stream.append(*[{"cents": 1, "note": f"ü{LARGE}"}] * 20).offset
@@ -116,6 +116,9 @@ def test_the_error_of_a_fold_names_its_event(stream, path, caplog):
             operation()
         assert raised.value.args == ("cents",)
         assert raised.value.__notes__ == [f"fold failed on the event at offset {offset} of {path}"]
+    caplog.clear()
+    with pytest.raises(KeyError, match=r"^'cents'$"):
+        stream.state(replace(priced, name=None)).load()
     assert offset in caplog.text
 
 

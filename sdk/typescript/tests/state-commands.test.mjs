@@ -91,6 +91,17 @@ test("if a proxy lets neither lookup through, the refusal stands", async (t) => 
   }
 })
 
+test("a mock that refuses /producers needs no second bootstrap", async (t) => {
+  const warn = t.mock.method(console, "warn", () => {})
+  const { network, repeat } = await withStoredKey()
+  network.intercept = (request, send) => {
+    if (request === "GET bootstrap") throw new Error("No match")
+    return request === "GET producers" ? new Response("", { status: 404 }) : send()
+  }
+  await assert.rejects(repeat("other"), /no funds/)
+  assert.match(warn.mock.calls[0].arguments[0], /may be a duplicate/)
+})
+
 test("in an outage, waiting updates fail together with the first", async () => {
   const { stream, network } = await openStream(server, { retryForMs: 1000 })
   const handle = stream.state(SUM)

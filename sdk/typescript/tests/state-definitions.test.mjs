@@ -71,6 +71,12 @@ test("the result of a named state says where it comes from", async () => {
   assert.deepEqual(await stream.state(BALANCE).load(), { state: 0, offset, incarnation, origin })
 })
 
+test("the built-in name of a class is not the name of its state", async () => {
+  const { stream } = await openStream(server)
+  const { origin } = await stream.state(Object.assign(class Cart {}, SUM), EACH).update(() => [1])
+  assert.deepEqual([origin, await snapshotOf(stream)], [undefined, "state-version=1 1"])
+})
+
 const positives = (all, number) => (number > 0 ? { ...all, [number]: true } : undefined)
 
 test("after a fold has returned nothing, the handle warns and publishes nothing", async (t) => {

@@ -130,7 +130,18 @@ const failFetch = () => Promise.reject(new TypeError("fetch failed"))
 test("stream.update takes neither silence nor a failed connection for a refusal", async () => {
   const silence = sleep(4500)
   assert.deepEqual(await repeatUpdate({}, (_, send) => silence.then(send)), [1])
-  await assert.rejects(repeatUpdate({ retryForMs: 0 }, failFetch), { code: "UNREACHABLE" })
+  const ofBun = Object.assign(new Error("Unable to connect"), { code: "ConnectionRefused" })
+  const wrapped = new Error("no server", { cause: new TypeError("fetch failed") })
+  for (const error of [wrapped.cause, wrapped, ofBun]) {
+    const update = repeatUpdate({ retryForMs: 0 }, () => Promise.reject(error))
+    await assert.rejects(update, { code: "UNREACHABLE" })
+  }
+})
+
+test("stream.update fails if an outage hides the messages of a stored key", async () => {
+  const halfDead = (request, send) =>
+    request === "GET producers" ? new Response("", { status: 502 }) : send()
+  await assert.rejects(repeatUpdate({ retryForMs: 0 }, halfDead), { status: 502 })
 })
 
 test("on a mock that serves only the load, stream.update warns and refuses", async (t) => {

@@ -12,6 +12,7 @@ import {
   haveTwoNames,
   type Label,
   labelOf,
+  nameOf,
   parseLabel,
   SNAPSHOT_TYPE_HEADER,
 } from "./label.js"
@@ -73,9 +74,10 @@ const copierOf = ({ immutable }: { immutable?: boolean }): typeof same =>
 /** Undefined for a definition without a name. */
 export function originOf<T, S>(
   { path }: Endpoint<T>,
-  { name, version }: AnyStateDefinition<T, S>,
+  definition: AnyStateDefinition<T, S>,
 ): StateOrigin | undefined {
-  return name && typeof name === "string" ? { stream: path.name, name, version } : undefined
+  const name = nameOf(definition)
+  return name ? { stream: path.name, name, version: definition.version } : undefined
 }
 
 export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T, S> {

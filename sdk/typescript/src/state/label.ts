@@ -12,10 +12,16 @@ export interface Label {
   version: number
 }
 
-/** An application's definition can have a member `name` of any type. */
-export function labelOf({ name, version }: { name?: unknown; version: number }): Label {
-  const encoded = typeof name === "string" ? Array.from(utf8(name), encodeByte).join("") : ""
-  return { name: encoded.slice(0, MAX_NAME_LENGTH), version }
+/** An application's definition can have a member `name` of any type. Empty without a name. */
+export function nameOf(definition: { name?: unknown }): string {
+  // A class with static members also has a built-in name, which a minifier changes.
+  if (typeof definition === "function" && !Object.keys(definition).includes("name")) return ""
+  return typeof definition.name === "string" ? definition.name : ""
+}
+
+export function labelOf(definition: { name?: unknown; version: number }): Label {
+  const encoded = Array.from(utf8(nameOf(definition)), encodeByte).join("")
+  return { name: encoded.slice(0, MAX_NAME_LENGTH), version: definition.version }
 }
 
 /** Capitals are escaped too, because the case of a content type does not count. */

@@ -11,6 +11,7 @@ import { type ReadOptions, read } from "../read/reader.js"
 import { childController, throwIfAborted, withDeadline } from "../signals.js"
 import { encodeId } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
+import { isRealFailure } from "./network-failure.js"
 
 /** A proxy may never respond to a request that it does not know. */
 const DEADLINE_MS = 3000
@@ -20,7 +21,10 @@ const MAX_ROUNDS = 3
 const MAX_ROUNDS_IF_STORED = 6
 
 /** Without `records`, the server does not say where the messages are. */
-export type StoredKey = Pick<Appended, "records">
+export interface StoredKey extends Pick<Appended, "records"> {
+  /** The last error of `/producers`, if only a bootstrap has found the key. */
+  failure?: unknown
+}
 
 interface Producers {
   producers: { producer_id: string; record_start?: number | null; record_next?: number | null }[]
@@ -42,7 +46,13 @@ export async function findKey<T>(
     throwIfAborted(signal)
     if (!isFailedLookup(error)) throw error
     if (hasStatus(error, 403) && hasServerCode(error)) return isStored ? {} : undefined
-    isStored ??= await askBootstrap(endpoint, key, signal)
+    isStored ??= await askBootstrap(endpoint, key, signal).catch((failure) => {
+      // A mock that refuses `/producers` need not serve a second bootstrap.
+      const isOutage = isTemporary(error) ? isTemporary(failure) : isRealFailure(failure)
+      if (isOutage || !isFailedLookup(failure)) throw failure
+      warnOfUnknownKey(endpoint, failure, "repeat it with the same key")
+      return undefined
+    })
     if (isStored === false) return undefined
     if (isTemporary(error)) {
       const maxRounds = isStored && !isTimeout(error) ? MAX_ROUNDS_IF_STORED : MAX_ROUNDS
@@ -50,7 +60,7 @@ export async function findKey<T>(
       if (!isStored)
         warnOfUnknownKey(endpoint, error, "let your proxy pass on GET {stream}/producers")
     }
-    return isStored ? {} : undefined
+    return isStored ? { failure: error } : undefined
   }
   const round = () =>
     withDeadline(DEADLINE_MS, signal, (deadline) => askProducers(endpoint, key, deadline)).catch(
@@ -59,7 +69,7 @@ export async function findKey<T>(
   try {
     return await endpoint.connection.retry({ ...request, isOptional: true }, round)
   } catch (error) {
-    if (isStored && isTemporary(error)) return {}
+    if (isStored && isTemporary(error)) return { failure: error }
     throw error
   }
 }
@@ -75,7 +85,7 @@ export function warnOfUnknownKey<T>({ path }: Endpoint<T>, error: unknown, advic
   console.warn(`headwater: ${problem}: ${advice}`)
 }
 
-/** Whether the key is stored. Undefined if the response does not say, or the request is refused. */
+/** Whether the key is stored. Undefined if the response does not say. */
 async function askBootstrap<T>(
   { connection, path, pin }: Endpoint<T>,
   key: string,
@@ -88,8 +98,6 @@ async function askBootstrap<T>(
   try {
     const next = await connection.attempt(`${path.resources}/bootstrap`, request, readHeader)
     return next === null ? undefined : Number(next) > 0
-  } catch (error) {
-    if (!isFailedLookup(error) || isTemporary(error)) throw error
   } finally {
     download.abort()
   }

@@ -3,7 +3,7 @@
 import { parseJson } from "../codec.js"
 import { copy } from "../copy.js"
 import type { Endpoint } from "../endpoint.js"
-import { Conflict, HeadwaterError, hasCode, hasStatus, Timeout, unreachable } from "../errors.js"
+import { Conflict, HeadwaterError, hasCode, hasStatus, isTimeout, unreachable } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { isTemporary } from "../http/retry.js"
 import { childController, throwIfAborted } from "../signals.js"
@@ -11,14 +11,13 @@ import { append } from "../write/append.js"
 import { keyed, keyOf } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
+import { isRealFailure } from "./network-failure.js"
 import { findKey, type StoredKey, storedMessages, take, warnOfUnknownKey } from "./stored-key.js"
 
 export const MAX_ATTEMPTS = 1000
 /** How long the lookup of a key is tried on what may be a mock, which fails it for good. */
 const LOOKUP_DEADLINE_MS = 4000
 const OUTAGE_STATUSES = [502, 503, 504]
-/** The errors of the standard `fetch`. */
-const FETCH_ERRORS = ["TypeError", "AbortError", "TimeoutError"]
 
 /** The options of `stream.update`. Its successor is the handle that `stream.state` returns. */
 export interface Update<T, S> {
@@ -41,7 +40,7 @@ export interface Update<T, S> {
    * asks whether the key is stored, and throws in an outage.
    *
    * A mock need not serve that lookup. If the load has had no `Stream-Incarnation`, or `fetch` throws
-   * only errors that its standard lacks, the call warns after 4 seconds, and reports the refusal.
+   * no error of the network, the call warns after 4 seconds, and reports the refusal.
    */
   key?: string
   /** Ends the call, which then throws the signal's reason. The messages may have been stored. */
@@ -112,7 +111,11 @@ async function lookUp<T>(
   try {
     const id = keyOf(key)
     if (id === undefined) return undefined
-    return await findKey(endpoint, id, { signal: lookup.signal, onRetry: noteFailure })
+    const stored = await findKey(endpoint, id, { signal: lookup.signal, onRetry: noteFailure })
+    // Without its messages, a stored command would look like one that `decide` has refused.
+    const failure = stored?.failure
+    if (hasStatus(failure, ...OUTAGE_STATUSES) || isTimeout(failure)) throw failure
+    return stored
   } catch (error) {
     throwIfAborted(signal)
     noteFailure(error)
@@ -122,13 +125,6 @@ async function lookUp<T>(
     clearTimeout(timer)
     lookup.abort()
   }
-}
-
-/** False for the errors with which a recorded mock rejects an unknown request. */
-function isRealFailure(error: unknown): boolean {
-  if (!isTemporary(error)) return false
-  const { cause } = error as Error
-  return !(cause instanceof Error) || cause instanceof Timeout || FETCH_ERRORS.includes(cause.name)
 }
 
 function parseState<S>(snapshot: Uint8Array): S {

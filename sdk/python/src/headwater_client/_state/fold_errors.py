@@ -11,8 +11,10 @@ from .folding import FoldFailure
 LOCATE_SECONDS = 3
 
 
-async def with_position(failure: FoldFailure, endpoint: Endpoint, start: str) -> Exception:
-    """The error of `fold`, with a note. `start` is the offset of the batch."""
+async def with_position(
+    failure: FoldFailure, endpoint: Endpoint, start: str, *, adds_note: bool
+) -> Exception:
+    """Logs the position, and returns the error of `fold`. `start` is the offset of the batch."""
     event = f"event {failure.index + 1} after offset {start}"
     with suppress(Exception):
         locating = _offset_after(endpoint, int(start), failure.index)
@@ -21,6 +23,8 @@ async def with_position(failure: FoldFailure, endpoint: Endpoint, start: str) ->
     note = f"fold failed on {event} of {endpoint.address.path[1:]}"
     # Python 3.10 shows no notes, and neither does `str(error)`.
     log.error("%s: %s", note, type(failure.error).__name__)
+    if not adds_note:
+        return failure.error
     # Unlike `add_note`, this works for an exception that is a frozen dataclass.
     notes = vars(failure.error).setdefault("__notes__", [])
     if note not in notes:

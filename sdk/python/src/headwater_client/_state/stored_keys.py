@@ -102,6 +102,7 @@ class KeyLookup:
         except HeadwaterError as error:
             if is_temporary(error):
                 raise
+            self._warn(error)
         except Exception as error:
             # It comes from the token function, or from a mock that does not expect this request.
             if isinstance(error, Cancelled) or session.credentials.is_per_request:

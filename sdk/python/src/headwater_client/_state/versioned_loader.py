@@ -90,7 +90,9 @@ class VersionedLoader(Loader, Generic[State]):
             self.folded = await self.call(self._reducer.after, self.folded, events)
             return
         except FoldFailure as failure:
-            error = await with_position(failure, self.endpoint, self.offset)
+            # pytest also matches notes, which the tests of a definition of 0.7.0 do not expect.
+            has_name = bool(self._definition.name)
+            error = await with_position(failure, self.endpoint, self.offset, adds_note=has_name)
         raise error
 
     async def _begin(self, start: OpenBootstrap) -> bool:
