@@ -51,7 +51,7 @@ pub fn delete_unlisted_slots(seed: u64) -> Result<(), Violation> {
 pub fn delete_many_unlisted_slots(seed: u64) -> Result<(), Violation> {
     let mut setup = Setup { write_interval: 5 * MS, latency: MS, ..Setup::random(seed) };
     (setup.options.log_file_bytes, setup.options.replay_bytes_max) = (8 << 20, 8 << 20);
-    (setup.settings.file_slots_max, setup.settings.takeover_after) = (500, Duration::from_secs(60));
+    (setup.settings.file_slots_max, setup.settings.takeover_after) = (500, Duration::from_mins(1));
     let (nodes, owner) = used_store(setup, 0)?;
     nodes.env.bucket.lock().slot_listing_delay = SLOW_LISTING;
     owner.host.state.lock().refused_prefix = Some(BodyName::PREFIX);
