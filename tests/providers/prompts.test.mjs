@@ -230,9 +230,11 @@ test("a chat with asynchronous tools loads as AI SDK 7 builds it, and stays inta
     const stream = ReadableStream.from(steps.flat())
     for await (message of sdk7.ai.readUIMessageStream({ message, stream }));
     assert.equal(message.parts.at(-1).lateToolCallIds.length, 1)
+    messages = asJson(await sdk7.load(id))
+    assert.deepEqual(messages[1].parts, asJson(message.parts))
+    // Pydantic AI would refuse these members.
+    assert.doesNotMatch(JSON.stringify(await python.load(id)), /runningToolResults|lateToolCallIds/)
     for (const backend of [python, sdk7]) {
-      messages = await backend.load(id)
-      assert.deepEqual(asJson(messages[1].parts), asJson(message.parts))
       assert.deepEqual(await backend.repair(messages), messages)
     }
   }

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from copy import deepcopy
-from itertools import dropwhile
 from typing import Any
 
 from .changes import Json, without
@@ -28,7 +27,7 @@ TOOL_STATES = {
 }
 # The members that a tool's part takes from its chunks.
 TOOL_MEMBERS = ("input", "output", "errorText", "title", "toolMetadata", "providerExecuted")
-# Pydantic AI refuses a message with the further members of AI SDK 7.
+# Pydantic AI refuses a message with the further members that AI SDK 7 gives an approval or a step.
 APPROVAL_MEMBERS = ("signature", "approved", "reason")
 
 
@@ -79,8 +78,6 @@ class _Builder:
         elif kind == "start-step":
             self._parts.append({"type": "step-start"})
             self._calls_of_step.clear()
-        elif kind == "finish-step":
-            self._add_async_tools(chunk)
         elif kind == "reset-step":
             while self._parts and self._parts[-1]["type"] != "step-start":
                 self._parts.pop()
@@ -99,19 +96,6 @@ class _Builder:
         while self._parts and self._parts[-1] == {"type": "step-start"}:
             self._parts.pop()
         return self._message
-
-    def _add_async_tools(self, chunk: Json) -> None:
-        """AI SDK 7 lets a tool go on running while the model makes further steps."""
-        for result in chunk.get("runningToolResults") or ():
-            if step := self._step_of(self._tools.get(result.get("toolCallId"))):
-                step.setdefault("runningToolResults", []).append(result)
-        late = chunk.get("lateToolCallIds")
-        if late and self._parts and (step := self._step_of(self._parts[-1])):
-            step.setdefault("lateToolCallIds", []).extend(late)
-
-    def _step_of(self, wanted: Json | None) -> Json | None:
-        earlier = dropwhile(lambda part: part is not wanted, reversed(self._parts))
-        return next((part for part in earlier if part["type"] == "step-start"), None)
 
     def _add_text(self, chunk: Json) -> None:
         kind, _, step = chunk["type"].partition("-")
