@@ -30,6 +30,8 @@ export async function startLookupProxy(t, serverUrl, shouldFail) {
 function forward(url, incoming, response) {
   const { method, headers } = incoming
   const outgoing = request(url, { method, headers }, (upstream) => {
+    // Node 24 throws if the client has left meanwhile.
+    if (response.destroyed) return upstream.destroy()
     pipeline(upstream, response.writeHead(upstream.statusCode, upstream.headers), () => {})
   })
   outgoing.on("error", () => response.destroy())
