@@ -43,7 +43,7 @@ pub(super) struct Bucket {
     pub(super) delay: Micros,
     /// The time that it adds to each listing of slots.
     pub(super) slot_listing_delay: Micros,
-    /// If set, other listings wait for one of slots, as on `MinIO`. This is the end of the last one.
+    /// If set, listings wait for those of slots, as on `MinIO`. This is the end of the last one.
     pub(super) listings_wait_until: Option<Micros>,
 }
 
