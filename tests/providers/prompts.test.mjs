@@ -232,8 +232,9 @@ test("a chat with asynchronous tools loads as AI SDK 7 builds it, and stays inta
     assert.equal(message.parts.at(-1).lateToolCallIds.length, 1)
     messages = asJson(await sdk7.load(id))
     assert.deepEqual(messages[1].parts, asJson(message.parts))
-    // Pydantic AI would refuse these members.
-    assert.doesNotMatch(JSON.stringify(await python.load(id)), /runningToolResults|lateToolCallIds/)
+    // Python takes none of these members from chunks, since Pydantic AI would refuse them.
+    const starts = (await python.load(id))[1].parts.filter(({ type }) => type === "step-start")
+    assert.deepEqual(starts.at(-1), { type: "step-start" })
     for (const backend of [python, sdk7]) {
       assert.deepEqual(await backend.repair(messages), messages)
     }
