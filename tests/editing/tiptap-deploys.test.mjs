@@ -30,7 +30,7 @@ const [newer] = await importRecipes("docs/guides/tiptap.md", (code) =>
     .replace("StarterKit.configure({", `${EXTENSIONS} $& listItem: false,`),
 )
 const [strict] = await importRecipes("docs/guides/tiptap.md", (code) =>
-  code.replace("onError(error)\n  }", "$&, { strictNesting: true }"),
+  code.replace(", { strictNesting: false }", ""),
 )
 
 const text = (letters, ...marks) => ({ type: "text", text: letters, marks })
@@ -142,7 +142,7 @@ test("after a reload, an old tab removes wrong nesting, warns, and can edit", as
   assert.match(String(warn.mock.calls.map((call) => call.arguments)), /deletes a listItem node/)
 })
 
-test("with strictNesting, an old tab also locks when it loads new nesting", async (t) => {
+test("by default, an old tab also locks when it loads new nesting", async (t) => {
   const { author, old: locked, open } = await begin(t, paragraph("Work"))
   author.editor.commands.setContent(node("doc", UNKNOWN.nesting, paragraph("End")))
   await until(() => !locked.editor.isEditable)

@@ -35,8 +35,8 @@ export interface EditorSchema {
 /** The options of `guardSchema`. */
 export interface GuardOptions {
   /**
-   * Checks the nesting during the load too, so that an old version never deletes new nesting.
-   * Two concurrent edits can then lock a document until a job corrects it. Default: `false`.
+   * With `false`, the editor deletes wrong nesting while the document loads. Two valid edits then
+   * cannot lock a document for good, but an old version can delete new nesting. Default: `true`.
    */
   strictNesting?: boolean
 }
@@ -45,14 +45,13 @@ export interface GuardOptions {
  * Destroys the document, which ends its sync, as soon as `fragment` gets content that does not fit
  * `schema`, and then calls `onMismatch`. Call it before the document has content.
  *
- * An unknown node, mark or attribute never fits. Wrong nesting counts only after the document has
- * loaded. Before that, the editor removes the node that has the wrong children.
+ * Pass `{ strictNesting: false }`, so that a reload helps if concurrent edits leave wrong nesting.
  */
 export function guardSchema(
   fragment: XmlFragment,
   schema: EditorSchema,
   onMismatch: (error: Error) => void,
-  { strictNesting = false }: GuardOptions = {},
+  { strictNesting = true }: GuardOptions = {},
 ): void {
   const { doc } = fragment
   if (!doc) throw new TypeError("guardSchema needs a fragment of a document")
