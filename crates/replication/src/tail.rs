@@ -53,7 +53,8 @@ pub(crate) fn find_end(client: &Client, log: TailLog, mode: Mode) -> Result<u64>
     end_of_listed(client, log.name, found, page)
 }
 
-fn key_before(log: LogName, slot: u64) -> String {
+/// The key after which a listing begins with `slot`.
+pub(crate) fn key_before(log: LogName, slot: u64) -> String {
     slot.checked_sub(1).map(|before| log.key(before)).unwrap_or_default()
 }
 

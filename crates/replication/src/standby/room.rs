@@ -43,7 +43,7 @@ impl Standby {
         if !tail::is_intact(&self.client, log.name, log.first + SAMPLE_SLOTS)? {
             return self.estimate_bytes(log);
         }
-        let mut after = log.first.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
+        let mut after = tail::key_before(log.name, log.first);
         let mut bytes = 0;
         loop {
             let Some(mut page) = self.client.list_quickly(&log.name.prefix(), &after) else {

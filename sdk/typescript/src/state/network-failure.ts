@@ -1,4 +1,4 @@
-/** Tells an outage from a mock that was written before the lookup of a key, and rejects it. */
+/** Tells an outage from a mock that does not expect the lookup of a key. */
 
 import { Timeout } from "../errors.js"
 import { isTemporary } from "../http/retry.js"
