@@ -17,6 +17,9 @@ const NEW: Bytes = Bytes::from_static(b"its replacement");
 /// The time for the upload and the download of the large object together. A slower transfer is
 /// abandoned, and is no failure.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3);
+/// The timeout of the last attempt of a listing. `MinIO` can queue it behind another process's
+/// listing of millions of objects.
+const QUEUED_LISTING_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Takes the key of its object.
 type Check<'a> = &'a (dyn Fn(&str) -> Result<()> + Sync);
@@ -103,14 +106,19 @@ fn ranged(store: &dyn ObjectStore, key: &str, read: impl Fn() -> Result<()>) -> 
 fn list(store: &dyn ObjectStore, key: &str, listings: &[(&str, &str)]) -> Result<()> {
     retry(|| store.put(key, OLD, TIMEOUT))?;
     for (prefix, after) in listings {
-        let read = || match store.list(prefix, after, TIMEOUT)?.iter().find(|it| it.key == key) {
-            Some(object) if object.len != OLD.len() as u64 => {
-                Err(transient("LIST: the size of an object differs from what was written"))
-            }
-            _ => Ok(()),
-        };
+        let read =
+            |timeout| match store.list(prefix, after, timeout)?.iter().find(|it| it.key == key) {
+                Some(object) if object.len != OLD.len() as u64 => {
+                    Err(transient("LIST: the size of an object differs from what was written"))
+                }
+                _ => Ok(()),
+            };
         let get = || store.get(key, None, TIMEOUT).map(drop);
-        retry_with_control(read, get, "a listing fails while GETs work")?;
+        let wait = || {
+            tracing::warn!("the object store has not listed a few objects; trying for longer");
+            read(QUEUED_LISTING_TIMEOUT)
+        };
+        confirm_failure(retry(|| read(TIMEOUT)), get, wait, "a listing fails while GETs work")?;
     }
     Ok(())
 }
@@ -157,7 +165,17 @@ fn retry_with_control<T>(
     control: impl Fn() -> Result<()>,
     advice: &str,
 ) -> Result<T> {
-    match retry(&attempt) {
+    confirm_failure(retry(&attempt), control, attempt, advice)
+}
+
+/// Makes one last `attempt` if `result` is a transient error and the `control` request works.
+fn confirm_failure<T>(
+    result: Result<T>,
+    control: impl Fn() -> Result<()>,
+    attempt: impl Fn() -> Result<T>,
+    advice: &str,
+) -> Result<T> {
+    match result {
         Err(error) if is_unexplained(&error) && control().is_ok() => attempt().map_err(|error| {
             if is_unexplained(&error) { refused(format!("{advice}: {error}")) } else { error }
         }),

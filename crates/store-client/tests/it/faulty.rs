@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headwater_store_client::{Created, Error, ErrorKind, Listed, MemoryStore, ObjectStore, Result};
+use parking_lot::Mutex;
 
 use crate::LONG;
 
@@ -34,6 +35,8 @@ type Hook = dyn Fn(&Request<'_>, &MemoryStore) -> Answer + Send + Sync;
 pub(crate) struct Faulty {
     pub(crate) store: MemoryStore,
     pub(crate) requests: AtomicUsize,
+    /// The next listing needs this timeout. It takes no real time.
+    pub(crate) listing_wait: Mutex<Duration>,
     hook: Box<Hook>,
 }
 
@@ -41,7 +44,8 @@ impl Faulty {
     pub(crate) fn new(
         hook: impl Fn(&Request<'_>, &MemoryStore) -> Answer + Send + Sync + 'static,
     ) -> Self {
-        Self { store: MemoryStore::default(), requests: 0.into(), hook: Box::new(hook) }
+        let (store, requests, listing_wait) = Default::default();
+        Self { store, requests, listing_wait, hook: Box::new(hook) }
     }
 
     fn ask(&self, name: &'static str, key: &str, body: &Bytes) -> Answer {
@@ -85,7 +89,11 @@ impl ObjectStore for Faulty {
         answer.map_or_else(|| self.store.delete(key, LONG), |it| it.map(drop))
     }
 
-    fn list(&self, prefix: &str, after: &str, _: Duration) -> Result<Vec<Listed>> {
+    fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
+        if timeout < *self.listing_wait.lock() {
+            return fail(ErrorKind::Transient, "timed out");
+        }
+        *self.listing_wait.lock() = Duration::ZERO;
         let answer = self.ask("list", prefix, &Bytes::new());
         answer.map_or_else(|| self.store.list(prefix, after, LONG), |it| it.map(|_| Vec::new()))
     }

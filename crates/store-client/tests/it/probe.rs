@@ -164,6 +164,15 @@ fn a_maintenance_page_for_three_seconds_passes() {
 }
 
 #[test]
+fn a_store_that_queues_a_listing_for_minutes_passes() {
+    side_by_side([REQUESTS, |store| probe_recovery_reads(store, 1)], |probe| {
+        let faulty = Faulty::new(|_, _| None);
+        *faulty.listing_wait.lock() = Duration::from_mins(2);
+        assert_passes(probe, &faulty);
+    });
+}
+
+#[test]
 fn lasting_errors_end_the_probes() {
     let responses = [
         (failure(403, "AccessDenied"), Refused),
