@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use headwater_core::ids::Lsn;
 use headwater_format::error::{Error, Kind, Result};
-use headwater_store_client::{Listed, PAGE_OBJECTS_MAX};
+use headwater_store_client::Listed;
 
 use crate::client::Client;
 use crate::layout::{self, Batch, LogName, Mode, Slot, TailLog, Version};
@@ -71,7 +71,7 @@ fn end_of_listed(
         let listed_end = last_with_frames(&page).map_or(end, |last| last + 1);
         end = first_without_frames(client, log, listed_end)?;
         // An owner that is still writing could fill each further page.
-        if page.len() < PAGE_OBJECTS_MAX || end == was_free || is_intact(client, log, was_free)? {
+        if end == was_free || is_intact(client, log, was_free)? {
             return Ok(end);
         }
         page = client.list_patiently(&log.prefix(), &key_before(log, end))?;

@@ -1,4 +1,4 @@
-//! The heartbeat of an owner: the only object that is overwritten. No acknowledgement rests on it.
+//! The heartbeat of an owner: the only object that is overwritten. It holds no acknowledged data.
 
 use std::time::Duration;
 

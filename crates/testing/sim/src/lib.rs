@@ -15,10 +15,10 @@
 //!
 //! Gaps: there is no `--paused`, and there are too few streams to fill a wake. A write soon after a
 //! start may end one delay of a stalled subscription. The simulated cluster has no HTTP,
-//! subscriptions, rules or replicas, no faults of the local disk except flipped bits, and no files
-//! above 1 MiB. It never answers "no such key" for a manifest version or the end of a log, and
-//! gives no three wrong downloads of a key in a row. Only the simulation of uplinks has API keys,
-//! and it has no rate limits, TTLs or requests on many streams.
+//! subscriptions or rules, no faults of the local disk except flipped bits, and no files above
+//! 1 MiB. It never answers "no such key" for a manifest version or the end of a log, and gives no
+//! three wrong downloads of a key in a row. Only one planned scenario has a replica. Only the
+//! simulation of uplinks has API keys, and it has no rate limits, TTLs or requests on many streams.
 
 mod bug;
 mod clock;

@@ -5,7 +5,9 @@ use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 use derive_more::Display;
-use headwater_replication::layout::{self, Body, FileName, Heartbeat, LogName, Slot, Version};
+use headwater_replication::layout::{
+    self, Body, FileName, Heartbeat, LogName, Slot, TailLog, Version,
+};
 use headwater_store_client::{Created, Listed};
 
 use super::task::Micros;
@@ -45,6 +47,8 @@ pub(super) struct Bucket {
     pub(super) slot_listing_delay: Micros,
     /// If set, listings wait for those of slots, as on `MinIO`. This is the end of the last one.
     pub(super) listings_wait_until: Option<Micros>,
+    /// If set, a page of a listing has only this many objects.
+    pub(super) page_objects_max: Option<usize>,
 }
 
 /// The manifest version in an object, if it is one.
@@ -84,6 +88,13 @@ impl Bucket {
 
     pub(super) fn has_seal(&self, log: LogName) -> bool {
         self.list(&log.prefix(), "", Micros::MAX).iter().any(|it| is_seal(&it.key, it.len))
+    }
+
+    /// The first log in the tail of the newest version, and its slots up to the first free one.
+    pub(super) fn first_log(&self) -> (TailLog, Range<u64>) {
+        let log = self.newest.as_ref().expect("the store is claimed").tail[0];
+        let end = (log.first..u64::MAX).find(|slot| self.get(&log.name.key(*slot)).is_none());
+        (log, log.first..end.expect("a slot is free"))
     }
 
     /// Drops all objects with `prefix`, like a lifecycle rule.

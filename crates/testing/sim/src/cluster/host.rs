@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use headwater_core::ids::WallTime;
 use headwater_core::state::Uptime;
+use headwater_engine::Dependencies;
+use headwater_replication::Client;
 use headwater_replication::layout::LogName;
+use headwater_storage::Disk;
 use parking_lot::Mutex;
 
 use self::hedges::Hedges;
@@ -64,6 +67,17 @@ impl Host {
     /// The same process, as it reaches another prefix of the store.
     pub(super) fn in_env(&self, env: &Arc<Env>) -> Self {
         Self { env: Arc::clone(env), ..self.clone() }
+    }
+
+    /// A new client of the store, without shortcuts.
+    pub(super) fn client(&self) -> Arc<Client> {
+        Client::new(Arc::new(self.clone()), Arc::new(self.clone()), self.env.setup.settings.clone())
+    }
+
+    /// What an engine on `disk` needs from this machine.
+    pub(super) fn dependencies(&self, disk: Arc<dyn Disk>) -> Dependencies {
+        let clock = Box::new(self.clone());
+        Dependencies { disk, clock, log_id: self.env.id(), directory_id: self.env.id() }
     }
 
     pub(super) fn log(&self, text: fmt::Arguments<'_>) {

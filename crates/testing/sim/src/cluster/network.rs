@@ -84,7 +84,7 @@ impl ObjectStore for Host {
             let lag = if is_late { self.env.below(LATE_MAX) } else { 0 };
             let mut page =
                 self.env.bucket.lock().list(prefix, after, self.env.now().saturating_sub(lag));
-            page.truncate(PAGE_OBJECTS_MAX);
+            page.truncate(self.env.bucket.lock().page_objects_max.unwrap_or(PAGE_OBJECTS_MAX));
             if page.len() > 1 && self.happens(4, "fault: short listing") {
                 page.truncate(1 + self.env.rng.lock().index(page.len() - 1));
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use headwater_core::state::Now;
 use headwater_engine::clock::Clock;
-use headwater_engine::{Dependencies, Engine, Preparation, Prepared, Preparedness, Remote};
+use headwater_engine::{Engine, Preparation, Prepared, Preparedness, Remote};
 use headwater_replication::layout::Version;
 use headwater_replication::{Client, Node, Owner, Position, Recovery, Standby, takeover};
 use headwater_storage::{Disk, Error, Kind, MemDisk};
@@ -371,8 +371,7 @@ impl takeover::Candidate for Start<'_> {
 
     fn open(&mut self, disk: Arc<dyn Disk>) -> Result<(), Error> {
         let (process, env) = (self.process, self.process.env());
-        let clock = Box::new(process.host.clone());
-        let dependencies = Dependencies { disk, clock, log_id: env.id(), directory_id: env.id() };
+        let dependencies = process.host.dependencies(disk);
         let remote = Remote::Owner(Arc::clone(process.owner()));
         let engine = Engine::open_prepared(
             dependencies,

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use headwater_core::ids::WallTime;
+use headwater_engine::Engine;
 use headwater_engine::clock::Clock;
-use headwater_engine::{Dependencies, Engine};
 use headwater_replication::layout::Version;
 use headwater_replication::{Client, Status, StoreView};
 use headwater_storage::Error;
@@ -23,8 +23,7 @@ pub(super) fn check_random_moment(nodes: &Nodes, rng: &mut Rng) -> Check {
     if env.bucket.lock().newest.is_none() {
         return Ok(());
     }
-    let client =
-        Client::new(Arc::new(host.clone()), Arc::new(host.clone()), env.setup.settings.clone());
+    let client = host.client();
     let status = Status::read(&client).map_err(|error| Violation(format!("status: {error}")))?;
     let Some(range) = status.restorable else { return Ok(()) };
 
@@ -62,9 +61,8 @@ fn restore(
     client: &Arc<Client>,
     time: WallTime,
 ) -> Result<(StoreView, Arc<Engine>), Error> {
-    let (view, clock) = (StoreView::open_at(client, time)?, Box::new(host.clone()));
-    let (log_id, directory_id) = (host.env.id(), host.env.id());
-    let dependencies = Dependencies { disk: view.disk(), clock, log_id, directory_id };
+    let view = StoreView::open_at(client, time)?;
+    let dependencies = host.dependencies(view.disk());
     let engine = Engine::open(dependencies, host.env.setup.options.clone()).map_err(|it| it.0)?;
     Ok((view, engine))
 }

@@ -1,11 +1,13 @@
 //! A store that keeps so many commits that a listing of them outlasts the usual timeouts.
 
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
 use headwater_replication::layout::{self, BodyName, LogName};
 use headwater_storage::MemDisk;
 
+use super::env::Env;
 use super::nodes::Nodes;
 use super::process::Process;
 use super::scenarios::{Ending, check_successor, used_store};
@@ -13,7 +15,16 @@ use super::setup::Setup;
 use super::task::{MS, Micros, SECOND};
 use crate::oracle::{Check, Violation, violation};
 
-const SLOW_LISTING: Micros = 22 * SECOND;
+pub(super) const SLOW_LISTING: Micros = 22 * SECOND;
+
+/// Why one quick listing does not show all slots.
+#[derive(Debug, Clone, Copy)]
+pub enum Listings {
+    /// It times out.
+    Slow,
+    /// Its page has only a few objects.
+    ShortPages,
+}
 
 /// An owner with a tail of several slots. A listing of slots takes `listing_delay` from now on.
 fn busy_owner(seed: u64, listing_delay: Micros) -> Check<(Nodes, Rc<Process>)> {
@@ -43,50 +54,67 @@ pub fn time_take_overs(seed: u64, ending: Ending) -> Result<[Duration; 2], Viola
 /// still name all, so that it fails instead of serving a shorter history.
 pub fn delete_unlisted_slots(seed: u64) -> Result<(), Violation> {
     let (nodes, owner) = busy_owner(seed, SLOW_LISTING)?;
-    delete_from_tail(nodes, &owner, 6, usize::MAX)
+    delete_from_tail(nodes, &owner, 6, |env, Range { start, end }| {
+        (start + env.below(end - start)..end).collect()
+    })
 }
 
 /// The same with over 1,000 slots, which the owner has written before a heartbeat or a manifest
 /// version was due.
 pub fn delete_many_unlisted_slots(seed: u64) -> Result<(), Violation> {
-    let mut setup = Setup { write_interval: 5 * MS, latency: MS, ..Setup::random(seed) };
-    (setup.options.log_file_bytes, setup.options.replay_bytes_max) = (8 << 20, 8 << 20);
-    (setup.settings.file_slots_max, setup.settings.takeover_after) = (500, Duration::from_mins(1));
-    let (nodes, owner) = used_store(setup, 0)?;
+    let (nodes, owner) = owner_without_versions(seed, 500)?;
     nodes.env.bucket.lock().slot_listing_delay = SLOW_LISTING;
-    owner.host.state.lock().refused_prefix = Some(BodyName::PREFIX);
-    delete_from_tail(nodes, &owner, 1_100, 50)
+    delete_from_tail(nodes, &owner, 1_100, |env, Range { start, end }| {
+        (start + env.below(50)..end).collect()
+    })
 }
 
-/// Kills `owner` when its tail has `tail_slots`. Only the last one and fewer than `kept_max` of the
-/// first ones remain.
+/// The same with several gaps, of which one page or one look-ahead shows only the first ones.
+pub fn delete_several_runs(seed: u64, listings: Listings) -> Result<(), Violation> {
+    let (nodes, owner) = owner_without_versions(seed, 20)?;
+    let mut bucket = nodes.env.bucket.lock();
+    match listings {
+        Listings::Slow => bucket.slot_listing_delay = SLOW_LISTING,
+        Listings::ShortPages => bucket.page_objects_max = Some(nodes.env.pick(&[1, 3, 20])),
+    }
+    drop(bucket);
+    delete_from_tail(nodes, &owner, 100, |env, Range { start, end }| {
+        (start..end).filter(|slot| *slot == start || slot + 8 >= end || env.one_in(10)).collect()
+    })
+}
+
+/// An owner whose tail keeps growing, and whose heartbeats are rare.
+fn owner_without_versions(seed: u64, file_slots_max: u64) -> Check<(Nodes, Rc<Process>)> {
+    let mut setup = Setup { write_interval: 5 * MS, latency: MS, ..Setup::random(seed) };
+    (setup.options.log_file_bytes, setup.options.replay_bytes_max) = (8 << 20, 8 << 20);
+    setup.settings.file_slots_max = file_slots_max;
+    setup.settings.takeover_after = Duration::from_mins(1);
+    let (nodes, owner) = used_store(setup, 0)?;
+    owner.host.state.lock().refused_prefix = Some(BodyName::PREFIX);
+    Ok((nodes, owner))
+}
+
+/// Kills `owner` when its tail has `tail_slots`, and deletes the slots that `choose` takes from
+/// those before the last one.
 fn delete_from_tail(
     mut nodes: Nodes,
     owner: &Process,
     tail_slots: usize,
-    kept_max: usize,
+    choose: fn(&Env, Range<u64>) -> Vec<u64>,
 ) -> Check {
     let bucket = &owner.host.env.bucket;
-    let first_log = || bucket.lock().newest.as_ref().expect("a claim").tail[0];
-    let slots = || {
-        let log = first_log();
-        let is_stored = |slot: &u64| bucket.lock().get(&log.name.key(*slot)).is_some();
-        (log.first..u64::MAX).take_while(is_stored).collect::<Vec<_>>()
-    };
     nodes.shared.has_clients.set(true);
-    nodes.run_until("a long tail", || slots().len() >= tail_slots)?;
+    nodes.run_until("a long tail", || bucket.lock().first_log().1.count() >= tail_slots)?;
     owner.host.end();
-    let (log, mut earlier) = (first_log().name, slots());
-    let end = earlier.pop().map(|last| last + 1);
-    let first_deleted = nodes.env.rng.lock().index(earlier.len().min(kept_max));
-    for slot in &earlier[first_deleted..] {
-        bucket.lock().lose(&log.key(*slot));
+    let (log, Range { start, end }) = bucket.lock().first_log();
+    for slot in choose(&nodes.env, start..end - 1) {
+        bucket.lock().lose(&log.name.key(slot));
     }
     let successor = nodes.start(1, MemDisk::new());
     nodes.run_until("a claim", || successor.host.is_owner())?;
-    match first_log() {
-        claimed if (claimed.name, claimed.end) == (log, end) => Ok(()),
-        claimed => violation!("lost: the log ends at {end:?}, but the claim has {claimed:?}"),
+    match bucket.lock().first_log().0 {
+        claimed if (claimed.name, claimed.end) == (log.name, Some(end)) => Ok(()),
+        claimed => violation!("lost: the log ends at {end}, but the claim has {claimed:?}"),
     }
 }
 

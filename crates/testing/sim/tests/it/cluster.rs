@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use headwater_sim::cluster::{self, Config, Damaged, EVENTS, Ending, Shortcut, UPLINK_EVENTS};
+use headwater_sim::cluster::{
+    self, Config, Damaged, EVENTS, Ending, Listings, Shortcut, UPLINK_EVENTS,
+};
 
 /// Each shortcut must do harm within this many seeds of its focus. Most need fewer than ten.
 const SEEDS_MAX: usize = 500;
@@ -163,6 +165,27 @@ fn deleted_slots_do_not_end_a_log_that_cannot_be_listed() {
 fn over_a_thousand_deleted_slots_do_not_end_such_a_log_either() {
     for seed in seeds(2) {
         assert_eq!(cluster::delete_many_unlisted_slots(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn no_gap_among_several_ends_a_log_that_cannot_be_listed() {
+    for seed in seeds(4) {
+        assert_eq!(cluster::delete_several_runs(seed, Listings::Slow), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn no_gap_among_several_ends_a_log_that_is_listed_in_short_pages() {
+    for seed in seeds(4) {
+        assert_eq!(cluster::delete_several_runs(seed, Listings::ShortPages), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_replica_with_slow_listings_is_restored_whole_or_not_at_all() {
+    for seed in seeds(4) {
+        assert_eq!(cluster::restore_unlisted_replica(seed), Ok(()), "seed {seed}");
     }
 }
 
