@@ -57,19 +57,22 @@ pub enum Operation {
     List,
 }
 
-/// An object store with retries.
+/// An object store with retries. Clones share their deadline, timeouts and counts.
+#[derive(Clone)]
 pub struct Client {
     store: Arc<dyn ObjectStore>,
     clock: Arc<dyn Clock>,
     settings: Settings,
+    /// Whether it waits for minutes for a listing that has no substitute.
+    is_patient: bool,
     /// No attempt begins after this time.
-    deadline: OnceLock<Duration>,
-    timeouts: Timeouts,
-    hedging: Mutex<Hedging>,
-    listing_pace: Mutex<ListingPace>,
-    requests: [AtomicU64; 4],
-    failures: AtomicU64,
-    unsupported_conditions: AtomicU64,
+    deadline: Arc<OnceLock<Duration>>,
+    timeouts: Arc<Timeouts>,
+    hedging: Arc<Mutex<Hedging>>,
+    listing_pace: Arc<Mutex<ListingPace>>,
+    requests: Arc<[AtomicU64; 4]>,
+    failures: Arc<AtomicU64>,
+    unsupported_conditions: Arc<AtomicU64>,
 }
 
 impl Client {
@@ -84,10 +87,11 @@ impl Client {
             store,
             clock,
             settings,
+            is_patient: true,
             deadline,
             timeouts,
-            hedging: Mutex::default(),
-            listing_pace: Mutex::default(),
+            hedging: Arc::default(),
+            listing_pace: Arc::default(),
             requests,
             failures,
             unsupported_conditions,

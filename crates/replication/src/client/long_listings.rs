@@ -39,6 +39,12 @@ enum Unlisted {
 }
 
 impl Client {
+    /// A clone whose listings have the usual timeout, for a caller that goes on after an error.
+    #[must_use]
+    pub fn impatient(&self) -> Self {
+        Self { is_patient: false, ..self.clone() }
+    }
+
     /// A page, if the store lists it quickly. If not, the caller reads objects by their numbers.
     pub(crate) fn list_quickly(&self, prefix: &str, after: &str) -> Option<Vec<Listed>> {
         let ListingPace { response_time, paused_until } = *self.listing_pace.lock();
@@ -63,8 +69,11 @@ impl Client {
     /// Like [`Self::list`], but waits for minutes while the store answers other requests.
     pub(crate) fn list_patiently(&self, prefix: &str, after: &str) -> Result<Vec<Listed>> {
         self.list(prefix, after).or_else(|error| {
-            let is_store_up = |_: &Duration| !self.is_closed() && self.answers(&Version::key(0));
-            for timeout in PATIENT_TIMEOUTS.into_iter().take_while(is_store_up) {
+            let may_wait = |_: &Duration| {
+                self.is_patient && !self.is_closed() && self.answers(&Version::key(0))
+            };
+            for timeout in PATIENT_TIMEOUTS.into_iter().take_while(may_wait) {
+                tracing::info!(prefix, ?timeout, "trying a listing with a longer timeout");
                 match self.try_list(prefix, after, timeout) {
                     Ok(page) => return Ok(page),
                     Err(Unlisted::TimedOut) => {}

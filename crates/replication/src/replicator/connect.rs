@@ -50,13 +50,14 @@ impl Connector {
     /// # Errors
     /// `Format` if the directory may not continue the replica. A store that is away is no error.
     pub(super) fn check(&mut self, local: &dyn Disk) -> Result<()> {
-        let (client, position) = (Arc::clone(&self.client), Position::load(local)?);
+        // Clients wait for this start, and the claim repeats the check.
+        let (client, position) = (self.client.impatient(), Position::load(local)?);
         if !client.answers(&Version::key(0)) {
             return Ok(());
         }
         let until = client.now() + START_WAIT_MAX;
         let mut check = || {
-            while let Some(writer) = self.read_writer(&position)? {
+            while let Some(writer) = self.read_writer(&client, &position)? {
                 // A writer that has just started has no heartbeat yet.
                 let is_recent = writer.heartbeat.is_none_or(|it| {
                     client.clock().wall_time().0
@@ -82,7 +83,8 @@ impl Connector {
     ) -> Result<Option<(Arc<Claim>, Vec<NamedList>)>> {
         let mut position = Position::end_run(&*disk.local, recovered)?;
         // While the store is away, no writer can show that it is alive.
-        let writer = self.read_writer(&position).inspect_err(|_| self.watched = None)?;
+        let writer =
+            self.read_writer(&self.client, &position).inspect_err(|_| self.watched = None)?;
         if let Some(writer) = &writer
             && !self.has_ended(&position, writer)?
         {
@@ -121,8 +123,7 @@ impl Connector {
     }
 
     /// Reads the last writer, and checks that the directory has everything that it has stored.
-    fn read_writer(&self, position: &Position) -> Result<Option<Writer>> {
-        let client = &*self.client;
+    fn read_writer(&self, client: &Client, position: &Position) -> Result<Option<Writer>> {
         let is_known = position.store_url() == Some(&self.node.store_url);
         let own_key = Version::key(position.next_number().saturating_sub(1));
         let newest =

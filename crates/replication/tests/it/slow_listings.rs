@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use headwater_replication::{Clock, Owner, Settings, StoreView};
+use headwater_replication::{Clock, Owner, Settings, Status, StoreView};
 use headwater_storage::{Kind, MemDisk};
 use headwater_testkit::eventually;
 
@@ -205,6 +205,33 @@ fn the_restore_of_a_replica_waits_for_the_listing() {
     }
     world.slow_listing.get_or_init(|| ("log/", SLOW));
     assert_eq!(world.view().err().map(|it| it.kind), Some(Kind::Corrupt));
+}
+
+#[test]
+fn the_restart_of_a_replicating_server_does_not_wait_for_a_slow_listing() {
+    for prefix in ["", "log/"] {
+        let (world, mut history, disk) = (World::new(), History::new(), MemDisk::new());
+        let (replicator, store) = world.replicate(&disk).unwrap();
+        history.append(&store, 0, 10).unwrap();
+        world.catch_up(&replicator).unwrap();
+        world.slow_listing.get_or_init(|| (prefix, Duration::from_mins(2)));
+        let began = world.now();
+        let (_replicator, store) = world.replicate(&disk.copy()).unwrap();
+        assert!(world.now() < began + SLOW, "{prefix:?}: {:?}", world.now());
+        history.assert_complete(&store);
+    }
+}
+
+#[test]
+fn an_impatient_client_fails_after_the_usual_timeout_and_its_requests_are_counted() {
+    let world = World::new();
+    let (owner, _store) = world.owner();
+    world.slow_listing.get_or_init(|| ("", Duration::from_mins(2)));
+    let began = world.now();
+    let error = Status::read(&owner.client().impatient()).err();
+    assert_eq!(error.map(|it| it.kind), Some(Kind::Unavailable));
+    assert!(world.now() < began + SLOW, "{:?}", world.now());
+    assert!(owner.client().failures() > 0);
 }
 
 #[test]

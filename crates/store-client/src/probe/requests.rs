@@ -115,8 +115,9 @@ fn list(store: &dyn ObjectStore, key: &str, listings: &[(&str, &str)]) -> Result
             };
         let get = || store.get(key, None, TIMEOUT).map(drop);
         let wait = || {
-            tracing::warn!("the object store has not listed a few objects; trying for longer");
-            read(QUEUED_LISTING_TIMEOUT)
+            let timeout = QUEUED_LISTING_TIMEOUT;
+            tracing::info!(prefix, ?timeout, "trying a listing with a longer timeout");
+            read(timeout)
         };
         confirm_failure(retry(|| read(TIMEOUT)), get, wait, "a listing fails while GETs work")?;
     }

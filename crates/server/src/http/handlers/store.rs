@@ -54,7 +54,8 @@ async fn read(owner: &Owner, remote: Remote) -> Result<Result<Status, String>, F
     let read = blocking::spawn(move || {
         last.take_if(|(ended_at, _)| *ended_at < asked_at);
         let read = || {
-            let status = Status::read(remote.client()).map_err(|error| error.to_string());
+            let status =
+                Status::read(&remote.client().impatient()).map_err(|error| error.to_string());
             (Instant::now(), status)
         };
         last.get_or_insert_with(read).1.clone()

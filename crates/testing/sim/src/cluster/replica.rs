@@ -63,7 +63,11 @@ fn crash_and_restore(env: &Arc<Env>) -> Check {
 fn replicate(host: &Host, disk: &MemDisk) -> Result<Arc<Engine>, Error> {
     let (url, store_url) = ("http://node".to_owned(), "s3://simulated".to_owned());
     let node = Node { id: host.id, url, store_url, location_id: Some(1) };
+    let began = host.env.now();
     let replicator = Replicator::new(host.client(), Arc::new(disk.clone()), node)?;
+    if host.env.now() >= began + SLOW_LISTING {
+        host.env.fail("a server with all data on its disk has waited for a listing".to_owned());
+    }
     let (remote, options) = (Remote::Replicator(Arc::clone(&replicator)), &host.env.setup.options);
     let engine = Engine::open_remote(host.dependencies(replicator.disk()), remote, options.clone())
         .map_err(|it| it.0)?;
