@@ -17,6 +17,9 @@ pub(crate) enum Level {
     #[value(name = "0.7")]
     #[display("0.7")]
     V0_7,
+    #[value(name = "0.9")]
+    #[display("0.9")]
+    V0_9,
 }
 
 struct Row {
