@@ -362,6 +362,7 @@ impl ServeArgs {
     /// one.
     pub(crate) fn into_config(self) -> Config {
         let bytes = |size: SizeArg| usize::try_from(size.0).unwrap_or(usize::MAX);
+        let has_level = |level: Level| self.defaults >= Some(level);
         Config {
             listen: self.place.listen,
             tls: self.tls.files(&self.place.data_dir),
@@ -381,6 +382,8 @@ impl ServeArgs {
             long_poll_timeout: self.long_poll_timeout.0,
             sse_max_duration: self.sse_max_duration.0,
             sse_keep_alive: self.sse_keep_alive.0,
+            sse_id_last: has_level(Level::V0_9),
+            refuses_partial_repetitions: has_level(Level::V0_9),
             producer_wait: self.producer_wait.0,
             slow_reader_timeout: self.slow_reader_timeout.0,
             response_max_duration: self.response_max_duration.0,
@@ -400,7 +403,7 @@ impl ServeArgs {
             strict_memory: self.memory.is_strict,
             fixed_cache: self.memory.fixed_cache,
             enforces_container_quota: self.memory.container_quota == ContainerQuota::Refuse,
-            counts_all_memory_limits: self.defaults.is_some(),
+            counts_all_memory_limits: has_level(Level::V0_7),
             connections_max: self.max_connections,
             http2_connection_streams_max: self.http2_max_connection_streams,
             http2_streams_max: self.http2_max_streams,

@@ -63,6 +63,11 @@ pub struct Config {
     pub sse_max_duration: Duration,
     /// How often an idle SSE response repeats its control event.
     pub sse_keep_alive: Duration,
+    /// Whether the `id` of an SSE event follows its data.
+    pub sse_id_last: bool,
+    /// Whether an atomic request of which only a part is a repetition is refused: 409. Otherwise
+    /// the new part is stored, and the log warns.
+    pub refuses_partial_repetitions: bool,
     /// How long a batch of a producer waits for the next missing one before it: 409.
     pub producer_wait: Duration,
     /// A client that reads no byte of a response for this long is disconnected.
@@ -413,6 +418,8 @@ impl Default for Config {
             long_poll_timeout: Duration::from_secs(30),
             sse_max_duration: Duration::from_mins(1),
             sse_keep_alive: Duration::from_secs(15),
+            sse_id_last: false,
+            refuses_partial_repetitions: false,
             producer_wait: Duration::from_millis(500),
             slow_reader_timeout: Duration::from_secs(30),
             response_max_duration: Duration::from_hours(1),

@@ -1,6 +1,7 @@
 //! The levels of `--defaults`: safer defaults, which an existing deployment has to ask for.
 //!
-//! A released level never changes. A stricter default becomes a row of the next level.
+//! A released level never changes. A stricter default becomes a row of the next level. A change
+//! without a flag is a field of `Config`, which `ServeArgs::into_config` sets from the level.
 
 use std::fmt;
 use std::time::Duration;
