@@ -26,7 +26,7 @@ globalThis.fetch = (input, options) => fetchByAgent(input, { ...options, dispatc
 globalThis.Response = (await fetch("data:,")).constructor
 
 const pageUrl = new URL("../../docs/reference/official-clients.md", import.meta.url)
-const page = readFileSync(pageUrl, "utf8")
+const [, page] = readFileSync(pageUrl, "utf8").split("### Writers during a restart")
 const [functionText, callText] = [...page.matchAll(/^```js\n(.*?)^```$/gms)].map(([, text]) => text)
 const { patientFetch } = await import(`data:text/javascript,${encodeURIComponent(functionText)}`)
 const stream = await DurableStream.create({ url, contentType: "text/plain" })

@@ -385,6 +385,7 @@ const GROUPS = {
       run: [
         'node tests/editing/collab.mjs --binary "$HEADWATER_BINARY"',
         "node --test tests/editing/participant.test.mjs tests/editing/recipes.test.mjs",
+        "node --test tests/editing/document-recipes.test.mjs",
         "node --test tests/editing/tiptap-deploys.test.mjs",
         "node --test tests/editing/agent-recipes.test.mjs",
         // The official provider can go on retrying after its test, and so keep the process alive.
@@ -392,6 +393,15 @@ const GROUPS = {
       ],
       needs: ["debug", "editors", "typescript_package"],
       paths: ["tests/editing/", "tests/agents/guide.mjs", "docs/guides/agent-runs.md"],
+      except: [NOT_SERVER],
+      reads: ["sdk/typescript"],
+    },
+    streamdb: {
+      purpose: "StreamDB starts from a snapshot, and equals a full replay in Node and Chromium",
+      seconds: 20,
+      run: [HEADLESS_SHELL, "node --test tests/editing/streamdb*.test.mjs"],
+      needs: ["debug", "editors", "typescript_package"],
+      paths: ["tests/editing/", "sdk/scenarios/tests/proxy.mjs"],
       except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
@@ -668,9 +678,10 @@ const GROUPS = {
       reads: ["sdk/python", "sdk/typescript"],
     },
     import: {
-      purpose: "streams are copied from the reference server and from a mock of Ursula",
+      purpose:
+        "the reference server answers alike; streams are copied from it and a mock of Ursula",
       seconds: 8,
-      run: ["node --test tests/import/reference.test.mjs", "unittest tests/import"],
+      run: ["node --test tests/import/*.test.mjs", "unittest tests/import"],
       needs: ["debug", "reference_server"],
       paths: ["tests/import/", "tests/support/ursula_mock.py"],
     },

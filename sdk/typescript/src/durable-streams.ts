@@ -1,0 +1,2 @@
+export { stateProtocolRows } from "./state-protocol/rows.js"
+export { snapshotFetch } from "./state-protocol/snapshot-fetch.js"
