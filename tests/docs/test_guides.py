@@ -24,8 +24,8 @@ class Guides(Terminal):
     def test_blocks_that_examples_test_does_not_run_are_excerpts_of_the_examples(self):
         languages = re.findall(r"^```(\w+)", GUIDES, re.M)
         others = [name for name in languages if name not in EXCERPTS]
-        # tests/editing/recipes.test.mjs runs the `js` block.
-        self.assertEqual(others, ["diff", "diff", "js"])
+        # recipes.test.mjs and document-recipes.test.mjs in tests/editing run the `js` blocks.
+        self.assertEqual(others, ["diff", "diff", "js", "js", "js", "js"])
         for page, language in itertools.product(PAGES, EXCERPTS):
             for code in code_blocks(page, language):
                 comment, excerpt = code.split("\n", 1)
