@@ -32,6 +32,8 @@ export type { Loaded, StateOrigin } from "./state/fold.js"
 export type { StateHandle, StateOptions } from "./state/handle.js"
 export type { StatesOptions } from "./state/handles.js"
 export type { Update } from "./state/update.js"
+export type { DecideAll, EventsForAll, UpdatedAll } from "./state/update-all.js"
+export { updateAll } from "./state/update-all.js"
 export type {
   AppendOptions,
   CloseOptions,

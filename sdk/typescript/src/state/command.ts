@@ -1,23 +1,24 @@
-/** One update of a state handle: decide, append on a condition, and repeat after a conflict. */
+/** One update of one or several streams: decide, append on a condition, repeat after a conflict. */
 
-import { formatOffset } from "../codec.js"
 import { Conflict, hasCode } from "../errors.js"
-import type { Bytes } from "../frames.js"
-import type { CallOptions, Request } from "../http/connection.js"
-import { append } from "../write/append.js"
+import type { CallOptions } from "../http/connection.js"
+import { appendAtomically } from "../write/atomic.js"
 import { keyed, keyOf } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
-import type { StateCache } from "./cache.js"
-import { type Folded, foldEncoded, type Loaded } from "./fold.js"
-import { isLost } from "./loss.js"
-import type { Publisher } from "./publisher.js"
+import type { Folded, Loaded } from "./fold.js"
+import { type CommandRequest, type Context, Participant, type Proposal } from "./participant.js"
 import { findKey, type StoredKey, storedMessages } from "./stored-key.js"
 import { MAX_ATTEMPTS } from "./update.js"
+
+/** The last of so many refusals holds, although the streams keep changing. */
+const MAX_REFUSALS = 3
+/** It divides `MAX_ATTEMPTS`, so that a stored key never ends in a `Conflict`. */
+const CONFLICTS_PER_LOOKUP = 10
 
 /** Returns the events to append. It refuses the command with no events, or by throwing. */
 export type Decide<T, S> = (state: S) => readonly T[] | Promise<readonly T[]>
 
-/** The options of a handle's `update`. */
+/** The options of a handle's `update`, and of `updateAll`. */
 export interface UpdateOptions extends CallOptions {
   /** Idempotency key: a later update with the same key stores nothing. */
   key?: string
@@ -31,24 +32,12 @@ export interface Updated<T, S> extends Loaded<S> {
   duplicate: boolean
 }
 
-/** What the commands of a handle share. */
-export interface Context<T, S> {
-  cache: StateCache<T, S>
-  publisher?: Publisher<T, S>
-  create?: (signal?: AbortSignal) => Promise<void>
-}
+/** Returns events for each stream, or no list at all. `copies` makes copies of the states. */
+export type Decision<T, S> = (copies: () => S[]) => Promise<T[][]>
 
-interface Outcome<T, S> extends Pick<Updated<T, S>, "events" | "duplicate"> {
+/** What a command has done to one stream. */
+export interface Outcome<T, S> extends Pick<Updated<T, S>, "events" | "duplicate"> {
   after: Folded<S>
-}
-
-interface Accepted<T, S> {
-  events: T[]
-  encoded: Bytes[]
-  /** The state after the events. */
-  state: S
-  /** `fold` has returned nothing for one of the events. */
-  losesState: boolean
 }
 
 /** Without `error`, `decide` has returned no events. */
@@ -57,157 +46,148 @@ interface Refused {
 }
 
 export class Command<T, S> {
-  readonly #cache: StateCache<T, S>
-  #request: Pick<Request, "signal" | "retryForMs"> = {}
+  #participants: Participant<T, S>[] = []
+  #request: CommandRequest = {}
   #conflicts = 0
+  #refusals = 0
   #refusal?: unknown
 
+  /** The stream of the first context keeps the key. */
   constructor(
-    readonly context: Context<T, S>,
-    readonly decide: Decide<T, S>,
+    readonly contexts: Context<T, S>[],
+    readonly decide: Decision<T, S>,
     readonly options: UpdateOptions,
-  ) {
-    this.#cache = context.cache
-  }
+  ) {}
 
-  async run(retryForMs: number): Promise<Outcome<T, S>> {
+  async run(retryForMs: number): Promise<Outcome<T, S>[]> {
     this.#request = { signal: this.options.signal, retryForMs }
-    const { newest, endpoint } = this.#cache
-    // The remembered state can have been read with another caller's credential.
-    const remembered = endpoint.connection.credentialVaries ? undefined : newest
-    let outcome = remembered && (await this.#attemptOnRemembered(remembered))
-    while (!outcome) outcome = await this.#attempt(await this.#load())
-    return outcome
+    const opened = this.contexts.map((context) => Participant.open(context, this.#request))
+    this.#participants = await allInOrder(opened)
+    for (;;) {
+      const outcomes = await this.#attempt()
+      if (outcomes) return outcomes
+    }
   }
 
   isRefusal(error: unknown): boolean {
     return error === this.#refusal
   }
 
-  /** Undefined for a missing stream that the command may create. */
-  async #load(): Promise<Folded<S> | undefined> {
-    try {
-      return await this.#cache.load(this.#request)
-    } catch (error) {
-      if (!this.#mayCreateAfter(error)) throw error
+  /** Each step returns undefined if the states have changed, so that `decide` has to run again. */
+  async #attempt(): Promise<Outcome<T, S>[] | undefined> {
+    const decision = await this.#decide()
+    if (!Array.isArray(decision)) {
+      return (await this.#isRefusalOutdated()) ? undefined : this.#refuse(decision)
     }
+    const missing = this.#participants.filter(({ isMissing }) => isMissing)
+    const haveEvents = await allInOrder(missing.map((participant) => participant.create()))
+    return haveEvents.includes(true) ? undefined : this.#append(decision)
   }
 
-  #mayCreateAfter(error: unknown): boolean {
-    if (!this.context.create || this.#cache.endpoint.pin?.incarnation) return false
-    return hasCode(error, "STREAM_NOT_FOUND")
-  }
-
-  /** Each kind of attempt returns undefined after a conflict. */
-  async #attempt(current?: Folded<S>): Promise<Outcome<T, S> | undefined> {
-    if (!current) return this.#attemptOnMissing()
-    const decision = await this.#decideOn(current.state)
-    return "events" in decision ? this.#append(current, decision) : this.#refuse(current, decision)
-  }
-
-  /** A refusal holds only if the state is still the current one. */
-  async #attemptOnRemembered(before: Folded<S>): Promise<Outcome<T, S> | undefined> {
-    const decision = await this.#decideOn(before.state)
-    if ("events" in decision) return this.#append(before, decision)
-    const current = await this.#load()
-    const isSame = current?.offset === before.offset && current.incarnation === before.incarnation
-    return isSame ? this.#refuse(current, decision) : this.#attempt(current)
-  }
-
-  async #attemptOnMissing(): Promise<Outcome<T, S> | undefined> {
-    const empty = { state: this.#cache.reducer.initial(), offset: formatOffset(0) }
-    const decision = await this.#decideOn(empty.state)
-    if (!("events" in decision)) return refusal(empty, decision)
-    await this.context.create?.(this.options.signal)
-    // This shows the retention rule, and whether another writer came first.
-    const created = await this.#cache.load(this.#request)
-    return created.offset === empty.offset
-      ? this.#append(created, decision)
-      : this.#attempt(created)
-  }
-
-  /** It folds before the append, so that an event on which `fold` throws is never stored. */
-  async #decideOn(state: S): Promise<Accepted<T, S> | Refused> {
+  async #decide(): Promise<Proposal<T, S>[] | Refused> {
+    const participants = this.#participants
     try {
-      const shown = ignoresArguments(this.decide) ? state : this.#cache.reducer.copy(state)
-      const events = await this.decide(shown)
-      if (!Array.isArray(events)) throw new TypeError("decide returns an array of events")
-      return events.length === 0 ? {} : this.#fold(state, events)
+      const lists = await this.decide(() => participants.map((each) => each.copyOfState()))
+      if (lists.length === 0) return {}
+      return participants.map((participant, index) => participant.propose(lists[index] as T[]))
     } catch (error) {
       this.#refusal = error
       return { error }
     }
   }
 
-  #fold(before: S, events: T[]): Accepted<T, S> {
-    const { reducer, endpoint } = this.#cache
-    const encoded = events.map((event) => endpoint.codec.encode(event))
-    let losesState = false
-    const fold = (state: S, event: T) => {
-      const next = reducer.fold(state, event)
-      losesState ||= isLost(state, next)
-      return next
-    }
-    const state = foldEncoded(endpoint, { ...reducer, fold }, before, encoded)
-    return { events, encoded, state, losesState }
+  /** A remembered state can be old, and the states of several streams are from several moments. */
+  async #isRefusalOutdated(): Promise<boolean> {
+    const isUncertain = this.#isAtomic || this.#participants.some((each) => each.isRemembered)
+    return isUncertain && ++this.#refusals < MAX_REFUSALS && this.#reload()
   }
 
-  async #append(before: Folded<S>, accepted: Accepted<T, S>): Promise<Outcome<T, S> | undefined> {
-    const key = keyOf(this.options.key)
-    await this.context.publisher?.protectFromRule(before, this.options.signal)
-    let mayBeStored = false
+  get #isAtomic(): boolean {
+    return this.#participants.length > 1
+  }
+
+  /** Returns whether a state has changed. */
+  async #reload(): Promise<boolean> {
+    const haveChanged = await allInOrder(this.#participants.map((each) => each.reload()))
+    return haveChanged.includes(true)
+  }
+
+  async #append(proposals: Proposal<T, S>[]): Promise<Outcome<T, S>[] | undefined> {
+    const producer = keyed(this.options.key)
+    await allInOrder(this.#participants.map((participant) => participant.protectFromRule()))
+    const appends = proposals.map(({ participant, encoded }) => ({
+      endpoint: participant.endpoint,
+      messages: encoded,
+      expectOffset: participant.folded.offset,
+    }))
+    let wasRetried = false
     const onRetry = () => {
-      mayBeStored = true
+      wasRetried = true
     }
-    const request = { expectOffset: before.offset, onRetry, ...this.#request }
-    let appended: Appended
+    let results: Appended[]
     try {
-      appended = await append(this.#cache.endpointOf(before), accepted.encoded, request, keyed(key))
+      results = await appendAtomically(appends, { onRetry, ...this.#request }, producer)
     } catch (error) {
-      if (hasCode(error, "STREAM_CLOSED")) return this.#refuse(before, { error })
-      const hasEnded = hasCode(error, "STREAM_REPLACED") || this.#mayCreateAfter(error)
-      const isStale = error instanceof Conflict || (hasEnded && !mayBeStored)
-      if (isStale && ++this.#conflicts < MAX_ATTEMPTS) return undefined
-      throw error
+      return this.#afterFailure(error, wasRetried)
     }
-    if (appended.isDuplicate && key !== undefined) return this.#duplicate(before, appended)
-    const after = await this.#stateAfter(before, accepted, appended.offset)
-    return { after, events: accepted.events, duplicate: false }
+    if (producer && results[0]?.isDuplicate) return this.#duplicate(results[0])
+    const advance = async (proposal: Proposal<T, S>, index: number) => {
+      const { participant, events } = proposal
+      await participant.advance(proposal, (results[index] as Appended).offset)
+      return { after: participant.folded, events, duplicate: false }
+    }
+    return allInOrder(proposals.map(advance))
   }
 
-  async #stateAfter(
-    before: Folded<S>,
-    { encoded, state, losesState }: Accepted<T, S>,
-    offset: string,
-  ): Promise<Folded<S>> {
-    const { reducer, endpoint } = this.#cache
-    const end = Number(before.offset) + endpoint.codec.lengthOf(encoded)
-    // The response to a retry has the tail, which can be after the events of other writers.
-    if (Number(offset) !== end) return this.#cache.catchUp(before, this.#request)
-    const eventCount = (before.eventCount ?? 0) + encoded.length
-    const describe = () => `an event after offset ${before.offset} of ${endpoint.path.name}`
-    const lostAt = before.lostAt ?? (losesState ? reducer.reportLoss?.(describe) : undefined)
-    return this.#cache.keep({ ...before, state, offset, eventCount, lostAt })
+  async #afterFailure(error: unknown, wasRetried: boolean): Promise<Outcome<T, S>[] | undefined> {
+    if (hasCode(error, "STREAM_CLOSED")) return this.#refuse({ error })
+    if (hasCode(error, "ATOMIC_REPETITION")) return this.#duplicate((await this.#findKey()) ?? {})
+    const hasEnded =
+      hasCode(error, "STREAM_REPLACED") ||
+      this.#participants.some((participant) => participant.mayCreateAfter(error))
+    // After a retry, the stream that has ended may have stored the events.
+    const isStale = error instanceof Conflict || (hasEnded && !wasRetried)
+    if (!isStale) throw error
+    this.#conflicts++
+    // The server reports the conflict of a later stream before the repetition of the key.
+    if (this.#isAtomic && error instanceof Conflict) {
+      const isLookupDue = wasRetried || this.#conflicts % CONFLICTS_PER_LOOKUP === 0
+      const stored = isLookupDue && (await this.#findKey())
+      if (stored) return this.#duplicate(stored)
+    }
+    if (this.#conflicts >= MAX_ATTEMPTS) throw error
+    await this.#reload()
   }
 
   /** The events of its own first time can be the reason why a command is refused. */
-  async #refuse(current: Folded<S>, refused: Refused): Promise<Outcome<T, S>> {
-    const key = keyOf(this.options.key)
-    const stored = key && (await findKey(this.#cache.endpointOf(current), key, this.#request))
-    return stored ? this.#duplicate(current, stored) : refusal(current, refused)
+  async #refuse(refused: Refused): Promise<Outcome<T, S>[]> {
+    const stored = await this.#findKey()
+    if (stored) return this.#duplicate(stored)
+    if ("error" in refused) throw refused.error
+    return this.#participants.map(({ folded }) => ({ after: folded, events: [], duplicate: false }))
   }
 
-  async #duplicate(before: Folded<S>, stored: StoredKey): Promise<Outcome<T, S>> {
-    const events = await storedMessages(this.#cache.endpointOf(before), stored, this.options.signal)
-    return { after: await this.#cache.catchUp(before, this.#request), events, duplicate: true }
+  async #findKey(): Promise<StoredKey | undefined> {
+    const [first] = this.#participants
+    if (!first || first.isMissing) return undefined
+    const key = keyOf(this.options.key)
+    return key ? findKey(first.endpoint, key, this.#request) : undefined
+  }
+
+  /** Only the stream with the key knows where the events of the first time are. */
+  #duplicate(stored: StoredKey): Promise<Outcome<T, S>[]> {
+    const outcomeOf = async (participant: Participant<T, S>, index: number) => {
+      const known = index === 0 ? stored : {}
+      const events = await storedMessages(participant.endpoint, known, this.options.signal)
+      await participant.catchUp()
+      return { after: participant.folded, events, duplicate: true }
+    }
+    return allInOrder(this.#participants.map(outcomeOf))
   }
 }
 
-/** True for `() => …`. Other functions of length 0 can have rest parameters, or use `arguments`. */
-const ignoresArguments = (decide: Decide<unknown, never>): boolean =>
-  decide.length === 0 && /^(async\s*)?\(\)\s*=>/.test(Function.prototype.toString.call(decide))
-
-function refusal<T, S>(current: Folded<S>, refused: Refused): Outcome<T, S> {
-  if ("error" in refused) throw refused.error
-  return { after: current, events: [], duplicate: false }
+/** Like `Promise.all`, but no step outlasts it, and the error is that of the first in the list. */
+async function allInOrder<R>(steps: Promise<R>[]): Promise<R[]> {
+  await Promise.allSettled(steps)
+  return Promise.all(steps)
 }

@@ -3,12 +3,20 @@ import type { CallOptions } from "../http/connection.js"
 import { type LiveOptions, live } from "../read/live.js"
 import { type CreateOptions, create } from "../write/create.js"
 import { StateCache } from "./cache.js"
-import { Command, type Context, type Decide, type Updated, type UpdateOptions } from "./command.js"
+import {
+  Command,
+  type Decide,
+  type Decision,
+  type Outcome,
+  type Updated,
+  type UpdateOptions,
+} from "./command.js"
 import { type AnyStateDefinition, reducerOf } from "./definition.js"
 import type { Folded, Loaded } from "./fold.js"
+import type { Context } from "./participant.js"
 import { Publisher } from "./publisher.js"
 import { Results } from "./results.js"
-import { UpdateQueue } from "./update-queue.js"
+import { addToAll, UpdateQueue } from "./update-queue.js"
 
 /** The options of `stream.state`. */
 export interface StateOptions {
@@ -73,11 +81,31 @@ export class StateHandle<T, S> {
    * ```
    */
   async update(decide: Decide<T, S>, options: UpdateOptions = {}): Promise<Updated<T, S>> {
+    const [updated] = await StateHandle.run([this], decisionOf(decide), options)
+    return updated as Updated<T, S>
+  }
+
+  /** @internal */
+  static async run<T, S>(
+    handles: readonly StateHandle<T, S>[],
+    decide: Decision<T, S>,
+    options: UpdateOptions,
+  ): Promise<Updated<T, S>[]> {
     const { signal } = options
-    const command = new Command(this.#context, decide, options)
-    const { after, ...outcome } = await this.#updates.add(command, signal)
-    await this.#publish(after, signal)
-    return Object.assign(this.#results.deferred(after), outcome)
+    const contexts = handles.map((handle) => handle.#context)
+    const queues = handles.map((handle) => handle.#updates)
+    const outcomes = await addToAll(queues, new Command(contexts, decide, options), signal)
+    const resultOf = async (handle: StateHandle<T, S>, index: number) => {
+      const { after, ...outcome } = outcomes[index] as Outcome<T, S>
+      await handle.#publish(after, signal)
+      return Object.assign(handle.#results.deferred(after), outcome)
+    }
+    return Promise.all(handles.map(resultOf))
+  }
+
+  /** @internal */
+  get endpoint(): Endpoint<T> {
+    return this.#context.cache.endpoint
   }
 
   /**
@@ -105,6 +133,19 @@ export class StateHandle<T, S> {
     await this.#context.publisher?.publishIfDue(folded, signal)
   }
 }
+
+function decisionOf<T, S>(decide: Decide<T, S>): Decision<T, S> {
+  return async (copies) => {
+    const [state] = ignoresArguments(decide) ? [] : copies()
+    const events = await decide(state as S)
+    if (!Array.isArray(events)) throw new TypeError("decide returns an array of events")
+    return events.length === 0 ? [] : [events]
+  }
+}
+
+/** True for `() => …`. Other functions of length 0 can have rest parameters, or use `arguments`. */
+const ignoresArguments = (decide: Decide<unknown, never>): boolean =>
+  decide.length === 0 && /^(async\s*)?\(\)\s*=>/.test(Function.prototype.toString.call(decide))
 
 function publisherOf<T, S>(
   endpoint: Endpoint<T>,

@@ -15,7 +15,11 @@ export interface QueuedUpdate<R> {
   isRefusal(error: unknown): boolean
 }
 
+let nextRank = 0
+
 export class UpdateQueue {
+  /** An update with several queues enters them in this order, so that none waits in a circle. */
+  readonly rank = nextRank++
   readonly #turns = new Turns()
   /** Set while one update after another fails with a temporary error. */
   #outage?: { since: number; error: unknown }
@@ -52,4 +56,19 @@ export class UpdateQueue {
       throw error
     }
   }
+}
+
+/** Runs an update when it has the turn in each queue, with the least time that they leave it. */
+export function addToAll<R>(
+  queues: UpdateQueue[],
+  update: QueuedUpdate<R>,
+  signal?: AbortSignal,
+): Promise<R> {
+  const ordered = [...queues].sort((one, other) => one.rank - other.rank)
+  const isRefusal = (error: unknown) => update.isRefusal(error)
+  const enter = (index: number, retryForMs: number): Promise<R> => {
+    const run = (leftMs: number) => enter(index + 1, Math.min(leftMs, retryForMs))
+    return ordered[index]?.add({ run, isRefusal }, signal) ?? update.run(retryForMs)
+  }
+  return enter(0, Infinity)
 }

@@ -31,6 +31,12 @@ export interface AppendRequest
   alone?: boolean
 }
 
+/** One append of a request for several streams. */
+export interface StreamAppend<T> extends Pick<AppendRequest, "expectOffset" | "close"> {
+  endpoint: Endpoint<T>
+  messages: Bytes[]
+}
+
 interface FrameResult {
   status: number
   stream_next_offset: string
@@ -134,23 +140,14 @@ class Append<T> {
   }
 
   #element(): object {
-    const { path, codec, pin } = this.#endpoint
+    const { expectOffset, close } = this.#request
     const producer = this.#producer && {
-      id: encodeId(this.#producer.id),
+      ...this.#producer,
       // If this is stored, the higher epoch fences a later attempt by `append-batch`.
       epoch: this.#producer.epoch + Number(this.isBatch),
-      seq: this.#producer.sequence,
-      retry_age_ms: this.#retryAgeMs(),
     }
-    return {
-      stream: path.id,
-      frames: this.#messages.length,
-      content_type: codec.contentType,
-      producer: producer ?? undefined,
-      expected_offset: this.#request.expectOffset,
-      incarnation: pin?.incarnation,
-      close: this.#request.close,
-    }
+    const append = { endpoint: this.#endpoint, messages: this.#messages, expectOffset, close }
+    return elementOf(append, producer, this.#retryAgeMs())
   }
 
   async #sendAlone(): Promise<Appended> {
@@ -182,6 +179,29 @@ class Append<T> {
     }
     const body = codec.isJson ? jsonArray(messages) : messages[0]
     return connection.attempt(path.encoded, { ...post, body }, readAppended)
+  }
+}
+
+/** An element of `appends` in `POST /-/append`. */
+export function elementOf<T>(
+  { endpoint, messages, expectOffset, close }: StreamAppend<T>,
+  producer?: Producer | null,
+  retryAgeMs?: number,
+): object {
+  const stamp = producer && {
+    id: encodeId(producer.id),
+    epoch: producer.epoch,
+    seq: producer.sequence,
+    retry_age_ms: retryAgeMs,
+  }
+  return {
+    stream: endpoint.path.id,
+    frames: messages.length,
+    content_type: endpoint.codec.contentType,
+    producer: stamp ?? undefined,
+    expected_offset: expectOffset,
+    incarnation: endpoint.pin?.incarnation,
+    close,
   }
 }
 

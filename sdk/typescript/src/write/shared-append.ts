@@ -60,7 +60,7 @@ interface Queue {
   timer?: ReturnType<typeof setTimeout>
 }
 
-interface Result extends Record<string, unknown> {
+export interface Result extends Record<string, unknown> {
   status: number
   next_offset: string
   incarnation?: string
@@ -149,8 +149,7 @@ export class SharedAppends {
   }
 
   async #request(route: string, batch: Attempt[]): Promise<Results> {
-    const head = utf8(JSON.stringify({ appends: batch.map(({ element }) => element()) }))
-    const body = concat([head, ...batch.flatMap(({ messages }) => messages)].map(frame))
+    const body = framedBody({ appends: batch.map(({ element }) => element()) }, batch)
     const request = { method: "POST", headers: { "content-type": FRAMES_TYPE }, body }
     const consume = async (incoming: Incoming) => ({
       results: (await readJson<{ results: Result[] }>(incoming)).results,
@@ -165,6 +164,12 @@ export class SharedAppends {
       throw error
     }
   }
+}
+
+/** The body of `POST /-/append`: its JSON object, and then the messages of all appends. */
+export function framedBody(head: object, appends: { messages: Bytes[] }[]): Bytes {
+  const messages = appends.flatMap((append) => append.messages)
+  return concat([utf8(JSON.stringify(head)), ...messages].map(frame))
 }
 
 async function resultOf(attempt: Attempt, response: Promise<Results>, index: number) {
@@ -192,7 +197,7 @@ function takeBatch(waiting: Waiting[]): Waiting[] {
   return waiting.splice(0, end < 0 ? waiting.length : end)
 }
 
-function toAppended(result?: Result): Appended {
+export function toAppended(result?: Result): Appended {
   if (!result) throw new ForeignResponse("has too few results")
   const { status, code, detail = "", record_start, record_next } = result
   if (code) {
