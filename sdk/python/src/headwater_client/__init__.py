@@ -41,10 +41,11 @@ from ._results import (
 from ._runs.format import EndReason, RunEnd, RunEvent
 from ._runs.run import AsyncRun
 from ._runs.store import AsyncRunStore
-from ._state.definition import Loaded, StateDefinition, Updated
+from ._state.definition import Loaded, StateDefinition, Updated, UpdatedAll
 from ._state.handle import AsyncStateHandle
 from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription
+from ._update_all import update_all
 from ._write.create import CreateOptions
 from ._write.writer import AsyncWriter
 
@@ -88,11 +89,13 @@ __all__ = [
     "Subscription",
     "SubscriptionInfo",
     "Updated",
+    "UpdatedAll",
     "Wake",
     "Writer",
     "drain_answers",
     "finish_interrupted",
     "silence_write_warning",
     "stop_answer",
+    "update_all",
     "write_answer",
 ]

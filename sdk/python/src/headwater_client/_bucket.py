@@ -16,8 +16,13 @@ from ._projection.positions import Position, Positions
 from ._read.changes import ChangeFeed
 from ._results import BucketBatch, Changes, StreamEntry, SubscriptionInfo
 from ._session import Session
+from ._state.definition import State, StateDefinition
+from ._state.handle import AsyncStateHandle
+from ._state.handles import MAX_HANDLES, kept_handles
 from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
+from ._unset import UNSET
+from ._write.create import CreateOptions
 
 
 class AsyncBucket:
@@ -61,6 +66,42 @@ class AsyncBucket:
         `Bucket.stream` describes the arguments.
         """
         return AsyncStream(self._session, f"{self._id}/{stream_id}", content_type)
+
+    def states(
+        self,
+        definition: StateDefinition[State],
+        *,
+        snapshots: bool = UNSET,
+        snapshot_every: int | None = None,
+        create: bool | CreateOptions = False,
+        on_error: Callable[[Exception], object] | None = None,
+        max_handles: int = MAX_HANDLES,
+    ) -> Callable[[str], AsyncStateHandle[State]]:
+        """Returns a function that gives the state handle of a stream by its id. Sends no request.
+
+        It keeps the handles that were used last, so a backend does not load a state again for each
+        request.
+
+        ```python
+        count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
+        order = bucket.states(count)
+        loaded = await order("order-1").load()
+        print(loaded.state)  # 1
+        ```
+
+        `Bucket.states` describes the arguments.
+        """
+
+        def new_handle(stream_id: str) -> AsyncStateHandle[State]:
+            return self.stream(stream_id).state(
+                definition,
+                snapshots=snapshots,
+                snapshot_every=snapshot_every,
+                create=create,
+                on_error=on_error,
+            )
+
+        return kept_handles(new_handle, max_handles)
 
     def list(
         self, *, prefix: str = "", attrs: bool = False, newest_first: bool = False

@@ -7,7 +7,12 @@ from .._messages import JSON
 from .._projection.follower import BucketFollower
 from .._projection.positions import Position, Positions
 from .._results import BucketBatch, Changes, StreamEntry, SubscriptionInfo
+from .._state.definition import State, StateDefinition
+from .._state.handles import MAX_HANDLES, kept_handles
+from .._unset import UNSET
+from .._write.create import CreateOptions
 from .calls import iterate, run
+from .state import StateHandle
 from .stream import Stream
 from .subscription import Subscription
 
@@ -37,6 +42,47 @@ class Bucket:
             content_type: As in `Headwater.stream`.
         """
         return Stream(self._bucket.stream(stream_id, content_type))
+
+    def states(
+        self,
+        definition: StateDefinition[State],
+        *,
+        snapshots: bool = UNSET,
+        snapshot_every: int | None = None,
+        create: bool | CreateOptions = False,
+        on_error: Callable[[Exception], object] | None = None,
+        max_handles: int = MAX_HANDLES,
+    ) -> Callable[[str], StateHandle[State]]:
+        """Returns a function that gives the state handle of a stream by its id. Sends no request.
+
+        It keeps the handles that were used last, so a backend does not load a state again for each
+        request.
+
+        ```python
+        count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
+        order = bucket.states(count)
+        print(order("order-1").load().state)  # 1
+        ```
+
+        Args:
+            definition: As in `Stream.state`.
+            snapshots: As in `Stream.state`.
+            snapshot_every: As in `Stream.state`.
+            create: As in `Stream.state`.
+            on_error: As in `Stream.state`.
+            max_handles: How many handles are kept, each with its state in memory.
+        """
+
+        def new_handle(stream_id: str) -> StateHandle[State]:
+            return self.stream(stream_id).state(
+                definition,
+                snapshots=snapshots,
+                snapshot_every=snapshot_every,
+                create=create,
+                on_error=on_error,
+            )
+
+        return kept_handles(new_handle, max_handles)
 
     def list(
         self, *, prefix: str = "", attrs: bool = False, newest_first: bool = False

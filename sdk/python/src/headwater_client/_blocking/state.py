@@ -1,6 +1,7 @@
 """The blocking operations on the state of a stream."""
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Generic
 
@@ -11,6 +12,19 @@ from .calls import iterate, run
 
 # The handles whose updates this thread or greenlet is in.
 _updating: ContextVar[tuple[object, ...]] = ContextVar("updating", default=())
+
+
+@contextmanager
+def updating(handles: Sequence[object]) -> Iterator[None]:
+    """Refuses an update that would wait for the one whose `decide` has called it."""
+    outer = _updating.get()
+    if any(handle in outer for handle in handles):
+        raise nested_update()
+    token = _updating.set((*outer, *handles))
+    try:
+        yield
+    finally:
+        _updating.reset(token)
 
 
 class StateHandle(Generic[State]):
@@ -56,16 +70,11 @@ class StateHandle(Generic[State]):
                 `decide` says now.
 
         Raises:
-            Conflict: Other writers came first 100 times.
+            Conflict: Other writers came first 1,000 times.
             Exception: What `decide` or `fold` raises. Events on which `fold` raises are not stored.
         """
-        if self in _updating.get():
-            raise nested_update()
-        token = _updating.set((*_updating.get(), self))
-        try:
+        with updating([self]):
             return run(self._handle.update(decide, key=key))
-        finally:
-            _updating.reset(token)
 
     def follow(self, *, retry_for: float | None = None) -> Generator[Loaded[State], None, None]:
         """Yields the current state and each new one, until the stream is closed.

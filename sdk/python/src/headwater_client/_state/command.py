@@ -1,161 +1,152 @@
-"""One update of a state handle on one incarnation."""
+"""One update of one or several streams: decide, append on a condition, repeat after a conflict."""
 
-from collections.abc import Awaitable, Callable
-from typing import Any, Generic, NamedTuple
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
+from typing import Any, NamedTuple, TypeVar
 
 from .._errors import Conflict, HeadwaterError
-from .._messages import JSON, decode, media_type
-from .._results import Appended
-from .._write.append import Append
-from .._write.create import CreateOptions, create_if_missing
+from .._write.atomic import store_atomically
 from .._write.producers import named_producer
-from .._write.shared_appends import store
-from .decisions import Decide, conflict_delays, decided_events
-from .definition import State
 from .folding import Folded
-from .loader import BEGINNING
+from .participant import Participant, Proposal
 from .stored_keys import KeyLookup, Records, events_of
-from .versioned_loader import Kept, VersionedLoader
+
+T = TypeVar("T")
+# Returns events for each stream, or no list at all.
+Decision = Callable[[list[Folded[Any]]], Awaitable[list[list[object]]]]
+
+MAX_ATTEMPTS = 1000
+# It divides `MAX_ATTEMPTS`, so that a stored key never ends in a `Conflict`.
+CONFLICTS_PER_LOOKUP = 10
+# The last of so many refusals holds, although the streams keep changing.
+MAX_REFUSALS = 3
 
 
 class Outcome(NamedTuple):
-    events: list[Any]
+    # A list for each stream.
+    events: list[list[Any]]
     duplicate: bool = False
-    has_stream: bool = True
 
 
-class Command(Generic[State]):
-    """Leaves the state after its events in the loader. A step returns None to decide again."""
+class Command:
+    """The first participant keeps the key. A step returns None to decide again."""
 
     def __init__(
-        self,
-        loader: VersionedLoader[State],
-        decide: Decide[State],
-        key: str | None,
-        before_append: Callable[[Kept[State]], Awaitable[None]],
+        self, participants: list[Participant[Any]], decide: Decision, key: str | None
     ) -> None:
-        self.may_be_stored = False
         # What `decide` or `fold` has raised. It can be the error of a request for another stream.
         self.refusal: Exception | None = None
-        self.loader = loader
-        self._endpoint = loader.endpoint
-        self._session = loader.endpoint.session
-        self._is_json = media_type(loader.endpoint.content_type) == JSON
+        self._participants = participants
+        self._first = participants[0]
+        self._is_atomic = len(participants) > 1
         self._decide = decide
         self._key = key
         self._producer = None if key is None else named_producer(key)
-        self._before_append = before_append
-        self._delays = conflict_delays()
-        # Whether the state was read after the update began.
-        self._is_current = False
+        self._conflicts = 0
+        self._refusals = 0
 
     async def run(self) -> Outcome:
-        # The read shows that this caller may see the state.
-        if self.loader.must_load or self._session.credential_varies:
-            await self._catch_up()
-        return await self._attempt_until_settled()
-
-    async def run_on_missing_stream(self, options: CreateOptions) -> Outcome:
-        """Creates the stream only if there are events to store."""
-        await self.loader.assume_empty()
-        try:
-            decision = await self._decision()
-        except Exception as error:
-            self.refusal = error
-            raise
-        if not decision:
-            return Outcome([], has_stream=False)
-        await create_if_missing(self._endpoint, options, self.loader.retries)
-        # Another writer may have come first, and the bucket may have given the stream a rule.
-        await self._catch_up()
-        is_empty = self.loader.offset == BEGINNING and not self.loader.has_snapshot
-        if is_empty and (outcome := await self._store(*decision)):
-            return outcome
-        return await self._attempt_until_settled()
-
-    async def _attempt_until_settled(self) -> Outcome:
+        await _all_in_order(each.begin() for each in self._participants)
         while (outcome := await self._attempt()) is None:
             pass
         return outcome
 
     async def _attempt(self) -> Outcome | None:
         try:
-            decision = await self._decision()
+            proposals = await self._propose()
         except Exception as error:
             self.refusal = error
-            return await self._refuse(error)
-        return await (self._store(*decision) if decision else self._refuse(None))
-
-    async def _decision(self) -> tuple[Append, Folded[State]] | None:
-        """The events are folded first: one that `fold` refuses would stop every reader."""
-        events = await decided_events(
-            self._session.runtime,
-            lambda kept: self._decide(kept.for_application()),
-            self.loader.folded,
-        )
-        if not events:
+            return None if await self._is_refusal_outdated() else await self._refuse(error)
+        if not proposals:
+            return None if await self._is_refusal_outdated() else await self._refuse(None)
+        if any(
+            await _all_in_order(each.create() for each in self._participants if each.is_missing)
+        ):
             return None
-        append = self._endpoint.new_append(events)
-        append.expect_offset = self.loader.offset
-        append.producer = self._producer
-        return append, await self.loader.after_new(self._events_in(append))
+        return await self._store(proposals)
 
-    async def _store(self, append: Append, next_state: Folded[State]) -> Outcome | None:
-        await self._before_append(self.loader.keep())
+    async def _propose(self) -> list[Proposal]:
+        lists = await self._decide([each.loader.folded for each in self._participants])
+        pairs = zip(self._participants, lists, strict=False)
+        return [await participant.propose(events) for participant, events in pairs]
+
+    async def _is_refusal_outdated(self) -> bool:
+        """A kept state can be old, and the states of several streams are from several moments."""
+        if self._first.is_current and not self._is_atomic:
+            return False
+        self._refusals += 1
+        return self._refusals < MAX_REFUSALS and await self._reload()
+
+    async def _reload(self) -> bool:
+        """Returns whether a state has changed."""
+        return any(await _all_in_order(each.reload() for each in self._participants))
+
+    async def _store(self, proposals: list[Proposal]) -> Outcome | None:
+        await _all_in_order(each.prepare_append() for each in self._participants)
+        appends = [proposal.append for proposal in proposals]
+        first = appends[0]
+        first.producer = self._producer
+        loader = self._first.loader
         try:
-            appended = await store(self._session, append, self.loader.retries)
-        except Conflict:
-            if (delay := next(self._delays, None)) is None:
-                raise
-            # A kept state that is out of date is no sign of a race.
-            await self._session.scheduler.sleep(delay if self._is_current else 0)
-            await self._catch_up()
-            return None
+            results = await store_atomically(loader.endpoint.session, appends, loader.retries)
         except HeadwaterError as error:
-            self.may_be_stored = append.attempts > 1
-            # A closed stream also refuses a stored key.
-            if error.code == "STREAM_CLOSED":
-                return await self._refuse(error)
-            raise
-        self.may_be_stored = True
-        return await self._advance(append, appended, next_state)
+            return await self._after_failure(error, was_retried=first.attempts > 1)
+        if results[0].duplicate and self._key is not None:
+            return await self._repeat(Records(first.first_record, first.next_record))
+        await _all_in_order(
+            participant.advance(proposal, result.offset)
+            for participant, proposal, result in zip(
+                self._participants, proposals, results, strict=True
+            )
+        )
+        return Outcome(list(map(Participant.events_in, self._participants, appends)))
 
-    async def _advance(
-        self, append: Append, appended: Appended, next_state: Folded[State]
-    ) -> Outcome:
-        if appended.duplicate and self._key is not None:
-            return await self._repeat(Records(append.first_record, append.next_record))
-        end = int(self.loader.offset) + append.size + self._is_json * len(append.messages)
-        if int(appended.offset) == end:
-            self.loader.folded = next_state
-            self.loader.offset = appended.offset
-        else:
-            # The answer to a retry has the tail, which can be behind the events of others.
-            await self._catch_up()
-        return Outcome(self._events_in(append))
+    async def _after_failure(self, error: HeadwaterError, was_retried: bool) -> Outcome | None:
+        if error.code == "ATOMIC_REPETITION":
+            return await self._repeat(await self._find_key() or Records(None, None))
+        # A closed stream also refuses a stored key.
+        if error.code == "STREAM_CLOSED":
+            is_outdated = not was_retried and await self._is_refusal_outdated()
+            return None if is_outdated else await self._refuse(error)
+        is_conflict = isinstance(error, Conflict)
+        has_ended = any(each.can_start_anew_after(error) for each in self._participants)
+        # After a retry, the stream that has ended may have stored the events.
+        if not is_conflict and (was_retried or not has_ended):
+            raise error
+        self._conflicts += 1
+        # The server reports the conflict of a later stream before the repetition of the key.
+        is_lookup_due = was_retried or self._conflicts % CONFLICTS_PER_LOOKUP == 0
+        if is_conflict and self._is_atomic and is_lookup_due and (found := await self._find_key()):
+            return await self._repeat(found)
+        if self._conflicts >= MAX_ATTEMPTS:
+            raise error
+        await self._reload()
+        return None
 
-    async def _refuse(self, error: Exception | None) -> Outcome | None:
-        if not self._is_current and not self.may_be_stored:
-            decided_at = self.loader.offset
-            await self._catch_up()
-            if self.loader.offset != decided_at:
-                return None
-        if self._key is not None and (records := await KeyLookup(self.loader, self._key).find()):
+    async def _refuse(self, error: Exception | None) -> Outcome:
+        if records := await self._find_key():
             return await self._repeat(records)
         if error is not None:
             raise error
-        return Outcome([])
+        return Outcome([[] for _ in self._participants])
+
+    async def _find_key(self) -> Records | None:
+        if self._key is None or self._first.is_missing:
+            return None
+        return await KeyLookup(self._first.loader, self._key).find()
 
     async def _repeat(self, records: Records) -> Outcome:
-        self.may_be_stored = True
-        await self._catch_up()
-        return Outcome(await events_of(self._endpoint, records), duplicate=True)
+        """Only the stream with the key knows where the events of the first time are."""
+        await _all_in_order(each.catch_up() for each in self._participants)
+        events = await events_of(self._first.loader.endpoint, records)
+        return Outcome([events, *([] for _ in self._participants[1:])], duplicate=True)
 
-    async def _catch_up(self) -> None:
-        await self.loader.catch_up()
-        self.loader.keep()
-        self._is_current = True
 
-    def _events_in(self, append: Append) -> list[Any]:
-        """New objects, as a reader gets them."""
-        return decode(append.messages, self._is_json)
+async def _all_in_order(steps: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+    """Runs the steps side by side to their ends. Raises the error of the first in the list."""
+    coroutines = list(steps)
+    if len(coroutines) <= 1:
+        return [await coroutine for coroutine in coroutines]
+    tasks = list(map(asyncio.create_task, coroutines))
+    await asyncio.gather(*tasks, return_exceptions=True)
+    return [task.result() for task in tasks]

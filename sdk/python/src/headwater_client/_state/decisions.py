@@ -5,17 +5,23 @@ from dataclasses import is_dataclass
 from itertools import islice
 from typing import Any
 
+from .._endpoint import Endpoint
 from .._http.retries import backoff
 from .._runtime import Runtime
 from .definition import State
+from .folding import Folded
 
 Decide = Callable[[State], Sequence[object] | Awaitable[Sequence[object]]]
+DecideAll = Callable[
+    [list[Any]], Sequence[Sequence[object]] | Awaitable[Sequence[Sequence[object]]]
+]
 
 MAX_ATTEMPTS = 100
 FIRST_DELAY_SECONDS = 0.02
 
 
 def conflict_delays() -> Iterator[float]:
+    """Those of `Stream.update`. A state handle does not pause."""
     return islice(backoff(FIRST_DELAY_SECONDS), MAX_ATTEMPTS - 1)
 
 
@@ -25,6 +31,28 @@ async def decided_events(runtime: Runtime, decide: Decide[State], state: State) 
         raise TypeError(f"decide returns a list of events, not one {type(decision).__name__}")
     # A generator is code of the application.
     return decision if isinstance(decision, list) else await runtime.call(list, decision)
+
+
+async def decided_for_all(
+    endpoints: list[Endpoint], decide: DecideAll, states: list[Folded[Any]]
+) -> list[list[object]]:
+    """Events for each stream, or no list at all. The server checks only streams that get one."""
+    call = endpoints[0].session.runtime.call
+    lists: Any = await call(lambda: decide([each.for_application() for each in states])) or []
+    are_lists = _is_list(lists) and all(map(_is_list, lists))
+    if not are_lists or len(lists) not in (0, len(endpoints)):
+        raise TypeError(f"decide returns a list of events for each of {len(endpoints)} handles")
+    if not any(lists):
+        return []
+    for endpoint, events in zip(endpoints, lists, strict=True):
+        if not events:
+            rule = "return events for each stream or for none"
+            raise ValueError(f"decide has returned no event for {endpoint.address.path}: {rule}")
+    return list(map(list, lists))
+
+
+def _is_list(value: object) -> bool:
+    return isinstance(value, list | tuple)
 
 
 def _is_one_event(decision: object) -> bool:

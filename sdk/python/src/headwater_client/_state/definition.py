@@ -112,3 +112,16 @@ class Updated(Loaded[State]):
     """
     duplicate: bool
     """Whether the idempotency key was stored before."""
+
+
+@dataclass(frozen=True)
+class UpdatedAll:
+    """The result of `update_all`."""
+
+    results: list[Updated[Any]]
+    """For each handle, what its `update` would return.
+
+    A refused command has no `events`, and a duplicate has them only for the first handle.
+    """
+    duplicate: bool
+    """Whether the idempotency key was stored before."""

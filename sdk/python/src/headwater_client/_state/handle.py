@@ -2,20 +2,20 @@
 
 import time
 from collections.abc import AsyncGenerator
-from contextlib import closing
-from typing import Generic
+from contextlib import AsyncExitStack, closing
+from functools import partial
+from typing import Any, Generic
 
 from .._endpoint import Endpoint
 from .._errors import HeadwaterError, ignoring, log
 from .._http.retries import Retries, is_temporary
-from .._write.create import CreateOptions
-from .command import Command, Outcome
-from .decisions import Decide
+from .command import Command, Decision
+from .decisions import Decide, decided_events
 from .definition import Loaded, State, StateDefinition, Updated
-from .folding import Reducer
+from .folding import Folded, Reducer
 from .labels import describe_foreign, label_of
 from .options import Options
-from .outage import Outage
+from .participant import Participant
 from .turns import Turns
 from .versioned_loader import Kept, VersionedLoader
 
@@ -62,18 +62,14 @@ class AsyncStateHandle(Generic[State]):
 
         `StateHandle.update` describes the arguments and errors.
         """
-        called_at = time.monotonic()
-        async with self._session.part(Turns).take(self) as outage:
-            loader, outcome = await self._run(decide, key, outage, outage.retries_for(called_at))
-            if outcome.events and not outcome.duplicate:
-                outage.end()
-            if not outcome.has_stream:
-                return Updated(loader.folded.state, loader.offset, None, [], False)
-            kept = loader.keep()
-        loaded = await self._result(kept)
-        return Updated(
-            loaded.state, loaded.offset, loaded.incarnation, outcome.events, outcome.duplicate
-        )
+
+        async def decision(states: list[Folded[State]]) -> list[list[object]]:
+            events = await decided_events(
+                self._session.runtime, lambda kept: decide(kept.for_application()), states[0]
+            )
+            return [events] if events else []
+
+        return (await run_command([self], decision, key))[0]
 
     async def follow(
         self, *, retry_for: float | None = None
@@ -105,33 +101,18 @@ class AsyncStateHandle(Generic[State]):
             if loader.offset != yielded_at:
                 yield await self._result(loader.keep())
 
-    async def _run(
-        self, decide: Decide[State], key: str | None, outage: Outage, retries: Retries
-    ) -> tuple[VersionedLoader[State], Outcome]:
-        """Runs a command, and another one if the stream turns out to be replaced or missing."""
+    def _participant(self, retries: Retries) -> Participant[State]:
+        new_loader = partial(self._loader, retries=retries)
+        creation = self._options.create
+        return Participant(
+            self._endpoint, self._kept, new_loader, creation, self._protect_from_rule
+        )
 
-        def command_on(kept: Kept[State] | None) -> Command[State]:
-            return Command(self._loader(kept, retries), decide, key, self._protect_from_rule)
-
-        command = command_on(self._kept)
-        try:
-            try:
-                return command.loader, await command.run()
-            except HeadwaterError as error:
-                create = None if error is command.refusal else self._creation_after(error)
-                if command.may_be_stored or (create is None and not self._can_start_anew(error)):
-                    raise
-            command = command_on(None)
-            running = command.run() if create is None else command.run_on_missing_stream(create)
-            return command.loader, await running
-        except HeadwaterError as error:
-            if is_temporary(error) and error is not command.refusal:
-                outage.note(error)
-            raise
-
-    def _creation_after(self, error: HeadwaterError) -> CreateOptions | None:
-        is_missing = error.code == "STREAM_NOT_FOUND" and not self._endpoint.incarnation
-        return self._options.create if is_missing else None
+    async def _loaded_after(self, participant: Participant[State]) -> Loaded[State]:
+        loader = participant.loader
+        if participant.is_missing:
+            return Loaded(loader.folded.state, loader.offset, None)
+        return await self._result(loader.keep())
 
     def _loader(self, kept: Kept[State] | None, retries: Retries) -> VersionedLoader[State]:
         return VersionedLoader(self._endpoint, self._reducer, kept, retries, self._remember)
@@ -191,3 +172,35 @@ class AsyncStateHandle(Generic[State]):
             await self._session.runtime.call(self._options.on_error, error)
         except Exception:
             log.exception("on_error has failed for the snapshot of %s", path)
+
+
+async def run_command(
+    handles: list[AsyncStateHandle[Any]], decide: Decision, key: str | None
+) -> list[Updated[Any]]:
+    """Runs a command when it has the turn of each handle. The handles are those of one client."""
+    called_at = time.monotonic()
+    turns = handles[0]._session.part(Turns)
+    async with AsyncExitStack() as taken:
+        # All commands take their turns in one order, so that none waits in a circle.
+        ordered = sorted(handles, key=id)
+        outages = [await taken.enter_async_context(turns.take(handle)) for handle in ordered]
+        retries = min(outage.retries_for(called_at) for outage in outages)
+        participants = [handle._participant(retries) for handle in handles]
+        command = Command(participants, decide, key)
+        try:
+            outcome = await command.run()
+        except HeadwaterError as error:
+            if is_temporary(error) and error is not command.refusal:
+                for outage in outages:
+                    outage.note(error)
+            raise
+        if any(outcome.events) and not outcome.duplicate:
+            for outage in outages:
+                outage.end()
+    results = []
+    for handle, participant, events in zip(handles, participants, outcome.events, strict=True):
+        loaded = await handle._loaded_after(participant)
+        results.append(
+            Updated(loaded.state, loaded.offset, loaded.incarnation, events, outcome.duplicate)
+        )
+    return results

@@ -105,16 +105,20 @@ class Append:
     def shared_entry(self) -> dict[str, object]:
         """Its element of `appends`. Its messages follow as frames."""
         assert self.producer
-        name, epoch, seq = self.producer
-        # If a batch is stored this way, the higher epoch fences an attempt by `append-batch`.
-        epoch += self.is_batch
         self.was_shared = True
+        # If a batch is stored this way, the higher epoch fences an attempt by `append-batch`.
+        return self.entry(self.producer._replace(epoch=self.producer.epoch + self.is_batch))
+
+    def entry(self, producer: Producer | None) -> dict[str, object]:
+        """Begins an attempt by `/-/append`."""
+        retry_age = self._begin_attempt()
         entry: dict[str, object] = {
             "stream": self.address.name,
             "frames": len(self.messages),
             "content_type": self.content_type,
-            "producer": {"id": name, "epoch": epoch, "seq": seq, **self._begin_attempt()},
         }
+        if producer:
+            entry["producer"] = producer._asdict() | retry_age
         if self.pin.incarnation:
             entry["incarnation"] = self.pin.incarnation
         if self.expect_offset is not None:

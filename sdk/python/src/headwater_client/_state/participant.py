@@ -1,0 +1,119 @@
+"""One stream of a command: the state that `decide` sees, and the state after the events."""
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Generic, NamedTuple
+
+from .._endpoint import Endpoint
+from .._errors import HeadwaterError
+from .._messages import JSON, decode, media_type
+from .._write.append import Append
+from .._write.create import CreateOptions, create_if_missing
+from .definition import State
+from .folding import Folded
+from .loader import BEGINNING
+from .versioned_loader import Kept, VersionedLoader
+
+
+class Proposal(NamedTuple):
+    """Events that are folded, but not stored yet."""
+
+    append: Append
+    next_state: Folded[Any]
+
+
+class Participant(Generic[State]):
+    """Leaves each newer state in its loader."""
+
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        kept: Kept[State] | None,
+        new_loader: Callable[[Kept[State] | None], VersionedLoader[State]],
+        creation: CreateOptions | None,
+        before_append: Callable[[Kept[State]], Awaitable[None]],
+    ) -> None:
+        self.loader = new_loader(kept)
+        # Whether the state was read after the command began.
+        self.is_current = False
+        # Whether the state is the initial one of a stream that the command may create.
+        self.is_missing = False
+        self._endpoint = endpoint
+        self._is_json = media_type(endpoint.content_type) == JSON
+        self._new_loader = new_loader
+        self._creation = creation
+        self._before_append = before_append
+
+    async def begin(self) -> None:
+        # The read shows that this caller may see the state.
+        if self.loader.must_load or self._endpoint.session.credential_varies:
+            await self.reload()
+
+    async def reload(self) -> bool:
+        """Loads the stream that has the name now, and returns whether the state has changed."""
+        before = self._position()
+        try:
+            await self._read_to_tail()
+        except HeadwaterError as error:
+            if not self.can_start_anew_after(error):
+                raise
+            await self._start_anew(error)
+        return self._position() != before
+
+    async def catch_up(self) -> None:
+        """Reads to the tail of the same stream."""
+        if not self.is_missing:
+            await self._read_to_tail()
+
+    def can_start_anew_after(self, error: HeadwaterError) -> bool:
+        if error.code == "STREAM_NOT_FOUND":
+            return self._creation is not None and not self._endpoint.incarnation
+        return error.code == "STREAM_REPLACED" and not self._endpoint.pin
+
+    async def create(self) -> bool:
+        """Creates a missing stream, and returns whether another writer has come first."""
+        await create_if_missing(self.loader.endpoint, self._creation or {}, self.loader.retries)
+        # The bucket may have given the stream a rule.
+        await self._read_to_tail()
+        return self.loader.offset != BEGINNING or self.loader.has_snapshot
+
+    async def propose(self, events: list[object]) -> Proposal:
+        """The events are folded first: one that `fold` refuses would stop every reader."""
+        append = self.loader.endpoint.new_append(events)
+        append.expect_offset = self.loader.offset
+        return Proposal(append, await self.loader.after_new(self.events_in(append)))
+
+    async def prepare_append(self) -> None:
+        await self._before_append(self.loader.keep())
+
+    async def advance(self, proposal: Proposal, offset: str) -> None:
+        """Goes on behind stored events. `offset` is that of the response."""
+        append = proposal.append
+        end = int(self.loader.offset) + append.size + self._is_json * len(append.messages)
+        if int(offset) == end:
+            self.loader.folded = proposal.next_state
+            self.loader.offset = offset
+            self.loader.keep()
+        else:
+            # The answer to a retry has the tail, which can be behind the events of others.
+            await self.catch_up()
+
+    def events_in(self, append: Append) -> list[Any]:
+        """New objects, as a reader gets them."""
+        return decode(append.messages, self._is_json)
+
+    def _position(self) -> tuple[str, str | None]:
+        return self.loader.offset, self.loader.endpoint.incarnation
+
+    async def _read_to_tail(self) -> None:
+        await self.loader.catch_up()
+        self.loader.keep()
+        self.is_current = True
+        self.is_missing = False
+
+    async def _start_anew(self, error: HeadwaterError) -> None:
+        self.loader = self._new_loader(None)
+        if error.code == "STREAM_REPLACED":
+            return await self._read_to_tail()
+        await self.loader.assume_empty()
+        self.is_current = True
+        self.is_missing = True
