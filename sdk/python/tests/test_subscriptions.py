@@ -217,3 +217,64 @@ def test_a_handler_that_returns_after_a_cancellation_is_acknowledged(client, nam
     with pytest.raises(Cancelled), shutdown:
         subscription.work(lambda *_: shutdown.cancel())
     asyncio.run(until(lambda: not subscription.info().streams[0].pending))
+
+
+async def test_a_cancelled_blocking_worker_waits_for_its_concurrent_handlers(
+    client, async_client, name
+):
+    bucket, subscription = await subscribe(async_client, name)
+    await bucket.stream("job-c").create()
+    for each in "abc":
+        await bucket.stream(f"job-{each}").append(1)
+    cancellation = Cancellation()
+    may_end = threading.Event()
+    started = []
+
+    def handle(stream_id, _):
+        started.append(stream_id)
+        may_end.wait()
+        if stream_id == "job-b":
+            raise RuntimeError("the handler fails")
+
+    def work():
+        with cancellation, pytest.raises(Cancelled):
+            client.bucket(name).subscription("jobs").work(handle, concurrency=2)
+
+    worker = asyncio.create_task(asyncio.to_thread(work))
+    try:
+        await until(lambda: len(started) == 2)
+        cancellation.cancel()
+        assert (await subscription.info()).holder
+        assert not worker.done()
+    finally:
+        may_end.set()
+    await worker
+    while (info := await subscription.info()).holder:
+        await asyncio.sleep(0.02)
+    assert sorted(started) == ["job-a", "job-b"]
+    assert [each.stream_id for each in info.streams if each.pending] == ["job-b", "job-c"]
+
+
+async def test_an_exception_of_on_error_ends_the_other_handlers(async_client, name):
+    bucket, subscription = await subscribe(async_client, name)
+    for each in "ab":
+        await bucket.stream(f"job-{each}").append(1)
+    events = []
+
+    async def handle(stream_id, _):
+        if stream_id == "job-a":
+            await until(lambda: events)
+            raise LookupError
+        events.append("started")
+        try:
+            await asyncio.Event().wait()
+        finally:
+            events.append("ended")
+
+    def give_up(_, error):
+        raise error
+
+    with pytest.raises(LookupError):
+        await subscription.work(handle, on_error=give_up, concurrency=2)
+    assert events == ["started", "ended"]
+    assert (await subscription.info()).pending_streams == 2

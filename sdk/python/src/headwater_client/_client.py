@@ -21,7 +21,7 @@ from ._runtime import Runtime
 from ._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
 from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
-from ._subscriptions.wakes import Delays, ErrorHandler, Handler, WakeRun
+from ._subscriptions.wakes import Delays, ErrorHandler, Handler, Processing, WakeRun
 from ._subscriptions.webhooks import WebhookVerifier
 from ._unset import UNSET
 
@@ -143,7 +143,12 @@ class AsyncHeadwater:
         return await self._session.part(WebhookVerifier).verify(body, signature)
 
     async def process_wake(
-        self, wake: Wake, handler: Handler, *, on_error: ErrorHandler | None = None
+        self,
+        wake: Wake,
+        handler: Handler,
+        *,
+        on_error: ErrorHandler | None = None,
+        concurrency: int = 1,
     ) -> None:
         """Passes the new messages of a webhook's wake to a handler, and ends the wake.
 
@@ -151,7 +156,8 @@ class AsyncHeadwater:
 
         `Headwater.process_wake` describes the arguments.
         """
-        await WakeRun(self._session, wake, None, handler, on_error, Delays()).run()
+        processing = Processing(handler, on_error, concurrency)
+        await WakeRun(self._session, wake, None, processing, Delays()).run()
 
     async def create_key(
         self,

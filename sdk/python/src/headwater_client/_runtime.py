@@ -25,6 +25,12 @@ class Runtime:
         result = function(*arguments)
         return await result if inspect.isawaitable(result) else result
 
+    async def call_concurrently(
+        self, function: Callable[..., T | Awaitable[T]], *arguments: object
+    ) -> T:
+        """Like `call`, for one of several functions that an operation runs at the same time."""
+        return await self.call(function, *arguments)
+
     async def call_shared(self, function: Callable[[], T | Awaitable[T]]) -> T:
         """Calls a function for which several operations wait."""
         return await self.call(function)

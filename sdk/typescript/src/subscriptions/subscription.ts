@@ -147,7 +147,8 @@ export class Subscription {
   /**
    * Passes each pending batch to `handler` and then acknowledges it, until `signal` is aborted.
    * If the handler throws, the batch comes again, so delivery is at least once.
-   * Many processes can call `work`; one of them has the subscription at a time.
+   * One process has the subscription at a time, and others are spares. For more throughput, raise
+   * `concurrency`.
    *
    * @example
    * ```ts

@@ -27,6 +27,8 @@ export type Handler<T> = (batch: Batch<T> & { id: string }, signal: AbortSignal)
 export interface ProcessOptions extends CallOptions {
   /** The content type of the streams. Default: JSON. */
   contentType?: string
+  /** How many streams are processed side by side, each in its own order. Default: 1. */
+  concurrency?: number
   /**
    * Gets the handler's exceptions, whose messages come again, and each `FOREIGN_RESPONSE` to a
    * claim, a read or an acknowledgement. Default: `console.error`.
@@ -57,6 +59,7 @@ export class Worker {
   }
 
   async work<T>(handler: Handler<T>, options: WorkOptions): Promise<void> {
+    requireConcurrency(options)
     const running = childController(options.signal)
     const { signal } = running
     const body = jsonBody({ worker: options.worker ?? randomId() })
@@ -88,6 +91,7 @@ export class Worker {
     if ((wake.bucket ?? "") !== bucket || wake.subscription !== id) {
       throw new TypeError("the wake belongs to another subscription")
     }
+    requireConcurrency(options)
     await this.#process(wake, "callback", handler, options)
   }
 
@@ -109,7 +113,7 @@ export class Worker {
 
   /** Returns whether all streams were processed. */
   async #process<T>(wake: Wake, route: string, handler: Handler<T>, options: ProcessOptions) {
-    const { leaseMs = DEFAULT_LEASE_MS, onError = console.error } = options
+    const { leaseMs = DEFAULT_LEASE_MS, concurrency = 1, onError = console.error } = options
     const lease = childController(options.signal)
     const { signal } = lease
     const retries = unlimitedRetries(options)
@@ -128,33 +132,47 @@ export class Worker {
     }
     extendLease().catch(() => {})
     let isComplete = true
-    let handled: Promise<Ack[]> = Promise.resolve([])
+    /** For each stream in progress, what may be acknowledged when its last handler has ended. */
+    const handled = new Map<string, Promise<Ack[]>>()
     const handle = (batch: Batch<T> & { id: string }) => {
+      signal.throwIfAborted()
       const result = Promise.resolve(handler(batch, signal))
-      handled = result.then(
+      const acks = result.then(
         () => [ackOf(batch.id, batch)],
         () => [],
       )
+      handled.set(batch.id, acks)
       return unlessAborted(result, signal)
     }
-    for (const cursor of wake.streams.filter(({ isPending }) => isPending)) {
+    const processStream = async (cursor: Cursor) => {
+      if (signal.aborted) return
       try {
         await this.#processStream(cursor, handle, ack, { ...options, signal })
       } catch (error) {
-        if (signal.aborted) break
-        if (hasCode(error, ...STREAM_ENDED)) continue
-        isComplete = false
-        onError(error)
+        if (signal.aborted) return
+        if (!hasCode(error, ...STREAM_ENDED)) {
+          isComplete = false
+          onError(error)
+        }
       }
+      handled.delete(cursor.id)
     }
-    if (options.signal?.aborted) {
-      // When the last handler has ended, another worker can go on behind its batch.
-      const once = { signal: undefined, retryForMs: 0 }
-      handled.then((acks) => send({ acks, done: true }, once)).catch(() => {})
-    } else {
-      await ack([], true).catch(() => {})
+    const pending = wake.streams.filter(({ isPending }) => isPending)
+    try {
+      await forEachConcurrently(pending, concurrency, processStream)
+      if (options.signal?.aborted) {
+        // When the last handler has ended, another worker can go on behind these batches.
+        const once = { signal: undefined, retryForMs: 0 }
+        const release = (acks: Ack[][]) => send({ acks: acks.flat(), done: true }, once)
+        Promise.all(handled.values())
+          .then(release)
+          .catch(() => {})
+      } else {
+        await ack([], true).catch(() => {})
+      }
+    } finally {
+      lease.abort()
     }
-    lease.abort()
     return isComplete
   }
 
@@ -182,6 +200,21 @@ export class Worker {
     const path = parsePath(`/${this.#address.bucket || "v1/stream"}/${id}`)
     return { connection: this.#connection, path, codec: new Codec(contentType) }
   }
+}
+
+function requireConcurrency({ concurrency = 1 }: ProcessOptions): void {
+  if (!(Number.isSafeInteger(concurrency) && concurrency >= 1)) {
+    throw new RangeError("concurrency is a whole number from 1")
+  }
+}
+
+/** Takes the items in their order, and has at most `limit` of them in progress. */
+async function forEachConcurrently<I>(items: I[], limit: number, run: (item: I) => Promise<void>) {
+  const remaining = items.values()
+  const runRemaining = async () => {
+    for (const item of remaining) await run(item)
+  }
+  await Promise.all(items.slice(0, limit).map(runRemaining))
 }
 
 /** A worker has no status, so it reports that something else answers in place of the server. */

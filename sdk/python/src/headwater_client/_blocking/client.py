@@ -154,7 +154,12 @@ class Headwater:
         return run(self._client.verify_webhook(body, signature))
 
     def process_wake(
-        self, wake: Wake, handler: Handler, *, on_error: ErrorHandler | None = None
+        self,
+        wake: Wake,
+        handler: Handler,
+        *,
+        on_error: ErrorHandler | None = None,
+        concurrency: int = 1,
     ) -> None:
         """Passes the new messages of a webhook's wake to a handler, and ends the wake.
 
@@ -164,8 +169,9 @@ class Headwater:
             wake: The result of `verify_webhook`.
             handler: As in `Subscription.work`.
             on_error: As in `Subscription.work`.
+            concurrency: As in `Subscription.work`.
         """
-        run(self._client.process_wake(wake, handler, on_error=on_error))
+        run(self._client.process_wake(wake, handler, on_error=on_error, concurrency=concurrency))
 
     def create_key(
         self,

@@ -1,5 +1,6 @@
 """Runs the code of a blocking application outside the event loop."""
 
+import asyncio
 import inspect
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
 from contextlib import suppress
@@ -15,6 +16,19 @@ T = TypeVar("T")
 class BlockingRuntime(Runtime):
     async def call(self, function: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
         return _not_awaitable(await call_in_caller(function, *arguments))
+
+    async def call_concurrently(
+        self, function: Callable[..., T | Awaitable[T]], *arguments: object
+    ) -> T:
+        running = asyncio.create_task(application_pool().call(function, *arguments))
+        try:
+            await asyncio.wait([running])
+        except asyncio.CancelledError:
+            # A thread cannot be interrupted. A worker keeps its lease until it has ended.
+            with suppress(Exception):
+                await running
+            raise
+        return _not_awaitable(running.result())
 
     async def call_shared(self, function: Callable[[], T | Awaitable[T]]) -> T:
         return _not_awaitable(await application_pool().call(function))

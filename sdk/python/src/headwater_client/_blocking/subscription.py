@@ -86,9 +86,16 @@ class Subscription:
         run(self._subscription.delete())
 
     def work(
-        self, handler: Handler, *, on_error: ErrorHandler | None = None, name: str | None = None
+        self,
+        handler: Handler,
+        *,
+        on_error: ErrorHandler | None = None,
+        name: str | None = None,
+        concurrency: int = 1,
     ) -> NoReturn:
         """Calls a handler for new messages, at least once, until the call is cancelled.
+
+        One process has the subscription at a time, and others are spares.
 
         Args:
             handler: Gets the id of a stream and a batch, which is acknowledged when it returns. If
@@ -97,5 +104,7 @@ class Subscription:
             on_error: Gets the id of the stream and the error, which is otherwise logged. Its own
                 exception ends the loop.
             name: Is shown as the subscription's `holder`.
+            concurrency: How many streams are processed side by side, each in its own order. Above
+                1, the blocking client calls the handler in other threads.
         """
-        run(self._subscription.work(handler, on_error=on_error, name=name))
+        run(self._subscription.work(handler, on_error=on_error, name=name, concurrency=concurrency))

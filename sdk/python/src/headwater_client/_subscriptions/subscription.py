@@ -9,7 +9,7 @@ from .._http import Request, json_request
 from .._http.listing import entries, pages
 from .._results import SubscriptionInfo
 from .._session import Session
-from .wakes import ErrorHandler, Handler, parse_cursor, subscriptions_path
+from .wakes import ErrorHandler, Handler, Processing, parse_cursor, subscriptions_path
 from .worker import Worker
 
 
@@ -103,13 +103,19 @@ class AsyncSubscription:
         await self._session.request(Request("DELETE", self._path))
 
     async def work(
-        self, handler: Handler, *, on_error: ErrorHandler | None = None, name: str | None = None
+        self,
+        handler: Handler,
+        *,
+        on_error: ErrorHandler | None = None,
+        name: str | None = None,
+        concurrency: int = 1,
     ) -> NoReturn:
         """Calls a handler for new messages, at least once, until the call is cancelled.
 
         `Subscription.work` describes the arguments.
         """
-        await Worker(self._session, self._bucket, self._id, name).run(handler, on_error)
+        processing = Processing(handler, on_error, concurrency)
+        await Worker(self._session, self._bucket, self._id, name).run(processing)
 
 
 def list_subscriptions(

@@ -3,9 +3,10 @@
 import asyncio
 import inspect
 import time
+from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from .._address import segment
@@ -48,6 +49,19 @@ def parse_cursor(element: dict[str, Any]) -> Cursor:
     )
 
 
+@dataclass(frozen=True)
+class Processing:
+    """What the application wants done with the streams of a wake."""
+
+    handler: Handler
+    on_error: ErrorHandler | None
+    concurrency: int
+
+    def __post_init__(self) -> None:
+        if type(self.concurrency) is not int or self.concurrency < 1:
+            raise ValueError("concurrency is a number of streams from 1")
+
+
 class Delays:
     """The streams whose processing has failed, and when each is due again."""
 
@@ -81,8 +95,7 @@ class WakeRun:
         session: Session,
         wake: Wake,
         lease_ms: int | None,
-        handler: Handler,
-        on_error: ErrorHandler | None,
+        processing: Processing,
         delays: Delays,
     ) -> None:
         self.has_progressed = False
@@ -91,22 +104,24 @@ class WakeRun:
         self._session = session
         self._wake = wake
         self._lease_ms = lease_ms
-        self._handler = handler
-        self._on_error = on_error
+        self._handler = processing.handler
+        self._on_error = processing.on_error
+        self._concurrency = processing.concurrency
+        self._remaining = deque(cursor for cursor in wake.streams if cursor.pending)
         self._delays = delays
         self._path = f"{subscriptions_path(wake.bucket_id)}/{segment(wake.subscription_id)}"
         self._is_webhook = lease_ms is None
         self._is_lost = False
-        # The batch whose handler has returned, until it is acknowledged.
-        self._handled: list[dict[str, str]] = []
+        # For each stream, the batch whose handler has returned, until it is acknowledged.
+        self._handled: dict[str, dict[str, str]] = {}
 
     async def run(self) -> None:
         scheduler = self._session.scheduler
         extending = scheduler.spawn(self._extend_lease())
         try:
-            for cursor in self._wake.streams:
-                if cursor.pending:
-                    await self._process(cursor)
+            await (self._process_remaining() if self._concurrency == 1 else self._run_lanes())
+            if self._is_lost:
+                return
             if self._is_webhook and self.postponed:
                 # The server would repeat the wake at once.
                 await scheduler.sleep(FIRST_REPEAT_SECONDS)
@@ -117,13 +132,34 @@ class WakeRun:
         except BaseException:
             # Another worker need not wait for the end of the lease.
             with suppress(Cancelled):
-                release = self._acknowledge(self._handled, done=True, retries=NEVER)
+                release = self._acknowledge([*self._handled.values()], done=True, retries=NEVER)
                 task = scheduler.spawn(release)
                 scheduler.finish_before_close(task)
                 scheduler.loop.call_later(GRACE_SECONDS, task.cancel)
             raise
         finally:
             extending.cancel()
+
+    async def _run_lanes(self) -> None:
+        """Returns or raises only after each lane has ended."""
+        count = min(self._concurrency, len(self._remaining))
+        lanes = [asyncio.create_task(self._process_remaining()) for _ in range(count)]
+        if not lanes:
+            return
+        try:
+            ended, _ = await asyncio.wait(lanes, return_when=asyncio.FIRST_EXCEPTION)
+            for lane in ended:
+                lane.result()
+        finally:
+            self._remaining.clear()
+            for lane in lanes:
+                lane.cancel()
+            await asyncio.gather(*lanes, return_exceptions=True)
+
+    async def _process_remaining(self) -> None:
+        with suppress(_LeaseLost):
+            while self._remaining:
+                await self._process(self._remaining.popleft())
 
     async def _process(self, cursor: Cursor) -> None:
         name = cursor.stream_id
@@ -150,6 +186,8 @@ class WakeRun:
         stream = linked_stream(self._session, self._wake.bucket_id, name)
         start = {"offset": cursor.acked_offset}
         reader = stream.with_incarnation(cursor.incarnation)._reader(start, LIVE, skip_gaps=True)
+        runtime = self._session.runtime
+        call = runtime.call if self._concurrency == 1 else runtime.call_concurrently
         while not self._is_lost:
             try:
                 batch = await reader.next_batch()
@@ -160,23 +198,23 @@ class WakeRun:
             if gap:
                 end = batch.gap.to_offset if batch.gap else gap.to_offset
                 batch, gap = replace(batch, gap=Gap(gap.from_offset, end)), None
-            acks = [{"stream": name, "offset": batch.offset}]
+            ack = {"stream": name, "offset": batch.offset}
             if (batch.messages or batch.gap) and not self._is_lost:
-                await self._session.runtime.call(self._handle, name, batch, acks)
-            self._handled = acks
-            answer = await self._acknowledge(acks)
-            self._handled = []
+                await call(self._handle, name, batch, ack)
+            self._handled[name] = ack
+            answer = await self._acknowledge([ack])
+            del self._handled[name]
             self._delays.succeed(name)
             self.has_progressed = True
             if answer.get("skipped") or batch.up_to_date or batch.offset >= cursor.tail_offset:
                 return
         raise _LeaseLost
 
-    def _handle(self, name: str, batch: Batch, acks: list[dict[str, str]]) -> object:
+    def _handle(self, name: str, batch: Batch, ack: dict[str, str]) -> object:
         """A blocking handler also runs to its end if the worker is cancelled meanwhile."""
         result = self._handler(name, batch)
         if not inspect.isawaitable(result):
-            self._handled = acks
+            self._handled[name] = ack
         return result
 
     async def _acknowledge(

@@ -14,8 +14,7 @@ from .._scheduler import Signal
 from .._session import Session
 from .wakes import (
     Delays,
-    ErrorHandler,
-    Handler,
+    Processing,
     WakeRun,
     linked_stream,
     parse_cursor,
@@ -37,7 +36,7 @@ class Worker:
         self._changed = Signal()
         self._is_woken = False
 
-    async def run(self, handler: Handler, on_error: ErrorHandler | None) -> NoReturn:
+    async def run(self, processing: Processing) -> NoReturn:
         session, scheduler, delays = self._session, self._session.scheduler, Delays()
         info = await session.json(Request("GET", self._path, {"limit": "1"}), LIVE)
         if not info["wake_stream"]:
@@ -47,7 +46,7 @@ class Worker:
             while True:
                 self._is_woken, seconds = False, CLAIM_SECONDS
                 if claimed := await self._claim():
-                    run = WakeRun(session, *claimed, handler, on_error, delays)
+                    run = WakeRun(session, *claimed, processing, delays)
                     await run.run()
                     if run.has_progressed:
                         continue
