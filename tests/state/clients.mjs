@@ -3,6 +3,7 @@
 // A request has `op` and the `version` of the state. `update` also has `key` and `booking`, and
 // uses a kept handle that publishes snapshots. `load` and `follow` use a new handle that does not.
 // `count` loads the second state, with a new handle that would publish snapshots.
+// `transfer` has `key`, two `paths` and their `bookings`, and uses kept handles like `update`.
 // The reply is the result, the list of a follower's results, or `error` and `code`.
 
 import assert from "node:assert/strict"

@@ -5,10 +5,10 @@ import inspect
 import json
 import sys
 from dataclasses import asdict
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
-from headwater_client import AsyncHeadwater, Headwater, HeadwaterError, StateDefinition
+from headwater_client import AsyncHeadwater, Headwater, HeadwaterError, StateDefinition, update_all
 
 Json = dict[str, Any]
 
@@ -32,6 +32,11 @@ def decide(version: int, booking: Json, state: Json) -> list[Json]:
     return [] if balance_after(version, state, booking) < 0 else [event]
 
 
+def decide_transfer(version: int, bookings: list[Json], states: list[Json]) -> list[list[Json]]:
+    lists = list(map(partial(decide, version), bookings, states))
+    return lists if all(lists) else []
+
+
 def from_cents(state: Json) -> Json:
     balances = {name: cents * UNITS_PER_CENT[2] for name, cents in state["balances"].items()}
     return {**state, "balances": balances}
@@ -47,10 +52,21 @@ def ledger(version: int) -> StateDefinition[Json]:
     )
 
 
-def call(stream: Any, kept: Any, request: Json) -> Any:
+@cache
+def kept(client: Any, path: str, version: int) -> Any:
+    return client.stream(path).state(ledger(version), snapshots=True)
+
+
+def call(client: Any, path: str, request: Json) -> Any:
     version = request["version"]
+    stream = client.stream(path)
+    if request["op"] == "transfer":
+        handles = [kept(client, each, version) for each in request["paths"]]
+        decide_both = partial(decide_transfer, version, request["bookings"])
+        return update_all(handles, decide_both, key=request["key"])
     if request["op"] == "update":
-        return kept.update(partial(decide, version, request["booking"]), key=request["key"])
+        handle = kept(client, path, version)
+        return handle.update(partial(decide, version, request["booking"]), key=request["key"])
     if request["op"] == "count":
         return stream.state(COUNT, snapshots=True, on_error=lambda _: None).load()
     reader = stream.state(ledger(version))
@@ -66,12 +82,11 @@ async def as_json(result: Any) -> object:
 
 
 async def main(mode: str, url: str, path: str) -> None:
-    stream = (AsyncHeadwater if mode == "async" else Headwater)(url).stream(path)
-    kept = {version: stream.state(ledger(version), snapshots=True) for version in UNITS_PER_CENT}
+    client = (AsyncHeadwater if mode == "async" else Headwater)(url)
     while line := await asyncio.to_thread(sys.stdin.readline):
         request = json.loads(line)
         try:
-            reply = await as_json(call(stream, kept[request["version"]], request))
+            reply = await as_json(call(client, path, request))
         except HeadwaterError as error:
             reply = {"error": str(error), "code": error.code}
         print(json.dumps(reply), flush=True)

@@ -1,4 +1,4 @@
-// The state handles of all packages on one stream. SEED selects other commands and faults.
+// The state handles of all packages on the same streams. SEED selects other commands and faults.
 
 import assert from "node:assert/strict"
 import { after, test } from "node:test"
@@ -6,8 +6,9 @@ import { randomFrom } from "../support/random.mjs"
 import { startServer } from "../support/server.mjs"
 import { startClients } from "./clients.mjs"
 import { History } from "./history.mjs"
-import { startLookupProxy } from "./lookup-proxy.mjs"
 import { ledger } from "./model.mjs"
+import { startLookupProxy, startLossyProxy } from "./proxies.mjs"
+import { ACCOUNT, OPENING_CENTS, Transfers } from "./transfers.mjs"
 import { Workload } from "./workload.mjs"
 
 const SEED = Number(process.env.SEED ?? 1)
@@ -92,6 +93,62 @@ test(`seed ${SEED}: kills, trims and a new version lose no event`, GUARD, async 
   assert.ok(Object.values(counts).every((count) => count > 0))
 })
 
+test(`seed ${SEED}: transfers with kills and lost responses keep their sum`, GUARD, async (t) => {
+  const paths = ["north", "süd", "west"].map((name) => `/bank/${name}`)
+  const random = randomFrom(SEED)
+  const proxy = await startLossyProxy(t, server.url, () => random() < 0.15)
+  const transfers = new Transfers(SEED, server, paths, startClients(t, proxy.url, paths[0]))
+  await transfers.open()
+  await transfers.run()
+
+  const histories = new Map(paths.map((path) => [path, new History(server.url + path)]))
+  let sum = 0
+  let snapshots = 0
+  for (const history of histories.values()) {
+    await history.catchUp()
+    sum += assertDecided(history).balances[ACCOUNT]
+    const snapshot = await history.snapshot()
+    if (!snapshot) continue
+    history.assertFold("a snapshot", snapshot.version, snapshot)
+    snapshots++
+  }
+  assert.equal(sum, paths.length * OPENING_CENTS)
+  const { calls } = transfers
+  const stored = new Set(calls.filter(isTransferred).map(({ request }) => request))
+  for (const call of calls) assertTransfer(call, stored.has(call.request), histories)
+
+  const counts = {
+    transfers: stored.size,
+    withoutKey: [...stored].filter(({ key }) => !key).length,
+    refusals: calls.filter((call) => !isTransferred(call)).length,
+    duplicates: calls.filter(({ reply }) => reply.duplicate).length,
+    lostResponses: proxy.losses,
+    snapshots,
+  }
+  t.diagnostic(JSON.stringify(counts))
+  assert.ok(Object.values(counts).every((count) => count > 0))
+})
+
+function isTransferred({ reply }) {
+  return isAcknowledged({ reply: reply.results[0] })
+}
+
+/** Each of the two streams has its half once, or neither has it. */
+function assertTransfer(call, isStored, histories) {
+  const { name, request, reply } = call
+  for (const [index, path] of request.paths.entries()) {
+    const { id } = request.bookings[index]
+    const source = `${name}, transfer ${id}, ${path}`
+    const history = histories.get(path)
+    const result = reply.results[index]
+    history.assertFold(source, request.version, result)
+    const halves = history.entries.filter(({ event }) => event.id === id)
+    assert.equal(halves.length, Number(isStored), source)
+    const isInState = isStored && halves[0].end <= Number(result.offset)
+    assert.equal(isInState, isTransferred(call), source)
+  }
+}
+
 function isAcknowledged({ reply }) {
   return reply.duplicate || reply.events.length > 0
 }
@@ -104,16 +161,22 @@ async function assertLoads(clients, version, history) {
   }
 }
 
-/** The stream has exactly the acknowledged events, each decided on the state before it. */
-function assertAcknowledged(updates, { entries }) {
+/** The stream has exactly the acknowledged events. */
+function assertAcknowledged(updates, history) {
   const ids = new Set(updates.filter(isAcknowledged).map(({ booking }) => booking.id))
-  assert.deepEqual(entries.map(({ event }) => event.id).sort(), [...ids].sort())
+  assert.deepEqual(history.entries.map(({ event }) => event.id).sort(), [...ids].sort())
+  assertDecided(history)
+}
+
+/** Each event is decided on the state before it. Returns the state after the last one. */
+function assertDecided({ entries }) {
   const { initial, fold, decide } = ledger(1)
   let state = initial
   for (const { event } of entries) {
     assert.deepEqual(decide(state, event), [event])
     state = fold(state, event)
   }
+  return state
 }
 
 function assertUpdate(update, history) {

@@ -28,6 +28,7 @@ from headwater_client import (
     drain_answers,
     finish_interrupted,
     stop_answer,
+    update_all,
     write_answer,
 )
 
@@ -94,6 +95,10 @@ class Operation:
     @property
     def subscribed(self):
         return self.headwater.bucket(self.bucket).subscription(self.subscription)
+
+    def handle_of(self, path):
+        handle = self.headwater.stream(path).state(EVENTS, create=bool(self.create))
+        return handles.setdefault((self.client, path), handle)
 
     def incoming(self):
         return [base64.b64decode(each) if self.content_type else each for each in self.messages]
@@ -190,8 +195,20 @@ class Operation:
             reply(id=self.id, item=state)
             return self.messages
 
-        handle = handles.setdefault((self.client, self.path), self.stream.state(EVENTS))
-        return (await result(handle.update(decide, key=self.key))).state
+        return (await result(self.handle_of(self.path).update(decide, key=self.key))).state
+
+    async def do_state_update_all(self):
+        def decide(states):
+            reply(id=self.id, item=states)
+            return self.events if self.limit is None or len(states[0]) < self.limit else []
+
+        accounts = list(map(self.handle_of, self.paths))
+        updated = await result(update_all(accounts, decide, key=self.key))
+        return {
+            "duplicate": updated.duplicate,
+            "states": [each.state for each in updated.results],
+            "events": [each.events for each in updated.results],
+        }
 
     async def do_project(self):
         async def show(batch):
@@ -282,6 +299,13 @@ class Operation:
         await result(self.subscribed.unlink(self.request["stream"]))
 
     async def do_work(self):
+        await result(self.subscribed.work(**self.processing()))
+
+    async def do_process_webhook(self):
+        wake = await result(self.headwater.verify_webhook(self.body, self.signature))
+        await result(self.headwater.process_wake(wake, **self.processing()))
+
+    def processing(self):
         failures = [RuntimeError("the first call fails")] if self.fail_once else []
 
         async def handle(stream_id, batch):
@@ -289,12 +313,15 @@ class Operation:
                 raise failures.pop()
             reply(id=self.id, item={"stream": stream_id, "messages": batch.messages})
             await self.pause()
+            if self.handler_url:
+                await result(self.fetch(f"{self.handler_url}/{stream_id}"))
 
         def report(_, error):
             if self.report_errors:
                 reply(id=self.id, item={"error": str(error)})
 
-        await result(self.subscribed.work(self.handler(handle), on_error=report))
+        concurrency = self.request.get("concurrency", 1)
+        return {"handler": self.handler(handle), "on_error": report, "concurrency": concurrency}
 
     async def do_verify_webhook(self):
         wake = await result(self.headwater.verify_webhook(self.body, self.signature))
@@ -347,8 +374,11 @@ class BlockingOperation(Operation):
             threading.Event().wait()
 
     def fetch_token(self):
+        return self.fetch(self.token_url)
+
+    def fetch(self, url):
         try:
-            response = urllib.request.urlopen(self.token_url)
+            response = urllib.request.urlopen(url)
         except urllib.error.HTTPError as error:
             if (response := error).status == 500:
                 raise
@@ -387,9 +417,12 @@ class AsyncOperation(Operation):
             await asyncio.Event().wait()
 
     async def fetch_token(self):
-        async with aiohttp.request("GET", self.token_url) as response:
+        return await self.fetch(self.token_url)
+
+    async def fetch(self, url):
+        async with aiohttp.request("GET", url) as response:
             if response.status == 500:
-                raise RuntimeError("the token endpoint has failed")
+                raise RuntimeError("the endpoint has failed")
             return await response.text()
 
 

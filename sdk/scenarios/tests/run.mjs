@@ -13,6 +13,8 @@ import intermediaries from "./intermediaries.mjs"
 import methods from "./methods.mjs"
 import { newCertificate } from "./nginx.mjs"
 import retries from "./retries.mjs"
+import transactions from "./transactions.mjs"
+import workers from "./workers.mjs"
 import writers from "./writers.mjs"
 
 // The topics with the longest waits start first.
@@ -23,6 +25,8 @@ const TABLE = {
   following,
   appending,
   writers,
+  workers,
+  transactions,
   credentials,
   callers,
   cancellation,

@@ -5,6 +5,7 @@ import {
   finishInterrupted,
   Headwater,
   stopAnswer,
+  updateAll,
   writeAnswer,
 } from "headwater-client"
 
@@ -65,6 +66,22 @@ function operations(request, signal, emit) {
     request.messages.map((message) => (contentType ? fromBase64(message) : message))
   const shown = (batch) =>
     batch.messages.map((message) => (contentType ? toBase64(message) : message))
+  function handleOf(path) {
+    const name = `${request.client} ${path}`
+    const options = { create: request.create }
+    if (!handles.has(name)) handles.set(name, client.stream(path).state(EVENTS, options))
+    return handles.get(name)
+  }
+  let handlerCalls = 0
+  async function handler({ id, messages }) {
+    if (request.fail_once && handlerCalls++ === 0) throw new Error("the first call fails")
+    emit({ stream: id, messages })
+    await pause()
+    const response = request.handler_url && (await fetch(`${request.handler_url}/${id}`))
+    if (response?.status === 500) throw new Error("the handler fails")
+  }
+  const onError = (error) => request.report_errors && emit({ error: `${error}` })
+  const processing = { signal, onError, concurrency: request.concurrency }
   return {
     client: () => connect(request),
     forget_token: () => client.forgetToken(),
@@ -113,13 +130,21 @@ function operations(request, signal, emit) {
       return Math.max(0, ...stored.map(({ seat }) => seat))
     },
     async state_update() {
-      const name = `${request.client} ${path}`
-      if (!handles.has(name)) handles.set(name, stream.state(EVENTS))
       function decide(state) {
         emit(state)
         return request.messages
       }
-      return (await handles.get(name).update(decide, { signal })).state
+      return (await handleOf(path).update(decide, { signal })).state
+    },
+    async state_update_all() {
+      const { paths, events, key, limit = Infinity } = request
+      function decide(states) {
+        emit(states)
+        return states[0].length < limit ? events : []
+      }
+      const { duplicate, results } = await updateAll(paths.map(handleOf), decide, { key, signal })
+      const states = results.map((result) => result.state)
+      return { duplicate, states, events: results.map((result) => result.events) }
     },
     async project() {
       const options = { prefix: request.prefix, onCaughtUp: () => emit("caught_up"), signal }
@@ -176,15 +201,10 @@ function operations(request, signal, emit) {
     seek: () => subscription().seek({ [request.stream]: request.offset }),
     link_stream: () => subscription().link([request.stream]),
     unlink_stream: () => subscription().unlink(request.stream),
-    work() {
-      let calls = 0
-      async function handler({ id, messages }) {
-        if (request.fail_once && calls++ === 0) throw new Error("the first call fails")
-        emit({ stream: id, messages })
-        await pause()
-      }
-      const onError = (error) => request.report_errors && emit({ error: `${error}` })
-      return subscription().work(handler, { signal, onError })
+    work: () => subscription().work(handler, processing),
+    async process_webhook() {
+      const wake = await client.verifyWebhook(request.body, request.signature)
+      await subscription().process(wake, handler, processing)
     },
     verify_webhook: async () =>
       (await client.verifyWebhook(request.body, request.signature)).streams.map(({ id }) => id),

@@ -1,4 +1,4 @@
-// A load balancer that sends some lookups of idempotency keys to a dead node.
+// Load balancers that fail some requests.
 
 import { once } from "node:events"
 import { createServer, request } from "node:http"
@@ -10,7 +10,7 @@ const MAX_FAILURES_OF_A_KEY = 2
 export async function startLookupProxy(t, serverUrl, shouldFail) {
   const proxy = { failures: 0 }
   const failuresByKey = new Map()
-  const listener = createServer((incoming, response) => {
+  proxy.url = await listen(t, (incoming, response) => {
     const url = new URL(incoming.url, serverUrl)
     const key = url.pathname.endsWith("/producers") && url.searchParams.get("prefix")
     const failures = failuresByKey.get(key) ?? 0
@@ -22,14 +22,34 @@ export async function startLookupProxy(t, serverUrl, shouldFail) {
       forward(url, incoming, response)
     }
   })
-  await once(listener.listen(0, "127.0.0.1"), "listening")
-  t.after(() => listener.close().closeAllConnections())
-  return Object.assign(proxy, { url: `http://127.0.0.1:${listener.address().port}` })
+  return proxy
 }
 
-function forward(url, incoming, response) {
+/** Loses the response to an atomic request if `shouldLose` says so, and counts these `losses`. */
+export async function startLossyProxy(t, serverUrl, shouldLose) {
+  const proxy = { losses: 0 }
+  proxy.url = await listen(t, (incoming, response) => {
+    const url = new URL(incoming.url, serverUrl)
+    forward(url, incoming, response, () => {
+      if (!url.pathname.startsWith("/-/append/") || !shouldLose()) return
+      proxy.losses++
+      response.destroy()
+    })
+  })
+  return proxy
+}
+
+async function listen(t, handler) {
+  const listener = createServer(handler)
+  await once(listener.listen(0, "127.0.0.1"), "listening")
+  t.after(() => listener.close().closeAllConnections())
+  return `http://127.0.0.1:${listener.address().port}`
+}
+
+function forward(url, incoming, response, onResponse = () => {}) {
   const { method, headers } = incoming
   const outgoing = request(url, { method, headers }, (upstream) => {
+    onResponse()
     // Node 24 throws if the client has left meanwhile.
     if (response.destroyed) return upstream.destroy()
     pipeline(upstream, response.writeHead(upstream.statusCode, upstream.headers), () => {})
