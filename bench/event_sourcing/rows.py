@@ -5,13 +5,14 @@ import secrets
 import subprocess
 from argparse import Namespace
 from collections.abc import Iterable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, closing
 from statistics import median
 
 from bench.object_store.node import Node, serve
 from bench.object_store.store import Store
 from bench.object_store.table import heading, row
 from tests.support.measurements import Metrics
+from tests.support.relay import Relay
 
 from .sides import HERE, Side, deposit, start
 
@@ -26,6 +27,7 @@ LONG_STREAM_COMMANDS = 200
 NEW_PROCESS_INTERVAL = 20
 #: With copies, a large state gets fewer updates: so many entries in all.
 COPIED_ENTRIES = 500_000
+CONCURRENCIES = (1, 16)
 ROOT_KEY = {"HEADWATER_ROOT_KEY": secrets.token_hex(32)}
 STORE_GETS = 'store_requests_total{operation="get"}'
 
@@ -180,6 +182,33 @@ def live_lag(options: Namespace) -> None:
         lags = json.loads(subprocess.check_output(["node", f"{HERE}/live-lag.mjs", *arguments]))
     for name, milliseconds in lags.items():
         row(name, f"{milliseconds:,.0f}")
+
+
+def workers(options: Namespace) -> None:
+    """Each stream has one new event, and the handler takes no time."""
+    streams: int = options.pending
+
+    def rate(side: Side, concurrency: int) -> float:
+        bucket = side.accounts(streams, 1)
+        side.node.call("PUT", f"/{bucket}/wakes", b"", "application/json")
+        body = json.dumps({"type": "pull-wake", "pattern": "account-*", "wake_stream": "wakes"})
+        side.node.call("PUT", f"/-/subscriptions/{bucket}/jobs", body.encode(), "application/json")
+        deposit(side.node, bucket, streams, 1)
+        return streams / side.seconds("work", bucket, streams=streams, concurrency=concurrency)
+
+    title = f"streams a second of a worker, at a round trip of {options.latency_ms:g} ms"
+    heading(title, *_packages(options))
+    with (
+        _server() as node,
+        closing(Relay(f"127.0.0.1:{node.port}", options.latency_ms / 1000)) as relay,
+        start(_packages(options), node, f"http://{relay.host}") as sides,
+    ):
+        medians = []
+        for concurrency in CONCURRENCIES:
+            rates = [[rate(side, concurrency) for side in sides] for _ in range(options.rounds)]
+            _medians(f"concurrency {concurrency}", rates)
+            medians.append(list(map(median, zip(*rates, strict=True))))
+    row("ratio", *(f"{many / one:.1f}" for one, many in zip(*medians, strict=True)))
 
 
 def _server() -> AbstractContextManager[Node]:

@@ -78,17 +78,19 @@ class Side:
 
 def _api_key(node: Node) -> str:
     node.await_ready()
-    body = json.dumps({"scopes": ["*:read,create,append,publish"]}).encode()
+    body = json.dumps({"scopes": ["*:read,create,append,publish,subscribe"]}).encode()
     return str(json.loads(node.call("POST", "/-/keys", body, "application/json")[1])["token"])
 
 
 @contextmanager
-def start(names: list[str], node: Node) -> Iterator[list[Side]]:
+def start(names: list[str], node: Node, url: str = "") -> Iterator[list[Side]]:
+    """`url` replaces that of the node for the packages."""
+    url = url or node.url
     with ExitStack() as stack:
         sides = []
         for name in names:
             is_rival = name == "emmett"
-            target = [stack.enter_context(postgres())] if is_rival else [node.url, _api_key(node)]
+            target = [stack.enter_context(postgres())] if is_rival else [url, _api_key(node)]
             pipe = subprocess.PIPE
             process = subprocess.Popen(COMMANDS[name] + target, stdin=pipe, stdout=pipe, text=True)
             stack.callback(stack.enter_context(process).kill)

@@ -88,6 +88,16 @@ await serve({
     return (user + system) / 1e6
   },
 
+  work: ({ bucket, streams, concurrency }) =>
+    timed(async () => {
+      const done = new AbortController()
+      const seen = new Set()
+      /** @param {{ id: string }} batch */
+      const handler = ({ id }) => seen.add(id).size === streams && done.abort()
+      const options = { concurrency, signal: done.signal }
+      await client.bucket(bucket).subscription("jobs").work(handler, options)
+    }),
+
   rebuild: ({ bucket, events }) =>
     timed(async () => {
       let cents = 0

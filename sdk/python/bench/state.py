@@ -6,7 +6,7 @@ import sys
 import time
 import uuid
 from collections.abc import Awaitable, Callable
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import reduce
 from typing import Any
 
@@ -75,6 +75,21 @@ async def rebuild(bucket: AsyncBucket, events: int) -> float:
     return time.perf_counter() - began
 
 
+async def work(bucket: AsyncBucket, streams: int, concurrency: int) -> float:
+    seen = set()
+
+    def handle(stream_id: str, _batch: object) -> None:
+        seen.add(stream_id)
+        if len(seen) == streams:
+            worker.cancel()
+
+    began = time.perf_counter()
+    worker = asyncio.create_task(bucket.subscription("jobs").work(handle, concurrency=concurrency))
+    with suppress(asyncio.CancelledError):
+        await worker
+    return time.perf_counter() - began
+
+
 def merge(state: dict[str, Any], event: Any) -> dict[str, Any]:
     return {**state, **event}
 
@@ -109,6 +124,7 @@ WORKS: dict[str, Callable[..., Awaitable[float]]] = {
     "concurrent": concurrent,
     "rebuild": rebuild,
     "large": large,
+    "work": work,
 }
 
 
