@@ -443,6 +443,11 @@ impl<'a> Fields<'a> {
         self.tags(&IF_MATCH, false, salt)
     }
 
+    /// Whether `If-Match` has a weak tag.
+    pub fn has_weak_if_match(self) -> bool {
+        self.lines(&IF_MATCH).flat_map(etag::listed).any(|tag| tag.is_weak)
+    }
+
     fn tags(self, name: &HeaderName, takes_weak: bool, salt: u64) -> Option<IfMatch> {
         if !self.map.contains_key(name) {
             return None;

@@ -23,6 +23,7 @@ use super::owner::audit_log::RecordedRequest;
 use super::request::client::client;
 use super::request::ids::{RequestIds, X_REQUEST_ID, given, new_request_id};
 use super::request::validation;
+use super::response::failure::explain_weak_tag;
 use super::response::respond::CLOSE;
 use super::response::spare_headers;
 use super::route::schemas::PROBLEM;
@@ -382,6 +383,7 @@ impl App {
             other => (other, None),
         };
         let (mut problem, headers) = failure.into_problem();
+        explain_weak_tag(head, &mut problem);
         debug_assert_eq!(openapi::undescribed(None, &headers), None, "a refusal's header");
         self.telemetry.worker().refused(problem.code, respond::is_limit(&problem));
         let refused = refusal::describe(head, &problem, self.telemetry.metrics().now_ms());

@@ -187,3 +187,20 @@ fn a_conditional_create_is_subject_to_the_quota() {
     let second = put("/demo/t").header("If-None-Match", "*").text("");
     server.send(second).problem(409, "BUCKET_STREAM_LIMIT");
 }
+
+#[test]
+fn the_refusal_of_a_weak_tag_names_its_cause() {
+    let server = Headwater::start();
+    let tail = server.text_stream("/demo/s", &["one"]).remove(0);
+    let tag = server.send(get("/demo/s")).need("etag").to_owned();
+    let publish = put(format!("/demo/s/snapshot/{tail}")).text("state");
+    for write in [post("/demo/s").text("x"), delete("/demo/s"), publish] {
+        let names_cause = |tag: &str| {
+            let refused = server.send(write.clone().header("If-Match", tag));
+            refused.problem(412, "PRECONDITION_FAILED").text().contains("weak tag")
+        };
+        assert!(names_cause(&format!("W/{tag}")));
+        assert!(!names_cause("\"W/\""));
+    }
+    server.send(post("/demo/s").text("x").header("If-Match", tag)).expect(204);
+}

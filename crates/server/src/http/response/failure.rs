@@ -12,6 +12,7 @@ use headwater_core::wire::headers as h;
 use headwater_core::wire::path::PathError;
 use headwater_core::wire::problem::{Effect, Problem};
 use headwater_engine::{self as engine, EngineError};
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tokio::task::JoinError;
 
@@ -491,4 +492,16 @@ fn metadata(refusal: &Refusal) -> HeaderMap {
         _ => {}
     }
     headers
+}
+
+/// Names the cause if the `If-Match` of a write has failed with a weak tag.
+pub(crate) fn explain_weak_tag(head: &Parts, problem: &mut Problem) {
+    if problem.code == "PRECONDITION_FAILED"
+        && !head.method.is_safe()
+        && h::Fields::of(&head.headers).has_weak_if_match()
+    {
+        let cause = "If-Match has a weak tag, which never matches. A proxy that compresses \
+            responses, such as nginx with gzip, adds W/ to their ETag: send the tag without it. ";
+        problem.detail.insert_str(0, cause);
+    }
 }
