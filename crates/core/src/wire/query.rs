@@ -23,6 +23,9 @@ mod tests;
 /// The maximum number of entries on a page of a listing, and the default of `limit`.
 pub const LISTING_LIMIT_MAX: u32 = 1_000;
 
+/// The value of `live` with which a read of a stream is like one without it.
+const NOT_LIVE: &str = "false";
+
 /// How a read continues at the tail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Live {
@@ -85,7 +88,7 @@ impl ReadQuery {
                 n => n,
             }),
         };
-        let live = live.as_deref().map(Live::parse).transpose()?;
+        let live = live.as_deref().filter(|live| *live != NOT_LIVE).map(Live::parse).transpose()?;
         if live.is_some() && start.is_none() {
             return Err(together("live needs offset, record, tail_records or since"));
         }
@@ -308,7 +311,7 @@ pub fn refuse_presence(raw: Option<&str>) -> Result<(), Invalid> {
 
 /// Whether a read with this query waits for new data, if it is valid.
 pub fn is_live(raw: Option<&str>) -> bool {
-    first(raw, "live").is_some()
+    first(raw, "live").is_some_and(|live| live != NOT_LIVE)
 }
 
 /// The decoded value of the first parameter with this name. `None` if it cannot be decoded.

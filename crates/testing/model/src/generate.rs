@@ -372,6 +372,7 @@ fn read(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
         0..2 => ask.query.push(("live", "long-poll".to_owned())),
         2..5 => ask.query.push(("live", "sse".to_owned())),
         5 if rng.one_in(6) => ask.query.push(("live", "maybe".to_owned())),
+        5 => ask.query.push(("live", "false".to_owned())),
         _ => {}
     }
     if rng.one_in(if is_json { 3 } else { 20 }) {

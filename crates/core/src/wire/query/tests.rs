@@ -199,10 +199,18 @@ fn the_record_of_a_boundary_must_be_a_number() {
 }
 
 #[test]
+fn live_false_is_like_no_live() {
+    assert_eq!(read("live=false"), read(""));
+    assert_eq!(read("offset=0&live=false"), read("offset=0"));
+    assert!(read("offset=0&live=false&live=sse").is_err());
+    assert!(!is_live(Some("offset=0&live=f%61lse")));
+}
+
+#[test]
 fn a_bootstrap_refuses_the_live_parameter() {
     assert_eq!(refuse_live(None), Ok(()));
     assert_eq!(refuse_live(Some("offset=x&offset=y")), Ok(()));
-    for bad in ["live=sse", "live=", "live", "liv%65=x"] {
+    for bad in ["live=sse", "live=false", "live=", "live", "liv%65=x"] {
         assert!(refuse_live(Some(bad)).is_err(), "{bad}");
     }
 }

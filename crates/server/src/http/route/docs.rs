@@ -75,7 +75,7 @@ pub(crate) const READS: &[(&str, &str)] = &[
         "live",
         "long-poll or sse: wait for new messages at the end. sse sends an event for each message \
          of a binary stream; other reads join the messages, unless Accept is \
-         application/vnd.headwater.frames.",
+         application/vnd.headwater.frames. false: do not wait.",
     ),
     ("record_view", "JSON streams: envelope sends each message as {\"record\":n,\"value\":…}."),
     TIMEOUT,

@@ -31,7 +31,7 @@ impl Model {
 
     pub(super) fn read(&mut self, ask: &Ask, key: &Key) -> Answer {
         let now = self.now;
-        let live = ask.param("live");
+        let live = live_mode(ask);
         let stream = self.stream(key)?;
         let (mut start, mut max) = start(ask)?;
         let foreign = ask.param("offset").and_then(|at| at.strip_prefix(FOREIGN));
@@ -251,6 +251,10 @@ fn lines(text: &[u8]) -> Vec<u8> {
     text.replace("\r\n", "\n").replace('\r', "\n").into_bytes()
 }
 
+fn live_mode(ask: &Ask) -> Option<&str> {
+    ask.param("live").filter(|live| *live != "false")
+}
+
 fn start(ask: &Ask) -> Result<(Start, Option<u64>), Expect> {
     let invalid = || Expect::problem(400, "INVALID_QUERY");
     let number = |text: &str| parse_number(text, 20).ok_or_else(invalid);
@@ -258,7 +262,7 @@ fn start(ask: &Ask) -> Result<(Start, Option<u64>), Expect> {
     let (at, record, last) = (ask.param("offset"), ask.param("record"), ask.param("tail_records"));
     let start = match (at, record, last) {
         (at, None, None) => {
-            if max.is_some() || (at.is_none() && ask.param("live").is_some()) {
+            if max.is_some() || (at.is_none() && live_mode(ask).is_some()) {
                 return Err(invalid());
             }
             let at = at.map(|at| at.trim_start_matches(FOREIGN));
@@ -270,7 +274,7 @@ fn start(ask: &Ask) -> Result<(Start, Option<u64>), Expect> {
         _ => return Err(invalid()),
     };
     let is_record = record.is_some() || last.is_some();
-    if ask.param("live").is_some_and(|live| !["sse", "long-poll"].contains(&live)) {
+    if live_mode(ask).is_some_and(|live| !["sse", "long-poll"].contains(&live)) {
         return Err(invalid());
     }
     // `record=now` also requires a JSON stream.
