@@ -141,7 +141,7 @@ pub(crate) struct ServeArgs {
     )]
     slow_reader_timeout: DurationArg,
 
-    /// Maximum duration of a bootstrap or snapshot response.
+    /// Maximum duration of a bootstrap, a snapshot response or a whole read.
     #[arg(
         long, env = "HEADWATER_RESPONSE_MAX_DURATION", value_name = "DURATION",
         default_value_t = DurationArg(DEFAULTS.response_max_duration), help_heading = TIMES
@@ -218,6 +218,16 @@ pub(crate) struct ServeArgs {
         default_value_t = SizeArg(DEFAULTS.read_page_bytes), help_heading = LIMITS
     )]
     read_page_size: SizeArg,
+
+    /// Under /v1/stream, a plain read returns everything up to the tail instead of a page, as on
+    /// the official Durable Streams servers.
+    #[arg(long, env = "HEADWATER_WHOLE_READS")]
+    whole_reads: bool,
+
+    /// Under /v1/stream, reads add `headers.offset` to each event of the State Protocol, as on the
+    /// official Node server. These reads are slower.
+    #[arg(long, env = "HEADWATER_STATE_OFFSETS")]
+    state_offsets: bool,
 
     #[command(flatten)]
     memory: MemoryArgs,
@@ -396,6 +406,8 @@ impl ServeArgs {
             snapshot_bytes_max: self.max_snapshot_size.0,
             header_bytes_max: bytes(self.max_header_size),
             read_page_bytes: self.read_page_size.0,
+            whole_reads: self.whole_reads,
+            state_offsets: self.state_offsets,
             body_bytes_in_flight_max: self.memory.max_body_memory.0,
             answer_bytes_in_flight_max: self.memory.max_answer_memory.0,
             memory_limit: self.memory.limit.map(|size| size.0),

@@ -21,6 +21,7 @@ use crate::ids::{Record, WallTime};
 use scan::Scan;
 
 mod scan;
+pub mod state_offsets;
 #[cfg(test)]
 mod tests;
 

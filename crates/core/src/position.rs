@@ -172,7 +172,7 @@ impl ReadTag {
     pub fn parse(text: &str, salt: u64) -> Option<Self> {
         let number = |part: &str| u64::from_str_radix(part, 16).ok();
         // The letters after the last number are the format, two flags and the content coding.
-        let numbers = text.trim_end_matches(['n', 'r', 'l', 's', 'p', 'g', 'z']);
+        let numbers = text.trim_end_matches(['n', 'r', 'l', 'o', 's', 'p', 'g', 'z']);
         let closed = text[numbers.len()..].contains('s');
         let mut parts = numbers.split('-').map(number);
         let (own, stream, _start, end) =

@@ -38,6 +38,14 @@ pub(crate) fn texts(config: &Config, by: ComparedBy) -> Vec<(&'static str, Strin
         let both = format!("({}, {})", limits.rate.text(), limits.user_rate.text());
         ("max-request-rate or max-user-rate", UPLINK, both)
     };
+    // Likewise, an owner of 0.8.0 refuses a standby that would respond to reads differently.
+    let page_size = config.read_page_bytes.text();
+    let reads = if config.whole_reads || config.state_offsets {
+        let all = format!("({page_size}, {}, {})", config.whole_reads, config.state_offsets);
+        ("read-page-size or whole-reads or state-offsets", UPLINK, all)
+    } else {
+        ("read-page-size", UPLINK, page_size.clone())
+    };
     let all = [
         // A split publishes the settings for access in another form, to tell which are weaker.
         ("auth", UPLINK, auth.is_some().text()),
@@ -52,7 +60,8 @@ pub(crate) fn texts(config: &Config, by: ComparedBy) -> Vec<(&'static str, Strin
         ("sse-max-duration", BOTH, config.sse_max_duration.text()),
         ("sse-keep-alive", BOTH, config.sse_keep_alive.text()),
         ("max-append-size", BOTH, config.append_bytes_max.text()),
-        ("read-page-size", BOTH, config.read_page_bytes.text()),
+        reads,
+        ("read-page-size", SPLIT, page_size),
         rates,
         ("insecure-peers", SPLIT, config.store.insecure_peers.text()),
         ("max-request-rate", SPLIT, limits.rate.text()),

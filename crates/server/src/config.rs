@@ -95,6 +95,10 @@ pub struct Config {
     pub header_bytes_max: usize,
     /// The size of a page of a read, in bytes. A page has whole messages, and at least one.
     pub read_page_bytes: u64,
+    /// Whether a plain read under `/v1/stream` goes up to the tail, whatever the size of a page.
+    pub whole_reads: bool,
+    /// Whether reads under `/v1/stream` give each event of the State Protocol its offset.
+    pub state_offsets: bool,
     /// The memory for request bodies over all connections, in bytes: 503. Small bodies are not
     /// counted.
     pub body_bytes_in_flight_max: u64,
@@ -432,6 +436,8 @@ impl Default for Config {
             snapshot_bytes_max: 128 * MIB,
             header_bytes_max: 64 * 1024,
             read_page_bytes: 4 * MIB,
+            whole_reads: false,
+            state_offsets: false,
             body_bytes_in_flight_max: 256 * MIB,
             answer_bytes_in_flight_max: 256 * MIB,
             memory_limit: None,

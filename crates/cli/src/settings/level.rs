@@ -30,7 +30,7 @@ struct Row {
     value: fn(&Config) -> Option<String>,
 }
 
-const ROWS: [Row; 6] = [
+const ROWS: [Row; 7] = [
     Row {
         since: Level::V0_7,
         key: "container-quota",
@@ -56,6 +56,7 @@ const ROWS: [Row; 6] = [
         value: |config| config.store.durable_in.is_some().then(|| "true".to_owned()),
     },
     Row { since: Level::V0_7, key: "store-delete-after", value: longest_delete_after },
+    Row { since: Level::V0_9, key: "whole-reads", value: |_| Some("true".to_owned()) },
 ];
 
 /// An eighth of the default of `--purge-within`.

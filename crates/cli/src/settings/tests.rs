@@ -87,6 +87,8 @@ fn every_flag_reaches_its_own_setting() {
         snapshot_bytes_max: 10,
         header_bytes_max: 11,
         read_page_bytes: 12,
+        whole_reads: true,
+        state_offsets: true,
         body_bytes_in_flight_max: 13,
         answer_bytes_in_flight_max: 26,
         memory_limit: Some(99 << 20),
@@ -162,7 +164,8 @@ fn every_flag_reaches_its_own_setting() {
         --defaults 0.9 --fixed-cache --split-from s3://bucket/q \
         --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
         --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \
-        --advertise-url http://n --redirect --insecure-peers --cold-standby --forward-moved";
+        --advertise-url http://n --redirect --insecure-peers --cold-standby --forward-moved \
+        --whole-reads --state-offsets";
     let root_key = format!("{}\n{}", "k".repeat(32), "s".repeat(32));
     let access = ["--anonymous", "demo:read /x:read", "--root-key", &root_key];
     let flags: Vec<&str> = flags.split_whitespace().chain(access).collect();

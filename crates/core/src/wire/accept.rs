@@ -8,6 +8,8 @@ use crate::wire::list;
 pub enum Representation {
     /// One JSON array, with the stream's own content type.
     Array,
+    /// The array, with the offsets of State Protocol events. A setting selects it.
+    ArrayWithOffsets,
     /// One message per line.
     Ndjson,
     /// One `{"record":n,"value":…}` per line.
@@ -17,14 +19,14 @@ pub enum Representation {
 }
 
 impl Representation {
-    /// All representations. At equal quality, the first one is chosen.
+    /// Those that `Accept` selects. At equal quality, the first one is chosen.
     pub(super) const ALL: [Self; 4] = [Self::Array, Self::Ndjson, Self::RecordNdjson, Self::Frames];
 
     /// The media type that selects this representation. It is also the content type of the answer,
     /// except for arrays: they have the content type of the stream.
     pub fn media_type(self) -> &'static str {
         match self {
-            Self::Array => "application/json",
+            Self::Array | Self::ArrayWithOffsets => "application/json",
             Self::Ndjson => "application/x-ndjson",
             Self::RecordNdjson => "application/vnd.durable-stream-records+ndjson",
             Self::Frames => "application/vnd.headwater.frames",

@@ -47,6 +47,7 @@ impl ETag {
     pub fn of_read(read: &ReadIdentity) -> Self {
         let form = match read.representation {
             Representation::Array => "",
+            Representation::ArrayWithOffsets => "o",
             Representation::Ndjson => "n",
             Representation::RecordNdjson => "r",
             Representation::Frames => "l",
@@ -154,7 +155,8 @@ mod tests {
 
     fn forms() -> impl Iterator<Item = (Representation, Coding)> {
         let codings = [Coding::Identity, Coding::Gzip, Coding::Zstd];
-        Representation::ALL.into_iter().flat_map(move |form| codings.map(|coding| (form, coding)))
+        let forms = Representation::ALL.into_iter().chain([Representation::ArrayWithOffsets]);
+        forms.flat_map(move |form| codings.map(|coding| (form, coding)))
     }
 
     #[test]

@@ -58,11 +58,36 @@ pub fn id(out: &mut BytesMut, next_offset: &str) {
     out.put_u8(b'\n');
 }
 
-/// Like [`id`], with the end of the read if there is one: see [`crate::position::EventId`].
-pub fn id_with_end(out: &mut BytesMut, next_offset: &str, end_record: Option<u64>) {
-    match end_record {
-        None => id(out, next_offset),
-        Some(end) => out.put_slice(format!("id:{next_offset}:{end}\n").as_bytes()),
+/// How the events of one response get their ids.
+#[derive(Debug, Clone, Copy)]
+pub struct Ids {
+    /// The end of the read, if the ids have it: see [`crate::position::EventId`].
+    pub end_record: Option<u64>,
+    /// Whether an id follows the data. Some clients remember it before its event is complete, and
+    /// otherwise skip an event that was cut off.
+    pub are_last: bool,
+}
+
+impl Ids {
+    /// Writes one event with its id.
+    pub fn write(self, out: &mut BytesMut, next_offset: &str, event: impl FnOnce(&mut BytesMut)) {
+        if self.are_last {
+            event(out);
+            debug_assert!(out.ends_with(b"\n\n"), "a blank line ends an event");
+            out.truncate(out.len() - 1);
+            self.write_id(out, next_offset);
+            out.put_u8(b'\n');
+        } else {
+            self.write_id(out, next_offset);
+            event(out);
+        }
+    }
+
+    fn write_id(self, out: &mut BytesMut, next_offset: &str) {
+        match self.end_record {
+            None => id(out, next_offset),
+            Some(end) => out.put_slice(format!("id:{next_offset}:{end}\n").as_bytes()),
+        }
     }
 }
 
@@ -72,7 +97,7 @@ pub fn control(out: &mut BytesMut, control: &Control<'_>) {
     control_without_id(out, control);
 }
 
-/// Like [`control`], after the id was written.
+/// Like [`control`], for [`Ids::write`].
 pub fn control_without_id(out: &mut BytesMut, control: &Control<'_>) {
     // An offset needs no escapes, see `id`.
     out.put_slice(b"event: control\ndata:{\"streamNextOffset\":\"");

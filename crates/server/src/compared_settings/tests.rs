@@ -75,6 +75,19 @@ fn an_uplink_compares_the_released_texts() {
 }
 
 #[test]
+fn a_setting_for_reads_replaces_a_text_that_older_owners_demand() {
+    let name = "read-page-size or whole-reads or state-offsets";
+    for (config, text) in [
+        (Config { whole_reads: true, ..config() }, "(2, true, false)"),
+        (Config { state_offsets: true, ..config() }, "(2, false, true)"),
+    ] {
+        let mut lines = lines(&config, ComparedBy::Uplink);
+        lines.retain(|line| line.starts_with("read-page-size"));
+        assert_eq!(lines, [format!("{name} = {text}")]);
+    }
+}
+
+#[test]
 fn a_split_compares_the_released_texts() {
     let others = [
         "insecure-peers = false",

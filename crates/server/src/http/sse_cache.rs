@@ -26,7 +26,18 @@ pub(super) struct EventKey {
     pub(super) first: Record,
     pub(super) text: TextEvents,
     pub(super) cursor: u64,
-    pub(super) has_envelopes: bool,
+    pub(super) view: View,
+}
+
+/// What the data of an event shows of its messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum View {
+    /// The messages as they are stored.
+    Stored,
+    /// One JSON message with its record.
+    Envelope,
+    /// JSON messages, of which the events of the State Protocol have their offsets.
+    StateOffsets,
 }
 
 /// Encoded data events with their control events, and the state of a reader after them.
@@ -82,7 +93,7 @@ mod tests {
             first: Record(0),
             text: TextEvents::default(),
             cursor: 7,
-            has_envelopes: false,
+            view: View::Stored,
         }
     }
 
@@ -107,7 +118,8 @@ mod tests {
             EventKey { closed: true, ..key(1) },
             EventKey { first: Record(1), ..key(1) },
             EventKey { cursor: 8, ..key(1) },
-            EventKey { has_envelopes: true, ..key(1) },
+            EventKey { view: View::Envelope, ..key(1) },
+            EventKey { view: View::StateOffsets, ..key(1) },
         ] {
             assert!(events.get(&other).is_none(), "{other:?}");
         }

@@ -1,4 +1,5 @@
 //! What several handlers send of a stream: its metadata, and its pages.
 
 pub(super) mod metadata;
+pub(super) mod official;
 pub(super) mod page;

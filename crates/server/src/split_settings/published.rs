@@ -26,6 +26,8 @@ pub(super) const JWT_KEYS: &str = "jwt-keys";
 pub(super) const JWT_REQUIRE: &str = "jwt-require";
 pub(super) const JWT_SCOPE: &str = "jwt-scope";
 pub(super) const JWT_SCOPE_CLAIM: &str = "jwt-scope-claim";
+const STATE_OFFSETS: &str = "state-offsets";
+const WHOLE_READS: &str = "whole-reads";
 
 /// The BLAKE3 context of digests. The hash of a root key signs links, so it is a secret too.
 const CONTEXT: &str = "headwater 2027 published setting";
@@ -44,9 +46,14 @@ impl<'a> Settings<'a> {
         !self.get(name).is_empty()
     }
 
-    /// The names that both nodes have published, but with different values.
+    /// The names that both nodes have published, but with different values. A node that is too old
+    /// for the settings of reads is without them.
     pub(super) fn differences(self, other: Self) -> impl Iterator<Item = &'a str> {
-        self.0.iter().filter_map(move |(name, own)| (other.0.get(name)? != own).then_some(&**name))
+        let is_known = move |name: &str| {
+            other.0.contains_key(name) || [STATE_OFFSETS, WHOLE_READS].contains(&name)
+        };
+        let names = self.0.keys().map(String::as_str);
+        names.filter(move |name| is_known(name) && self.get(name) != other.get(name))
     }
 }
 
@@ -61,6 +68,8 @@ pub(super) fn values(config: &Config) -> SettingValues {
         (ALLOWED_HOSTS, texts(config.allowed_hosts.iter().flat_map(Hosts::names))),
         (CORS, config.cors.rules().collect()),
         (FORWARD_MOVED, flag(config.store.forward_moved)),
+        (STATE_OFFSETS, flag(config.state_offsets)),
+        (WHOLE_READS, flag(config.whole_reads)),
     ];
     all.extend(config.auth.iter().flat_map(of_auth));
     for (name, text) in compared_settings::texts(config, ComparedBy::Split) {

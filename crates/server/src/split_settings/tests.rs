@@ -14,6 +14,8 @@ fn config(words: &str) -> Config {
         match word.split_once('=').unwrap_or((word, "")) {
             ("cors", rule) => config.cors = Cors::new(Rule::parse(rule)),
             ("host", host) => config.allowed_hosts = Some(Hosts::new(Host::parse(host))),
+            ("whole-reads", _) => config.whole_reads = true,
+            ("state-offsets", _) => config.state_offsets = true,
             ("forward", _) => config.store.forward_moved = true,
             (name, value) => set_access(config.auth.get_or_insert_default(), name, value),
         }
@@ -138,6 +140,18 @@ fn assert_is_only_noted(source: &str, target: &str, setting: &str) {
     assert_eq!(comparison.weaknesses(), None, "{source} to {target}");
     let note = format!("--{setting} differs from that of this cluster at http://new");
     assert_eq!(comparison.notes(), [note]);
+}
+
+#[test]
+fn the_settings_for_reads_are_noted_and_an_older_node_is_without_them() {
+    for setting in ["whole-reads", "state-offsets"] {
+        assert_is_only_noted(setting, "", setting);
+        assert_is_only_noted("", setting, setting);
+        let mut older = [node("")];
+        older[0].settings.as_mut().unwrap().remove(setting);
+        assert_eq!(compare("", &older).notes(), [""; 0]);
+        assert_eq!(compare(setting, &older).notes(), compare(setting, &[node("")]).notes());
+    }
 }
 
 #[test]

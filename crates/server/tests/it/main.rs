@@ -42,6 +42,7 @@ mod me;
 mod metrics;
 mod multi_append;
 mod multi_read;
+mod official_reads;
 mod offsets;
 mod oldest;
 mod paging;

@@ -1,6 +1,6 @@
 //! SSE reads that are sent again with `Last-Event-ID`.
 
-use crate::support::{Headwater, Request, Sse, column, get, head, offset, post};
+use crate::support::{Headwater, Request, Sse, column, get, head, offset, post, put};
 
 const JSON: &str = "application/json";
 
@@ -116,4 +116,26 @@ fn the_parameter_last_event_id_resumes_the_change_feed() {
     let event = server.sse(&format!("/-/changes/demo?live=sse&lastEventId={token}")).next();
     let changes: serde_json::Value = serde_json::from_str(&event.unwrap().data).unwrap();
     assert_eq!(column(&changes["streams"], "stream_id"), ["after"]);
+}
+
+#[test]
+fn with_the_level_the_id_is_the_last_line_of_each_event() {
+    let server = Headwater::with(|config| config.sse_id_last = true);
+    for (name, content_type, body, query) in [
+        ("text", "text/plain", "a\nid:1\n", "offset=-1"),
+        ("binary", "application/octet-stream", "a", "offset=-1"),
+        ("json", "application/json", "1", "offset=-1&record_view=envelope"),
+        ("limited", "application/json", "1", "tail_records=1&max_records=1"),
+    ] {
+        let create = put(format!("/demo/{name}")).typed(content_type, body);
+        let created = server.send(create.header("Stream-Closed", "true"));
+        let answer = server.send(get(format!("/demo/{name}?live=sse&{query}")));
+        let events: Vec<&str> = answer.text().split_terminator("\n\n").collect();
+        assert_eq!(events.len(), 2, "{name}");
+        for event in events {
+            let (fields, id) = event.split_once("\nid:").unwrap();
+            assert!(fields.contains("\ndata:") && !id.contains('\n'), "{event}");
+            assert!(id.starts_with(created.next_offset()), "{event}");
+        }
+    }
 }

@@ -28,6 +28,7 @@ mod scan;
 mod scope;
 mod session;
 mod sse;
+mod state_offsets;
 mod subscription;
 mod uplink;
 
@@ -54,7 +55,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 19] = [
+pub const TARGETS: [Target; 20] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
@@ -104,6 +105,11 @@ pub const TARGETS: [Target; 19] = [
         name: "json",
         demand: "JSON bodies: accepted, refused and split like `serde_json`",
         run: json::run,
+    },
+    Target {
+        name: "state_offsets",
+        demand: "State Protocol events: only the offset changes, however the bytes arrive",
+        run: state_offsets::run,
     },
     Target {
         name: "sse",

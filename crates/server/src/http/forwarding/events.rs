@@ -31,7 +31,7 @@ fn end_after_control(pieces: Stream) -> Stream {
 
 fn ends_with_control(piece: &[u8]) -> bool {
     let Some(events) = piece.strip_suffix(b"\n\n") else { return false };
-    let mut lines = events.rsplit(|byte| *byte == b'\n');
+    let mut lines = events.rsplit(|byte| *byte == b'\n').filter(|line| !line.starts_with(b"id:"));
     lines.nth(1).is_some_and(|line| line == b"event: control")
 }
 
@@ -49,6 +49,8 @@ mod tests {
         let control = "id:1\nevent: control\ndata:{}\n\n";
         for (last, is_regular) in [
             (control, true),
+            ("event: control\ndata:{}\nid:2\n\n", true),
+            ("event: control\ndata:{}\nid:1\n\nevent: data\ndata:a\nid:2\n\n", false),
             ("id:2\nevent: data\ndata:a\n\n", false),
             ("event: data\ndata:event: control\ndata:a\n\n", false),
             ("event: control\ndata:{}\n", false),

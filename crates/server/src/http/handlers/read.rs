@@ -21,6 +21,7 @@ use crate::http::engine_handle::lookup::ATTEMPTS_MAX;
 use crate::http::engine_handle::page::SMALL_PAGE_BYTES;
 use crate::http::response::format::Page;
 use crate::http::stream::metadata::head_headers;
+use crate::http::stream::official::is_whole;
 use crate::http::stream::page::{ReadKind, page_headers, page_reply, read_tag, representation};
 use crate::http::{
     App, Body, Encoders, EngineHandle, Failure, HandlerResult, Reply, StreamRef, respond,
@@ -155,8 +156,13 @@ async fn catch_up(
         }
         Start::At(_) | Start::Record(_) => {
             let from = engine.place(metadata, start).await?;
-            let page =
-                engine.page(metadata, from, app.config.read_page_bytes, query.max_records).await?;
+            let page = if is_whole(&app.config, head, metadata) {
+                // A standby would have all of it in memory.
+                engine.require_storage(|| metadata.tail.since(from.offset) > SMALL_PAGE_BYTES)?;
+                Page { from, to: metadata.end() }
+            } else {
+                engine.page(metadata, from, app.config.read_page_bytes, query.max_records).await?
+            };
             page_reply(engine, app, head, metadata, page, ReadKind::by(query)).await
         }
     }

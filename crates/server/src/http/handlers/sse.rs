@@ -5,6 +5,7 @@
 
 mod gzip;
 pub(super) mod joined;
+mod state_offsets;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::query::{OffsetToken, ReadQuery, wants_envelopes};
-use headwater_core::wire::sse::{self, Control, LOOK_BACK_BYTES, TextEvents};
+use headwater_core::wire::sse::{self, Control, Ids, LOOK_BACK_BYTES, TextEvents};
 use headwater_os::random;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
@@ -33,8 +34,9 @@ use crate::http::engine_handle::usage::BucketReader;
 use crate::http::engine_handle::watch::{Watch, reached};
 use crate::http::response::encoders::Candidate;
 use crate::http::response::format::Page;
-use crate::http::sse_cache::{Event, EventKey};
+use crate::http::sse_cache::{Event, EventKey, View};
 use crate::http::stream::metadata::stream_headers;
+use crate::http::stream::official::has_state_offsets;
 use crate::http::{App, Body, EngineHandle, Failure, HandlerResult, Reply, respond};
 use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::metrics::{LiveKind, OpenGuard};
@@ -80,8 +82,8 @@ pub(crate) async fn read(
     if metadata.content.mode() == Mode::Binary {
         headers.insert(h::STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
     }
-    let has_envelopes = metadata.is_json() && wants_envelopes(head.uri.query());
-    if has_envelopes {
+    let view = view(&app.config, head, &metadata);
+    if view == View::Envelope {
         let content_type = HeaderValue::from_static(sse::ENVELOPE_MEDIA_TYPE);
         headers.insert(h::STREAM_DATA_CONTENT_TYPE, content_type);
     }
@@ -92,7 +94,7 @@ pub(crate) async fn read(
     };
     let gzip =
         Gzip::for_backlog(&app.encoders, head, &Candidate::new(backlog, &[&metadata.content]));
-    let end_in_id = match position {
+    let end_record = match position {
         Position::At(_, first) if is_relative => {
             query.max_records.map(|it| first.0.saturating_add(it))
         }
@@ -112,8 +114,8 @@ pub(crate) async fn read(
         metadata,
         position,
         records_left: query.max_records,
-        end_in_id,
-        has_envelopes,
+        ids: Ids { end_record, are_last: app.config.sse_id_last },
+        view,
         text,
         seen: None,
         client_cursor: query.cursor,
@@ -130,6 +132,16 @@ pub(crate) async fn read(
         None => *reply.body_mut() = Body::Live(Box::pin(events(reader))),
     }
     Ok(reply)
+}
+
+fn view(config: &Config, head: &Parts, metadata: &StreamMetadata) -> View {
+    if metadata.is_json() && wants_envelopes(head.uri.query()) {
+        View::Envelope
+    } else if has_state_offsets(config, head, metadata) {
+        View::StateOffsets
+    } else {
+        View::Stored
+    }
 }
 
 /// The head of an SSE response.
@@ -209,10 +221,8 @@ struct LiveReader {
     position: Position,
     /// The number of records that may still be sent, if the client set a limit.
     records_left: Option<u64>,
-    /// The record before which the read ends, if event ids have it.
-    end_in_id: Option<u64>,
-    /// Whether each JSON message is sent with its record.
-    has_envelopes: bool,
+    ids: Ids,
+    view: View,
     text: TextEvents,
     /// The number of publications after which everything was sent.
     seen: Option<u64>,
@@ -361,7 +371,7 @@ impl LiveReader {
         let Position::At(offset, record) = self.position else { return Ok(None) };
         let mode = self.metadata.content.mode();
         let bytes_max = self.app.config.read_page_bytes.min(WRITE_BYTES_MAX);
-        let joins = mode != Mode::Binary && !self.has_envelopes;
+        let joins = mode != Mode::Binary && self.view != View::Envelope;
         let messages_max = match self.records_left {
             left if joins => left,
             left => Some(left.unwrap_or(EVENTS_MAX).min(EVENTS_MAX)),
@@ -373,7 +383,11 @@ impl LiveReader {
         let len = page.to.offset.since(offset);
         let count = page.to.record.0 - record.0;
         let (text_len, events) = match mode {
-            Mode::Json if self.has_envelopes => (len + count * ENVELOPE_BYTES, count),
+            Mode::Json if self.view == View::Envelope => (len + count * ENVELOPE_BYTES, count),
+            Mode::Json if self.view == View::StateOffsets => {
+                let text_len = state_offsets::estimated_len(len, count);
+                (text_len, 1 + text_len / DATA_BYTES_MAX as u64)
+            }
             Mode::Json | Mode::Text => (len, 1 + len / DATA_BYTES_MAX as u64),
             Mode::Binary => (len.div_ceil(3) * 4, count),
         };
@@ -381,18 +395,20 @@ impl LiveReader {
         let messages = room
             .covering(pin!(self.engine.collect(&self.metadata, offset, page.to.offset)))
             .await?;
+        let with_offsets =
+            (self.view == View::StateOffsets).then(|| state_offsets::add(&messages, offset));
+        let shown = with_offsets.as_ref().unwrap_or(&messages);
         let cursor = self.cursor().to_string();
         let capacity = text_len + events * AROUND_BYTES;
         let mut out = BytesMut::with_capacity(usize::try_from(capacity).unwrap_or(0));
         let mut sent = 0;
         while sent < messages.ends.len() {
-            let next = sent + if joins { count_joined(&messages, sent) } else { 1 };
-            let range = messages.range(sent..next);
+            let next = sent + if joins { count_joined(shown, sent) } else { 1 };
             let to = Boundary {
-                offset: offset.plus(range.end as u64),
+                offset: offset.plus(messages.range(sent..next).end as u64),
                 record: Record(record.0 + next as u64),
             };
-            self.data_event(&mut out, to, &cursor, &messages.bytes[range]);
+            self.data_event(&mut out, to, &cursor, &shown.bytes[shown.range(sent..next)]);
             sent = next;
         }
         self.count_read(len);
@@ -415,7 +431,7 @@ impl LiveReader {
     /// Writes the events of the `messages` that end at `to`.
     fn data_event(&mut self, out: &mut BytesMut, to: Boundary, cursor: &str, messages: &[u8]) {
         match self.metadata.content.mode() {
-            Mode::Json if self.has_envelopes => {
+            Mode::Json if self.view == View::Envelope => {
                 let record = to.record.0 - 1;
                 self.event(out, to, cursor, |out| sse::data_envelope(out, record, messages));
             }
@@ -440,8 +456,7 @@ impl LiveReader {
     ) {
         let next_offset = to.offset.to_string();
         // With its own id: a reader that is disconnected right after it gets no data twice.
-        sse::id_with_end(out, &next_offset, self.end_in_id);
-        data(out);
+        self.ids.write(out, &next_offset, data);
         self.position = Position::At(to.offset, to.record);
         self.control(out, &next_offset, cursor);
     }
@@ -481,7 +496,7 @@ impl LiveReader {
             first,
             text: self.text,
             cursor: self.cursor(),
-            has_envelopes: self.has_envelopes,
+            view: self.view,
         }
     }
 
@@ -519,18 +534,15 @@ impl LiveReader {
             Position::Beyond(_) => self.metadata.next.0,
         };
         let json = self.metadata.is_json();
-        sse::id_with_end(out, next_offset, self.end_in_id);
-        sse::control_without_id(
-            out,
-            &Control {
-                next_offset,
-                cursor: (!closed).then_some(cursor),
-                up_to_date: self.at_end(),
-                closed,
-                first_record: json.then_some(self.metadata.first.0),
-                next_record: json.then_some(next_record),
-            },
-        );
+        let control = Control {
+            next_offset,
+            cursor: (!closed).then_some(cursor),
+            up_to_date: self.at_end(),
+            closed,
+            first_record: json.then_some(self.metadata.first.0),
+            next_record: json.then_some(next_record),
+        };
+        self.ids.write(out, next_offset, |out| sse::control_without_id(out, &control));
         self.last_offset_sent = Some(self.next_offset());
         self.ended |= closed;
     }

@@ -1,10 +1,12 @@
 //! The formats of a page: bytes, a JSON array, lines, or frames.
 
 use std::mem;
+use std::ops::Range;
 
 use bytes::Bytes;
 use headwater_core::ids::{Boundary, Offset};
 use headwater_core::json::NdjsonLine;
+use headwater_core::json::state_offsets::OffsetWriter;
 use headwater_core::wire::accept::Representation;
 use headwater_storage::Chunk;
 
@@ -23,6 +25,12 @@ pub(crate) enum Form {
     Raw { chunk: Option<Bytes> },
     /// A JSON array: the bytes in brackets, without the separator just before `end`.
     Array { end: Offset, chunk: Option<Bytes> },
+    /// A JSON array with the offsets of State Protocol events. `unread` is the rest of the page.
+    ArrayWithOffsets {
+        parts: Option<MessageParts>,
+        writer: Box<OffsetWriter>,
+        unread: Range<Offset>,
+    },
     /// One message per line (NDJSON). A message may arrive in several chunks.
     Lines { parts: Option<MessageParts>, line: NdjsonLine, is_open: bool },
     /// Each message behind its length.
@@ -40,6 +48,11 @@ impl Form {
             (_, Representation::Frames) => Self::Frames { parts: None, is_json, is_open: false },
             (false, _) => Self::Raw { chunk: None },
             (true, Representation::Array) => Self::Array { end: page.to.offset, chunk: None },
+            (true, Representation::ArrayWithOffsets) => Self::ArrayWithOffsets {
+                parts: None,
+                writer: Box::default(),
+                unread: page.from.offset..page.to.offset,
+            },
             (true, Representation::Ndjson) => lines(false),
             (true, Representation::RecordNdjson) => lines(true),
         }
@@ -47,7 +60,11 @@ impl Form {
 
     /// Whether the format needs the message boundaries.
     pub(crate) fn needs_messages(&self) -> bool {
-        matches!(self, Self::Lines { .. } | Self::Frames { .. })
+        matches!(self, Self::ArrayWithOffsets { .. } | Self::Lines { .. } | Self::Frames { .. })
+    }
+
+    fn is_array(&self) -> bool {
+        matches!(self, Self::Array { .. } | Self::ArrayWithOffsets { .. })
     }
 
     /// The length of the page in this format, if it is known before the page is read.
@@ -58,7 +75,7 @@ impl Form {
             // The two brackets, minus the last separator.
             Self::Array { .. } if len > 0 => Some(len + 1),
             Self::Array { .. } => Some(2),
-            Self::Lines { .. } => None,
+            Self::ArrayWithOffsets { .. } | Self::Lines { .. } => None,
             Self::Frames { is_json, .. } => {
                 Some(frames_len(len, page.to.record.0 - page.from.record.0, *is_json))
             }
@@ -67,15 +84,12 @@ impl Form {
 
     /// The body of a page without messages.
     pub(crate) fn empty(&self) -> Bytes {
-        match self {
-            Self::Array { .. } => Bytes::from_static(b"[]"),
-            Self::Raw { .. } | Self::Lines { .. } | Self::Frames { .. } => Bytes::new(),
-        }
+        Bytes::from_static(if self.is_array() { b"[]" } else { b"" })
     }
 
     /// The bytes before the first chunk.
     pub(crate) fn begin(&self) -> Bytes {
-        Bytes::from_static(if matches!(self, Self::Array { .. }) { b"[" } else { b"" })
+        Bytes::from_static(if self.is_array() { b"[" } else { b"" })
     }
 
     /// Whether the last byte before `end` is left out.
@@ -92,7 +106,9 @@ impl Form {
                 let len = given.bytes.len();
                 *chunk = Some(given.bytes.slice(..len - usize::from(leaves_out)));
             }
-            Self::Lines { parts, .. } | Self::Frames { parts, .. } => {
+            Self::ArrayWithOffsets { parts, .. }
+            | Self::Lines { parts, .. }
+            | Self::Frames { parts, .. } => {
                 *parts = Some(MessageParts::new(given));
             }
         }
@@ -102,6 +118,14 @@ impl Form {
     pub(crate) fn take(&mut self) -> Option<Bytes> {
         match self {
             Self::Raw { chunk } | Self::Array { chunk, .. } => chunk.take(),
+            Self::ArrayWithOffsets { parts, writer, unread } => {
+                parts.as_mut()?.convert(|out, part| {
+                    let message_end = unread.start.plus(part.remaining);
+                    unread.start = unread.start.plus(part.bytes.len() as u64);
+                    let text = if unread.is_empty() { part.content(true) } else { part.bytes };
+                    writer.write(out, text, message_end);
+                })
+            }
             Self::Lines { parts, line, is_open } => parts.as_mut()?.convert(|out, part| {
                 if !mem::replace(is_open, !part.is_last) {
                     line.begin(out, part.record, part.time());
@@ -119,6 +143,6 @@ impl Form {
 
     /// The bytes after the last chunk.
     pub(crate) fn finish(&self) -> Bytes {
-        Bytes::from_static(if matches!(self, Self::Array { .. }) { b"]" } else { b"" })
+        Bytes::from_static(if self.is_array() { b"]" } else { b"" })
     }
 }

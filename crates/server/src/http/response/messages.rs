@@ -33,7 +33,7 @@ pub(crate) struct MessagePart<'a> {
     /// Whether the message ends with this part.
     pub(crate) is_last: bool,
     /// The bytes of the message from the start of this part on.
-    remaining: u64,
+    pub(crate) remaining: u64,
 }
 
 impl MessagePart<'_> {

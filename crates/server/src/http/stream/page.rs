@@ -11,6 +11,7 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use super::metadata::stream_headers;
+use super::official::has_state_offsets;
 use crate::http::engine_handle::page::BodyOptions;
 use crate::http::response::encode::encode;
 use crate::http::response::encoders::{Candidate, Compressor};
@@ -96,7 +97,11 @@ pub(crate) async fn page_reply(
     page: Page,
     asked: ReadKind,
 ) -> Result<Reply, Failure> {
-    let representation = representation(head, metadata);
+    let representation = if has_state_offsets(&app.config, head, metadata) {
+        Representation::ArrayWithOffsets
+    } else {
+        representation(head, metadata)
+    };
     let (etag, fresh) = tagged(engine, &app.encoders, head, metadata, page, representation);
     let mut reply = match fresh {
         ConditionalResult::Known => respond::status(StatusCode::NOT_MODIFIED),
@@ -197,7 +202,7 @@ pub(crate) fn page_headers(
     representation: Representation,
 ) {
     let content = match representation {
-        Representation::Array => metadata.content.as_str(),
+        Representation::Array | Representation::ArrayWithOffsets => metadata.content.as_str(),
         other => other.media_type(),
     };
     respond::insert_text(headers, header::CONTENT_TYPE, content);

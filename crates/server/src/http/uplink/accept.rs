@@ -19,7 +19,7 @@ use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 use super::clear_text::ClearTextLink;
 use super::host::OwnerHost;
-use super::settings::shared_settings;
+use super::settings::{differing, shared_settings};
 use crate::auth::Rules;
 use crate::blocking;
 use crate::cluster::{Cluster, Successor};
@@ -121,8 +121,7 @@ async fn check_hello(
     let admit = node.members().admit(owner, config.store.peer_policy(), hello.member, hello.proof);
     let proof = admit.await.ok_or("it has not found this node in the store")?;
     let own = shared_settings(config, protocol);
-    let differing = own.iter().filter(|setting| !hello.settings.contains(setting));
-    match differing.map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(", ") {
+    match differing(&own, &hello.settings).join(", ") {
         names if names.is_empty() => Ok((owner.epoch(), proof)),
         names => Err(format!("its settings differ: {names}")),
     }

@@ -9,6 +9,21 @@ use crate::config::Config;
 /// The BLAKE3 context of the hashes.
 const CONTEXT: &str = "headwater 2026 shared setting";
 
+/// The names of the owner's settings that a standby does not share.
+pub(super) fn differing<'a>(
+    own: &'a [(String, [u8; 32])],
+    of_standby: &'a [(String, [u8; 32])],
+) -> Vec<&'a str> {
+    let unshared = own.iter().filter(|setting| !of_standby.contains(setting));
+    let names = unshared.map(|(name, _)| {
+        // A node with a newer setting adds its name to that of an older one.
+        let start = format!("{name} or ");
+        let mut others = of_standby.iter().map(|(other, _)| other);
+        others.find(|other| other.starts_with(&start)).unwrap_or(name).as_str()
+    });
+    names.collect()
+}
+
 /// Their names and hashes.
 pub(in crate::http) fn shared_settings(
     config: &Config,
