@@ -1,6 +1,7 @@
 //! Appending and closing.
 
 mod alone;
+mod atomic;
 mod queue;
 mod shared;
 mod spacing;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use http::Method;
 use tokio::time::Instant;
 
+pub(crate) use self::atomic::{AtomicSender, Conditional};
 pub(crate) use self::queue::Queues;
 use self::queue::Turn;
 use self::shared::Outcome;

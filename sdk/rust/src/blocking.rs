@@ -3,6 +3,7 @@
 mod answer;
 mod bucket;
 mod client;
+mod handlers;
 mod raw;
 mod state;
 mod stream;
@@ -15,7 +16,7 @@ pub use self::answer::Answer;
 pub use self::bucket::Bucket;
 pub use self::client::Headwater;
 pub use self::raw::RawRequest;
-pub use self::state::StateHandle;
+pub use self::state::{StateCache, StateHandle, update_all_blocking};
 pub use self::stream::{Bootstrap, Stream};
 pub use self::subscription::Subscription;
 pub use self::writer::Writer;

@@ -14,7 +14,7 @@ use crate::message::{FRAMES, Message, split_frame};
 use crate::page::{Batch, Gap};
 use crate::request::Request;
 use crate::response::{Body, broken_off, has_type, header, incarnation, next_offset};
-use crate::retry::Attempt;
+use crate::retry::{Attempt, Patience};
 use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
 
@@ -59,13 +59,29 @@ impl AsyncStream {
     /// The snapshot and all later messages. If the response is cut, the remaining messages come
     /// from a read, which fails with `OFFSET_TRIMMED` if they were discarded meanwhile.
     pub async fn bootstrap(&self) -> Result<AsyncBootstrap> {
-        let mut retry = self.session.retry(self.session.patience());
+        self.bootstrap_with(OnCut::ReadOn, self.session.patience()).await
+    }
+
+    async fn bootstrap_with(&self, on_cut: OnCut, patience: Patience) -> Result<AsyncBootstrap> {
+        let mut retry = self.session.retry(patience);
         loop {
-            match self.open_bootstrap(OnCut::ReadOn, None).await {
+            match self.open_bootstrap(on_cut, None).await {
                 Ok(bootstrap) => return Ok(bootstrap),
                 Err(failure) => retry.wait(failure).await?,
             }
         }
+    }
+
+    /// A batch without messages. It has the snapshot, or else the gap after `wanted`, if any.
+    pub(crate) async fn snapshot_batch(&self, wanted: &str, patience: Patience) -> Result<Batch> {
+        let bootstrap = self.bootstrap_with(OnCut::Fail, patience).await?;
+        let mut batch = Batch::empty(format!("{:020}", bootstrap.start), bootstrap.incarnation);
+        batch.up_to_date = batch.offset == bootstrap.offset;
+        batch.closed = batch.up_to_date && bootstrap.closed;
+        if bootstrap.snapshot.is_none() {
+            batch.gap = Gap::between(wanted, bootstrap.start);
+        }
+        Ok(Batch { snapshot: bootstrap.snapshot, ..batch })
     }
 
     /// With `producer_id`, it also asks whether the stream knows that producer.
@@ -83,7 +99,9 @@ impl AsyncStream {
         let (head, body) = self.bootstrap_request(producer_id).open().await?.into_parts();
         let headers = head.headers;
         if !has_type(&headers, FRAMES) {
-            return Err(HeadwaterError::invalid("the bootstrap does not come as frames").into());
+            return Err(
+                HeadwaterError::bad_connection("the bootstrap does not come as frames").into()
+            );
         }
         let mut frames = Frames { body, unread: BytesMut::new() };
         let Message(snapshot) = frames.next().await?.ok_or_else(broken_off)?;

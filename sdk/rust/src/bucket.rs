@@ -60,7 +60,7 @@ impl AsyncBucket {
     pub(crate) fn new(session: Session, id: &str) -> Result<Self> {
         if !is_bucket_id(id) {
             let detail = format!("a bucket id has 4 to 64 of a-z 0-9 _ -, unlike {id:?}");
-            return Err(HeadwaterError::Invalid(detail));
+            return Err(HeadwaterError::bad_argument(detail));
         }
         Ok(Self { session, path: format!("/{id}") })
     }

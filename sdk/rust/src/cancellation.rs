@@ -37,8 +37,11 @@ impl Cancellation {
         self.is_cancelled()
     }
 
-    pub(crate) async fn cancelled(&self) {
-        drop(self.0.subscribe().wait_for(|is_cancelled| *is_cancelled).await);
+    /// Completes at the cancellation, for example for
+    /// [`WorkOptions::until`](crate::WorkOptions::until).
+    pub fn cancelled(&self) -> impl Future<Output = ()> + Send + use<> {
+        let signal = self.0.clone();
+        async move { drop(signal.subscribe().wait_for(|is_cancelled| *is_cancelled).await) }
     }
 }
 

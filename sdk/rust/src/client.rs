@@ -88,7 +88,7 @@ impl AsyncHeadwater {
     }
 
     /// Whether a write whose response is not the server's fails unless a probe confirms it.
-    /// Default: `false`, which warns once on stderr.
+    /// Default: `false`, which warns once.
     #[must_use]
     pub fn strict_writes(self, is_strict: bool) -> Self {
         self.with(|settings| settings.strict_writes = is_strict)
@@ -180,7 +180,7 @@ impl AsyncHeadwater {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<Response<Vec<u8>>> {
-        let method: Method = method.parse().map_err(HeadwaterError::invalid)?;
+        let method: Method = method.parse().map_err(HeadwaterError::bad_argument)?;
         let patience =
             if method.is_idempotent() { self.session.patience() } else { Patience::NONE };
         let mut request = self.session.request(method, path).body(None, body.to_vec());

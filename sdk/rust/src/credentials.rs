@@ -59,7 +59,10 @@ impl Credentials {
             // The source may block, and that thread serves all blocking clients.
             Self::EachRequest(source) if runtime::is_this_thread() => {
                 let source = source.clone();
-                Ok(spawn_blocking(move || source()).await.map_err(HeadwaterError::invalid)?.into())
+                Ok(spawn_blocking(move || source())
+                    .await
+                    .map_err(HeadwaterError::bad_connection)?
+                    .into())
             }
             Self::EachRequest(source) => Ok(source().into()),
             Self::Uncached(renewal) => renewal.run_function(limit).await,

@@ -7,8 +7,13 @@ pub(crate) const CONFLICT_CODE: &str = "OFFSET_MISMATCH";
 pub(crate) const TRIMMED_CODE: &str = "OFFSET_TRIMMED";
 pub(crate) const CLOSED_CODE: &str = "STREAM_CLOSED";
 pub(crate) const REPLACED_CODE: &str = "STREAM_REPLACED";
+pub(crate) const MISSING_CODE: &str = "STREAM_NOT_FOUND";
 /// The stream of an operation does not exist any more.
-pub(crate) const GONE_CODES: [&str; 3] = ["STREAM_NOT_FOUND", "STREAM_DELETED", REPLACED_CODE];
+pub(crate) const GONE_CODES: [&str; 3] = [MISSING_CODE, "STREAM_DELETED", REPLACED_CODE];
+
+/// `Invalid` has room only for a text, so that begins with its fault. `Display` leaves it out.
+const ARGUMENT_LABEL: &str = "argument: ";
+const CONNECTION_LABEL: &str = "connection: ";
 
 /// An error of the application's code, such as a token function or a handler.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
@@ -17,6 +22,20 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 pub type Result<T, E = HeadwaterError> = std::result::Result<T, E>;
 
 /// Why an operation failed.
+///
+/// [`Self::is_retryable`] and [`Self::fault`] tell a service how to respond:
+///
+/// ```
+/// use headwater_client::{Fault, HeadwaterError};
+///
+/// fn status(error: &HeadwaterError) -> u16 {
+///     match error.fault() {
+///         _ if error.is_retryable() => 503,
+///         Some(Fault::Argument) => 400,
+///         _ => 500,
+///     }
+/// }
+/// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HeadwaterError {
@@ -33,6 +52,9 @@ pub enum HeadwaterError {
         detail: String,
         /// The delay that the server asks for.
         retry_after: Option<Duration>,
+        /// The refusal that has led to this one, which `source()` returns.
+        #[doc(hidden)]
+        source: Option<Box<HeadwaterError>>,
     },
     /// No complete response arrived. A write may have been applied.
     Network(String),
@@ -42,7 +64,36 @@ pub enum HeadwaterError {
     Cancelled,
 }
 
+/// What is wrong when an operation fails: see [`HeadwaterError::fault`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Fault {
+    /// An argument of the call, such as a name, a key or a message, is malformed or too large.
+    Argument,
+    /// A stored message or snapshot is unreadable or damaged, or needed messages are discarded.
+    Data,
+    /// The server cannot be reached or trusted, or something else answers in its place.
+    Connection,
+}
+
 impl HeadwaterError {
+    /// What is wrong. `None` after a cancellation, and if the server refuses a well-formed request,
+    /// for example for a missing stream, a credential or a limit. [`Self::code`] then says why.
+    pub fn fault(&self) -> Option<Fault> {
+        match self {
+            Self::Network(_) => Some(Fault::Connection),
+            Self::Invalid(text) if text.starts_with(ARGUMENT_LABEL) => Some(Fault::Argument),
+            Self::Invalid(text) if text.starts_with(CONNECTION_LABEL) => Some(Fault::Connection),
+            Self::Invalid(_) => Some(Fault::Data),
+            _ if self.has_code(&[TRIMMED_CODE, "DATA_DAMAGED"]) => Some(Fault::Data),
+            Self::Refused { status: 400 | 413..=416 | 422 | 431, .. } => Some(Fault::Argument),
+            Self::Refused { status: 300..=399 | 407 | 502 | 504, code: None, .. } => {
+                Some(Fault::Connection)
+            }
+            Self::Refused { .. } | Self::Conflict | Self::Cancelled => None,
+        }
+    }
+
     /// The HTTP status of an error response.
     pub fn status(&self) -> Option<u16> {
         match self {
@@ -89,11 +140,29 @@ impl HeadwaterError {
     }
 
     pub(crate) fn refused(status: u16, code: &str, detail: String) -> Self {
-        Self::Refused { status, code: Some(code.to_owned()), detail, retry_after: None }
+        let code = Some(code.to_owned());
+        Self::Refused { status, code, detail, retry_after: None, source: None }
     }
 
-    pub(crate) fn invalid(cause: impl fmt::Display) -> Self {
+    pub(crate) fn bad_argument(cause: impl fmt::Display) -> Self {
+        Self::Invalid(format!("{ARGUMENT_LABEL}{cause}"))
+    }
+
+    pub(crate) fn bad_data(cause: impl fmt::Display) -> Self {
         Self::Invalid(cause.to_string())
+    }
+
+    /// A retry would not help, unlike after [`Self::network`].
+    pub(crate) fn bad_connection(cause: impl fmt::Display) -> Self {
+        Self::Invalid(format!("{CONNECTION_LABEL}{cause}"))
+    }
+
+    /// Sets the source of a refusal.
+    pub(crate) fn caused_by(mut self, cause: Self) -> Self {
+        if let Self::Refused { source, .. } = &mut self {
+            *source = Some(Box::new(cause));
+        }
+        self
     }
 
     pub(crate) fn network(cause: impl fmt::Display) -> Self {
@@ -110,7 +179,7 @@ impl HeadwaterError {
 
     /// JSON that ends too early is a response that broke off.
     pub(crate) fn of_json(error: serde_json::Error) -> Self {
-        if error.is_eof() { Self::network(error) } else { Self::invalid(error) }
+        if error.is_eof() { Self::network(error) } else { Self::bad_connection(error) }
     }
 }
 
@@ -119,14 +188,25 @@ impl fmt::Display for HeadwaterError {
         match self {
             Self::Conflict => f.write_str("the stream does not end at the expected offset"),
             Self::Refused { code: Some(code), detail, .. } => write!(f, "{code}: {detail}"),
-            Self::Refused { detail, .. } | Self::Invalid(detail) => f.write_str(detail),
+            Self::Refused { detail, .. } => f.write_str(detail),
+            Self::Invalid(text) => {
+                let mut labels = [ARGUMENT_LABEL, CONNECTION_LABEL].into_iter();
+                f.write_str(labels.find_map(|label| text.strip_prefix(label)).unwrap_or(text))
+            }
             Self::Network(cause) => write!(f, "no complete answer from the server: {cause}"),
             Self::Cancelled => f.write_str("the operation was cancelled"),
         }
     }
 }
 
-impl std::error::Error for HeadwaterError {}
+impl std::error::Error for HeadwaterError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Refused { source: Some(source), .. } => Some(&**source),
+            _ => None,
+        }
+    }
+}
 
 /// Counts errors with one of these codes as success.
 pub(crate) fn ignoring<T>(codes: &[&str], result: Result<T>) -> Result<()> {

@@ -1,12 +1,12 @@
 //! Successes without the server's form: those that are errors, and the warning for the others.
 
-use std::io::{self, Write as _};
 use std::sync::Once;
 
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, StatusCode};
 
 use crate::response::{PROBLEM, has_type, header};
+use crate::warning::warn_as;
 
 /// Web frameworks also call an empty body or `OK` HTML.
 const MIN_PAGE_BYTES: u64 = 3;
@@ -15,7 +15,7 @@ const MIN_PAGE_BYTES: u64 = 3;
 const PROBLEM_TYPE: &str = "urn:headwater:error:";
 pub(crate) const BODY_BYTES: usize = 1024;
 
-const WARNING: &str = "headwater: writes may be lost, because the response to one is not the \
+const WARNING: &str = "writes may be lost, because the response to one is not the \
                        server's. Check the URL. If your route or mock answers in its own way, use \
                        --no-write-warning, or silence_write_warning() in Rust";
 
@@ -27,7 +27,7 @@ pub fn silence_write_warning() {
 }
 
 pub(crate) fn warn_once() {
-    WARNED.call_once(|| drop(writeln!(io::stderr(), "{WARNING}")));
+    WARNED.call_once(|| warn_as("headwater", WARNING));
 }
 
 /// A route can hide the status of a refusal, and still pass on its content type or body.

@@ -198,7 +198,7 @@ fn foreign(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> HeadwaterErr
 }
 
 pub(crate) fn foreign_error(status: StatusCode, content: &str) -> HeadwaterError {
-    HeadwaterError::Invalid(format!(
+    HeadwaterError::bad_connection(format!(
         "something else has answered in place of the server: {status}, {content}"
     ))
 }

@@ -44,7 +44,8 @@ impl<T: Send + 'static> Items<T> {
         let pages = Items::unfold(Some(first), move |request: Option<Request>| async move {
             let Some(request) = request else { return Ok(None) };
             let page: Value = request.json().await?;
-            let entries = Vec::<T>::deserialize(&page[member]).map_err(HeadwaterError::invalid)?;
+            let entries =
+                Vec::<T>::deserialize(&page[member]).map_err(HeadwaterError::bad_connection)?;
             Ok(Some((stream::iter(entries.into_iter().map(Ok)), request.next_page(&page))))
         });
         Self::new(pages.try_flatten())

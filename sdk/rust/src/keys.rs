@@ -1,7 +1,6 @@
 //! API keys.
 
 use std::fmt;
-use std::io::{self, Write as _};
 use std::time::Duration;
 
 use http::header::LINK;
@@ -14,6 +13,7 @@ use crate::error::Result;
 use crate::items::Items;
 use crate::path::segment;
 use crate::retry::Patience;
+use crate::warning::warn_as;
 
 /// The settings of a new API key.
 #[derive(Debug, Clone, Copy, Default)]
@@ -78,12 +78,12 @@ impl AsyncHeadwater {
         Items::of_listing(self.session.request(Method::GET, "/-/keys"), "keys")
     }
 
-    /// Revokes an API key, if it exists. Warns on stderr if another cluster may still accept it.
+    /// Revokes an API key, if it exists. Warns if another cluster may still accept it.
     pub async fn revoke_key(&self, id: &str) -> Result<()> {
         for store in self.revoke_key_in_cluster(id).await? {
             let warning =
                 format!("the key {id} may still be valid in {store}: revoke it there too");
-            drop(writeln!(io::stderr(), "headwater: {warning}"));
+            warn_as("headwater", warning);
         }
         Ok(())
     }

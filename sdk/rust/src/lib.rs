@@ -17,6 +17,8 @@
 //! | --- | --- | --- |
 //! | append and read | [`AsyncStream`] | [`Stream`] |
 //! | fold events into a state | [`AsyncStateHandle`] | [`StateHandle`] |
+//! | keep the states of many streams | [`AsyncStateCache`] | [`StateCache`] |
+//! | update several streams at once | [`update_all`] | [`update_all_blocking`] |
 //! | append in the background | [`AsyncWriter`] | [`Writer`] |
 //! | list or follow many streams | [`AsyncBucket`] | [`Bucket`] |
 //! | process messages in workers | [`AsyncSubscription`] | [`Subscription`] |
@@ -59,19 +61,21 @@ mod state;
 mod stream;
 mod subscription;
 mod transport;
+mod warning;
 mod writer;
 
 pub use answer::{AnswerDecoder, AnswerEvent, AsyncAnswer, EndReason};
 pub use append::{AppendOptions, Appended};
 pub use blocking::{
-    Answer, Bootstrap, Bucket, Headwater, RawRequest, StateHandle, Stream, Subscription, Writer,
+    Answer, Bootstrap, Bucket, Headwater, RawRequest, StateCache, StateHandle, Stream,
+    Subscription, Writer, update_all_blocking,
 };
 pub use bootstrap::AsyncBootstrap;
 pub use bucket::{AsyncBucket, ListOptions, StreamEntry};
 pub use cancellation::Cancellation;
 pub use changes::Changes;
 pub use client::AsyncHeadwater;
-pub use error::{BoxError, HeadwaterError, Result};
+pub use error::{BoxError, Fault, HeadwaterError, Result};
 pub use foreign::silence_write_warning;
 pub use form::ResponseForm;
 pub use items::Items;
@@ -84,10 +88,14 @@ pub use projection::{BucketBatch, BucketFollowOptions, BucketItem, Position};
 pub use read::{ReadOptions, Start};
 pub use redirect::Redirect;
 pub use retry::Backoff;
-pub use state::{AsyncStateHandle, Loaded, State, Updated, VersionedState};
+pub use state::{
+    AsyncStateCache, AsyncStateHandle, HandleSet, Loaded, State, Updated, VersionedState,
+    update_all,
+};
 pub use stream::{AsyncStream, CreateOptions, Head, Link};
 pub use subscription::{
     AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo, Wake,
+    WorkOptions,
 };
 pub use transport::{HttpClient, ResponseBody, ResponseFuture};
 pub use writer::AsyncWriter;

@@ -17,12 +17,12 @@ pub struct Message(pub Vec<u8>);
 impl Message {
     /// Serializes a value as JSON.
     pub fn json(value: &impl Serialize) -> Result<Self> {
-        serde_json::to_vec(value).map(Self).map_err(HeadwaterError::invalid)
+        serde_json::to_vec(value).map(Self).map_err(HeadwaterError::bad_argument)
     }
 
     /// Deserializes the message as JSON.
     pub fn parse<'a, T: Deserialize<'a>>(&'a self) -> Result<T> {
-        serde_json::from_slice(&self.0).map_err(HeadwaterError::invalid)
+        serde_json::from_slice(&self.0).map_err(HeadwaterError::bad_data)
     }
 }
 
@@ -52,15 +52,18 @@ pub(crate) fn is_type(content_type: &str, expected: &str) -> bool {
 /// Refuses messages that one append cannot store as they are.
 pub(crate) fn check(messages: &[Message], content_type: &str) -> Result<()> {
     if messages.iter().any(|message| message.0.len() > MAX_MESSAGE_BYTES) {
-        return Err(HeadwaterError::invalid("a message has 4 GiB or more"));
+        return Err(HeadwaterError::bad_argument("a message has 4 GiB or more"));
     }
     match messages {
         // Unchecked, the text `1,2` would become two messages.
         _ if is_type(content_type, JSON) => {
-            messages.iter().try_for_each(|text| text.parse::<IgnoredAny>().map(drop))
+            let checked = messages.iter().try_for_each(|text| text.parse::<IgnoredAny>().map(drop));
+            checked.map_err(HeadwaterError::bad_argument)
         }
         [Message(only)] if !only.is_empty() => Ok(()),
-        _ => Err(HeadwaterError::invalid("without JSON, an append takes one non-empty message")),
+        _ => {
+            Err(HeadwaterError::bad_argument("without JSON, an append takes one non-empty message"))
+        }
     }
 }
 

@@ -39,6 +39,9 @@ impl Gap {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Batch {
+    /// Only with [`Start::bootstrap`](crate::Start::bootstrap). It stands for everything before the
+    /// messages, so it replaces the state that you have folded.
+    pub snapshot: Option<Vec<u8>>,
     /// The messages, in order.
     pub messages: Vec<Message>,
     /// With [`Start::with_times`](crate::Start::with_times), the time of each message in Unix
@@ -66,8 +69,16 @@ struct Record<'a> {
 impl Batch {
     /// No messages, at the present end of an open stream.
     pub(crate) fn empty(offset: String, incarnation: Option<String>) -> Self {
-        let (messages, times) = Default::default();
-        Self { messages, times, offset, up_to_date: true, closed: false, gap: None, incarnation }
+        Self {
+            snapshot: None,
+            messages: Vec::new(),
+            times: Vec::new(),
+            offset,
+            up_to_date: true,
+            closed: false,
+            gap: None,
+            incarnation,
+        }
     }
 
     /// Parses frames, or records with times. `start` is the offset in the request, if any.

@@ -19,7 +19,7 @@ pub(crate) fn is_bucket_id(id: &str) -> bool {
 /// Encodes an id. Refuses one that would lead to another resource.
 pub(crate) fn segment(id: &str) -> Result<String> {
     if ["", ".", ".."].contains(&id) {
-        return Err(HeadwaterError::Invalid(format!("{id:?} is not an id")));
+        return Err(HeadwaterError::bad_argument(format!("{id:?} is not an id")));
     }
     Ok(escape(id))
 }
@@ -51,7 +51,7 @@ impl StreamPath {
         };
         let Some((scope, name)) = place else {
             let detail = format!("{path:?} is not BUCKET/NAME, ds/BUCKET/NAME or v1/stream/PATH");
-            return Err(HeadwaterError::Invalid(detail));
+            return Err(HeadwaterError::bad_argument(detail));
         };
         let encoded = segments.iter().fold(String::new(), |path, part| path + "/" + &escape(part));
         Ok(Self { encoded, scope, name })

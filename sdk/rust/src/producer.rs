@@ -89,6 +89,6 @@ impl Drop for Slot {
 
 fn random() -> Result<u128> {
     let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(HeadwaterError::invalid)?;
+    getrandom::fill(&mut bytes).map_err(HeadwaterError::bad_connection)?;
     Ok(u128::from_be_bytes(bytes))
 }

@@ -33,12 +33,45 @@ pub struct Start {
     value: String,
     skips_gaps: bool,
     has_times: bool,
+    snapshot_use: SnapshotUse,
+}
+
+/// When a reader yields the snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum SnapshotUse {
+    Never,
+    AfterTrim,
+    FirstAndAfterTrim,
 }
 
 impl Start {
     /// An offset. `-1` is the beginning, `oldest` the first message that is left, `now` the end.
     pub fn offset(offset: &str) -> Self {
         Self { skips_gaps: offset == OLDEST, ..Self::new("offset", offset.to_owned()) }
+    }
+
+    /// The snapshot, or a `saved` offset. Whenever the next messages are discarded, the reader
+    /// continues with the newest [`Batch::snapshot`]. If none covers them, the batch has a [`Gap`].
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
+    /// let mut sum = 0;
+    /// let mut batches = stream.follow_from(Start::bootstrap(None));
+    /// while let Some(batch) = batches.next().await.transpose()? {
+    ///     if let Some(snapshot) = batch.snapshot {
+    ///         sum = serde_json::from_slice(&snapshot)?;
+    ///     }
+    ///     for message in batch.messages {
+    ///         sum += message.parse::<i64>()?;
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn bootstrap(saved: Option<&str>) -> Self {
+        let snapshot_use =
+            if saved.is_some() { SnapshotUse::AfterTrim } else { SnapshotUse::FirstAndAfterTrim };
+        Self { snapshot_use, ..Self::offset(saved.unwrap_or("-1")) }
     }
 
     /// The last `count` messages of a JSON stream.
@@ -56,7 +89,13 @@ impl Start {
     }
 
     fn new(parameter: &'static str, value: String) -> Self {
-        Self { parameter, value, skips_gaps: false, has_times: false }
+        Self {
+            parameter,
+            value,
+            skips_gaps: false,
+            has_times: false,
+            snapshot_use: SnapshotUse::Never,
+        }
     }
 
     /// Fills [`Batch::times`], on a JSON stream. Such a follower long-polls.
@@ -73,6 +112,10 @@ impl Start {
 
     pub(crate) fn with_options(offset: &str, options: ReadOptions) -> Self {
         if options.skip_gaps { Self::offset(offset).skip_gaps() } else { Self::offset(offset) }
+    }
+
+    fn continues_at_oldest(&self) -> bool {
+        self.skips_gaps && self.snapshot_use == SnapshotUse::Never
     }
 
     fn as_offset(&self) -> Option<&str> {
@@ -180,12 +223,35 @@ struct Reader {
 
 impl Reader {
     async fn next(&mut self) -> Result<Batch> {
+        match self.position.snapshot_use {
+            SnapshotUse::Never => self.messages().await,
+            SnapshotUse::AfterTrim => match self.messages().await {
+                Err(error) if error.code() == Some(TRIMMED_CODE) => {
+                    let batch = self.snapshot().await?;
+                    // Without progress, as from a stale cache, the reader would go round for ever.
+                    if batch.offset > self.position.value { Ok(batch) } else { Err(error) }
+                }
+                result => result,
+            },
+            SnapshotUse::FirstAndAfterTrim => self.snapshot().await,
+        }
+    }
+
+    async fn snapshot(&mut self) -> Result<Batch> {
+        self.position.snapshot_use = SnapshotUse::AfterTrim;
+        self.membership = None;
+        Box::pin(self.stream.snapshot_batch(&self.position.value, self.patience)).await
+    }
+
+    async fn messages(&mut self) -> Result<Batch> {
         if let Some(batch) = self.shared_batch().await? {
             return Ok(batch);
         }
         let (waits, began) = (self.is_up_to_date, Instant::now());
         let (batch, cursor) = match self.page(&self.position, waits).await {
-            Err(error) if self.position.skips_gaps && error.code() == Some(TRIMMED_CODE) => {
+            Err(error)
+                if self.position.continues_at_oldest() && error.code() == Some(TRIMMED_CODE) =>
+            {
                 let has_times = self.position.has_times;
                 self.page(&Start { has_times, ..Start::offset(OLDEST) }, false).await
             }

@@ -49,7 +49,7 @@ pub struct Redirect {
 impl Redirect {
     /// The start of a request to `url`.
     pub(crate) fn start(url: &str) -> Result<Self> {
-        let url = Url::parse(url).map_err(HeadwaterError::invalid)?;
+        let url = Url::parse(url).map_err(HeadwaterError::bad_connection)?;
         Ok(Self { url, hops: 0, keeps_credential: true })
     }
 

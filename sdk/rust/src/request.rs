@@ -293,7 +293,8 @@ impl Request {
         }
         // A worker would take the refusal of its missing token for the end of its wake.
         if failure.error.has_code(&["TOKEN_INVALID"]) {
-            failure.error = HeadwaterError::unauthorized("the token of the wake is missing");
+            let missing = HeadwaterError::unauthorized("the token of the wake is missing");
+            failure.error = missing.caused_by(failure.error);
         }
         failure.error.add_note(&format!("{redirect} without the credential"));
         failure
@@ -328,15 +329,15 @@ impl Request {
         let Self { path, session, .. } = self;
         // Anything else would continue the host's name, and send the credential there.
         if !path.starts_with('/') {
-            return Err(HeadwaterError::Invalid(format!("{path:?} does not begin with /")));
+            return Err(HeadwaterError::bad_argument(format!("{path:?} does not begin with /")));
         }
         let mut request = http::Request::new(self.body.clone());
         let headers = request.headers_mut();
         let common = session.settings.headers.iter().map(|(name, value)| (&**name, value));
         for (name, value) in common.chain(self.headers.iter().map(|(name, it)| (&**name, it))) {
-            let name = HeaderName::try_from(name).map_err(HeadwaterError::invalid)?;
+            let name = HeaderName::try_from(name).map_err(HeadwaterError::bad_argument)?;
             if self.redirect().is_none_or(|redirect| redirect.keeps_header(&name)) {
-                headers.insert(name, value.parse().map_err(HeadwaterError::invalid)?);
+                headers.insert(name, value.parse().map_err(HeadwaterError::bad_argument)?);
             }
         }
         if !self.body.is_empty() || matches!(self.method, Method::POST | Method::PUT) {
@@ -349,13 +350,15 @@ impl Request {
             push_query(&mut url, "token", token);
         } else if !token.is_empty() {
             let value = HeaderValue::try_from(format!("Bearer {token}"));
-            let mut value = value.map_err(HeadwaterError::invalid)?;
+            let mut value = value.map_err(HeadwaterError::bad_argument)?;
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);
         }
-        *request.uri_mut() = url.try_into().map_err(HeadwaterError::invalid)?;
+        *request.uri_mut() = url.try_into().map_err(HeadwaterError::bad_connection)?;
         if !matches!(request.uri().scheme_str(), Some("http" | "https")) {
-            return Err(HeadwaterError::invalid("the URL must begin with http:// or https://"));
+            return Err(HeadwaterError::bad_connection(
+                "the URL must begin with http:// or https://",
+            ));
         }
         *request.method_mut() = self.method.clone();
         request.extensions_mut().insert(Timeout(limit));

@@ -110,7 +110,7 @@ pub(crate) fn refusal(
     if code.as_deref() == Some(CONFLICT_CODE) {
         return HeadwaterError::Conflict;
     }
-    HeadwaterError::Refused { status, code, detail, retry_after }
+    HeadwaterError::Refused { status, code, detail, retry_after, source: None }
 }
 
 pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
@@ -140,5 +140,5 @@ pub(crate) fn has_placeholder(headers: &HeaderMap) -> bool {
 pub(crate) fn next_offset(headers: &HeaderMap) -> Result<String> {
     let missing = "the response has no Stream-Next-Offset: something else has answered, or a \
                    proxy drops that header";
-    header(headers, "stream-next-offset").ok_or_else(|| HeadwaterError::invalid(missing))
+    header(headers, "stream-next-offset").ok_or_else(|| HeadwaterError::bad_connection(missing))
 }

@@ -55,8 +55,18 @@ impl From<HeadwaterError> for Failure {
     }
 }
 
+impl HeadwaterError {
+    /// Whether the same call can succeed later, because the server is unreachable or busy.
+    ///
+    /// The client has already retried for [`retry_for`](crate::AsyncHeadwater::retry_for). A write
+    /// may have been applied, so repeat only one that has a key.
+    pub fn is_retryable(&self) -> bool {
+        matches!(Failure::from(self.clone()).kind, Kind::Temporary | Kind::Lasting)
+    }
+}
+
 /// How long an operation is retried.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Patience {
     /// From its first failure on.
     For(Duration),

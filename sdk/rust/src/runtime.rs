@@ -79,7 +79,9 @@ fn is_thread_ending() -> bool {
 /// For a future that calls functions of the application, which need not be `Send`.
 pub(crate) fn block_on_this_thread<T>(future: impl Future<Output = T>) -> Result<T> {
     if is_thread_ending() {
-        return Err(HeadwaterError::invalid("this method does not work while its thread ends"));
+        return Err(HeadwaterError::bad_argument(
+            "this method does not work while its thread ends",
+        ));
     }
     let handle = handle()?;
     let _entered = handle.enter();

@@ -158,6 +158,10 @@ impl Session {
         Self::with(settings)
     }
 
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     pub(crate) fn request(&self, method: Method, path: &str) -> Request {
         Request::new(self.clone(), method, path)
     }

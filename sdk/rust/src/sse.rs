@@ -39,7 +39,7 @@ pub(crate) async fn open(
     let first = async {
         let (head, body) = request.open_with(token).await?.into_parts();
         if !has_type(&head.headers, "text/event-stream") {
-            return Err(HeadwaterError::invalid("the response has no events").into());
+            return Err(HeadwaterError::bad_connection("the response has no events").into());
         }
         let (unread, line, data) = Default::default();
         let mut events =
@@ -63,7 +63,7 @@ impl Events {
             }
             self.line.extend_from_slice(&mem::take(&mut self.unread));
             if self.line.len() + self.data.len() > MAX_EVENT_BYTES {
-                return Err(HeadwaterError::invalid("an event has more than 1 GiB"));
+                return Err(HeadwaterError::bad_connection("an event has more than 1 GiB"));
             }
             self.unread = tokio::select! {
                 biased;

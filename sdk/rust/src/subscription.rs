@@ -2,6 +2,7 @@
 
 mod delays;
 mod lease;
+mod options;
 mod processing;
 mod webhook;
 mod webhook_keys;
@@ -14,6 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 pub(crate) use self::delays::Delays;
+pub use self::options::WorkOptions;
 pub use self::processing::Delivery;
 pub use self::webhook::Wake;
 pub(crate) use self::webhook_keys::WebhookKeys;

@@ -4,9 +4,11 @@
 //! because its default TLS needs a second crypto library.
 
 pub(crate) mod agent;
+mod connector;
 mod pool;
 #[cfg(feature = "reqwest")]
 mod reqwest;
+mod tls;
 
 use std::error::Error;
 use std::sync::Arc;
@@ -46,11 +48,7 @@ pub(crate) fn default_client(url: &str) -> Arc<dyn HttpClient> {
         uri.authority().is_some_and(|authority| authority.as_str().contains('@'))
             || ureq::Proxy::try_from_env().is_some_and(|proxy| !proxy.is_no_proxy(&uri))
     });
-    if needs_agent {
-        Arc::new(AgentClient(ureq::Agent::new_with_defaults()))
-    } else {
-        Arc::new(pool::Pool::new())
-    }
+    if needs_agent { Arc::new(agent::DefaultAgent::new()) } else { Arc::new(pool::Pool::new()) }
 }
 
 /// An error with its causes. A failed TLS handshake is not worth a retry.
@@ -58,7 +56,7 @@ fn failure(error: &(dyn Error + 'static), is_connecting: bool) -> HeadwaterError
     let causes = || iter::successors(Some(error), |cause| (*cause).source());
     let text = causes().map(ToString::to_string).collect::<Vec<_>>().join(": ");
     if is_connecting && causes().any(is_invalid_data) {
-        HeadwaterError::Invalid(text)
+        HeadwaterError::bad_connection(text)
     } else {
         HeadwaterError::Network(text)
     }

@@ -2,7 +2,6 @@
 
 mod duplicate;
 
-use std::io::{Write as _, stderr};
 use std::sync::Arc;
 use std::{mem, slice};
 
@@ -16,6 +15,7 @@ use crate::message::{self, JSON, Message, is_type};
 use crate::producer::Producer;
 use crate::retry::Patience;
 use crate::stream::AsyncStream;
+use crate::warning::warn;
 
 const MAX_QUEUED_MESSAGES: usize = 4096;
 const MAX_QUEUED_BYTES: usize = 1 << 20;
@@ -25,7 +25,7 @@ const FRAME_OVERHEAD: usize = 6;
 /// Stores messages in order and once. A task sends them, also after the writer is dropped.
 ///
 /// After a failed request, each call returns the error, and `unsent` has the remaining messages.
-/// If no call does, as when the runtime ends first, the loss is reported on stderr.
+/// If no call does, as when the runtime ends first, the loss is reported as a warning.
 #[derive(Debug)]
 pub struct AsyncWriter(Arc<Shared>);
 
@@ -63,7 +63,7 @@ struct Queue {
 enum Report {
     #[default]
     ByNextCall,
-    OnStderr,
+    AsWarning,
     Done,
 }
 
@@ -203,7 +203,7 @@ impl Drop for AsyncWriter {
     fn drop(&mut self) {
         let mut queue = self.0.queue.lock();
         if queue.report == Report::ByNextCall {
-            queue.report = Report::OnStderr;
+            queue.report = Report::AsWarning;
         }
         drop(queue);
         self.0.report_loss();
@@ -303,16 +303,16 @@ impl Shared {
         self.report_loss();
     }
 
-    /// Writes to stderr once no call can return the error.
+    /// Warns once no call can return the error.
     fn report_loss(&self) {
         let mut queue = self.queue.lock();
         let (lost, path) = (queue.count - queue.stored, &self.stream.path.encoded);
-        if queue.report == Report::OnStderr
+        if queue.report == Report::AsWarning
             && let Some(error) = queue.error.clone().filter(|it| *it != HeadwaterError::Cancelled)
         {
             queue.report = Report::Done;
             let loss = format!("{lost} queued messages may be missing in {path}");
-            drop(writeln!(stderr(), "headwater-client: {loss}: {error}"));
+            warn(format_args!("{loss}: {error}"));
         }
     }
 }

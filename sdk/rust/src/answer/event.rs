@@ -61,7 +61,7 @@ impl AnswerDecoder {
             units.splice(..0, self.first_half.take());
             self.first_half = units.pop_if(|unit| matches!(unit, 0xD800..=0xDBFF));
         }
-        stored.try_into().map_err(HeadwaterError::invalid)
+        stored.try_into().map_err(HeadwaterError::bad_data)
     }
 }
 

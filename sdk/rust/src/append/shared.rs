@@ -29,9 +29,20 @@ impl Outcome {
     }
 }
 
+/// How the appends of a request depend on each other.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Grouping {
+    Independent,
+    Atomic,
+    /// Only the first append is sent with its producer.
+    AtomicWithKey,
+}
+
 #[derive(Serialize)]
 struct Appends<'a> {
     appends: Vec<Entry<'a>>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    atomic: bool,
 }
 
 #[derive(Serialize)]
@@ -39,7 +50,8 @@ struct Entry<'a> {
     stream: &'a str,
     frames: usize,
     content_type: &'a str,
-    producer: ProducerEntry<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    producer: Option<ProducerEntry<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     expected_offset: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,7 +74,7 @@ struct Results {
 }
 
 #[derive(Deserialize)]
-struct EntryResult {
+pub(super) struct EntryResult {
     status: u16,
     code: Option<String>,
     detail: Option<String>,
@@ -77,7 +89,7 @@ struct EntryResult {
 
 /// One attempt. Returns an outcome for each append.
 pub(super) async fn send(session: &Session, route: &str, tries: &[&Try]) -> Vec<Outcome> {
-    let failure = match exchange(session, route, tries).await {
+    let failure = match exchange(session, route, tries, Grouping::Independent).await {
         Ok((results, token)) => {
             let outcome = |(result, this): (EntryResult, &&Try)| match result.of(&this.append) {
                 Err(failure) if failure.error.status() == Some(403) => {
@@ -100,45 +112,48 @@ pub(super) async fn send(session: &Session, route: &str, tries: &[&Try]) -> Vec<
 }
 
 /// Also returns the token of the request.
-async fn exchange(
+pub(super) async fn exchange(
     session: &Session,
     route: &str,
     tries: &[&Try],
+    grouping: Grouping,
 ) -> Attempt<(Vec<EntryResult>, Arc<str>)> {
     let request = session.request(Method::POST, route);
     // The wait for a token counts in the ages.
     let token = request.authorize().await?;
-    let request = request.body(FRAMES, encode(tries)?);
+    let request = request.body(FRAMES, encode(tries, grouping)?);
     let (head, body) = request.open_with(token.clone()).await?.into_parts();
     if !has_type(&head.headers, JSON) {
-        return Err(HeadwaterError::invalid("the response has no results").into());
+        return Err(HeadwaterError::bad_connection("the response has no results").into());
     }
     let Results { results } = response::json(&body.collect().await?)?;
     if results.len() == tries.len() { Ok((results, token)) } else { Err(broken_off().into()) }
 }
 
-fn encode(tries: &[&Try]) -> Result<Vec<u8>> {
-    let entries = tries.iter().map(|this| {
+fn encode(tries: &[&Try], grouping: Grouping) -> Result<Vec<u8>> {
+    let entries = tries.iter().enumerate().map(|(index, this)| {
         let Append { stream, content, producer } = &*this.append;
+        let has_producer = index == 0 || grouping != Grouping::AtomicWithKey;
         Entry {
             stream: &stream.path.name,
             frames: content.messages.len(),
             content_type: &stream.content_type,
-            producer: ProducerEntry {
+            producer: has_producer.then(|| ProducerEntry {
                 id: &producer.id,
                 // If this stores a batch, a later attempt by `append-batch` is fenced.
                 epoch: producer.epoch + u64::from(content.has_many_numbers()),
                 seq: producer.seq,
                 retry_age_ms: this.retry_age_ms(),
-            },
+            }),
             expected_offset: content.expect_offset.as_deref(),
             incarnation: stream.incarnation(),
             close: content.close,
         }
     });
-    let head = serde_json::to_vec(&Appends { appends: entries.collect() });
+    let atomic = grouping != Grouping::Independent;
+    let head = serde_json::to_vec(&Appends { appends: entries.collect(), atomic });
     let mut body = Vec::new();
-    push_frame(&mut body, &head.map_err(HeadwaterError::invalid)?);
+    push_frame(&mut body, &head.map_err(HeadwaterError::bad_argument)?);
     for message in tries.iter().flat_map(|this| this.append.content.messages.iter()) {
         push_frame(&mut body, &message.0);
     }
@@ -146,7 +161,7 @@ fn encode(tries: &[&Try]) -> Result<Vec<u8>> {
 }
 
 impl EntryResult {
-    fn of(self, append: &Append) -> Attempt<Appended> {
+    pub(super) fn of(self, append: &Append) -> Attempt<Appended> {
         let Self { status, code, detail, retry_after, next_offset, incarnation, .. } = self;
         let Some(offset) = next_offset.filter(|_| status < 300) else {
             let retry_after = retry_after.map(Duration::from_secs);

@@ -2,19 +2,20 @@
 
 use std::future::ready;
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 use http::{Method, Response};
 use tokio::task::spawn_blocking;
 
-use super::{Bucket, RawRequest, Runner, Stream, Subscription};
+use super::{Bucket, RawRequest, Runner, Stream, Subscription, handlers};
 use crate::cancellation::Cancellation;
 use crate::client::AsyncHeadwater;
 use crate::credentials::Credentials;
 use crate::error::{BoxError, Result};
 use crate::keys::{ApiKey, KeyOptions, NewApiKey};
 use crate::runtime::{self, CallersRuntime};
-use crate::subscription::{Delivery, SubscriptionInfo, Wake};
+use crate::subscription::{Delivery, SubscriptionInfo, Wake, WorkOptions};
 use crate::transport::{AgentClient, HttpClient};
 
 /// A blocking client of one server. Clones and handles share its connections, also between threads.
@@ -92,7 +93,7 @@ impl Headwater {
     }
 
     /// Whether a write whose response is not the server's fails unless a probe confirms it.
-    /// Default: `false`, which warns once on stderr.
+    /// Default: `false`, which warns once.
     #[must_use]
     pub fn strict_writes(self, is_strict: bool) -> Self {
         self.map(|inner| inner.strict_writes(is_strict))
@@ -205,6 +206,26 @@ impl Headwater {
         ))
     }
 
+    /// Like [`Self::process_wake`], with options. The handler runs on other threads, which have
+    /// ended when the call returns.
+    pub fn process_wake_with(
+        &self,
+        wake: &Wake,
+        options: WorkOptions,
+        handler: impl Fn(Delivery) -> Result<(), BoxError> + Sync,
+        mut on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()> {
+        let caller = CallersRuntime::current();
+        thread::scope(|scope| {
+            self.runner.run_on_this_thread(self.inner.process_wake_with(
+                wake,
+                options,
+                |delivery| handlers::spawn(scope, &caller, &handler, delivery),
+                |stream, error| caller.run(|| on_error(stream, error)),
+            ))
+        })
+    }
+
     /// Creates an API key. The request is not retried, since each one creates a key.
     pub fn create_key(&self, scopes: &[&str], options: KeyOptions<'_>) -> Result<NewApiKey> {
         self.runner.run(self.inner.create_key(scopes, options))
@@ -215,7 +236,7 @@ impl Headwater {
         self.runner.iterate(self.inner.list_keys())
     }
 
-    /// Revokes an API key, if it exists. Warns on stderr if another cluster may still accept it.
+    /// Revokes an API key, if it exists. Warns if another cluster may still accept it.
     pub fn revoke_key(&self, id: &str) -> Result<()> {
         self.runner.run(self.inner.revoke_key(id))
     }

@@ -144,7 +144,8 @@ impl RawRequest {
         with_body: impl FnOnce(http::Request<Bytes>) -> http::Request<B>,
     ) -> io::Result<Response<Body>> {
         let (inner, settings) = (&self.inner, &self.inner.session.settings);
-        let no_agent = || io::Error::other(HeadwaterError::invalid("`raw` needs `with_agent`"));
+        let no_agent =
+            || io::Error::other(HeadwaterError::bad_argument("`raw` needs `with_agent`"));
         let agent = self.agent.as_ref().ok_or_else(no_agent)?;
         let token = block_on(inner.authorize()).and_then(|token| token.map_err(|it| it.error));
         let token = token.map_err(io::Error::other)?;

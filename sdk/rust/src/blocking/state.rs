@@ -1,10 +1,14 @@
 //! The blocking handle of a stream's state.
 
-use super::{Runner, Stream};
+use std::fmt;
+
+use super::{Bucket, Runner, Stream};
 use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
-use crate::runtime::CallersRuntime;
-use crate::state::{AsyncStateHandle, Loaded, Updated, VersionedState};
+use crate::runtime::{CallersRuntime, block_on_this_thread};
+use crate::state::{
+    AsyncStateHandle, Cache, Erased, HandleSet, Loaded, Member, Updated, VersionedState, update_all,
+};
 use crate::stream::CreateOptions;
 
 /// Loads, updates and follows the state of a JSON stream.
@@ -57,7 +61,7 @@ impl<S: VersionedState> StateHandle<S> {
         Self { inner: self.inner.create_on_update(options), ..self }
     }
 
-    /// Gets the error of a failed publish, which fails no call. Default: a warning on stderr.
+    /// Gets the error of a failed publish, which fails no call. Default: a warning.
     #[must_use]
     pub fn on_error(self, report: impl Fn(HeadwaterError) + Send + Sync + 'static) -> Self {
         Self { inner: self.inner.on_error(report), ..self }
@@ -115,5 +119,85 @@ impl<S: VersionedState> StateHandle<S> {
     /// ```
     pub fn follow(&self) -> impl Iterator<Item = Result<Loaded<S>>> + use<S> {
         self.runner.iterate(self.inner.follow())
+    }
+}
+
+impl<S: VersionedState> Member for StateHandle<S> {
+    type State = S;
+
+    fn erase(&self) -> Erased<'_> {
+        self.inner.erase().with_cancellation(self.runner.0.as_ref())
+    }
+}
+
+/// Stores events in several streams, or in none: see [`update_all`].
+///
+/// The cancellation of any handle ends it.
+///
+/// ```no_run
+/// # use headwater_client::*;
+/// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+/// # struct Balance(i64);
+/// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+/// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+/// # fn run(payer: StateHandle<Balance>, payee: StateHandle<Balance>) -> Result<(), BoxError> {
+/// update_all_blocking([&payer, &payee], Some("pay-7"), |[balance, _]| -> Result<_, BoxError> {
+///     if balance.0 >= 80 { Ok([vec![-80], vec![80]]) } else { Err("no funds".into()) }
+/// })?;
+/// # Ok(()) }
+/// ```
+pub fn update_all_blocking<H: HandleSet, E: From<HeadwaterError>>(
+    handles: H,
+    key: Option<&str>,
+    mut decide: impl FnMut(H::States) -> Result<H::Events, E>,
+) -> Result<H::Updated, E> {
+    let caller = CallersRuntime::current();
+    block_on_this_thread(update_all(handles, key, |states| caller.run(|| decide(states))))?
+}
+
+/// The state handles of a bucket that were used last. Clones share them.
+#[derive(Clone)]
+pub struct StateCache<S>(Cache<StateHandle<S>>);
+
+impl Bucket {
+    /// A cache of the handles that `open` makes: see
+    /// [`AsyncBucket::states`](crate::AsyncBucket::states).
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+    /// # struct Balance(i64);
+    /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # fn run(bucket: Bucket) -> Result<(), BoxError> {
+    /// let accounts = bucket.states(|stream| stream.state::<Balance>().with_snapshots());
+    /// println!("{} cents", accounts.get("ada")?.load()?.state.0);
+    /// # Ok(()) }
+    /// ```
+    pub fn states<S: VersionedState>(
+        &self,
+        open: impl Fn(Stream) -> StateHandle<S> + Send + Sync + 'static,
+    ) -> StateCache<S> {
+        let bucket = self.clone();
+        StateCache(Cache::new(move |id| bucket.stream(id).map(&open)))
+    }
+}
+
+impl<S: VersionedState> StateCache<S> {
+    /// How many handles are kept, each with its state in memory. Default: 1,000.
+    #[must_use]
+    pub fn max_handles(self, count: usize) -> Self {
+        Self(self.0.with_capacity(count))
+    }
+
+    /// The handle of a stream. Checks the name, and sends no request.
+    pub fn get(&self, id: &str) -> Result<StateHandle<S>> {
+        self.0.get(id)
+    }
+}
+
+impl<S> fmt::Debug for StateCache<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StateCache").finish_non_exhaustive()
     }
 }

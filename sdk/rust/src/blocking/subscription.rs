@@ -1,13 +1,14 @@
 //! The blocking handle of a subscription.
 
 use std::future::ready;
+use std::thread;
 
-use super::Runner;
+use super::{Runner, handlers};
 use crate::cancellation::Cancellation;
 use crate::error::{BoxError, Result};
 use crate::runtime::CallersRuntime;
 use crate::subscription::{
-    AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo,
+    AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo, WorkOptions,
 };
 
 /// Durable cursors for streams of one bucket, or of the base surface.
@@ -102,5 +103,34 @@ impl Subscription {
             |delivery| ready(caller.run(|| handler(delivery))),
             |stream, error| caller.run(|| on_error(stream, error)),
         ))
+    }
+
+    /// Like [`Self::work`], with options. The handler runs on other threads, which have ended when
+    /// the call returns.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn send_mails(_: Delivery) -> Result<(), BoxError> { Ok(()) }
+    /// # fn run(mailer: Subscription, shutdown: Cancellation) -> Result<(), BoxError> {
+    /// let options = WorkOptions::default().concurrency(16).until(shutdown.cancelled());
+    /// mailer.work_with("worker-1", options, send_mails, |_, error| eprintln!("{error}"))?;
+    /// # Ok(()) }
+    /// ```
+    pub fn work_with(
+        &self,
+        worker: &str,
+        options: WorkOptions,
+        handler: impl Fn(Delivery) -> Result<(), BoxError> + Sync,
+        mut on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()> {
+        let caller = CallersRuntime::current();
+        thread::scope(|scope| {
+            self.runner.run_on_this_thread(self.inner.work_with(
+                worker,
+                options,
+                |delivery| handlers::spawn(scope, &caller, &handler, delivery),
+                |stream, error| caller.run(|| on_error(stream, error)),
+            ))
+        })
     }
 }

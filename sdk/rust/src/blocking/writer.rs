@@ -8,7 +8,7 @@ use crate::message::Message;
 use crate::producer::Producer;
 use crate::writer::AsyncWriter;
 
-/// Stores messages in order and once. Dropping it flushes, and reports a failure on stderr.
+/// Stores messages in order and once. Dropping it flushes, and warns of a failure.
 ///
 /// After a failed request, each call returns the error, and `unsent` has the remaining messages.
 #[derive(Debug)]

@@ -133,7 +133,7 @@ impl Task {
     async fn long_poll(&self, request: Request) -> Attempt<Duration> {
         let response = request.long_poll(true).attempt().await?;
         if !has_type(response.headers(), JSON) {
-            return Err(HeadwaterError::invalid("the response has no streams").into());
+            return Err(HeadwaterError::bad_connection("the response has no streams").into());
         }
         Ok(if self.deliver(response.body())? { Duration::ZERO } else { FIRST_DELAY })
     }

@@ -87,7 +87,7 @@ impl Entry {
                 return Ok(text.get().into());
             }
             let text: String = response::json(text.get().as_bytes())?;
-            STANDARD.decode(text).map(Message).map_err(HeadwaterError::invalid)
+            STANDARD.decode(text).map(Message).map_err(HeadwaterError::bad_connection)
         };
         let messages = raw.messages.iter().map(decode).collect::<Result<_>>()?;
         let batch = Batch { messages, up_to_date, closed, ..Batch::empty(offset, raw.incarnation) };

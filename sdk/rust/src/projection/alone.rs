@@ -4,11 +4,10 @@ use std::mem;
 
 use super::positions::BEGINNING;
 use super::unread::{BucketBatch, History, Unread};
-use crate::bootstrap::OnCut;
 use crate::bucket::AsyncBucket;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::items::Items;
-use crate::page::{Batch, Gap};
+use crate::page::Batch;
 use crate::read::ReadOptions;
 use crate::response::broken_off;
 use crate::stream::AsyncStream;
@@ -48,23 +47,11 @@ impl OwnRead {
 
     /// A batch with the snapshot or the gap. The messages after it come from pages.
     async fn snapshot(&mut self) -> Result<BucketBatch> {
-        let session = &self.stream.session;
-        let mut retry = session.retry(session.settings.live_patience);
-        let bootstrap = loop {
-            match self.stream.open_bootstrap(OnCut::Fail, None).await {
-                Ok(bootstrap) => break bootstrap,
-                Err(failure) => retry.wait(failure).await?,
-            }
-        };
-        let mut batch = Batch::empty(format!("{:020}", bootstrap.start), bootstrap.incarnation);
-        batch.up_to_date = batch.offset == bootstrap.offset;
-        batch.closed = batch.up_to_date && bootstrap.closed;
-        if bootstrap.snapshot.is_none() {
-            batch.gap = Gap::between(&self.unread.offset, bootstrap.start);
-        }
+        let patience = self.stream.session.settings.live_patience;
+        let batch = self.stream.snapshot_batch(&self.unread.offset, patience).await?;
         if batch.gap.is_some() && !self.history.skip_gaps {
             return Err(HeadwaterError::history_lost(&batch.offset));
         }
-        Ok(BucketBatch { snapshot: bootstrap.snapshot, ..self.unread.advance(batch) })
+        Ok(self.unread.advance(batch))
     }
 }

@@ -101,7 +101,7 @@ impl Feed {
         }
         let ListingPage { streams, next_cursor } = request.json().await?;
         if next_cursor.as_deref() == Some(cursor) {
-            return Err(HeadwaterError::invalid("the response is not the next page"));
+            return Err(HeadwaterError::bad_connection("the response is not the next page"));
         }
         self.cursor = next_cursor;
         let ends_listing = self.cursor.is_none();

@@ -45,12 +45,12 @@ impl BucketBatch {
     }
 
     fn new(stream_id: String, batch: Batch) -> Self {
-        let Batch { messages, offset, up_to_date, closed, gap, incarnation, .. } = batch;
+        let Batch { snapshot, messages, offset, up_to_date, closed, gap, incarnation, .. } = batch;
         Self {
             stream_id,
             replaced: false,
             deleted: false,
-            snapshot: None,
+            snapshot,
             gap,
             messages,
             offset,

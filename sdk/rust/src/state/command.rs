@@ -1,28 +1,41 @@
-//! One update through a handle: decide, append, and decide again on a newer state.
+//! A command on one or several streams: decide, append, and decide again on newer states.
 
-use tokio::time::sleep;
+use futures_util::future::{BoxFuture, join_all};
 
-use super::handle::{AsyncStateHandle, Loaded, Updated};
-use super::loader::Folded;
-use super::proposal::Proposal;
+use super::handle::{AsyncStateHandle, Updated};
+use super::participant::{AnyHandle, AnyState, AnyUpdated, Participant};
 use super::stored_key::Records;
-use super::turn::Turn;
-use super::update::{MAX_ATTEMPTS, conflict_backoff};
-use super::version::{CopyOnWrite, VersionedState};
-use crate::append::{AppendOptions, Appended};
-use crate::error::{CLOSED_CODE, HeadwaterError, REPLACED_CODE, Result};
+use super::version::VersionedState;
+use crate::append::{Appended, AtomicSender};
+use crate::error::{CLOSED_CODE, HeadwaterError, MISSING_CODE, REPLACED_CODE, Result};
 use crate::message::Message;
+use crate::retry::Patience;
+
+/// There is no pause between them: a writer that pauses loses against one that does not.
+const MAX_ATTEMPTS: usize = 1000;
+/// Several streams are not read at one instant, so a refusal holds once a further load has found
+/// no change. On busy streams, it holds at this number.
+const MAX_REFUSALS: usize = 3;
+/// The conflict of a further stream hides a stored key, so the command looks it up this often.
+const CONFLICTS_PER_LOOKUP: usize = 10;
+const REPETITION_CODE: &str = "ATOMIC_REPETITION";
+
+/// The encoded events for each stream, or for none.
+pub(super) type Events = Vec<Vec<Message>>;
+
+/// The inner error is that of `decide`, and leaves the states intact.
+type Outcome<E> = Result<Result<Vec<AnyUpdated>, E>>;
 
 impl<S: VersionedState> AsyncStateHandle<S> {
     /// Appends the events that `decide` returns for the state, and returns the new state.
     ///
     /// `decide` refuses with an error or without events. It runs again if its state was outdated,
-    /// up to 100 times. If the [idempotency key](crate::AppendOptions::key) is already stored, the
-    /// result is a [duplicate](Updated::duplicate), even if `decide` refuses. If an outage hides
-    /// whether it is stored, the update fails with that outage.
+    /// up to 1,000 times. If the [idempotency key](crate::AppendOptions::key) is already stored,
+    /// the result is a [duplicate](Updated::duplicate), even if `decide` refuses. If an outage
+    /// hides whether it is stored, the update fails with that outage.
     ///
-    /// Updates in a tight loop can starve other writers of the stream, which then fail with
-    /// [`HeadwaterError::Conflict`]. Return many events from one update instead.
+    /// Updates in a tight loop can starve a more distant writer of the stream, which then fails
+    /// with [`HeadwaterError::Conflict`]. Return many events from one update instead.
     ///
     /// ```no_run
     /// # use headwater_client::*;
@@ -43,92 +56,85 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         key: Option<&str>,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<Updated<S>, E> {
-        let mut turn = self.turn().await?;
-        let mut command = Command { handle: self, key, may_be_stored: false };
-        let mut outcome = Box::pin(command.run(&mut turn, &mut decide)).await;
-        if let Some(creation) = &self.creation
-            && outcome.as_ref().is_err_and(|error| error.code() == Some("STREAM_NOT_FOUND"))
-            && !command.may_be_stored
-            && self.stream.incarnation().is_none()
-        {
-            outcome = Box::pin(command.create_and_run(&mut turn, creation, decide)).await;
-        }
-        let outcome = turn.record(outcome)?;
-        if let Some(folded) = &mut turn.kept.folded {
-            self.publish_if_due(folded).await;
-        }
-        outcome
+        let decide_on_any = |mut states: Vec<AnyState>| {
+            let events = decide(&states.remove(0).downcast())?;
+            Ok(vec![encode(&events)?])
+        };
+        let results: Result<_, E> = Box::pin(execute(&[self], key, decide_on_any)).await;
+        Ok(results?.remove(0).downcast()?)
     }
 }
 
-/// The inner error is that of `decide`, and leaves the state intact.
-pub(super) type Outcome<S, E> = Result<Result<Updated<S>, E>>;
+pub(super) fn encode(events: &[impl serde::Serialize]) -> Result<Vec<Message>> {
+    events.iter().map(Message::json).collect()
+}
 
-pub(super) struct Command<'a, S> {
-    handle: &'a AsyncStateHandle<S>,
+/// Runs a command on different streams of one bucket. States and results are in their order.
+pub(super) async fn execute<E>(
+    handles: &[&dyn AnyHandle],
+    key: Option<&str>,
+    decide: impl FnMut(Vec<AnyState>) -> Result<Events, E>,
+) -> Result<Vec<AnyUpdated>, E>
+where
+    E: From<HeadwaterError>,
+{
+    let participants = join(handles).await?;
+    let mut command =
+        Command { participants, key, is_current: false, may_be_stored: false, conflicts: 0 };
+    let outcome = command.run(decide).await;
+    let failure = outcome.as_ref().map(drop).map_err(Clone::clone);
+    command.each(|participant| participant.finish(failure.clone())).await;
+    outcome?
+}
+
+/// Takes the turns in the order of the streams' names, so that no commands wait for each other.
+async fn join<'a>(handles: &[&'a dyn AnyHandle]) -> Result<Vec<Box<dyn Participant + 'a>>> {
+    let mut places = Vec::from_iter(0..handles.len());
+    places.sort_by_key(|place| &handles[*place].stream().path.name);
+    let mut joined = Vec::new();
+    for place in places {
+        joined.push((place, handles[place].join().await?));
+    }
+    joined.sort_by_key(|(place, _)| *place);
+    Ok(joined.into_iter().map(|(_, participant)| participant).collect())
+}
+
+struct Command<'a> {
+    participants: Vec<Box<dyn Participant + 'a>>,
+    /// Only the first stream keeps it.
     key: Option<&'a str>,
+    /// Whether each state has been read to the end of its stream during this command.
+    is_current: bool,
     /// If so, the command must not go to a new stream too.
     may_be_stored: bool,
+    conflicts: usize,
 }
 
-impl<S: VersionedState> Command<'_, S> {
-    pub(super) async fn run<E>(
-        &mut self,
-        turn: &mut Turn<'_, S>,
-        decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
-    ) -> Outcome<S, E> {
-        let Self { handle, key, .. } = *self;
-        // Otherwise this caller may lack the right to read the kept state.
-        let is_same_identity = !handle.stream.session.settings.credential_varies();
-        let (mut folded, is_current) = match turn.kept.folded.take_if(|_| is_same_identity) {
-            Some(folded) => (folded, false),
-            None => (handle.take_current(turn).await?, true),
-        };
-        let may_be_stored = &mut self.may_be_stored;
-        let attempts = Attempts { handle, folded: &mut folded, key, is_current, may_be_stored };
-        let outcome = Box::pin(attempts.run(decide)).await;
-        if outcome.is_ok() {
-            turn.kept.folded = Some(folded);
-        } else {
-            handle.keep_after_error(turn, folded);
-        }
-        outcome
-    }
-}
-
-/// The attempts of a command on a stream that exists.
-struct Attempts<'a, S> {
-    handle: &'a AsyncStateHandle<S>,
-    folded: &'a mut Folded<CopyOnWrite<S>>,
-    key: Option<&'a str>,
-    /// Whether the state has been read to the end of the stream during this update.
-    is_current: bool,
-    may_be_stored: &'a mut bool,
-}
-
-impl<S: VersionedState> Attempts<'_, S> {
+impl<'a> Command<'a> {
     async fn run<E>(
-        mut self,
-        mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
-    ) -> Outcome<S, E> {
-        let mut backoff = conflict_backoff();
+        &mut self,
+        mut decide: impl FnMut(Vec<AnyState>) -> Result<Events, E>,
+    ) -> Outcome<E> {
+        self.load_unknown_states().await?;
+        let mut refusals = 0;
         for _ in 0..MAX_ATTEMPTS {
-            match decide(&self.folded.state.0) {
-                Ok(events) if !events.is_empty() => {
-                    let proposal = Proposal::new(&*self.folded.state.0, &events)?;
-                    if let Some(updated) = self.append(proposal).await? {
-                        return Ok(Ok(updated));
+            match decide(self.states()) {
+                Ok(events) if events.iter().any(|events| !events.is_empty()) => {
+                    if let Some(results) = self.store(events).await? {
+                        return Ok(Ok(results));
                     }
-                    if self.is_current {
-                        sleep(backoff.next_delay()).await;
-                    }
-                    self.refresh().await?;
                 }
                 refusal => {
-                    if self.is_current || !self.refresh().await? {
+                    refusals += 1;
+                    let holds = if self.has_one_stream() {
+                        self.is_current
+                    } else {
+                        refusals >= MAX_REFUSALS
+                    };
+                    if holds || !self.load().await? {
                         return Ok(match self.find_duplicate().await? {
                             Some(duplicate) => Ok(duplicate),
-                            None => refusal.map(|events| self.result(events)),
+                            None => refusal.map(|_| self.results()),
                         });
                     }
                 }
@@ -137,80 +143,157 @@ impl<S: VersionedState> Attempts<'_, S> {
         Err(HeadwaterError::Conflict)
     }
 
-    /// Returns whether the stream has changed.
-    async fn refresh(&mut self) -> Result<bool> {
-        let Loaded { offset, incarnation, .. } = Loaded::of(self.folded);
-        self.handle.refresh(self.folded).await?;
+    async fn load_unknown_states(&mut self) -> Result<()> {
+        let mut loads = Vec::new();
         self.is_current = true;
-        Ok(offset != self.folded.offset
-            || incarnation.as_deref() != self.folded.stream.incarnation())
+        for participant in &mut self.participants {
+            if participant.remembers_state() {
+                self.is_current = false;
+            } else {
+                loads.push(participant.load(true));
+            }
+        }
+        join_all(loads).await.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    /// `None` if the state is outdated, and nothing is stored.
-    async fn append(&mut self, proposal: Proposal<S>) -> Result<Option<Updated<S>>> {
-        self.handle.protect_from_rule(self.folded).await;
-        let Proposal { messages, events, next } = proposal;
-        let options =
-            AppendOptions { expect_offset: Some(&self.folded.offset), key: self.key, close: false };
-        let mut sender = self.folded.stream.prepare_append(messages.clone(), options)?;
-        let result = sender.send(self.folded.patience).await;
-        *self.may_be_stored |= result.is_ok() || sender.has_retried();
-        match result {
-            Ok(appended) if appended.duplicate && self.key.is_some() => {
-                let records = Records { start: appended.first_record, next: appended.next_record };
+    /// Returns whether a stream has changed.
+    async fn load(&mut self) -> Result<bool> {
+        let accepts_missing = !self.may_be_stored;
+        let changes = self.try_each(|participant| participant.load(accepts_missing)).await?;
+        self.is_current = true;
+        Ok(changes.contains(&true))
+    }
+
+    /// `None` if a state was outdated, and is loaded again. Nothing is stored then.
+    async fn store(&mut self, events: Events) -> Result<Option<Vec<AnyUpdated>>> {
+        for (participant, messages) in self.participants.iter_mut().zip(events) {
+            participant.propose(messages)?;
+        }
+        if self.try_each(Participant::create_if_missing).await?.contains(&false) {
+            return Ok(None);
+        }
+        self.each(Participant::protect_from_rule).await;
+        let results = self.append().await?;
+        if results.is_none() {
+            self.load().await?;
+        }
+        Ok(results)
+    }
+
+    async fn append(&mut self) -> Result<Option<Vec<AnyUpdated>>> {
+        let mut sender = self.sender()?;
+        let result = sender.send(self.patience()).await;
+        let has_retried = sender.has_retried();
+        self.may_be_stored |= has_retried;
+        let error = match result {
+            Ok(results) => return self.advance(results).await.map(Some),
+            Err(HeadwaterError::Conflict) => return self.after_conflict(has_retried).await,
+            Err(error) => error,
+        };
+        match error.code() {
+            Some(REPETITION_CODE) => {
+                let records = self.find_key().await?.unwrap_or_default();
                 self.duplicate(records).await.map(Some)
             }
-            Ok(appended) => {
-                self.advance(next, &messages, appended).await?;
-                Ok(Some(self.result(events)))
-            }
-            Err(HeadwaterError::Conflict) => Ok(None),
             // After a retry, the previous stream may have stored the events.
-            Err(error) if error.code() == Some(REPLACED_CODE) && !sender.has_retried() => Ok(None),
+            Some(REPLACED_CODE) if !self.may_be_stored => Ok(None),
+            Some(MISSING_CODE) if !self.may_be_stored && self.may_create() => Ok(None),
             // A closed stream refuses an append before it looks at the offset and the key.
-            Err(error) if error.code() == Some(CLOSED_CODE) => {
-                if !self.is_current && !sender.has_retried() {
-                    return Ok(None);
-                }
-                self.find_duplicate().await?.map(Some).ok_or(error)
-            }
-            Err(error) => Err(error),
+            Some(CLOSED_CODE) if !self.is_current && !has_retried => Ok(None),
+            Some(CLOSED_CODE) => self.find_duplicate().await?.map(Some).ok_or(error),
+            _ => Err(error),
         }
     }
 
-    /// The response to a retry has the end of the stream, which can be after other events.
-    async fn advance(
-        &mut self,
-        next: Option<S>,
-        messages: &[Message],
-        appended: Appended,
-    ) -> Result<()> {
-        // Offsets count a separator after each JSON message.
-        let bytes: u64 = messages.iter().map(|message| message.0.len() as u64 + 1).sum();
-        if appended.offset.parse() != Ok(self.folded.position() + bytes) {
-            return self.folded.catch_up().await;
-        }
-        let Some(next) = next else { return self.folded.apply(messages, appended.offset) };
-        self.folded.unpublished_events += messages.len() as u64;
-        self.folded.state.0 = next.into();
-        self.folded.offset = appended.offset;
-        Ok(())
+    fn sender(&self) -> Result<AtomicSender> {
+        let appends = self.participants.iter().map(|participant| participant.conditional());
+        let appends: Vec<_> = appends.collect::<Option<_>>().expect("all streams are created");
+        AtomicSender::new(&appends[0], &appends[1..], self.key)
     }
 
-    async fn find_duplicate(&mut self) -> Result<Option<Updated<S>>> {
-        let found = self.folded.stream.find_key(self.key, self.folded.patience).await?;
-        let Some(records) = found else { return Ok(None) };
+    async fn advance(&mut self, results: Vec<Appended>) -> Result<Vec<AnyUpdated>> {
+        if let Some(first) = results.first().filter(|first| first.duplicate && self.key.is_some()) {
+            let records = Records { start: first.first_record, next: first.next_record };
+            return self.duplicate(records).await;
+        }
+        let mut advances = Vec::new();
+        for (participant, appended) in self.participants.iter_mut().zip(results) {
+            advances.push(participant.advance(appended));
+        }
+        join_all(advances).await.into_iter().collect()
+    }
+
+    async fn after_conflict(&mut self, has_retried: bool) -> Result<Option<Vec<AnyUpdated>>> {
+        if self.has_one_stream() || self.key.is_none() {
+            // Each append had a producer, so the server would have recognised a repetition.
+            self.may_be_stored = false;
+            return Ok(None);
+        }
+        self.conflicts += 1;
+        if has_retried || self.conflicts.is_multiple_of(CONFLICTS_PER_LOOKUP) {
+            return self.find_duplicate().await;
+        }
+        Ok(None)
+    }
+
+    async fn find_duplicate(&mut self) -> Result<Option<Vec<AnyUpdated>>> {
+        let Some(records) = self.find_key().await? else { return Ok(None) };
         self.duplicate(records).await.map(Some)
     }
 
-    async fn duplicate(&mut self, records: Records) -> Result<Updated<S>> {
-        self.folded.catch_up().await?;
-        let events = self.folded.stream.read_events(records).await?;
-        Ok(Updated { duplicate: true, ..self.result(events) })
+    async fn find_key(&self) -> Result<Option<Records>> {
+        let Some(first) = self.participants[0].conditional() else { return Ok(None) };
+        first.stream.find_key(self.key, self.patience()).await
     }
 
-    fn result(&self, events: Vec<S::Event>) -> Updated<S> {
-        let Loaded { state, offset, incarnation } = Loaded::of(self.folded);
-        Updated { state, offset, incarnation, events, duplicate: false }
+    /// `records` are those of the first stream.
+    async fn duplicate(&mut self, records: Records) -> Result<Vec<AnyUpdated>> {
+        self.try_each(Participant::catch_up).await?;
+        let mut results = self.results();
+        if let Some(first) = self.participants[0].conditional() {
+            results[0].events = first.stream.read_records(records).await?;
+        }
+        for result in &mut results {
+            result.duplicate = true;
+        }
+        Ok(results)
+    }
+
+    fn has_one_stream(&self) -> bool {
+        self.participants.len() == 1
+    }
+
+    fn may_create(&self) -> bool {
+        self.participants.iter().any(|participant| participant.may_create())
+    }
+
+    fn patience(&self) -> Patience {
+        let patiences = self.participants.iter().map(|participant| participant.patience());
+        patiences.min().unwrap_or(Patience::NONE)
+    }
+
+    fn states(&self) -> Vec<AnyState> {
+        self.participants.iter().map(|participant| participant.state()).collect()
+    }
+
+    fn results(&self) -> Vec<AnyUpdated> {
+        self.participants.iter().map(|participant| participant.result()).collect()
+    }
+
+    /// Runs a step for all streams side by side.
+    fn each<'s, T: Send + 's>(
+        &'s mut self,
+        step: impl Fn(&'s mut (dyn Participant + 'a)) -> BoxFuture<'s, T>,
+    ) -> BoxFuture<'s, Vec<T>> {
+        Box::pin(join_all(self.participants.iter_mut().map(|participant| step(&mut **participant))))
+    }
+
+    /// Fails with the error of the first stream that has one, when all steps have ended.
+    fn try_each<'s, T: Send + 's>(
+        &'s mut self,
+        step: impl Fn(&'s mut (dyn Participant + 'a)) -> BoxFuture<'s, Result<T>>,
+    ) -> BoxFuture<'s, Result<Vec<T>>> {
+        let results = self.each(step);
+        Box::pin(async { results.await.into_iter().collect() })
     }
 }

@@ -1,7 +1,6 @@
 //! The handle that keeps the state of a stream between calls.
 
 use std::fmt;
-use std::io::{Write as _, stderr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,6 +14,7 @@ use crate::request::Request;
 use crate::retry::Patience;
 use crate::snapshot_info::Owner;
 use crate::stream::{AsyncStream, CreateOptions};
+use crate::warning::warn;
 
 /// Loads, updates and follows the state of a JSON stream.
 ///
@@ -124,7 +124,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         Self { creation: Some(Arc::new(self.stream.creation(options))), ..self }
     }
 
-    /// Gets the error of a failed publish, which fails no call. Default: a warning on stderr.
+    /// Gets the error of a failed publish, which fails no call. Default: a warning.
     #[must_use]
     pub fn on_error(self, report: impl Fn(HeadwaterError) + Send + Sync + 'static) -> Self {
         Self { on_error: Some(Arc::new(report)), ..self }
@@ -145,10 +145,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     }
 
     /// The state at the end of the stream, which it reads with the caller's credential.
-    pub(super) async fn take_current(
-        &self,
-        turn: &mut Turn<'_, S>,
-    ) -> Result<Folded<CopyOnWrite<S>>> {
+    async fn take_current(&self, turn: &mut Turn<'_, S>) -> Result<Folded<CopyOnWrite<S>>> {
         let Some(mut folded) = turn.kept.folded.take() else {
             return self.load_anew(turn.patience).await;
         };
@@ -164,7 +161,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         }
     }
 
-    async fn load_anew(&self, patience: Patience) -> Result<Folded<CopyOnWrite<S>>> {
+    pub(super) async fn load_anew(&self, patience: Patience) -> Result<Folded<CopyOnWrite<S>>> {
         Folded::load(&self.stream, restore, patience, None).await
     }
 
@@ -206,7 +203,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         let path = &self.stream.path.encoded;
         match &self.on_error {
             Some(report) => report(error),
-            None => drop(writeln!(stderr(), "headwater-client: no snapshot of {path}: {error}")),
+            None => warn(format_args!("no snapshot of {path}: {error}")),
         }
     }
 }

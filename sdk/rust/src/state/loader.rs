@@ -1,6 +1,5 @@
 //! Folds a stream into a state, from its snapshot or from its beginning.
 
-use std::io::{Write as _, stderr};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 use serde::Serialize;
@@ -14,6 +13,7 @@ use crate::read::Start;
 use crate::retry::{Attempt, Patience};
 use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
+use crate::warning::warn;
 
 const BEGINNING: &str = "-1";
 
@@ -25,7 +25,7 @@ pub trait State: Default {
     /// Applies the next event.
     ///
     /// If a stored message is no `Event`, the load fails with [`HeadwaterError::Invalid`], which
-    /// names its stream and offsets. A panic reaches the caller, and those go to stderr.
+    /// names its stream and offsets. A panic reaches the caller, and a warning names those.
     fn fold(&mut self, event: Self::Event);
 
     /// The state in a snapshot, only for [`AsyncStream::update`].
@@ -140,7 +140,7 @@ impl<S: State> Folded<S> {
             error
         })?;
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.state.fold(event))) {
-            drop(writeln!(stderr(), "headwater-client: fold failed on {}", place()));
+            warn(format_args!("fold failed on {}", place()));
             resume_unwind(panic);
         }
         self.unpublished_events += 1;
@@ -167,14 +167,14 @@ impl<S: State> Folded<S> {
         };
         self.state = S::default();
         BEGINNING.clone_into(&mut self.offset);
-        match self.read_to_end().await {
-            Err(error) if error.code() == Some(TRIMMED_CODE) => {}
+        let trimmed = match self.read_to_end().await {
+            Err(error) if error.code() == Some(TRIMMED_CODE) => error,
             result => return result,
-        }
+        };
         // The trim may have followed a new snapshot that can be restored.
         match self.bootstrap(History::Discarded).await? {
             Bootstrapped::Folded => Ok(()),
-            Bootstrapped::Declined(error) => Err(error),
+            Bootstrapped::Declined(error) => Err(error.caused_by(trimmed)),
         }
     }
 

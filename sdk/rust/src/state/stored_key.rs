@@ -1,20 +1,20 @@
 //! Finds out whether a stream has an append with an idempotency key, and reads its events.
 
-use std::io::{Write as _, stderr};
 use std::time::Duration;
 
 use http::Method;
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
 use crate::bootstrap::knows_producer;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
+use crate::message::Message;
 use crate::producer::Producer;
 use crate::read::Start;
 use crate::response::{self, silence};
 use crate::retry::{Attempt, Backoff, FIRST_DELAY, Failure, Kind, MAX_DELAY, Patience};
 use crate::stream::AsyncStream;
+use crate::warning::warn;
 
 /// A proxy may never respond to a request that it does not know.
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -129,14 +129,11 @@ impl AsyncStream {
         Ok(producers.iter().find(|entry| entry.producer_id == id).map(|entry| entry.records))
     }
 
-    /// No events if the records are unknown or discarded.
-    pub(super) async fn read_events<T: DeserializeOwned>(
-        &self,
-        records: Records,
-    ) -> Result<Vec<T>> {
+    /// No messages if the records are unknown or discarded.
+    pub(super) async fn read_records(&self, records: Records) -> Result<Vec<Message>> {
         let Some((start, next)) = records.start.zip(records.next) else { return Ok(Vec::new()) };
         let mut missing = start..next;
-        let mut events = Vec::new();
+        let mut messages = Vec::new();
         let mut batches = self.read_from(Start::record(start));
         while !missing.is_empty()
             && let Some(batch) = batches.next().await
@@ -145,11 +142,10 @@ impl AsyncStream {
                 Err(error) if error.code() == Some(TRIMMED_CODE) => return Ok(Vec::new()),
                 batch => batch?,
             };
-            for (message, _record) in batch.messages.iter().zip(&mut missing) {
-                events.push(message.parse()?);
-            }
+            let wanted = batch.messages.into_iter().zip(&mut missing);
+            messages.extend(wanted.map(|(message, _record)| message));
         }
-        Ok(events)
+        Ok(messages)
     }
 }
 
@@ -159,5 +155,5 @@ fn max_rounds(is_stored: bool, error: &HeadwaterError) -> u32 {
 
 fn warn_of_unknown_key(path: &str, error: &HeadwaterError) {
     let warning = format!("the key of a refused command may be stored in {path}");
-    drop(writeln!(stderr(), "headwater-client: {warning}, but /producers fails: {error}"));
+    warn(format_args!("{warning}, but /producers fails: {error}"));
 }

@@ -12,7 +12,7 @@ use crate::retry::{Backoff, MAX_DELAY};
 use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
 
-pub(super) const MAX_ATTEMPTS: usize = 100;
+const MAX_ATTEMPTS: usize = 100;
 const FIRST_CONFLICT_DELAY: Duration = Duration::from_millis(20);
 
 impl AsyncStream {
@@ -53,10 +53,6 @@ impl AsyncStream {
     }
 }
 
-pub(super) fn conflict_backoff() -> Backoff {
-    Backoff::new(FIRST_CONFLICT_DELAY, MAX_DELAY)
-}
-
 struct Update<'a, S> {
     folded: Folded<S>,
     key: Option<&'a str>,
@@ -68,7 +64,7 @@ impl<S: State> Update<'_, S> {
         &mut self,
         decide: &mut impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<Result<(), E>> {
-        let mut backoff = conflict_backoff();
+        let mut backoff = Backoff::new(FIRST_CONFLICT_DELAY, MAX_DELAY);
         for _ in 0..MAX_ATTEMPTS {
             let is_stored = self.folded.may_include_key() && self.catch_up_if_stored().await?;
             let events = match decide(&self.folded.state) {

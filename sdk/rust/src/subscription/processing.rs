@@ -1,9 +1,13 @@
 //! Reads the pending streams of a wake, calls the handler, and acknowledges.
 
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;
 
 use super::lease::{Grant, Lease, is_lost};
+use super::options::Stop;
 use super::{AsyncSubscription, LinkedStream};
 use crate::error::{BoxError, GONE_CODES, HeadwaterError, Result};
 use crate::page::{Batch, Gap};
@@ -20,10 +24,13 @@ pub struct Delivery {
     pub batch: Batch,
 }
 
-/// The application's functions.
+/// The application's functions, and how they are run.
 pub(super) struct Processor<H, R> {
-    pub(super) handler: H,
-    pub(super) on_error: R,
+    /// It is locked only to make the future of a delivery.
+    handler: Mutex<H>,
+    on_error: Mutex<R>,
+    concurrency: usize,
+    pub(super) stop: Stop,
 }
 
 #[derive(Default)]
@@ -36,12 +43,20 @@ pub(super) struct Processed {
     pub(super) lost: Option<HeadwaterError>,
 }
 
-enum Stop {
+impl Processed {
+    fn add(&mut self, stream: Self) {
+        self.has_more |= stream.has_more;
+        self.retry_at = self.retry_at.into_iter().chain(stream.retry_at).min();
+        self.lost = self.lost.take().or(stream.lost);
+    }
+}
+
+enum Failed {
     Handler(BoxError),
     Request(HeadwaterError),
 }
 
-impl From<HeadwaterError> for Stop {
+impl From<HeadwaterError> for Failed {
     fn from(error: HeadwaterError) -> Self {
         Self::Request(error)
     }
@@ -53,50 +68,77 @@ where
     F: Future<Output = Result<(), BoxError>>,
     R: FnMut(&str, BoxError),
 {
+    pub(super) fn new(handler: H, on_error: R, concurrency: usize, stop: Stop) -> Self {
+        Self { handler: Mutex::new(handler), on_error: Mutex::new(on_error), concurrency, stop }
+    }
+
+    /// Returns when no handler runs any more.
     pub(super) async fn process(
-        &mut self,
+        &self,
         grant: Grant,
         streams: &[LinkedStream],
     ) -> Result<Processed> {
-        let (subscription, lease) = (grant.subscription.clone(), Lease::new(grant));
-        let (delays, mut processed) = (&subscription.session.delays, Processed::default());
-        for linked in streams.iter().filter(|linked| linked.has_pending) {
-            let key = format!("{}/{}", subscription.path, linked.stream);
-            let mut retry_at = delays.end(&key);
-            if retry_at.is_none() {
-                let mut has_moved = false;
-                let result =
-                    Box::pin(self.read(&subscription, &lease, linked, &mut has_moved)).await;
-                if has_moved {
-                    processed.has_more = true;
-                    delays.clear(&key);
-                }
-                let error = match result {
-                    Ok(()) => continue,
-                    Err(Stop::Request(error)) if error.has_code(&GONE_CODES) => continue,
-                    Err(Stop::Request(error)) if is_lost(&error) => {
-                        return Ok(Processed { lost: Some(error), ..processed });
-                    }
-                    Err(Stop::Request(error)) => error.into(),
-                    Err(Stop::Handler(error)) => error,
-                };
-                retry_at = Some(delays.extend(&key));
-                (self.on_error)(&linked.stream, error);
+        let subscription = grant.subscription.clone();
+        let lease = Lease::new(grant);
+        let mut processed = Processed::default();
+        let mut waiting = streams.iter();
+        let mut running = FuturesUnordered::new();
+        loop {
+            while running.len() < self.concurrency
+                && processed.lost.is_none()
+                && !self.stop.is_requested()
+                && let Some(linked) = waiting.find(|linked| linked.has_pending)
+            {
+                running.push(self.process_stream(&subscription, &lease, linked));
             }
-            processed.retry_at = processed.retry_at.into_iter().chain(retry_at).min();
+            let Some(stream) = running.next().await else { break };
+            processed.add(stream);
         }
-        processed.has_more &= lease.finish().await?;
+        drop(running);
+        if processed.lost.is_none() {
+            processed.has_more &= self.stop.limit(lease.finish()).await?;
+        }
         Ok(processed)
+    }
+
+    async fn process_stream(
+        &self,
+        subscription: &AsyncSubscription,
+        lease: &Lease,
+        linked: &LinkedStream,
+    ) -> Processed {
+        let delays = &subscription.session.delays;
+        let key = format!("{}/{}", subscription.path, linked.stream);
+        let mut processed = Processed { retry_at: delays.end(&key), ..Processed::default() };
+        if processed.retry_at.is_some() {
+            return processed;
+        }
+        let result = self.read(subscription, lease, linked, &mut processed.has_more).await;
+        if processed.has_more {
+            delays.clear(&key);
+        }
+        let error = match result {
+            Ok(()) => return processed,
+            Err(Failed::Request(error)) if error.has_code(&GONE_CODES) => return processed,
+            Err(Failed::Request(error)) if is_lost(&error) => {
+                return Processed { lost: Some(error), ..processed };
+            }
+            Err(Failed::Request(error)) => error.into(),
+            Err(Failed::Handler(error)) => error,
+        };
+        processed.retry_at = Some(delays.extend(&key));
+        (self.on_error.lock())(&linked.stream, error);
+        processed
     }
 
     /// Ends at the tail that the wake names, so that a busy stream does not delay the others.
     async fn read(
-        &mut self,
+        &self,
         subscription: &AsyncSubscription,
         lease: &Lease,
         linked: &LinkedStream,
         has_moved: &mut bool,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Failed> {
         let LinkedStream { stream: name, incarnation, .. } = linked;
         let stream = subscription.stream(name)?.with_incarnation(incarnation.as_deref());
         let start = Start::offset(&linked.acked_offset).skip_gaps();
@@ -104,7 +146,7 @@ where
         let mut discarded = linked.discarded.clone();
         loop {
             let next = tokio::select! {
-                next = batches.next() => next,
+                next = self.stop.interrupt(batches.next()) => next.flatten(),
                 error = lease.lost() => Some(Err(error)),
             };
             let Some(mut batch) = next.transpose()? else { return Ok(()) };
@@ -120,11 +162,12 @@ where
                 ack["incarnation"] = read.as_str().into();
             }
             let is_last = batch.offset >= linked.tail_offset;
-            lease.check().await?;
-            (self.handler)(Delivery { stream: name.clone(), batch })
-                .await
-                .map_err(Stop::Handler)?;
-            let is_skipped = !lease.acknowledge(ack).await?.skipped.is_empty();
+            if self.stop.interrupt(lease.check()).await.transpose()?.is_none() {
+                return Ok(());
+            }
+            let handling = (self.handler.lock())(Delivery { stream: name.clone(), batch });
+            handling.await.map_err(Failed::Handler)?;
+            let is_skipped = !self.stop.limit(lease.acknowledge(ack)).await?.skipped.is_empty();
             *has_moved = true;
             if is_last || is_skipped {
                 return Ok(());

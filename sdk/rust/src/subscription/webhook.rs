@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::LinkedStream;
 use super::lease::Grant;
+use super::options::WorkOptions;
 use super::processing::{Delivery, Processor};
 use crate::client::AsyncHeadwater;
 use crate::error::{BoxError, HeadwaterError, Result};
@@ -59,7 +60,7 @@ impl AsyncHeadwater {
         let signed = [time.as_bytes(), b".", body].concat();
         key.verify(&signed, &signature)
             .map_err(|_unspecified| invalid("does not match the body"))?;
-        serde_json::from_slice(body).map_err(HeadwaterError::invalid)
+        serde_json::from_slice(body).map_err(HeadwaterError::bad_connection)
     }
 
     /// Processes one wake as [`work`](super::AsyncSubscription::work) does, and ends it.
@@ -69,6 +70,20 @@ impl AsyncHeadwater {
     pub async fn process_wake<F>(
         &self,
         wake: &Wake,
+        handler: impl FnMut(Delivery) -> F,
+        on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()>
+    where
+        F: Future<Output = Result<(), BoxError>>,
+    {
+        self.process_wake_with(wake, WorkOptions::default(), handler, on_error).await
+    }
+
+    /// Like [`Self::process_wake`], with options.
+    pub async fn process_wake_with<F>(
+        &self,
+        wake: &Wake,
+        options: WorkOptions,
         handler: impl FnMut(Delivery) -> F,
         on_error: impl FnMut(&str, BoxError),
     ) -> Result<()>
@@ -87,8 +102,10 @@ impl AsyncHeadwater {
             token: wake.callback_token.clone(),
             claimed_for: None,
         };
-        let processed = Processor { handler, on_error }.process(grant, &wake.streams).await?;
-        processed.lost.map_or(Ok(()), Err)
+        let process = |concurrency, stop| async move {
+            Processor::new(handler, on_error, concurrency, stop).process(grant, &wake.streams).await
+        };
+        options.run(process).await?.lost.map_or(Ok(()), Err)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -10,12 +11,14 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::lease::Grant;
+use super::options::{Stop, WorkOptions};
 use super::processing::{Delivery, Processed, Processor};
 use super::{AsyncSubscription, LinkedStream, SubscriptionInfo};
 use crate::cancellation::CancelOnDrop;
 use crate::error::{BoxError, HeadwaterError, Result};
 use crate::message::Message;
 use crate::read::Start;
+use crate::response;
 use crate::retry::{FIRST_DELAY, Patience};
 use crate::stream::AsyncStream;
 
@@ -44,6 +47,8 @@ impl AsyncSubscription {
     /// come again after a delay of 1 to 60 seconds, and other streams go on. The worker runs until
     /// it is dropped, or the server refuses a claim. `worker` is a name for people.
     ///
+    /// A drop cuts the running handler off. [`Self::work_with`] can stop in order.
+    ///
     /// ```no_run
     /// # use headwater_client::*;
     /// # async fn run(mailer: AsyncSubscription) -> Result<(), BoxError> {
@@ -63,40 +68,102 @@ impl AsyncSubscription {
     where
         F: Future<Output = Result<(), BoxError>>,
     {
-        let info: SubscriptionInfo =
-            self.info_request().patience(Patience::Unlimited).json().await?;
-        let Some(wake_stream) = info.wake_stream else {
-            return Err(HeadwaterError::invalid("a subscription with a webhook has no workers"));
+        self.work_with(worker, WorkOptions::default(), handler, on_error).await
+    }
+
+    /// Like [`Self::work`], with options.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn send_mails(_: Delivery) -> Result<(), BoxError> { Ok(()) }
+    /// # async fn run(mailer: AsyncSubscription) -> Result<(), BoxError> {
+    /// let interrupted = async { drop(tokio::signal::ctrl_c().await) };
+    /// let options = WorkOptions::default().concurrency(16).until(interrupted);
+    /// mailer.work_with("worker-1", options, send_mails, |_, error| eprintln!("{error}")).await?;
+    /// # Ok(()) }
+    /// ```
+    pub async fn work_with<F>(
+        &self,
+        worker: &str,
+        options: WorkOptions,
+        handler: impl FnMut(Delivery) -> F,
+        on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()>
+    where
+        F: Future<Output = Result<(), BoxError>>,
+    {
+        let work = |concurrency, stop| {
+            self.claim_and_process(worker, Processor::new(handler, on_error, concurrency, stop))
+        };
+        options.run(work).await
+    }
+
+    async fn claim_and_process<H, F, R>(
+        &self,
+        worker: &str,
+        processor: Processor<H, R>,
+    ) -> Result<()>
+    where
+        H: FnMut(Delivery) -> F,
+        F: Future<Output = Result<(), BoxError>>,
+        R: FnMut(&str, BoxError),
+    {
+        let stop = &processor.stop;
+        let info = self.info_request().patience(Patience::Unlimited);
+        let Some(info) = stop.interrupt(info.json::<SubscriptionInfo>()).await else {
+            return Ok(());
+        };
+        let Some(wake_stream) = info?.wake_stream else {
+            return Err(HeadwaterError::bad_argument(
+                "a subscription with a webhook has no workers",
+            ));
         };
         let woken = Arc::new(Notify::new());
         let watch = watch(self.stream(&wake_stream)?, self.id.clone(), woken.clone());
-        let (_watching, mut processor) =
-            (CancelOnDrop::spawn(watch), Processor { handler, on_error });
-        loop {
+        let _watching = CancelOnDrop::spawn(watch);
+        while !stop.is_requested() {
             let began = Instant::now();
-            let processed = match self.claim(worker).await {
-                Ok((grant, streams)) => processor.process(grant, &streams).await?,
-                Err(error) if error.has_code(&NOTHING_TO_CLAIM) => Processed::default(),
-                Err(error) => return Err(error),
+            let processed = match self.claim(worker, stop).await? {
+                Some((grant, streams)) => processor.process(grant, &streams).await?,
+                None => Processed::default(),
             };
             if !processed.has_more {
-                let latest = Instant::now() + CLAIM_INTERVAL;
-                let next_claim = processed.retry_at.map_or(latest, |retry_at| retry_at.min(latest));
-                timeout_at(next_claim, woken.notified()).await.ok();
-            }
-            // Claims that only find failed streams cause further wakes.
-            if processed.retry_at.is_some() && !processed.has_more {
-                sleep_until(began + FIRST_DELAY).await;
+                stop.interrupt(wait_for_work(&woken, processed.retry_at, began)).await;
             }
         }
+        Ok(())
     }
 
-    async fn claim(&self, worker: &str) -> Result<(Grant, Vec<LinkedStream>)> {
+    /// `None` if there is nothing to claim, or after a stop. A stop ends only the wait for a retry,
+    /// because a claim that is under way can get the lease.
+    async fn claim(&self, worker: &str, stop: &Stop) -> Result<Option<(Grant, Vec<LinkedStream>)>> {
         let request = self.request(Method::POST, "/claim").json_body(&json!({ "worker": worker }));
-        let Claim { wake_id, generation, token, lease_ttl_ms, streams } =
-            request.patience(Patience::Unlimited).json().await?;
+        let mut retry = self.session.retry(Patience::Unlimited);
+        let Claim { wake_id, generation, token, lease_ttl_ms, streams } = loop {
+            let attempt = stop.limit(request.attempt().map(Ok)).await?;
+            match attempt.and_then(|response| Ok(response::json(response.body())?)) {
+                Ok(claim) => break claim,
+                Err(failure) if failure.error.has_code(&NOTHING_TO_CLAIM) => return Ok(None),
+                Err(failure) => match stop.interrupt(retry.wait(failure)).await {
+                    Some(waited) => waited?,
+                    None => return Ok(None),
+                },
+            }
+        };
+        let subscription = self.clone();
         let claimed_for = Some(Duration::from_millis(lease_ttl_ms));
-        Ok((Grant { subscription: self.clone(), wake_id, generation, token, claimed_for }, streams))
+        Ok(Some((Grant { subscription, wake_id, generation, token, claimed_for }, streams)))
+    }
+}
+
+/// Waits for a wake, for the retry of a failed stream, or for the next regular claim.
+async fn wait_for_work(woken: &Notify, retry_at: Option<Instant>, last_claim: Instant) {
+    let latest = Instant::now() + CLAIM_INTERVAL;
+    let next_claim = retry_at.map_or(latest, |retry_at| retry_at.min(latest));
+    timeout_at(next_claim, woken.notified()).await.ok();
+    // Claims that only find failed streams cause further wakes.
+    if retry_at.is_some() {
+        sleep_until(last_claim + FIRST_DELAY).await;
     }
 }
 

@@ -1,18 +1,20 @@
 //! A `ureq::Agent` as the HTTP client. Each request in flight takes a thread of a pool.
 
+use std::future::ready;
 use std::io::{self, Read as _};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::header::CONTENT_LENGTH;
+use http::uri::Scheme;
 use http::{Request, Response};
 use tokio::sync::{mpsc, oneshot};
 use ureq::config::ConfigBuilder;
 use ureq::typestate::HttpCrateScope;
 use ureq::{Agent, AsSendBody, Body};
 
-use super::{HttpClient, ResponseBody, ResponseFuture, Timeout};
+use super::{HttpClient, ResponseBody, ResponseFuture, Timeout, tls};
 use crate::error::{HeadwaterError, Result};
 use crate::runtime;
 
@@ -31,8 +33,31 @@ impl HttpClient for AgentClient {
             let (reply, response) = oneshot::channel();
             // Not the application's runtime, whose shutdown would wait for the thread.
             runtime::handle()?.spawn_blocking(move || exchange(&agent, request, reply));
-            response.await.map_err(|_closed| HeadwaterError::invalid("the agent panicked"))?
+            response
+                .await
+                .map_err(|_closed| HeadwaterError::bad_connection("the agent panicked"))?
         })
+    }
+}
+
+/// The package's own agent.
+pub(super) struct DefaultAgent(AgentClient);
+
+impl DefaultAgent {
+    pub(super) fn new() -> Self {
+        Self(AgentClient(Agent::config_builder().tls_config(tls::agent_config()).build().into()))
+    }
+}
+
+impl HttpClient for DefaultAgent {
+    fn send(&self, request: Request<Bytes>) -> ResponseFuture {
+        // Without a provider of its own, ureq finds only an installed one.
+        if request.uri().scheme() == Some(&Scheme::HTTPS)
+            && let Err(error) = tls::provider()
+        {
+            return Box::pin(ready(Err(error)));
+        }
+        self.0.send(request)
     }
 }
 
@@ -99,10 +124,10 @@ pub(crate) fn run_raw(
 
 fn run(agent: &Agent, request: Request<impl AsSendBody>) -> Result<Response<Body>> {
     agent.run(configure(agent, request).max_redirects(0).build()).map_err(|error| match error {
-        ureq::Error::BadUri(_) | ureq::Error::Http(_) => HeadwaterError::invalid(error),
+        ureq::Error::BadUri(_) | ureq::Error::Http(_) => HeadwaterError::bad_connection(error),
         // A failed TLS handshake, for example with an untrusted certificate.
         ureq::Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
-            HeadwaterError::invalid(cause)
+            HeadwaterError::bad_connection(cause)
         }
         _ => HeadwaterError::network(error),
     })

@@ -23,7 +23,7 @@ fn convert(error: reqwest::Error) -> HeadwaterError {
     // The URL can have a signed link.
     let error = error.without_url();
     if error.is_builder() {
-        HeadwaterError::invalid(error)
+        HeadwaterError::bad_connection(error)
     } else {
         failure(&error, error.is_connect())
     }

@@ -1,16 +1,19 @@
 //! The operations, with the asynchronous client.
 
 use std::collections::BTreeMap;
-use std::mem;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use headwater_client::{AsyncHeadwater, AsyncStateHandle, HeadwaterError, ListOptions, Result};
+use headwater_client::{
+    AsyncHeadwater, AsyncStateHandle, BoxError, Delivery, HeadwaterError, ListOptions, Result,
+    update_all,
+};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::call::{Call, Events, Handles, Seats, fetch_token, stream_ids};
+use crate::call::{Call, Events, Handles, Seats, fetch, show_updates, stream_ids};
 use crate::caller::{self, AsCaller};
 
 static HANDLES: Handles<AsyncStateHandle<Events>> = Handles::new(BTreeMap::new());
@@ -20,7 +23,7 @@ pub(crate) fn client(call: &Call) -> AsyncHeadwater {
     if let Some(url) = call.token_url.clone() {
         client = client.with_token_function(move || {
             let url = url.clone();
-            async { spawn_blocking(move || fetch_token(&url)).await? }
+            async { spawn_blocking(move || fetch(&url)).await? }
         });
     }
     client = call
@@ -48,6 +51,9 @@ pub(crate) fn client(call: &Call) -> AsyncHeadwater {
 pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
     let stream = || client.stream(&call.path).map(|it| it.with_content_type(call.content_type()));
     let subscription = || client.bucket(&call.bucket)?.subscription(&call.subscription);
+    let fails = AtomicBool::new(call.fail_once);
+    let handler = |delivery| handle(call, &fails, delivery);
+    let on_error = |_: &str, error| call.send_error(&error);
     Ok(match call.op.as_str() {
         "forget_token" => {
             client.forget_token();
@@ -104,8 +110,13 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
             stream()?.update(call.key.as_deref(), decide).await?.highest.into()
         }
         "state_update" => {
-            let handle = call.kept(&HANDLES, stream()?.state());
+            let handle = state_handle(client, call, &call.path)?;
             json!(*handle.update(call.key.as_deref(), call.decide()).await?.state)
+        }
+        "state_update_all" => {
+            let handles = call.paths.iter().map(|path| state_handle(client, call, path));
+            let handles = handles.collect::<Result<Vec<_>>>()?;
+            show_updates(&update_all(handles, call.key.as_deref(), call.decide_all()).await?)
         }
         "project" => {
             let mut items =
@@ -136,29 +147,43 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
             Value::Null
         }
         "subscribe" => subscription()?.create(&call.config()).await?.into(),
-        "work" => {
-            let mut fails = call.fail_once;
-            let handler = |delivery| {
-                let fails = mem::take(&mut fails);
-                async move {
-                    if fails {
-                        return Err("the first call fails".into());
-                    }
-                    call.send_delivery(&delivery);
-                    sleep(call.pause()).await;
-                    Ok(())
-                }
-            };
-            subscription()?
-                .work("driver", handler, |_, error| call.send_error(&error))
-                .await?
-                .into()
+        "work" => subscription()?
+            .work_with("driver", call.work_options(), handler, on_error)
+            .await?
+            .into(),
+        "process_webhook" => {
+            let wake = client.verify_webhook(call.body.as_bytes(), &call.signature).await?;
+            client.process_wake_with(&wake, call.work_options(), handler, on_error).await?.into()
         }
         "verify_webhook" => {
             stream_ids(client.verify_webhook(call.body.as_bytes(), &call.signature).await?)
         }
         _ => run_request(client, call).await?,
     })
+}
+
+fn state_handle(
+    client: &AsyncHeadwater,
+    call: &Call,
+    path: &str,
+) -> Result<AsyncStateHandle<Events>> {
+    let mut handle = client.stream(path)?.with_content_type(call.content_type()).state();
+    if call.create {
+        handle = handle.create_on_update(call.create_options());
+    }
+    Ok(call.kept(&HANDLES, path, handle))
+}
+
+async fn handle(call: &Call, fails: &AtomicBool, delivery: Delivery) -> Result<(), BoxError> {
+    if fails.swap(false, Ordering::Relaxed) {
+        return Err("the first call fails".into());
+    }
+    call.send_delivery(&delivery);
+    if let Some(url) = call.handler_url(&delivery) {
+        spawn_blocking(move || fetch(&url)).await??;
+    }
+    sleep(call.pause()).await;
+    Ok(())
 }
 
 /// The operations that are one call of the package.

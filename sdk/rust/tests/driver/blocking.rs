@@ -1,14 +1,18 @@
 //! The operations, with the blocking client.
 
 use std::collections::BTreeMap;
+use std::iter;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 use std::time::Duration;
-use std::{iter, mem};
 
-use headwater_client::{Cancellation, Headwater, HeadwaterError, ListOptions, Result, StateHandle};
+use headwater_client::{
+    BoxError, Cancellation, Delivery, Headwater, HeadwaterError, ListOptions, Result, StateHandle,
+    update_all_blocking,
+};
 use serde_json::{Value, json};
 
-use crate::call::{Call, Events, Handles, Seats, fetch_token, stream_ids};
+use crate::call::{Call, Events, Handles, Seats, fetch, show_updates, stream_ids};
 use crate::caller::{self, AsCaller};
 
 static HANDLES: Handles<StateHandle<Events>> = Handles::new(BTreeMap::new());
@@ -16,7 +20,7 @@ static HANDLES: Handles<StateHandle<Events>> = Handles::new(BTreeMap::new());
 pub(crate) fn client(call: &Call) -> Headwater {
     let mut client = Headwater::new(&call.url, call.token.as_deref()).retry_live_for(None);
     if let Some(url) = call.token_url.clone() {
-        client = client.with_token_function(move || fetch_token(&url));
+        client = client.with_token_function(move || fetch(&url));
     }
     client =
         call.retry_for_ms.map(Duration::from_millis).into_iter().fold(client, Headwater::retry_for);
@@ -39,6 +43,17 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
     let stream = || client.stream(&call.path).map(|it| it.with_content_type(call.content_type()));
     let subscription = || client.bucket(&call.bucket)?.subscription(&call.subscription);
     let pause = || cancellation.wait_timeout(call.pause());
+    let fails = AtomicBool::new(call.fail_once);
+    let handler = |delivery: Delivery| -> Result<(), BoxError> {
+        if fails.swap(false, Ordering::Relaxed) {
+            return Err("the first call fails".into());
+        }
+        call.send_delivery(&delivery);
+        call.handler_url(&delivery).as_deref().map(fetch).transpose()?;
+        pause();
+        Ok(())
+    };
+    let on_error = |_: &str, error| call.send_error(&error);
     Ok(match call.op.as_str() {
         "forget_token" => {
             client.forget_token();
@@ -87,8 +102,15 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
             stream()?.update(call.key.as_deref(), decide)?.highest.into()
         }
         "state_update" => {
-            let handle = call.kept(&HANDLES, stream()?.state()).with_cancellation(cancellation);
+            let handle = state_handle(client, call, &call.path)?.with_cancellation(cancellation);
             json!(*handle.update(call.key.as_deref(), call.decide())?.state)
+        }
+        "state_update_all" => {
+            let handle = |path: &String| {
+                state_handle(client, call, path).map(|kept| kept.with_cancellation(cancellation))
+            };
+            let handles = call.paths.iter().map(handle).collect::<Result<Vec<_>>>()?;
+            show_updates(&update_all_blocking(handles, call.key.as_deref(), call.decide_all())?)
         }
         "project" => {
             for item in client.bucket(&call.bucket)?.follow_with_progress([], call.follow_options())
@@ -117,23 +139,29 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
             .into(),
         "drain_answers" => client.bucket(&call.bucket)?.drain_answers(call.limit())?.into(),
         "subscribe" => subscription()?.create(&call.config())?.into(),
+        "work" if call.concurrency.is_none() => {
+            subscription()?.work("driver", handler, on_error)?.into()
+        }
         "work" => {
-            let mut fails = call.fail_once;
-            let handler = |delivery| {
-                if mem::take(&mut fails) {
-                    return Err("the first call fails".into());
-                }
-                call.send_delivery(&delivery);
-                pause();
-                Ok(())
-            };
-            subscription()?.work("driver", handler, |_, error| call.send_error(&error))?.into()
+            subscription()?.work_with("driver", call.work_options(), handler, on_error)?.into()
+        }
+        "process_webhook" => {
+            let wake = client.verify_webhook(call.body.as_bytes(), &call.signature)?;
+            client.process_wake_with(&wake, call.work_options(), handler, on_error)?.into()
         }
         "verify_webhook" => {
             stream_ids(client.verify_webhook(call.body.as_bytes(), &call.signature)?)
         }
         _ => run_request(client, call)?,
     })
+}
+
+fn state_handle(client: &Headwater, call: &Call, path: &str) -> Result<StateHandle<Events>> {
+    let mut handle = client.stream(path)?.with_content_type(call.content_type()).state();
+    if call.create {
+        handle = handle.create_on_update(call.create_options());
+    }
+    Ok(call.kept(&HANDLES, path, handle))
 }
 
 /// The operations that are one call of the package.

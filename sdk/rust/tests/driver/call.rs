@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::{Write as _, stdout};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_client::{
     AppendOptions, Batch, BoxError, BucketFollowOptions, BucketItem, Changes, CreateOptions,
-    Delivery, KeyOptions, Message, Result, Start, State, SubscriptionConfig, VersionedState, Wake,
+    Delivery, KeyOptions, Message, Result, Start, State, SubscriptionConfig, Updated,
+    VersionedState, Wake, WorkOptions,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -51,6 +53,12 @@ pub(crate) struct Call {
     pub(crate) snapshot: String,
     pub(crate) rule: String,
     pub(crate) stream: String,
+    pub(crate) paths: Vec<String>,
+    pub(crate) create: bool,
+    pub(crate) concurrency: Option<usize>,
+    handler_url: Option<String>,
+    events: Vec<Vec<Value>>,
+    limit: Option<usize>,
     report_errors: bool,
     content_type: Option<String>,
     messages: Vec<Value>,
@@ -155,8 +163,8 @@ impl Call {
     }
 
     /// The first handle of this client and path.
-    pub(crate) fn kept<H: Clone>(&self, handles: &Handles<H>, new: H) -> H {
-        handles.lock().entry((self.client.clone(), self.path.clone())).or_insert(new).clone()
+    pub(crate) fn kept<H: Clone>(&self, handles: &Handles<H>, path: &str, new: H) -> H {
+        handles.lock().entry((self.client.clone(), path.to_owned())).or_insert(new).clone()
     }
 
     pub(crate) fn decide(&self) -> impl Fn(&Events) -> Result<Vec<Value>> {
@@ -164,6 +172,23 @@ impl Call {
             self.send("item", &json!(state));
             Ok(self.messages.clone())
         }
+    }
+
+    pub(crate) fn decide_all(&self) -> impl Fn(Vec<Arc<Events>>) -> Result<Vec<Vec<Value>>> {
+        |states| {
+            self.send("item", &json!(states));
+            let is_full = self.limit.is_some_and(|limit| states[0].0.len() >= limit);
+            Ok(if is_full { Vec::new() } else { self.events.clone() })
+        }
+    }
+
+    pub(crate) fn work_options(&self) -> WorkOptions {
+        WorkOptions::default().concurrency(self.concurrency.unwrap_or(1))
+    }
+
+    /// What the handler of a subscription has to fetch.
+    pub(crate) fn handler_url(&self, delivery: &Delivery) -> Option<String> {
+        self.handler_url.as_ref().map(|url| format!("{url}/{}", delivery.stream))
     }
 
     pub(crate) fn send_changes(&self, changes: &Changes) {
@@ -200,11 +225,19 @@ pub(crate) fn stream_ids(wake: Wake) -> Value {
     wake.streams.into_iter().map(|linked| linked.stream).collect()
 }
 
+pub(crate) fn show_updates(results: &[Updated<Events>]) -> Value {
+    json!({
+        "duplicate": results[0].duplicate,
+        "states": Vec::from_iter(results.iter().map(|result| &result.state)),
+        "events": Vec::from_iter(results.iter().map(|result| &result.events)),
+    })
+}
+
 /// The body of a GET. Only the status 500 is an error.
-pub(crate) fn fetch_token(url: &str) -> Result<String, BoxError> {
+pub(crate) fn fetch(url: &str) -> Result<String, BoxError> {
     let response = ureq::get(url).config().http_status_as_error(false).build().call()?;
     if response.status() == 500 {
-        return Err("the token endpoint has failed".into());
+        return Err("the endpoint has failed".into());
     }
     Ok(response.into_body().read_to_string()?)
 }

@@ -1,11 +1,12 @@
 //! Runs the requests of tests/state, whose `model.mjs` defines the state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::env;
 use std::io::{Write as _, stdin, stdout};
 
 use headwater_client::{
-    BoxError, Headwater, Loaded, Result, State, StateHandle, Stream, VersionedState,
+    BoxError, Headwater, Loaded, Result, State, StateHandle, Updated, VersionedState,
+    update_all_blocking,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -92,6 +93,7 @@ struct Request {
 #[serde(tag = "op", rename_all = "lowercase")]
 enum Operation {
     Update { key: String, booking: Booking },
+    Transfer { key: Option<String>, paths: [String; 2], bookings: [Booking; 2] },
     Load,
     Follow,
     Count,
@@ -101,27 +103,54 @@ fn show<S: Serialize>(Loaded { state, offset, .. }: Loaded<S>) -> Value {
     json!({ "state": *state, "offset": offset })
 }
 
-fn run<const VERSION: u64>(
-    stream: &Stream,
-    kept: &StateHandle<Ledger<VERSION>>,
-    operation: Operation,
-) -> Result<Value> {
-    let reader = stream.state::<Ledger<VERSION>>();
-    match operation {
-        Operation::Load => reader.load().map(show),
-        Operation::Count => {
-            stream.state::<Count>().with_snapshots().on_error(drop).load().map(show)
-        }
-        Operation::Follow => reader.follow().map(|loaded| loaded.map(show)).collect(),
-        Operation::Update { key, booking } => {
-            kept.update(Some(&key), |ledger| Ok(ledger.decide(&booking))).map(|updated| {
-                json!({
-                    "state": *updated.state,
-                    "offset": updated.offset,
-                    "events": updated.events,
-                    "duplicate": updated.duplicate,
-                })
-            })
+fn show_update<const VERSION: u64>(updated: &Updated<Ledger<VERSION>>) -> Value {
+    json!({
+        "state": *updated.state,
+        "offset": updated.offset,
+        "events": updated.events,
+        "duplicate": updated.duplicate,
+    })
+}
+
+/// The handles that publish snapshots, by their paths.
+#[derive(Default)]
+struct Ledgers<const VERSION: u64>(HashMap<String, StateHandle<Ledger<VERSION>>>);
+
+impl<const VERSION: u64> Ledgers<VERSION> {
+    fn kept(&mut self, client: &Headwater, path: &str) -> Result<StateHandle<Ledger<VERSION>>> {
+        let new = client.stream(path)?.state().with_snapshots();
+        Ok(self.0.entry(path.to_owned()).or_insert(new).clone())
+    }
+
+    fn run(&mut self, client: &Headwater, path: &str, operation: Operation) -> Result<Value> {
+        let stream = client.stream(path)?;
+        let reader = stream.state::<Ledger<VERSION>>();
+        match operation {
+            Operation::Load => reader.load().map(show),
+            Operation::Count => {
+                stream.state::<Count>().with_snapshots().on_error(drop).load().map(show)
+            }
+            Operation::Follow => reader.follow().map(|loaded| loaded.map(show)).collect(),
+            Operation::Update { key, booking } => {
+                let decide = |ledger: &Ledger<VERSION>| Ok(ledger.decide(&booking));
+                self.kept(client, path)?
+                    .update(Some(&key), decide)
+                    .map(|updated| show_update(&updated))
+            }
+            Operation::Transfer { key, paths: [from, to], bookings: [debit, credit] } => {
+                let handles = [self.kept(client, &from)?, self.kept(client, &to)?];
+                let results =
+                    update_all_blocking(handles, key.as_deref(), |[from, to]| -> Result<_> {
+                        let events = [from.decide(&debit), to.decide(&credit)];
+                        Ok(if events.iter().any(Vec::is_empty) {
+                            Default::default()
+                        } else {
+                            events
+                        })
+                    })?;
+                let shown = results.each_ref().map(show_update);
+                Ok(json!({ "duplicate": results[0].duplicate, "results": shown }))
+            }
         }
     }
 }
@@ -129,14 +158,14 @@ fn run<const VERSION: u64>(
 fn main() -> Result<(), BoxError> {
     let arguments: Vec<String> = env::args().collect();
     let [_, url, path] = &arguments[..] else { return Err("usage: state-driver URL PATH".into()) };
-    let stream = Headwater::new(url, None).stream(path)?;
-    let first = stream.state::<Ledger<1>>().with_snapshots();
-    let second = stream.state::<Ledger<2>>().with_snapshots();
+    let client = Headwater::new(url, None);
+    let mut first = Ledgers::<1>::default();
+    let mut second = Ledgers::<2>::default();
     for line in stdin().lines() {
         let Request { version, operation } = serde_json::from_str(&line?)?;
         let result = match version {
-            1 => run(&stream, &first, operation),
-            _ => run(&stream, &second, operation),
+            1 => first.run(&client, path, operation),
+            _ => second.run(&client, path, operation),
         };
         let reply = result
             .unwrap_or_else(|error| json!({ "error": error.to_string(), "code": error.code() }));

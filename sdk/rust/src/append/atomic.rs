@@ -1,0 +1,87 @@
+//! Conditional appends to streams of one bucket, of which the server stores all or none.
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::shared::{self, Grouping};
+use super::{AppendOptions, Appended, Sender, Try};
+use crate::error::Result;
+use crate::message::Message;
+use crate::retry::{Attempt, Patience};
+use crate::session::AppendMode;
+use crate::stream::AsyncStream;
+
+/// Messages for a stream that has to end at an offset.
+pub(crate) struct Conditional<'a> {
+    pub(crate) stream: &'a AsyncStream,
+    pub(crate) offset: &'a str,
+    pub(crate) messages: &'a [Message],
+}
+
+/// Without a key, each append has a temporary producer, so the server recognises a retry as a
+/// whole. With a key, only the first one has a producer: a later call would have new temporary
+/// ones, and store their messages again.
+pub(crate) struct AtomicSender {
+    first: Sender,
+    others: Vec<Sender>,
+    grouping: Grouping,
+}
+
+impl AtomicSender {
+    pub(crate) fn new(
+        first: &Conditional<'_>,
+        others: &[Conditional<'_>],
+        key: Option<&str>,
+    ) -> Result<Self> {
+        let prepare = |append: &Conditional<'_>| {
+            let options = AppendOptions { expect_offset: Some(append.offset), key, close: false };
+            append.stream.prepare_append(append.messages.to_vec(), options)
+        };
+        Ok(Self {
+            first: prepare(first)?,
+            others: others.iter().map(prepare).collect::<Result<_>>()?,
+            grouping: if key.is_some() { Grouping::AtomicWithKey } else { Grouping::Atomic },
+        })
+    }
+
+    /// Returns a result for each append. A single one is an ordinary append.
+    pub(crate) async fn send(&mut self, patience: Patience) -> Result<Vec<Appended>> {
+        if self.others.is_empty() {
+            return self.first.send(patience).await.map(|appended| vec![appended]);
+        }
+        let mut retry = self.first.append.stream.session.retry(patience);
+        let began = Instant::now();
+        loop {
+            match Box::pin(self.attempt()).await {
+                Ok(results) => return Ok(results),
+                Err(failure) => retry.wait(failure).await?,
+            }
+            self.first.first_attempt = Some(began);
+        }
+    }
+
+    pub(crate) fn has_retried(&self) -> bool {
+        self.first.has_retried()
+    }
+
+    async fn attempt(&self) -> Attempt<Vec<Appended>> {
+        let AsyncStream { session, path, .. } = &self.first.append.stream;
+        let _place = if session.settings.append_mode() == AppendMode::AloneWithLimit {
+            Some(session.request_limit.enter(&path.scope, session.settings.timeout).await?)
+        } else {
+            None
+        };
+        let tries = self.tries();
+        let tries = Vec::from_iter(&tries);
+        let route = format!("/-/append{}", path.scope);
+        let (results, _token) = shared::exchange(session, &route, &tries, self.grouping).await?;
+        results.into_iter().zip(tries).map(|(result, this)| result.of(&this.append)).collect()
+    }
+
+    fn tries(&self) -> Vec<Try> {
+        let first_attempt = self.first.first_attempt;
+        let senders = [&self.first].into_iter().chain(&self.others);
+        senders.map(|sender| Try { append: Arc::clone(&sender.append), first_attempt }).collect()
+    }
+}

@@ -1,0 +1,93 @@
+//! One command on several streams of a bucket.
+
+use std::collections::HashSet;
+
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+
+use super::command::{Events, execute};
+use super::handle_set::{Erased, HandleSet};
+use crate::cancellation::Cancellation;
+use crate::error::{HeadwaterError, Result};
+
+/// Decides on the states of several streams, and stores the events for all of them or for none.
+///
+/// `handles` is a [tuple, an array or a `Vec`](HandleSet) of handles from one client, for different
+/// streams of one bucket. `decide` gets their states in the same form, and returns events for each
+/// stream. It refuses with an error or without any event. Events for only some streams are an
+/// error, since the server cannot check that the other states are still current.
+///
+/// Only the first stream keeps the `key`. So a duplicate has only the events of that stream. All
+/// else is as in [`update`](super::AsyncStateHandle::update).
+///
+/// ```no_run
+/// # use headwater_client::*;
+/// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+/// # struct Balance(i64);
+/// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
+/// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+/// # async fn run(accounts: AsyncStateCache<Balance>) -> Result<(), BoxError> {
+/// let handles = [accounts.get("ada")?, accounts.get("bob")?];
+/// let [payer, _] = update_all(handles, Some("transfer-7"), |[payer, _]| -> Result<_, BoxError> {
+///     if payer.0 >= 80 { Ok([vec![-80], vec![80]]) } else { Err("no funds".into()) }
+/// })
+/// .await?;
+/// println!("{} cents are left", payer.state.0);
+/// # Ok(()) }
+/// ```
+pub async fn update_all<H: HandleSet, E: From<HeadwaterError>>(
+    handles: H,
+    key: Option<&str>,
+    mut decide: impl FnMut(H::States) -> Result<H::Events, E>,
+) -> Result<H::Updated, E> {
+    let members = handles.erase();
+    check_handles(&members)?;
+    let count = members.len();
+    let decide_on_any = |states| {
+        let events = H::encode(decide(H::states(states))?)?;
+        check_events(&events, count)?;
+        Ok(events)
+    };
+    let mut handles = Vec::new();
+    let mut cancellations = FuturesUnordered::new();
+    for member in &members {
+        handles.push(member.handle);
+        cancellations.extend(member.cancellation.map(Cancellation::cancelled));
+    }
+    let results: Result<_, E> = tokio::select! {
+        biased;
+        Some(()) = cancellations.next() => Err(HeadwaterError::Cancelled.into()),
+        results = Box::pin(execute(&handles, key, decide_on_any)) => results,
+    };
+    Ok(H::updated(results?)?)
+}
+
+fn check_handles(members: &[Erased<'_>]) -> Result<()> {
+    let refuse = |problem: &str| Err(HeadwaterError::bad_argument(format!("update_all {problem}")));
+    let Some(first) = members.first() else { return refuse("needs a handle") };
+    let first = first.handle.stream();
+    let mut names = HashSet::new();
+    for stream in members.iter().map(|member| member.handle.stream()) {
+        if !stream.session.is_same(&first.session) {
+            return refuse("needs handles of one client");
+        }
+        if stream.path.scope != first.path.scope {
+            return refuse("needs streams of one bucket");
+        }
+        if !names.insert(&stream.path.name) {
+            return refuse(&format!("has the stream {:?} twice", stream.path.name));
+        }
+    }
+    Ok(())
+}
+
+fn check_events(events: &Events, streams: usize) -> Result<()> {
+    let with_events = events.iter().filter(|events| !events.is_empty()).count();
+    if with_events == 0 || (with_events == streams && events.len() == streams) {
+        return Ok(());
+    }
+    Err(HeadwaterError::bad_argument(format!(
+        "`decide` has to return events for each of the {streams} streams or for none, because the \
+         server cannot check a stream that gets no event"
+    )))
+}

@@ -1,0 +1,109 @@
+//! The options of a worker, and its orderly stop.
+
+use std::fmt;
+use std::future::pending;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::time::sleep;
+
+use crate::cancellation::Cancellation;
+use crate::error::{HeadwaterError, Result};
+use crate::response::silence;
+
+/// After a stop, the server has this long for each request.
+const STOP_DEADLINE: Duration = Duration::from_secs(10);
+
+/// How [`work_with`](super::AsyncSubscription::work_with) and
+/// [`process_wake_with`](crate::AsyncHeadwater::process_wake_with) run their handler.
+pub struct WorkOptions {
+    concurrency: usize,
+    stop: BoxFuture<'static, ()>,
+}
+
+impl Default for WorkOptions {
+    fn default() -> Self {
+        Self { concurrency: 1, stop: Box::pin(pending()) }
+    }
+}
+
+impl fmt::Debug for WorkOptions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WorkOptions")
+            .field("concurrency", &self.concurrency)
+            .finish_non_exhaustive()
+    }
+}
+
+impl WorkOptions {
+    /// How many streams are processed side by side, each in order. Default: 1.
+    ///
+    /// A subscription has one lease, so further workers are only spares.
+    #[must_use]
+    pub fn concurrency(self, streams: usize) -> Self {
+        Self { concurrency: streams, ..self }
+    }
+
+    /// Stops in order when `stop` completes, such as [`Cancellation::cancelled`].
+    ///
+    /// No further handler starts. The running ones finish, and their batches are acknowledged.
+    /// The call then releases the lease, and returns `Ok`. It fails if the server does not respond
+    /// to one of these requests within 10 seconds.
+    #[must_use]
+    pub fn until(self, stop: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self { stop: Box::pin(stop), ..self }
+    }
+
+    /// Runs `work` with the concurrency, and with a signal for the stop.
+    pub(super) async fn run<T, F>(self, work: impl FnOnce(usize, Stop) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        if self.concurrency == 0 {
+            return Err(HeadwaterError::bad_argument("`concurrency` is a number from 1"));
+        }
+        let signal = Cancellation::new();
+        let work = Box::pin(work(self.concurrency, Stop(signal.clone())));
+        let pass_on_stop = async {
+            self.stop.await;
+            signal.cancel();
+            pending().await
+        };
+        tokio::select! {
+            biased;
+            never = pass_on_stop => never,
+            result = work => result,
+        }
+    }
+}
+
+/// Whether the application wants the work to end.
+pub(super) struct Stop(Cancellation);
+
+impl Stop {
+    pub(super) fn is_requested(&self) -> bool {
+        self.0.is_cancelled()
+    }
+
+    /// `None` if the stop has ended `operation`.
+    pub(super) async fn interrupt<T>(&self, operation: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            () = self.0.cancelled() => None,
+            output = operation => Some(output),
+        }
+    }
+
+    /// Lets a request end, but keeps an outage from delaying the stop for long.
+    pub(super) async fn limit<T>(&self, request: impl Future<Output = Result<T>>) -> Result<T> {
+        let deadline = async {
+            self.0.cancelled().await;
+            sleep(STOP_DEADLINE).await;
+        };
+        tokio::select! {
+            biased;
+            result = request => result,
+            () = deadline => Err(silence()),
+        }
+    }
+}
