@@ -1,4 +1,7 @@
-"""Writes, reads and compares the files in `records/`."""
+"""Writes, reads and compares the files in `records/`.
+
+A release has no file for a script if its record equals that of the release before.
+"""
 
 import json
 from collections.abc import Iterator
@@ -6,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.released.generic_clients import CLIENTS
+from tests.released.releases import RELEASES
 from tests.released.results import Result
 from tests.released.session import Record
 
@@ -13,23 +17,37 @@ from tests.released.session import Record
 LISTS = ("access-control-", "allow", "vary", "members", "metric ", "stream-extensions")
 
 
-def path_of(release: str, script: Path) -> Path:
+def _own_path(release: str, script: Path) -> Path:
     return Path(__file__).parent / "records" / release / script.name
+
+
+def _text(release: str, script: Path) -> str | None:
+    """The newest file up to this release."""
+    names = list(RELEASES)
+    paths = (_own_path(name, script) for name in reversed(names[:names.index(release) + 1]))
+    return next((path.read_text() for path in paths if path.exists()), None)
 
 
 def archive_of(release: str, script: Path) -> Path:
     """What the release has saved at the step `upgrade`."""
-    return path_of(release, script).with_suffix(".tar.gz")
+    return _own_path(release, script).with_suffix(".tar.gz")
 
 
-def write(path: Path, record: Record) -> None:
+def write(release: str, script: Path, record: Record) -> None:
     entries = [[step, *(": ".join(line) for line in result.items())] for step, result in record]
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text("\n\n".join("\n".join(entry) for entry in entries) + "\n")
+    text = "\n\n".join("\n".join(entry) for entry in entries) + "\n"
+    path = _own_path(release, script)
+    path.unlink(missing_ok=True)
+    if text != _text(release, script):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
 
 
-def read(path: Path) -> Record:
-    entries = [entry.split("\n") for entry in path.read_text().removesuffix("\n").split("\n\n")]
+def read(release: str, script: Path) -> Record:
+    text = _text(release, script)
+    if text is None:
+        raise FileNotFoundError(f"{release} has no record of {script.name}")
+    entries = [entry.split("\n") for entry in text.removesuffix("\n").split("\n\n")]
     return [(step, dict(line.split(": ", 1) for line in lines)) for step, *lines in entries]
 
 

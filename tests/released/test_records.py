@@ -25,7 +25,7 @@ Run = tuple[tuple[str, ...], Path | None]
 
 def recorded(release: str) -> dict[Path, Record]:
     scripts = [script for script in SCRIPTS if steps_of(script, release)]
-    return {script: records.read(records.path_of(release, script)) for script in scripts}
+    return {script: records.read(release, script) for script in scripts}
 
 
 def entries(release: str) -> Record:
