@@ -21,7 +21,7 @@ use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 use crate::commands::{Cli, Verb};
 use crate::config::{
     Entry, FILE, File, Layered, Layers, Origin, Setting, settings, summary,
-    with_answerable_switches,
+    with_answerable_switches, without_environment,
 };
 use crate::failure::{Exit, Failure};
 use crate::output::screen::ColorChoice;
@@ -32,6 +32,26 @@ use crate::settings::level::Change;
 pub(crate) struct CommandLine {
     arguments: Vec<OsString>,
     matches: ArgMatches,
+    owner: Owner,
+}
+
+/// Whose process this is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Owner {
+    Headwater,
+    /// A program that embeds the server. Its environment and working directory have no settings.
+    Host,
+}
+
+impl Owner {
+    fn command(self) -> Command {
+        match self {
+            Self::Headwater => command(),
+            Self::Host => command().mut_subcommand("serve", |serve| {
+                without_environment(serve).disable_help_flag(true)
+            }),
+        }
+    }
 }
 
 /// The arguments with the settings of the file, and the origin of each setting.
@@ -57,7 +77,22 @@ impl CommandLine {
                 None => naming_its_variable(error, &arguments).exit(),
             },
         };
-        Self { arguments, matches }
+        Self { arguments, matches, owner: Owner::Headwater }
+    }
+
+    /// Parses the flags of an embedded server, as those of `serve`.
+    pub(crate) fn of_embedded_server(flags: &[OsString]) -> Result<Self, Failure> {
+        let owner = Owner::Host;
+        let mut arguments = Vec::from(["headwater", "serve"].map(OsString::from));
+        arguments.extend_from_slice(flags);
+        let matches = match owner.command().try_get_matches_from(&arguments) {
+            // The file may have the missing flag. If not, `with_file` fails.
+            Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
+                owner.command().ignore_errors(true).try_get_matches_from(&arguments)
+            }
+            parsed => parsed,
+        };
+        Ok(Self { arguments, matches: matches.map_err(|error| refused(&error))?, owner })
     }
 
     pub(crate) fn color(&self) -> ColorChoice {
@@ -72,7 +107,7 @@ impl CommandLine {
         }
         let arguments: Vec<OsString> = ["headwater", "serve"].map(OsString::from).into();
         let matches = command().try_get_matches_from(&arguments).ok()?;
-        match (Self { arguments, matches }).with_file().ok()?.cli.verb {
+        match (Self { arguments, matches, owner: self.owner }).with_file().ok()?.cli.verb {
             Verb::Serve(args) => Some(args.settings.into_config().listen),
             _ => None,
         }
@@ -84,7 +119,10 @@ impl CommandLine {
             return Ok(Configured { cli: cli(&self.matches)?, layers: Layers::default() });
         };
         let named = given.get_one::<PathBuf>(FILE);
-        let file = File::find(named.map(PathBuf::as_path))?;
+        let file = match (named, self.owner) {
+            (None, Owner::Host) => None,
+            _ => File::find(named.map(PathBuf::as_path))?,
+        };
         let entries = match &file {
             Some(file) => file.entries()?,
             None => Vec::new(),
@@ -126,12 +164,11 @@ impl CommandLine {
             .chain(changes.iter().map(Change::to_string))
             .map(OsString::from);
         arguments.splice(end..end, flags.collect::<Vec<_>>());
-        match (command().try_get_matches_from(&arguments), file) {
+        let parse = |arguments: &[OsString]| self.owner.command().try_get_matches_from(arguments);
+        match (parse(&arguments), file) {
             (Ok(matches), _) => Ok(matches),
             // An error that also occurs without the file is not reported as an error of the file.
-            (Err(error), Some(file)) if command().try_get_matches_from(&self.arguments).is_ok() => {
-                Err(file.clashes(&error))
-            }
+            (Err(error), Some(file)) if parse(&self.arguments).is_ok() => Err(file.clashes(&error)),
             (Err(error), _) => Err(naming_the_variables(&error, given)),
         }
     }

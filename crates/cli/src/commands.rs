@@ -33,7 +33,7 @@ mod read;
 mod restore_stream;
 mod retain;
 mod retention_rule;
-mod serve;
+pub(crate) mod serve;
 mod snapshot;
 mod stats;
 mod subscription;

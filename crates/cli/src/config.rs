@@ -19,4 +19,4 @@ mod tests;
 pub(crate) use file::{Entry, File, PLACES, summary};
 pub(crate) use layers::{Layered, Layers, Origin};
 pub(crate) use lowered::{Lowered, lowered};
-pub(crate) use setting::{FILE, Setting, settings, with_answerable_switches};
+pub(crate) use setting::{FILE, Setting, settings, with_answerable_switches, without_environment};

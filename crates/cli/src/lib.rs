@@ -1,9 +1,11 @@
-//! The `headwater` binary: server, client and tools for data directories.
+//! The Headwater server, to run inside a Rust program or its tests. Start with [`Server`].
 //!
-//! [`command_line`] parses the arguments, and each command has a file in [`commands`]. They share
-//! [`settings`] (the flags of the server), [`config`] (its configuration file), [`client`]
-//! (requests), [`copy`] (copies of whole streams), [`output`], and [`failure`] (error messages and
-//! exit codes).
+//! Clients use its URL, for example through the crate `headwater-client`.
+
+// This crate is also the binary `headwater`. `command_line` parses the arguments, and each command
+// has a file in `commands`. They share `settings` (the flags of the server), `config` (its
+// configuration file), `client` (requests), `copy` (copies of whole streams), `output`, and
+// `failure` (error messages and exit codes).
 
 mod address;
 mod answer;
@@ -13,6 +15,7 @@ mod commands;
 mod config;
 mod confirm;
 mod copy;
+mod embedded;
 mod failure;
 mod input;
 mod interrupt;
@@ -28,10 +31,13 @@ mod units;
 use std::process::ExitCode;
 
 use command_line::{CommandLine, Configured, environment};
+pub use embedded::{Error, Server};
 use output::screen::{self, ColorChoice, Screen};
 
-/// Runs the command of this process. It is the only public item, and not meant for other programs.
+/// Runs the command of this process. It is not meant for other programs.
+#[doc(hidden)]
 pub fn main() -> ExitCode {
+    headwater_server::own_process::claim();
     platform::return_large_buffers();
     if let Err(failure) = environment::tidy() {
         return failure.report(Screen::new(ColorChoice::Auto));

@@ -22,6 +22,7 @@ mod metrics;
 mod net;
 mod node_url;
 mod notifier;
+pub mod own_process;
 mod run;
 mod socket_options;
 mod split_settings;

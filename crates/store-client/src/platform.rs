@@ -1,10 +1,14 @@
 //! Socket options that only Linux has. Without them, the deadline of a request ends a connection
 //! that is stuck, and a very slow upload may be taken for a stalled one.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hyper_util::client::legacy::connect::HttpConnector;
 use tokio::net::TcpStream;
+
+/// As in `headwater-format`, on which this crate does not depend.
+static IS_PORTABLE_FORCED: AtomicBool = AtomicBool::new(false);
 
 /// Makes connections fail if data is not acknowledged for `timeout`.
 #[cfg(target_os = "linux")]
@@ -23,10 +27,14 @@ pub(crate) fn limit_unsent_bytes(socket: &TcpStream, bytes: u32) {
     }
 }
 
-/// As in `headwater-format`, on which this crate does not depend.
+/// For tests: leaves out these options on Linux too.
+pub fn force_portable() {
+    IS_PORTABLE_FORCED.store(true, Ordering::Relaxed);
+}
+
 #[cfg(target_os = "linux")]
 fn is_portable_forced() -> bool {
-    std::env::var_os("HEADWATER_TEST_PORTABLE").is_some_and(|value| value == "1")
+    IS_PORTABLE_FORCED.load(Ordering::Relaxed)
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -59,23 +59,8 @@ pub(crate) fn serve(
     layers: &Layers,
     welcome: impl FnOnce(SocketAddr) + Send + 'static,
 ) -> Outcome {
-    let config = &layers.complete(Config { commit: env!("BUILD_COMMIT"), ..config.clone() });
-    tracing::info!(
-        version = env!("CARGO_PKG_VERSION"),
-        commit = config.commit,
-        data_dir = %config.data_dir.display(),
-        durable_in = config.store.durable_in.as_ref().map(display),
-        replicate = config.store.replicate.as_ref().map(display),
-        settings = layers.file.as_ref().map(|file| display(file.display())),
-        upgraded_from_manifest = headwater_server::upgraded_from(&config.data_dir),
-        "starting"
-    );
+    let config = &announce(config, layers);
     warn_of_trial_build();
-    let is_given = |key: &str| layers.is_given(key);
-    if config.dev.is_none() && !is_given("defaults") {
-        tracing::info!("{}", level::advice(config, is_given));
-    }
-    log_unmet_settings(config, is_given);
     crate::platform::return_free_pages(config.reader_memory_limit());
     let scheme = config.scheme();
     headwater_server::run(config.clone(), move |bound| {
@@ -94,6 +79,27 @@ pub(crate) fn serve(
         }
     })
     .map_err(|error| stopped(&error, config))
+}
+
+/// Completes the settings of a server that is about to start, and logs what they mean.
+pub(crate) fn announce(config: &Config, layers: &Layers) -> Config {
+    let config = layers.complete(Config { commit: env!("BUILD_COMMIT"), ..config.clone() });
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        commit = config.commit,
+        data_dir = %config.data_dir.display(),
+        durable_in = config.store.durable_in.as_ref().map(display),
+        replicate = config.store.replicate.as_ref().map(display),
+        settings = layers.file.as_ref().map(|file| display(file.display())),
+        upgraded_from_manifest = headwater_server::upgraded_from(&config.data_dir),
+        "starting"
+    );
+    let is_given = |key: &str| layers.is_given(key);
+    if config.dev.is_none() && !is_given("defaults") {
+        tracing::info!("{}", level::advice(&config, is_given));
+    }
+    log_unmet_settings(&config, is_given);
+    config
 }
 
 /// The profile `trial` is for newcomers. Builds with debug assertions are for contributors.
@@ -146,7 +152,8 @@ fn log_late_erasure(config: &Config, has_deadline: bool) {
     }
 }
 
-fn stopped(error: &RunError, config: &Config) -> Failure {
+/// The error of a server, with a hint.
+pub(crate) fn stopped(error: &RunError, config: &Config) -> Failure {
     let exit = Exit::Server(error.exit_code());
     let what = match error {
         RunError::Open(error) => format!("{error} {}", config.data_dir.display()),

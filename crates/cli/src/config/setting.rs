@@ -50,9 +50,12 @@ pub(crate) fn settings_of(command: Command) -> Vec<Setting> {
 
 /// `command` for the settings of a file: each is passed as a flag, and the environment is ignored.
 pub(crate) fn flags_alone(command: Command) -> Command {
-    with_answerable_switches(command)
-        .no_binary_name(true)
-        .mut_args(|arg| arg.env(Resettable::<OsStr>::Reset))
+    without_environment(with_answerable_switches(command)).no_binary_name(true)
+}
+
+/// `command` with flags that no environment variable sets.
+pub(crate) fn without_environment(command: Command) -> Command {
+    command.mut_args(|arg| arg.env(Resettable::<OsStr>::Reset))
 }
 
 /// `command` with boolean flags that accept `=false`, as in `--must-exist=false`. Without that, a

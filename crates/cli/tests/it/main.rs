@@ -11,6 +11,7 @@ mod copies;
 mod dead_connections;
 mod defaults;
 mod details;
+mod embedded;
 mod environment;
 mod export;
 mod fake;

@@ -22,7 +22,7 @@ use rustix::io::retry_on_intr;
 use self::file_system::{FileSystem, is_unsupported};
 use self::lock::Lock;
 use self::platform::Space;
-pub use self::platform::is_portable_forced;
+pub use self::platform::{force_portable, is_portable_forced};
 use super::{Disk, DiskFile};
 use crate::error::{Error, Result};
 use crate::names;

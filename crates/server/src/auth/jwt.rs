@@ -6,9 +6,9 @@
 mod cache;
 mod claims;
 mod condition;
-mod provider;
 mod rotation;
 mod rules;
+mod signature;
 mod source;
 mod watcher;
 
@@ -18,7 +18,7 @@ use std::sync::{Arc, mpsc};
 use headwater_core::access::{KeyHash, is_over};
 use headwater_core::ids::WallTime;
 use jsonwebtoken::jwk::{Jwk, KeyAlgorithm, PublicKeyUse};
-use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header, crypto, dangerous};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, Header, dangerous};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::{oneshot, watch};
 
@@ -94,7 +94,6 @@ impl Jwt {
         revoked: watch::Sender<()>,
         token_cache_bytes: u64,
     ) -> Self {
-        provider::install();
         let checked = Mutex::new(TokenCache::new(token_cache_bytes));
         Self { rules, keys: RwLock::default(), is_unusable: false.into(), checked, asks, revoked }
     }
@@ -227,10 +226,10 @@ fn signed_claims(token: &str, header: &Header, key: &DecodingKey) -> Result<Clai
         return Err(INVALID);
     }
     let (message, signature) = token.rsplit_once('.').ok_or(INVALID)?;
-    match crypto::verify(signature, message.as_bytes(), key, header.alg) {
-        Ok(true) => dangerous::insecure_decode_claims(token).map_err(|_no_object| INVALID),
-        _ => Err(BAD_SIGNATURE),
+    if !signature::is_valid(signature, message.as_bytes(), key, header.alg) {
+        return Err(BAD_SIGNATURE);
     }
+    dangerous::insecure_decode_claims(token).map_err(|_no_object| INVALID)
 }
 
 fn subject_text(claim: &serde_json::Value) -> Box<str> {
@@ -269,7 +268,7 @@ fn known(jwk: &Jwk) -> Option<VerificationKey> {
         return None;
     }
     let key = DecodingKey::from_jwk(jwk).ok()?;
-    let own = provider::algorithms(&key);
+    let own = signature::algorithms(&key);
     let algorithms = match common.key_algorithm {
         None => own,
         Some(declared) => own.into_iter().filter(|own| is_same(*own, declared)).collect(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use rcgen::{CertificateParams, KeyPair};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
+use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use tokio_rustls::rustls::version::TLS13;
 
@@ -21,7 +22,9 @@ impl NodeKey {
         let pair = KeyPair::generate().map_err(io::Error::other)?;
         let signed = CertificateParams::default().self_signed(&pair).map_err(io::Error::other)?;
         let (certificate, key) = (signed.der().clone(), pair.serialize_der());
-        let mut config = ServerConfig::builder_with_protocol_versions(&[&TLS13])
+        let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_protocol_versions(&[&TLS13])
+            .map_err(io::Error::other)?
             .with_no_client_auth()
             .with_single_cert(vec![certificate.clone()], PrivatePkcs8KeyDer::from(key).into())
             .map_err(io::Error::other)?;

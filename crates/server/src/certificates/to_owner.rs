@@ -21,7 +21,8 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName,
 use tokio_rustls::rustls::server::ParsedCertificate;
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, ConfigBuilder, DEFAULT_VERSIONS, DigitallySignedStruct, Error,
+    RootCertStore, SignatureScheme, SupportedProtocolVersion, WantsVerifier,
 };
 use webpki::EndEntityCert;
 
@@ -34,7 +35,7 @@ pub(super) fn with_certificate(
     let mut roots = public_roots();
     roots.add_parsable_certificates(issuers.iter().cloned());
     let verifier = OwnerVerifier::new(Expected::LikeOwn { own: own.clone(), roots });
-    let builder = ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier);
+    let builder = builder(DEFAULT_VERSIONS).dangerous().with_custom_certificate_verifier(verifier);
     let mut config = builder.with_client_auth_cert(chain, key)?;
     // Only a full handshake checks whether the owner's certificate has expired.
     config.resumption = Resumption::disabled();
@@ -43,16 +44,24 @@ pub(super) fn with_certificate(
 
 /// The configuration of a standby without TLS, whose owner is behind a proxy with TLS.
 pub(crate) fn without_certificate() -> ClientConfig {
-    ClientConfig::builder().with_root_certificates(public_roots()).with_no_client_auth()
+    builder(DEFAULT_VERSIONS).with_root_certificates(public_roots()).with_no_client_auth()
 }
 
 /// The configuration for a connection that was upgraded to TLS.
 pub(crate) fn pinned(transport: Transport) -> ClientConfig {
-    let builder = ClientConfig::builder_with_protocol_versions(&[&TLS13]).dangerous();
+    let builder = builder(&[&TLS13]).dangerous();
     let verifier = OwnerVerifier::new(Expected::Pinned(transport));
     let mut config = builder.with_custom_certificate_verifier(verifier).with_no_client_auth();
     config.resumption = Resumption::disabled();
     config
+}
+
+fn builder(
+    versions: &[&'static SupportedProtocolVersion],
+) -> ConfigBuilder<ClientConfig, WantsVerifier> {
+    ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_protocol_versions(versions)
+        .expect("ring supports TLS 1.2 and 1.3")
 }
 
 /// The CAs that browsers trust.

@@ -10,6 +10,7 @@ use headwater_store_client::StoreUrl;
 
 use super::restart;
 use crate::certificates::BadCertificate;
+use crate::own_process;
 
 /// The exit code after a failed write or sync of the log, or a take-over by another node that no
 /// restart follows. Only a new start helps.
@@ -112,6 +113,13 @@ pub(super) fn stop_the_process(error: &Error) -> ! {
         tracing::error!(%error, "this node is fenced and stops");
     } else {
         tracing::error!(%error, cause, "the log has failed; the process stops");
+    }
+    if !own_process::is_claimed() {
+        // The program may have no logger, or one that writes too late.
+        let cause = error.source.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
+        log::last_words(&format!(
+            "the embedded Headwater server ends this process: {error}{cause}\n"
+        ));
     }
     exit_stopped()
 }

@@ -24,6 +24,8 @@ use parking_lot::{Condvar, Mutex};
 use rustix::io::{FdFlags, fcntl_setfd};
 use tokio::sync::Notify;
 
+use crate::own_process;
+
 /// The variables for the next run: the number of restarts in a row, and a name for sockets that the
 /// server has bound itself (`sd_listen_fds_with_names(3)`).
 const RESTARTS: &str = "HEADWATER_RESTARTS";
@@ -55,7 +57,7 @@ static REQUESTED: Notify = Notify::const_new();
 static GIVEN_UP: OnceLock<GiveUps> = OnceLock::new();
 
 static THIS_RUN: LazyLock<Run> = LazyLock::new(|| {
-    let restarts = env::var(RESTARTS).ok().and_then(|count| count.parse().ok());
+    let restarts = own_process::variable(RESTARTS).and_then(|count| count.parse().ok());
     Run { began: Instant::now(), restarts: restarts.unwrap_or(0) }
 });
 
@@ -130,13 +132,13 @@ pub(super) fn give_ups() -> GiveUps {
         let (in_a_row, epoch) = text.split_once(',')?;
         Some(GiveUps { in_a_row: in_a_row.parse().ok()?, epoch: epoch.parse().ok()? })
     };
-    env::var(GIVE_UPS).ok().and_then(parse).unwrap_or_default()
+    own_process::variable(GIVE_UPS).and_then(parse).unwrap_or_default()
 }
 
 /// How often this node has lost or given up the store since its last run that lasted for
 /// [`FullDisk::LOSSES_LAST`].
 pub(super) fn losses() -> u32 {
-    env::var(LOSSES).ok().and_then(|count| count.parse().ok()).unwrap_or(0)
+    own_process::variable(LOSSES).and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
 /// Blocks until the restart replaces this process. Returns if it was given up.

@@ -8,6 +8,7 @@ use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
 use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
+use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
@@ -77,9 +78,14 @@ fn of_environment(variables: Variables<'_>) -> [Result<Vec<CertificateDer<'stati
 fn trusting(listed: Vec<CertificateDer<'static>>) -> Result<ClientConfig> {
     let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
     roots.add_parsable_certificates(listed.iter().cloned());
-    let chains = WebPkiServerVerifier::builder(Arc::new(roots)).build().map_err(refused)?;
+    let provider = Arc::new(ring::default_provider());
+    let chains =
+        WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
+    let chains = chains.build().map_err(refused)?;
     let verifier = Arc::new(Verifier { chains, listed });
-    Ok(ClientConfig::builder()
+    Ok(ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .map_err(refused)?
         .dangerous()
         .with_custom_certificate_verifier(verifier)
         .with_no_client_auth())

@@ -8,17 +8,16 @@ mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
 
-use std::env;
 use std::fs::File;
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::fs::{fsync, statvfs};
 use rustix::io::{Errno, Result};
 
-/// For tests: with the value 1, all `platform` modules use their portable implementation.
-const PORTABLE_VARIABLE: &str = "HEADWATER_TEST_PORTABLE";
+static IS_PORTABLE_FORCED: AtomicBool = AtomicBool::new(false);
 
 static CURRENT: LazyLock<&dyn Platform> = LazyLock::new(|| {
     if is_portable_forced() {
@@ -33,9 +32,13 @@ static CURRENT: LazyLock<&dyn Platform> = LazyLock::new(|| {
 
 /// Whether a test has selected the portable implementation instead of that for this system.
 pub fn is_portable_forced() -> bool {
-    static IS_FORCED: LazyLock<bool> =
-        LazyLock::new(|| env::var_os(PORTABLE_VARIABLE).is_some_and(|value| value == "1"));
-    *IS_FORCED
+    IS_PORTABLE_FORCED.load(Ordering::Relaxed)
+}
+
+/// For tests: makes all `platform` modules use their portable implementation. It has to be called
+/// before any of them.
+pub fn force_portable() {
+    IS_PORTABLE_FORCED.store(true, Ordering::Relaxed);
 }
 
 /// The implementation that this process uses.
