@@ -251,7 +251,10 @@ fn no_ignored_file_is_tracked_by_git() {
 fn links_between_documents_resolve() {
     let root = root();
     let mut folders = vec![root.clone(), root.join("docs"), root.join("docs/decisions")];
-    folders.extend(["docs/spec", "docs/guides", "docs/reference"].map(|folder| root.join(folder)));
+    folders.extend(
+        ["docs/spec", "docs/guides", "docs/reference", "crates", "sdk"]
+            .map(|folder| root.join(folder)),
+    );
     let mut broken = Vec::new();
     for folder in folders {
         for entry in fs::read_dir(&folder).expect("a folder of documents") {
@@ -270,4 +273,19 @@ fn links_between_documents_resolve() {
         }
     }
     nothing(&broken);
+}
+
+#[test]
+fn the_architecture_and_the_map_link_each_file_that_they_name() {
+    let mut unlinked = Vec::new();
+    for page in ["ARCHITECTURE.md", "crates/README.md"] {
+        let text = fs::read_to_string(root().join(page)).expect("a document");
+        for (end, _) in text.match_indices(".rs`").chain(text.match_indices("/`")) {
+            let (before, after) = text.split_at(end);
+            if !after.split_once('`').is_some_and(|(_, rest)| rest.starts_with("](")) {
+                unlinked.push(format!("{page}: {}", before.rsplit('`').next().unwrap_or(before)));
+            }
+        }
+    }
+    nothing(&unlinked);
 }
