@@ -30,8 +30,8 @@ const PARSER_STACK_BYTES: usize = 8 << 20;
 ///
 /// The server logs through `tracing`. It reads no `HEADWATER_*` variable, and leaves signals, the
 /// logger, the allocator and the providers of `rustls` and `jsonwebtoken` to your program.
-/// **It ends the process if it cannot write its log.** `docs/reference/embedding.md` lists each such
-/// case, and what the server shares with your program.
+/// **It ends the process if it cannot write its log.** `docs/reference/embedding.md` lists each
+/// such case, and what the server shares with your program.
 #[must_use = "dropping the server stops it"]
 pub struct Server {
     url: String,

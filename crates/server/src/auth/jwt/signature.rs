@@ -1,4 +1,4 @@
-//! Verifies the signatures of JWTs with `ring`, which TLS uses too. Shared secrets are not supported.
+//! Verifies the signatures of JWTs with `ring`, which TLS uses too. It supports no shared secrets.
 //!
 //! The provider of `jsonwebtoken` is not used. It exists once in a process, and belongs to the
 //! program that embeds the server.
