@@ -472,7 +472,8 @@ scenarios["a loop of redirects ends a write"] = async ({ client, proxy, stream }
 if (PACKAGES.includes(CLIENT)) {
   scenarios["an append to a catch-all also fails without strict writes"] = async (context) => {
     const [fault, cause] = IMPOSTORS["a catch-all application"]
-    const appends = ["append", "writer", "batch", "concurrent appends", "update"]
+    const updates = ["update", "update of several streams"]
+    const appends = ["append", "writer", "batch", "concurrent appends", ...updates]
     const except = Object.keys(WRITES).filter((name) => !appends.includes(name))
     await tryEachWrite(context, await context.client(), { fault, cause, except })
   }

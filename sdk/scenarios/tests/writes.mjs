@@ -136,6 +136,16 @@ export const WRITES = {
       }
     },
   },
+  "update of several streams": {
+    clients: PACKAGES,
+    async prepare({ streams, stored }) {
+      const paths = await streams(2)
+      return {
+        run: (call) => call("state_update_all", { paths, events: [[-1], [1]] }),
+        isStored: async () => (await Promise.all(paths.map(stored))).flat().length === 2,
+      }
+    },
+  },
   attributes: {
     async prepare({ stream, stored }) {
       const path = await stream()
