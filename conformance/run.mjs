@@ -1,13 +1,14 @@
 // Runs the public conformance suite against Headwater, once for each surface.
 //
 //   node run.mjs (--binary PATH | --url URL...) [--surface base|ds|root] [--subscriptions]
-//                [--filter TEXT]
+//                [--settings] [--filter TEXT]
 //
 // `--binary` starts the server on a temporary directory; `--url` uses one that runs already. With
 // one `--url` for each node of a cluster, each request goes to a random node. `--filter` runs only
 // tests whose name contains TEXT, for debugging. Exit code 0 means: every test of the suite ran and
 // passed on each surface.
 // The tests of subscriptions run on the base surface; `--subscriptions` runs only that surface.
+// So does `--settings`, which starts the server with the newest level and `--state-offsets`.
 //
 // Start servers for `--url` with `--long-poll-timeout 500ms`, as `--binary` does. Tests of the
 // suite wait for that timeout. Below 150 ms, they can get a 204 too early.
@@ -46,14 +47,16 @@ const { values: options } = parseArgs({
     url: { type: "string", multiple: true, default: [] },
     surface: { type: "string" },
     subscriptions: { type: "boolean", default: false },
+    settings: { type: "boolean", default: false },
     filter: { type: "string" },
   },
 })
-const only = options.subscriptions ? "base" : options.surface
+const only = options.subscriptions || options.settings ? "base" : options.surface
 const chosen = SURFACES.filter((s) => !only || s.name === only)
 if (chosen.length === 0) throw new Error(`--surface is one of ${SURFACES.map((s) => s.name)}`)
 
-const server = await openServer({ binary: options.binary, url: options.url[0] })
+const settings = options.settings ? ["--defaults", "0.9", "--state-offsets"] : []
+const server = await openServer({ binary: options.binary, url: options.url[0], args: settings })
 const nodes = [server.url, ...options.url.slice(1)]
 let good = true
 for (const surface of chosen) {

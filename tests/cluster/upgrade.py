@@ -83,6 +83,17 @@ class Upgrade(RollingTest):
             self.assertEqual(read_all(standby, f"/demo/{no}"), b"planted" * 2)
         self.assertFalse(any(relay.has_seen("planted") for relay in relays))
 
+    def test_an_old_node_has_no_uplink_with_one_that_changes_reads(self):
+        owner = self.node("old", binary=OLD)
+        for setting in ["whole-reads", "state-offsets"]:
+            standby = self.node(setting, f"--{setting}")
+            wait_for_log(standby, "its settings differ: read-page-size")
+            self.assertEqual(standby.stop(), 0)
+        self.assertEqual(owner.stop(), 0)
+        find_owner([self.node("new", "--whole-reads")])
+        owner.start()
+        wait_for_log(owner, "its settings differ: read-page-size or whole-reads")
+
     def test_an_old_node_stops_a_split_and_the_cluster_still_rolls_back(self):
         owner = self.node("owner")
         old = self.node("old", binary=OLD)

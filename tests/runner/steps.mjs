@@ -226,9 +226,9 @@ const GROUPS = {
 
   timing: {
     conformance: {
-      purpose: "the public conformance suite passes",
-      seconds: 38,
-      run: CONFORMANCE,
+      purpose: "the public conformance suite passes, also with the settings that change reads",
+      seconds: 50,
+      run: [CONFORMANCE, `${CONFORMANCE} --settings`],
       needs: ["debug", "suite"],
       paths: ["conformance/"],
       except: [NOT_SERVER],
@@ -686,11 +686,12 @@ const GROUPS = {
       paths: ["tests/import/", "tests/support/ursula_mock.py"],
     },
     injection: {
-      purpose: "stored content forges no events or parts",
-      seconds: 10,
+      purpose: "stored content forges no events or parts, and SSE libraries resume after a cut",
+      seconds: 14,
       run: [
         "scripts/setup-tests.sh injection",
         ".venv/bin/python -m unittest discover -v -s tests/injection",
+        "node --test tests/injection/cut-events.test.mjs",
       ],
       needs: ["debug", "python_libraries"],
       paths: ["tests/injection/"],

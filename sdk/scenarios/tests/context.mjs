@@ -24,6 +24,8 @@ export function newServer() {
   const args = ["serve", "--auth", "--webhook-loopback", "--read-page-size", "64KiB"]
   // Scenarios count requests, so the server must not end a response by itself.
   args.push("--sse-max-duration", "1h")
+  // These change plain reads under /v1/stream, and must change nothing for the packages.
+  args.push("--whole-reads", "--state-offsets")
   return startServer(process.env.HEADWATER_BINARY, args)
 }
 

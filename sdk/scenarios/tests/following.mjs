@@ -52,6 +52,32 @@ export default {
 
   ...Object.fromEntries(forEachRefusal),
 
+  async "under /v1/stream, readers get the stored events in pages"(context) {
+    const { client, proxy, bucket, direct, append } = context
+    const path = `/v1/stream/${bucket}/events`
+    const event = (key) => ({ key, value: "x".repeat(40_000), headers: { operation: "insert" } })
+    const events = range(3).map(event)
+    await direct("PUT", path, events)
+    const plain = await context.stored(path)
+    assert.equal(plain.filter(({ headers }) => headers.offset).length, 3, "both settings are on")
+
+    const call = await client()
+    assert.deepEqual((await call("read", { path })).messages, events)
+    assert.equal(proxy.matching(/^GET/).length, 3)
+    assert.deepEqual((await call("read", { path, times: true })).messages, events)
+    assert.equal(proxy.matching(/^GET/).length, 6)
+
+    const polling = await client({ multiplex: false })
+    const followers = [call("follow", { path }), polling("follow", { path })]
+    for (const key of [3, 4]) {
+      for (const follower of followers) await receives(follower, events)
+      events.push(event(key))
+      await append(path, event(key))
+      assert.deepEqual(await call("state_update", { path, messages: [] }), events)
+    }
+    for (const follower of followers) await receives(follower, events)
+  },
+
   async "40 messages take two requests, and the close ends the follower"(context) {
     const { client, proxy, stream, close } = context
     const path = await stream()
