@@ -9,7 +9,7 @@ import { join as joinDocument, joinLoaded, LORO, YJS } from "./documents.mjs"
 import { COMMITS, packageOf } from "./releases.mjs"
 import { all, BINARY, messagesOf, newPath, setUp, until } from "./support.mjs"
 
-const { server, client } = await setUp()
+const { server, client } = await setUp("--whole-reads", "--state-offsets")
 
 const question = (text) => ({ id: text, role: "user", parts: [{ type: "text", text }] })
 const textsOf = (messages) => messages.map(({ parts }) => parts.at(-1).text)
@@ -60,6 +60,27 @@ for (const [version, commit] of Object.entries(COMMITS)) {
       assert.deepEqual(await stream.attrs(), { name: "Zoë" })
       await stream.close()
       assert.deepEqual(await messagesOf(old.follow({ offset })), [-2, -40, 7])
+    })
+
+    test("reads the stored events in pages, whatever the settings for plain reads are", async () => {
+      const old = await oldClient.stream(`/v1/stream/${commit}`).create()
+      const event = (key) => ({ key, value: "x".repeat(40_000), headers: { operation: "insert" } })
+      const events = [event("a"), event("b")]
+      await old.append(events)
+      const pages = (await all(old.read())).map(({ messages }) => messages)
+      assert.deepEqual(pages, [[event("a")], [event("b")]])
+
+      const followed = messagesOf(old.follow())
+      const state = {
+        name: "events",
+        version: 1,
+        initial: [],
+        fold: (seen, next) => [...seen, next],
+      }
+      const decide = (seen) => [event(seen.map(({ headers }) => headers.offset ?? "none").join())]
+      await (old.state ? old.state(state).update(decide) : old.update({ ...state, decide }))
+      await old.close()
+      assert.deepEqual(await followed, [...events, event("none,none")])
     })
 
     test("writes an answer", async () => {
