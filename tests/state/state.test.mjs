@@ -94,6 +94,10 @@ test(`seed ${SEED}: kills, trims and a new version lose no event`, GUARD, async 
 })
 
 test(`seed ${SEED}: transfers with kills and lost responses keep their sum`, GUARD, async (t) => {
+  // The scenarios have a server without this level, which treats atomic requests as 0.8.0 does.
+  const args = ["serve", "--bucket", "bank", "--defaults", "0.9"]
+  const server = await startServer(process.env.HEADWATER_BINARY, args)
+  t.after(() => server.stop())
   const paths = ["north", "süd", "west"].map((name) => `/bank/${name}`)
   const random = randomFrom(SEED)
   const proxy = await startLossyProxy(t, server.url, () => random() < 0.15)
