@@ -45,6 +45,35 @@ test("a signal stops the answer", async () => {
   assert.equal(await shown(stream), "start,a,stopped")
 })
 
+for (const isRemote of [true, false]) {
+  test(`an answer waits for the model's finally after a ${isRemote ? "stop" : "signal"}`, async () => {
+    const stream = await create()
+    const stop = new AbortController()
+    let hasSaved = false
+    async function* model(signal) {
+      try {
+        await (isRemote ? stopAnswer(stream) : stop.abort())
+        yield await setTimeout(120_000, "a", { signal })
+      } finally {
+        hasSaved = await setTimeout(200, true)
+      }
+    }
+    assert.deepEqual([await writeAnswer(stream, model, stop), hasSaved], ["stopped", true])
+  })
+}
+
+test("an answer does not wait for a silent model that has no signal", async () => {
+  const stream = await create()
+  const order = []
+  const model = {
+    [Symbol.asyncIterator]: () => model,
+    next: () => stopAnswer(stream).then(() => new Promise(() => {})),
+    return: () => setTimeout(1500).then(() => order.push("model")),
+  }
+  await writeAnswer(stream, model).then(() => order.push("answer"))
+  assert.deepEqual(order, ["answer"])
+})
+
 test("an error of the model ends the answer", async () => {
   const stream = await create()
   const model = tokens(() => Promise.reject(new Error("overloaded")))

@@ -105,6 +105,58 @@ describe("runs", { concurrency: true, timeout: 180_000 }, () => {
     assert.deepEqual([await run.wait(), errors.has(run.id)], ["stopped", false])
   })
 
+  /** An agent whose `finally` takes a while. It waits in a tool, or goes on yielding. */
+  function withCleanup(isSilent) {
+    const agent = {}
+    agent.events = async function* (signal) {
+      try {
+        agent.hasBegun = true
+        if (isSilent) await setTimeout(120_000, undefined, { signal })
+        while (!signal.aborted) yield await setTimeout(20, "a")
+      } finally {
+        await setTimeout(200)
+        agent.hasSaved = true
+      }
+    }
+    return agent
+  }
+
+  for (const isSilent of [true, false]) {
+    const kind = isSilent ? "silent" : "talking"
+
+    test(`wait covers the finally of a ${kind} agent after a stop or a deletion`, async () => {
+      for (const end of ["stop", "delete"]) {
+        const agent = withCleanup(isSilent)
+        const run = await runs.start(kind + end, async (signal) => agent.events(signal))
+        await until(() => agent.hasBegun)
+        await runs[end](kind + end)
+        await run.wait().catch(({ code }) => assert.equal(code, "STREAM_NOT_FOUND"))
+        assert.equal(agent.hasSaved, true)
+      }
+    })
+
+    test(`a drain covers the finally of a ${kind} agent`, async () => {
+      const agent = withCleanup(isSilent)
+      const drained = await root.bucket(`drained-${kind}`).create()
+      await new RunStore(drained).start("thread", agent.events)
+      await until(() => agent.hasBegun)
+      await drainAnswers(drained, { timeoutMs: 0 })
+      assert.equal(agent.hasSaved, true)
+    })
+  }
+
+  test("wait does not hang on a finally that never ends", async () => {
+    const run = await runs.start("endless", async function* () {
+      try {
+        for (;;) yield await setTimeout(20, "a")
+      } finally {
+        await new Promise(() => {})
+      }
+    })
+    await run.stop()
+    assert.equal(await run.wait(), "stopped")
+  })
+
   test("a silent tool outlasts the silence limit", async () => {
     const agent = withTool()
     const run = await runs.start("silent", agent.events)
@@ -295,6 +347,20 @@ describe("runs", { concurrency: true, timeout: 180_000 }, () => {
     await assert.rejects(runs.delete("bad"), /not of a RunStore/)
     assert.deepEqual([await idsWith("run-bad"), await idsWith("thread-bad")], [[], ["thread-bad"]])
   })
+})
+
+test("a generator that blocks the event loop stores its events, and can be stopped", async () => {
+  const store = new RunStore(unguarded.client.bucket("demo"))
+  let steps = 0
+  const run = await store.start("blocking", function* () {
+    for (; steps < 200; steps++) {
+      yield steps
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
+    }
+  })
+  for await (const _ of run.follow()) break
+  await run.stop()
+  assert.deepEqual([await run.wait(), steps < 200], ["stopped", true])
 })
 
 test("a start reads only the last two of 5,000 claims", async (t) => {

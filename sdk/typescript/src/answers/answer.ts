@@ -4,7 +4,8 @@ import { ignore } from "../errors.js"
 import type { Stream } from "../stream.js"
 import { drainable } from "./drain.js"
 import { Heartbeat } from "./heartbeat.js"
-import { type End, type EndReason, relay, type Source, withGrace } from "./relay.js"
+import { type End, type EndReason, relay, withGrace } from "./relay.js"
+import type { Source } from "./source.js"
 
 export { drainAnswers } from "./drain.js"
 export { finishInterrupted } from "./interrupted.js"
@@ -17,6 +18,7 @@ export type AnswerEvent = { type: "start" } | { type: "token"; text: string } | 
  * Writes an answer to an empty stream, and closes it. Throws `Conflict` if another writer has
  * started. If `tokens` throws, the answer ends with `error`, and the error is thrown again.
  * If `tokens` is a function, it gets a signal that is aborted when the answer ends.
+ * After a stop, the call waits up to two seconds for the `finally` of `tokens`.
  *
  * @example
  * ```ts
@@ -38,6 +40,7 @@ export function writeAnswer(
       await answer.append([{ type: "start" }], { expectOffset: "-1", signal: abandon })
       return relay(answer, {
         source: typeof tokens === "function" ? tokens : () => tokens,
+        lacksSignal: typeof tokens !== "function",
         toEvent: (text): AnswerEvent => ({ type: "token", text }),
         onStart: (countStored) => heartbeat.start(countStored),
         signal: stop,
@@ -47,7 +50,7 @@ export function writeAnswer(
   )
 }
 
-/** Ends an answer from any process. Its `writeAnswer` returns within two seconds. */
+/** Ends an answer from any process. Its `writeAnswer` ends the model within two seconds. */
 export async function stopAnswer(stream: Stream<AnswerEvent>): Promise<void> {
   await stream.close({ type: "end", reason: "stopped" }).catch(ignore("STREAM_CLOSED"))
 }

@@ -37,7 +37,8 @@ export function drainable<T, R>(
 
 /**
  * Waits for the answers and runs that this process writes to the bucket. After `timeoutMs` (default
- * 25,000), it ends the rest with `interrupted`, and waits at most two seconds for that.
+ * 25,000), it ends the rest with `interrupted`, and waits at most two seconds for that and for the
+ * `finally` of their generators.
  */
 export async function drainAnswers(
   bucket: Bucket,

@@ -1,8 +1,9 @@
 /** Copies the output of a model into a stream, and ends the stream with the reason. */
 
 import { hasCode, hasStatus, STREAM_ENDED } from "../errors.js"
-import { childController, onAbort, sleep, unlessAborted } from "../signals.js"
+import { childController, onAbort, sleep } from "../signals.js"
 import type { Stream } from "../stream.js"
+import { type Source, SourceReader } from "./source.js"
 
 /** While the model is silent, the writer checks this often whether the answer was stopped. */
 const SILENCE_MS = 1000
@@ -21,8 +22,6 @@ export type End = {
   /** Why nothing follows. */
   reason: EndReason
 }
-/** The output of a model or an agent. */
-export type Source<T> = AsyncIterable<T> | Iterable<T>
 
 type Outcome = "complete" | "stopped"
 
@@ -37,6 +36,8 @@ export class Interruption extends Error {
 
 interface Relay<T, E> {
   source: (signal: AbortSignal) => Source<T>
+  /** The application's code has not got that signal, so it cannot end while it is silent. */
+  lacksSignal?: boolean
   /** What the source still holds when it ends, fails or is stopped. */
   takeRest?: () => T[]
   toEvent: (item: T) => E
@@ -80,14 +81,19 @@ export function withGrace(
   })
 }
 
-/** Throws `STREAM_CLOSED` if another process has ended the stream. */
+/**
+ * Also waits for the source's cleanup.
+ * Throws `STREAM_CLOSED` if another process has ended the stream.
+ */
 export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>): Promise<Outcome> {
   const { toEvent, heartbeat, abandon, checkEveryMs = SILENCE_MS } = options
   const request = { retryForMs: Infinity, signal: abandon }
   const writer = stream.writer(request)
   const model = childController(options.signal)
   const { signal } = model
+  const reader = new SourceReader(signal, () => writer.flush())
   let isSilent = true
+  let awaitsCleanup = true
   let appended = 0
 
   function append(event: E) {
@@ -113,15 +119,25 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
       await sleep(checkEveryMs, signal)
       if (!isSilent || writer.unsent > 0) continue
       if (heartbeat) append(heartbeat)
-      else if (await hasEnded(stream, signal)) model.abort()
+      else if (await hasEnded(stream, signal)) {
+        awaitsCleanup = !(isSilent && options.lacksSignal)
+        model.abort()
+      }
     }
+  }
+
+  /** Throws the failure of the stream, if that has ended the source. */
+  async function storeEnd(reason: EndReason): Promise<void> {
+    for (const item of options.takeRest?.() ?? []) await appendOrWait(toEvent(item))
+    await writer.flush()
+    await stream.close({ type: "end", reason }, request)
   }
 
   let reason: EndReason = "error"
   watchSilence().catch(() => {})
   options.onStart?.(() => appended - writer.unsent)
   try {
-    for await (const item of untilAborted(options.source(signal), signal)) {
+    for await (const item of reader.read(options.source(signal))) {
       isSilent = false
       await appendOrWait(toEvent(item))
     }
@@ -131,10 +147,8 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
     reason = signal.reason instanceof Interruption ? "interrupted" : "stopped"
   } finally {
     model.abort()
-    // These throw the failure of the stream, if that was the cause.
-    for (const item of options.takeRest?.() ?? []) await appendOrWait(toEvent(item))
-    await writer.flush()
-    await stream.close({ type: "end", reason }, request)
+    const cleanup = awaitsCleanup && reason !== "complete" ? reader.waitForCleanup() : undefined
+    await storeEnd(reason).finally(() => cleanup)
   }
   return reason === "complete" ? reason : "stopped"
 }
@@ -153,25 +167,4 @@ async function hasEnded<E>(stream: Stream<E>, signal: AbortSignal): Promise<bool
 function isGone<E>(stream: Stream<E>, signal: AbortSignal): Promise<boolean> {
   const isEnded = (error: unknown) => hasCode(error, ...STREAM_ENDED)
   return stream.attrs({ signal }).then(() => false, isEnded)
-}
-
-export function iteratorOf<T>(source: Source<T>): AsyncIterator<T> | Iterator<T> {
-  return Symbol.asyncIterator in Object(source)
-    ? (source as AsyncIterable<T>)[Symbol.asyncIterator]()
-    : (source as Iterable<T>)[Symbol.iterator]()
-}
-
-/** Does not wait for a silent source: a generator ends only at its next `yield`. */
-async function* untilAborted<T>(source: Source<T>, signal: AbortSignal): AsyncGenerator<T, void> {
-  const items = iteratorOf(source)
-  try {
-    for (;;) {
-      signal.throwIfAborted()
-      const { done, value } = await unlessAborted(Promise.resolve(items.next()), signal)
-      if (done) return
-      yield value
-    }
-  } finally {
-    Promise.resolve(items.return?.()).catch(() => {})
-  }
 }

@@ -59,7 +59,10 @@ export class Run<E = unknown> {
     }
   }
 
-  /** Waits until the run has ended, and returns why. */
+  /**
+   * Waits until the run has ended, and returns why. For a result of `RunStore.start`, it also waits
+   * up to two seconds for the `finally` of a stopped agent.
+   */
   async wait({ signal }: CallOptions = {}): Promise<EndReason> {
     if (this.#writing) await unlessAborted(this.#writing, signal)
     for await (const batch of this.#batches({ last: 1, signal })) {

@@ -2,7 +2,8 @@
 
 import { drainable } from "../answers/drain.js"
 import { Heartbeat, RUN_HEARTBEAT } from "../answers/heartbeat.js"
-import { iteratorOf, relay, type Source, withGrace } from "../answers/relay.js"
+import { relay, withGrace } from "../answers/relay.js"
+import { iteratorOf, type Source } from "../answers/source.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import type { Stream } from "../stream.js"
 
@@ -53,7 +54,8 @@ export async function writeRun<E>(run: Stream, events: RunSource<E>): Promise<vo
 }
 
 /** Not a generator, which would pass `return` on only after the source's next event. */
-function awaited<E>(source: Source<E> | PromiseLike<Source<E>>): AsyncIterable<E> {
+function awaited<E>(source: Source<E> | PromiseLike<Source<E>>): Source<E> {
+  if (typeof Object(source).then !== "function") return source as Source<E>
   const items = Promise.resolve(source).then(iteratorOf)
   return {
     [Symbol.asyncIterator]: () => ({
