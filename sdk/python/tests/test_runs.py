@@ -1,18 +1,24 @@
 """Runs and threads. tests/agents has those with frameworks and with the TypeScript package."""
 
 import asyncio
+import threading
 import time
-from contextlib import aclosing
+from contextlib import aclosing, closing
 from contextvars import ContextVar
+from dataclasses import dataclass
+from datetime import date
 
+import pydantic
 import pytest
 from headwater_client import (
     AsyncHeadwater,
     AsyncRunStore,
+    ClientClosed,
     Conflict,
     HeadwaterError,
     drain_answers,
     finish_interrupted,
+    write_answer,
 )
 from support import GUARD_SECONDS, until
 
@@ -82,6 +88,107 @@ async def test_any_json_value_is_an_event(runs, name):
     assert (await runs.newest(name)).id == second.id
     assert await shown(runs.get(first.id)) == [*events, "complete"]
     assert await shown(second) == ["complete"]
+
+
+async def test_a_run_stores_models_as_append_does(runs, bucket, name):
+    class Usage(pydantic.BaseModel):
+        total_tokens: int = pydantic.Field(alias="totalTokens")
+
+    @dataclass
+    class Step:
+        day: date
+        usage: Usage
+
+    usage = Usage(totalTokens=7)
+    events = [usage, Step(date(2020, 1, 2), usage), {"nested": [usage]}]
+    await create(bucket, name, *events)
+    appended = [each async for batch in bucket.stream(name).read() for each in batch.messages]
+    assert await shown(await runs.start(name, events)) == [*appended, "complete"]
+
+
+@pytest.mark.parametrize("kind", ["run", "asynchronous run", "answer"])
+async def test_a_blocking_generator_stores_events_and_is_stopped(runs, bucket, client, name, kind):
+    steps, threads = [], set()
+
+    def events():
+        stream = client.bucket("demo").stream(name if kind == "answer" else f"run-{run.id}")
+        try:
+            for step in range(200):
+                steps.append(step)
+                yield "a"
+                time.sleep(0.05)
+                if not stream.head().closed and any("a" in each.values() for each in read(stream)):
+                    stream.close({"type": "end", "reason": "stopped"})
+        finally:
+            threads.add(threading.current_thread())
+
+    def read(stream):
+        return [each for batch in stream.read() for each in batch.messages]
+
+    async def blocking_events():
+        with closing(events()) as items:
+            for item in items:
+                yield item
+
+    if kind == "answer":
+        await bucket.stream(name).create()
+        reason = await write_answer(bucket.stream(name), events())
+    else:
+        run = await runs.start(name, events() if kind == "run" else blocking_events())
+        reason = await run.wait()
+    assert (reason, len(steps) < 50, threads) == ("stopped", True, {threading.current_thread()})
+
+
+async def test_a_fast_generator_shares_requests_between_its_events(runs, async_client, name):
+    before = async_client._session.writes
+    run = await runs.start(name, (number for number in range(20_000)))
+    assert await shown(run) == [*range(20_000), "complete"]
+    assert async_client._session.writes - before < 5000
+
+
+@pytest.mark.parametrize("closes_client", [True, False])
+@pytest.mark.parametrize("progress", ["none", "an event", "the end"])
+def test_a_run_that_ends_with_its_client_or_loop_is_reported(server, name, closes_client, progress):
+    errors = []
+
+    async def on_error(error, _run_id):
+        errors.append(type(error))
+
+    async def main():
+        client = AsyncHeadwater(server.url, server.token)
+        runs = AsyncRunStore(client.bucket("demo"), on_error=on_error)
+        run = await runs.start(name, ["a"] if progress == "the end" else Agent().events())
+        if progress == "the end":
+            await shown(run)
+        elif progress == "an event":
+            async with aclosing(run.follow()) as items:
+                await anext(items)
+        if closes_client:
+            await client.close()
+
+    asyncio.run(main())
+    assert errors == ([] if progress == "the end" else [ClientClosed])
+
+
+@pytest.mark.parametrize("end", ["stop", "drain"])
+async def test_wait_and_a_drain_cover_the_finally_of_an_agent(runs, bucket, name, end):
+    progress = []
+
+    async def events():
+        try:
+            progress.append("begun")
+            yield await asyncio.Event().wait()
+        finally:
+            progress.append(await asyncio.sleep(0.2, "saved"))
+
+    run = await runs.start(name, events())
+    await until(lambda: progress)
+    if end == "stop":
+        await run.stop()
+        await run.wait()
+    else:
+        await drain_answers(bucket, timeout=0)
+    assert progress == ["begun", "saved"]
 
 
 async def test_one_of_many_starts_calls_its_agent(runs, bucket, name):

@@ -3,10 +3,15 @@
 import asyncio
 import inspect
 import threading
-from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
+import time
+from collections.abc import AsyncIterable, Awaitable, Callable, Collection, Iterable
 from typing import Any, Protocol, TypeVar
 
 T = TypeVar("T")
+
+# The bounds of one pause after a source has blocked the event loop.
+MIN_PAUSE_SECONDS = 0.01
+MAX_PAUSE_SECONDS = 0.5
 
 
 class Sink(Protocol):
@@ -15,6 +20,9 @@ class Sink(Protocol):
 
     async def put(self, data: bytes) -> None:
         """Queues a message when there is room."""
+
+    async def flush(self, seconds: float) -> None:
+        """Waits at most this long until the queued messages are stored."""
 
 
 class Runtime:
@@ -40,10 +48,12 @@ class Runtime:
     ) -> None:
         """Queues each item of the source. Ends the source, also if it is cancelled."""
         iterator = aiter(source) if isinstance(source, AsyncIterable) else _each(source)
+        pauses = _Pauses(sink, may_block=not isinstance(source, AsyncIterable | Collection))
         try:
             async for item in iterator:
                 if not sink.offer(data := encode(item)):
                     await sink.put(data)
+                await pauses.after_item()
         finally:
             await self.end(iterator)
             if iterator is not source:
@@ -64,6 +74,39 @@ class Runtime:
 
     def is_exiting(self) -> bool:
         return not threading.main_thread().is_alive()
+
+
+class _Pauses:
+    """While a source blocks the event loop, no item is sent and no stop arrives.
+
+    Pauses between its items let both happen, and together take no longer than the blocks.
+    """
+
+    def __init__(self, sink: Sink, may_block: bool) -> None:
+        self._sink = sink
+        # The time of the blocks, less that of the pauses. A block can follow the first item.
+        self._blocked_seconds = MAX_PAUSE_SECONDS if may_block else 0.0
+        self._has_loop_run = True
+        self._begin_step()
+
+    async def after_item(self) -> None:
+        now = time.monotonic()
+        if not self._has_loop_run:
+            blocked_seconds = self._blocked_seconds + now - self._step_began_at
+            self._blocked_seconds = min(blocked_seconds, MAX_PAUSE_SECONDS)
+        if self._blocked_seconds >= MIN_PAUSE_SECONDS:
+            await self._sink.flush(self._blocked_seconds)
+            self._blocked_seconds -= time.monotonic() - now
+        self._begin_step()
+
+    def _begin_step(self) -> None:
+        self._step_began_at = time.monotonic()
+        if self._has_loop_run:
+            self._has_loop_run = False
+            asyncio.get_running_loop().call_soon(self._on_loop_run)
+
+    def _on_loop_run(self) -> None:
+        self._has_loop_run = True
 
 
 async def _each(items: Iterable[Any]) -> Any:

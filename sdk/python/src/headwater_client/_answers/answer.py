@@ -97,6 +97,9 @@ class Answer:
         self._token_count = 0
         self._half_emoji = ""
         self._model: asyncio.Task[None] | None = None
+        self._model_error: BaseException | None = None
+        # All tokens are stored, or somebody else has ended the stream.
+        self._is_ending = False
 
     def stop(self, reason: Literal["stopped", "interrupted"]) -> None:
         self._stop_reason = self._stop_reason or reason
@@ -104,26 +107,27 @@ class Answer:
 
     async def write(self) -> Outcome:
         outcome: Outcome = "stopped"
-        model_error = None
         try:
             with ignoring("STREAM_CLOSED"):
                 await self._begin()
-                is_complete, model_error = await self._copy_tokens()
-                stop_reason = self._stop_reason or "stopped"
-                reason = "error" if model_error else "complete" if is_complete else stop_reason
+                is_complete, self._model_error = await self._copy_tokens()
+                stop_reason = "error" if self._model_error else self._stop_reason or "stopped"
+                reason = "complete" if is_complete else stop_reason
                 await self._outbox.flush()
+                self._is_ending = True
                 rest = [{"type": "token", "text": half} for half in self._half_emoji]
                 await self._stream._close_with([*rest, {"type": "end", "reason": reason}], LIVE)
                 outcome = "complete" if is_complete else "stopped"
+            self._is_ending = True
         except Exception:
-            if not model_error:
+            if not self._model_error:
                 raise
         finally:
             self._outbox.discard()
             await self._heartbeat.stop()
             await self._end_model()
-        if model_error:
-            raise model_error
+        if self._model_error:
+            raise self._model_error
         return outcome
 
     async def _begin(self) -> None:

@@ -43,7 +43,11 @@ class AsyncRun:
                     yield RunEnd(type="end", reason=reason_of(batch, self.id))
 
     async def wait(self) -> EndReason:
-        """Waits until the run has ended, and returns why. A cancellation does not stop the run."""
+        """Waits until the run has ended, and returns why. A cancellation does not stop the run.
+
+        For a result of `AsyncRunStore.start`, it also waits up to two seconds for the `finally` of
+        a stopped agent.
+        """
         if self._writing:
             await self._stream._session.scheduler.join(self._writing)
         (closing,) = [batch async for batch in self._batches(last=1) if batch.closed]

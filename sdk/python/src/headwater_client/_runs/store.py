@@ -54,8 +54,9 @@ class AsyncRunStore:
     Args:
         bucket: Holds the streams of the threads and their runs.
         ttl_seconds: A run expires when nobody has written or read it for this long. At least 10.
-        on_error: Gets the error that has ended a run, and the run's id. Without it, the store logs
-            the error. Readers do not see it.
+        on_error: Gets the error that has ended a run, and the run's id. That is `ClientClosed` if
+            the client or its event loop has ended first. Without this function, the store logs the
+            error. Readers do not see it.
     """
 
     def __init__(
@@ -83,8 +84,9 @@ class AsyncRunStore:
 
         Args:
             thread_id: Names the conversation.
-            events: JSON values, usually from an asynchronous generator that calls the agent.
-                The generator begins only if the thread is free, and a stop cancels it.
+            events: Values that `append` takes, usually from an asynchronous generator that calls
+                the agent. The generator begins only if the thread is free, and a stop cancels it.
+                A synchronous one runs on the event loop, and a stop ends it between two events.
 
         Raises:
             Conflict: With the code `THREAD_BUSY`, if the worker of an open run lives.
@@ -99,7 +101,7 @@ class AsyncRunStore:
             with suppress(Exception):
                 await self._bucket._session.runtime.end(events)
             raise
-        writing = start_writing(stream, events, lambda error: self._on_error(error, run_id))
+        writing = await start_writing(stream, events, lambda error: self._on_error(error, run_id))
         return AsyncRun(run_id, stream, writing)
 
     async def newest(self, thread_id: str) -> AsyncRun | None:

@@ -7,14 +7,18 @@ from typing import Any
 from .._answers.answer import Answer, make_drainable
 from .._answers.heartbeat import RUN_HEARTBEAT, RunHeartbeat
 from .._errors import STREAM_ENDED, ClientClosed, HeadwaterError, log
-from .._messages import to_json
+from .._messages import JSON, encode, to_json
 from .._stream import AsyncStream
 
 # Leaves a second of the two in which a stop has to reach a silent tool.
 STOP_CHECK_SECONDS = 0.5
+UNFINISHED = (
+    "the client or its event loop has ended before the run:"
+    " await run.wait() or drain_answers(bucket) first"
+)
 
 
-def start_writing(
+async def start_writing(
     run: AsyncStream,
     events: AsyncIterable[Any] | Iterable[Any],
     on_error: Callable[[Exception], object],
@@ -22,6 +26,8 @@ def start_writing(
     worker = _Worker(run, events)
     task = run._session.scheduler.spawn(worker.work(on_error))
     make_drainable(run, lambda: worker.stop("interrupted"), task)
+    # A task that is cancelled before its first step could not report that.
+    await asyncio.sleep(0)
     return task
 
 
@@ -29,17 +35,32 @@ class _Worker(Answer):
     _heartbeat_type = RunHeartbeat
 
     async def work(self, on_error: Callable[[Exception], object]) -> None:
-        """Reports the error of the agent or of the stream, unless the run was deleted."""
+        """Reports what has ended the run before its time, unless that was a stop or a deletion."""
+        failure: Exception | None = None
         try:
             await self.write()
-        except ClientClosed:
-            pass
+        except (ClientClosed, asyncio.CancelledError):
+            failure = self._failure_at_shutdown()
+            raise
         except Exception as error:
-            if await self._end_with_error():
-                try:
-                    await self._session.runtime.call(on_error, error)
-                except Exception:
-                    log.exception("the on_error of a run has failed")
+            failure = error
+            if not await self._end_with_error():
+                failure = None
+        finally:
+            if failure:
+                await self._report(failure, on_error)
+
+    def _failure_at_shutdown(self) -> Exception | None:
+        if isinstance(self._model_error, Exception):
+            return self._model_error
+        # A reader can get the end, and close the client, before the worker has its response.
+        return None if self._is_ending else ClientClosed(UNFINISHED)
+
+    async def _report(self, failure: Exception, on_error: Callable[[Exception], object]) -> None:
+        try:
+            await self._session.runtime.call(on_error, failure)
+        except Exception:
+            log.exception("the on_error of a run has failed")
 
     async def _end_with_error(self) -> bool:
         """The run is still open if the server has refused an event. Returns whether it exists."""
@@ -64,4 +85,5 @@ class _Worker(Answer):
 
     def _encode(self, event: object) -> bytes:
         self._token_count += 1
-        return b'{"type":"event","event":%b}' % to_json(event)
+        (value,) = encode([event], JSON)
+        return b'{"type":"event","event":%b}' % value

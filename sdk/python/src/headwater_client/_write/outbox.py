@@ -1,6 +1,7 @@
 """The queue of a writer, and the task that sends it."""
 
 import asyncio
+import math
 import os
 import sys
 import weakref
@@ -97,13 +98,13 @@ class Outbox:
         while not self.offer(data):
             await self._wait(lambda: self._has_room(data))
 
-    async def flush(self) -> None:
-        """Waits for the messages that were queued before the call."""
+    async def flush(self, seconds: float = math.inf) -> None:
+        """Waits for the messages that were queued before the call, but at most `seconds`."""
         if self._forks != _forks or self.error:
             self._check()
         accepted = self._accepted
         if self._stored < accepted:
-            await self._wait(lambda: self._stored >= accepted)
+            await self._wait(lambda: self._stored >= accepted, seconds)
 
     def discard(self) -> None:
         """Stops sending, for an owner that reports failures itself."""
@@ -144,10 +145,11 @@ class Outbox:
         fits = self._queued_bytes + LENGTH_BYTES + len(data) <= MAX_QUEUED_BYTES
         return not self._queue or (fits and len(self._queue) < MAX_QUEUED_MESSAGES)
 
-    async def _wait(self, condition: Callable[[], bool]) -> None:
+    async def _wait(self, condition: Callable[[], bool], seconds: float = math.inf) -> None:
         # Ctrl-C can interrupt `offer` before it has started the task.
         self._start()
-        await self._session.scheduler.until(self._changed, lambda: self.error or condition())
+        scheduler = self._session.scheduler
+        await scheduler.until(self._changed, lambda: self.error or condition(), seconds)
         self._check()
 
     def _start(self) -> None:
