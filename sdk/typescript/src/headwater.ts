@@ -63,6 +63,7 @@ export class Headwater {
   forgetToken(): void {
     this.#connection.forgetToken()
     this.#connection.unsent.onForgetToken()
+    this.#connection.edited.clear()
   }
 
   /** The number of events from `useStreamState` that wait for a response, on all streams. */
@@ -73,9 +74,11 @@ export class Headwater {
   /**
    * Takes back the events that `unsent` counts, and rejects their calls with `UNSENT`. Call it when
    * a user signs out, so that none is sent as the next user. A request that has left may be stored.
+   * Like `forgetToken`, it also drops the states that the client keeps of edited streams.
    */
   discardUnsent(): void {
     this.#connection.unsent.discard()
+    this.#connection.edited.clear()
   }
 
   /**

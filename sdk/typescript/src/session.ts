@@ -4,6 +4,7 @@ import { LiveRequests } from "./http/live-requests.js"
 import { Suspensions } from "./http/suspensions.js"
 import { SharedLoads } from "./read/shared-load.js"
 import { SharedReads } from "./read/shared-read.js"
+import { EditedStreams } from "./state/edited-streams.js"
 import { Unsent } from "./state/unsent.js"
 import { ProducerPool } from "./write/producer.js"
 import { SharedAppends } from "./write/shared-append.js"
@@ -12,6 +13,7 @@ import { SharedAppends } from "./write/shared-append.js"
 export class Session extends Connection {
   readonly producers = new ProducerPool()
   readonly unsent = new Unsent()
+  readonly edited = new EditedStreams()
   readonly suspended: Suspensions
   readonly live: LiveRequests
   readonly reads: SharedReads

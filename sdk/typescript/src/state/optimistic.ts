@@ -1,7 +1,7 @@
 /** The store behind `useStreamState`: the followed state, with the page's own events on top. */
 
 import { type Endpoint, pinned } from "../endpoint.js"
-import { hasCode, STREAM_ENDED } from "../errors.js"
+import { hasCode, hasStatus, STREAM_ENDED } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
 import { Pin } from "../pin.js"
 import { live } from "../read/live.js"
@@ -43,7 +43,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   /** The newest state of which it is known which own events it includes. */
   #confirmed?: Loaded<S>
   /** Where `#followed` comes from, until the server has let this client continue from it. */
-  #takenFrom?: "earlier load" | "other client"
+  #takenFrom?: "earlier load" | "earlier visit" | "other client"
   #connection: { status: Status; error?: unknown } = { status: "connecting" }
   #refusal?: unknown
   #following?: AbortController
@@ -68,12 +68,14 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     this.#waitsForCreation = waitForCreation
     this.#givenPin = endpoint.pin
     this.#endpoint = pinned(endpoint)
-    this.#outbox = Outbox.find(endpoint)
+    this.#outbox = Outbox.findUsedOrKept(endpoint)
     if (preloaded && isUsable(preloaded, endpoint, definition) && this.#fitsPin(preloaded)) {
       this.#preloaded = { ...preloaded, state: reducer.copy(preloaded.state) }
     }
     const start = this.#chooseStart()
     if (start) this.#startFrom(start)
+    if (start && start !== this.#preloaded && !this.#outbox?.unsent)
+      this.#takenFrom = "earlier visit"
   }
 
   /** Follows the stream for one listener, until the result is called. */
@@ -197,17 +199,23 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     this.#outbox = outbox
     if (this.#onChange) outbox.subscribe(this)
     const newest = this.#followed ?? this.#confirmed
-    if (newest) outbox.onReached(newest.incarnation, offsetOf(newest))
+    if (newest && this.#connection.status !== "gone")
+      outbox.onReached(newest.incarnation, offsetOf(newest))
     return outbox
   }
 
-  /** While own events wait, the page has a state that fits them, and `preloaded` may not. */
+  /** After own events, the page has a state that fits them, and `preloaded` may not. */
   #chooseStart(): Loaded<S> | undefined {
     const preloaded = this.#preloaded
-    const kept = this.#outbox?.states.get(this.#definition) as Loaded<S> | undefined
-    if (!kept?.incarnation || !this.#outbox?.calls.size || !this.#fitsPin(kept)) return preloaded
-    const isBetter = preloaded && offsetOf(preloaded) > offsetOf(kept) && this.#isCertain(preloaded)
-    return isBetter ? preloaded : kept
+    const outbox = this.#outbox
+    const kept = outbox?.states.get<S>(this.#definition, preloaded !== undefined)
+    if (!kept?.incarnation || !outbox?.hasEdits || !this.#fitsPin(kept)) return preloaded
+    if (!preloaded) return kept
+    const isNewer =
+      preloaded.incarnation === kept.incarnation
+        ? offsetOf(preloaded) > offsetOf(kept) && this.#isCertain(preloaded)
+        : !outbox.hasReached(preloaded.incarnation)
+    return isNewer ? preloaded : kept
   }
 
   #fitsPin({ incarnation }: Loaded<S>): boolean {
@@ -259,10 +267,13 @@ export class OptimisticState<T, S> implements Subscriber<T> {
 
   /** Loads the stream anew if it cannot continue a state from elsewhere, or had to wait for it. */
   async *#states(request: Request): AsyncGenerator<Loaded<S>, void> {
+    // A later call can create the stream while the response with the error is under way.
+    const earlierCalls = this.#outbox?.settledCalls ?? []
     try {
       return yield* this.#scannedStates(request)
     } catch (error) {
       request.signal?.throwIfAborted()
+      if (isLost(error)) this.#outbox?.onLost(earlierCalls)
       if (this.#takenFrom) {
         this.#dropTakenState(error)
         return yield* this.#states(request)
@@ -276,8 +287,11 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   }
 
   #dropTakenState(error: unknown): void {
-    const mayStayVisible = this.#takenFrom === "earlier load" && !hasCode(error, ...STREAM_ENDED)
-    if (!mayStayVisible) this.#startFrom(undefined)
+    if (this.#takenFrom === "other client" || hasCode(error, ...STREAM_ENDED)) {
+      this.#startFrom(undefined)
+    } else if (this.#takenFrom === "earlier visit" && isLost(error)) {
+      this.#startFrom(this.#preloaded)
+    }
     this.#followed = this.#takenFrom = undefined
     this.refresh()
   }
@@ -343,6 +357,9 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     return this.#calls().every((call) => isAbsentAt(call, offset) || isIncludedAt(call, offset))
   }
 }
+
+const isLost = (error: unknown): boolean =>
+  hasCode(error, ...STREAM_ENDED) || hasStatus(error, 401, 403)
 
 const haveSameMembers = <V extends object>(a: V, b: V): boolean =>
   Object.entries(b).every(([name, value]) => Object.is(value, a[name as keyof V]))

@@ -1,6 +1,7 @@
 /**
  * The queue of a client's calls for one stream. It sends them in order, and keeps each until the
- * mounted components have read its events. It exists while it has a component or an unsent call.
+ * mounted components have read its events. It exists while it has a component or an unsent call,
+ * and after that while its stream is one of the client's `EditedStreams`.
  */
 
 import type { Endpoint } from "../endpoint.js"
@@ -11,7 +12,8 @@ import type { Session } from "../session.js"
 import { childController, sleep, unlessAborted } from "../signals.js"
 import { append } from "../write/append.js"
 import { unsentError } from "../write/writer.js"
-import type { Loaded } from "./fold.js"
+import type { EditedStream } from "./edited-streams.js"
+import { LastStates } from "./last-states.js"
 import type { Call, OwnCommand, Span } from "./own-events.js"
 import {
   type Batch,
@@ -28,6 +30,9 @@ import { countEvents, type UnsentCall } from "./unsent.js"
 
 const MAX_CALLS = 10_000
 const MAX_BYTES = 32 << 20
+/** An unused outbox with more stored calls that nobody has read is not kept. */
+const MAX_KEPT_CALLS = 1000
+const MAX_KEPT_BYTES = 1 << 20
 
 /** The store of a mounted component. */
 export interface Subscriber<T> {
@@ -46,41 +51,64 @@ interface Queued<T> extends Call<T>, UnsentCall {
 
 const outboxes = new WeakMap<Session, Map<string, unknown>>()
 const keyOf = <T>({ path, codec }: Endpoint<T>) => JSON.stringify([path.name, codec.contentType])
+const outboxOf = <T>(endpoint: Endpoint<T>) =>
+  outboxes.get(endpoint.connection)?.get(keyOf(endpoint)) as Outbox<T> | undefined
 
-export class Outbox<T> {
+export class Outbox<T> implements EditedStream {
   readonly calls = new Set<Call<T>>()
-  /** The last confirmed state of each definition, for a component that returns during an outage. */
-  readonly states = new WeakMap<object, Loaded<unknown>>()
+  readonly states = new LastStates()
   /** The first call of the latest request. */
   lastSent?: Call<T>
   isRetrying = false
+  readonly #client: Session
+  readonly #key: string
   readonly #unsent = new Set<Queued<T>>()
+  readonly #failed = new WeakSet<Call<T>>()
   readonly #subscribers = new Set<Subscriber<T>>()
   /** The highest known offset of each incarnation. `undefined` stands for the latest one. */
   readonly #tails = new Map<string | undefined, number>()
-  readonly #lifetime = childController()
+  /** Aborted while the outbox has neither a component nor an unsent call. */
+  #use = childController()
   #bytes = 0
   #isSending = false
   #leftAt = performance.now()
 
+  /** The outbox that has a component or an unsent call. */
   static find<T>(endpoint: Endpoint<T>): Outbox<T> | undefined {
     // After a change of the client, its calls can wait in the outbox of the previous one.
     for (const call of endpoint.connection.unsent.calls as Set<Queued<T>>) {
       const isSameName = call.endpoint.path.name === endpoint.path.name
       if (isSameName && keyOf(call.endpoint) === keyOf(endpoint)) return call.outbox
     }
-    return outboxes.get(endpoint.connection)?.get(keyOf(endpoint)) as Outbox<T> | undefined
+    const own = outboxOf(endpoint)
+    return own && !own.#use.signal.aborted ? own : undefined
+  }
+
+  /** Also finds the outbox that is kept from an earlier visit. */
+  static findUsedOrKept<T>(endpoint: Endpoint<T>): Outbox<T> | undefined {
+    return Outbox.find(endpoint) ?? outboxOf(endpoint)
   }
 
   /** The caller has to subscribe or to add a call. */
   static open<T>(endpoint: Endpoint<T>): Outbox<T> {
-    return Outbox.find(endpoint) ?? new Outbox(endpoint)
+    return Outbox.findUsedOrKept(endpoint) ?? new Outbox(endpoint)
   }
 
   private constructor(endpoint: Endpoint<T>) {
-    const ofClient = outboxes.get(endpoint.connection) ?? new Map()
-    outboxes.set(endpoint.connection, ofClient.set(keyOf(endpoint), this))
-    this.#lifetime.signal.addEventListener("abort", () => ofClient.delete(keyOf(endpoint)))
+    this.#client = endpoint.connection
+    this.#key = keyOf(endpoint)
+    const ofClient = outboxes.get(this.#client) ?? new Map()
+    outboxes.set(this.#client, ofClient.set(this.#key, this))
+  }
+
+  /** Whether `states` and `calls` have own events that another state of the stream can lack. */
+  get hasEdits(): boolean {
+    return this.calls.size > 0 || this.#client.edited.has(this)
+  }
+
+  /** The calls that have had their response, and that a component still has to read. */
+  get settledCalls(): Call<T>[] {
+    return [...this.calls].filter((call) => !this.#unsent.has(call as Queued<T>))
   }
 
   /** The number of events that wait for a response. */
@@ -90,6 +118,7 @@ export class Outbox<T> {
 
   subscribe(subscriber: Subscriber<T>): void {
     this.#subscribers.add(subscriber)
+    this.#resume()
   }
 
   unsubscribe(subscriber: Subscriber<T>): void {
@@ -105,10 +134,25 @@ export class Outbox<T> {
     this.#tails.set(incarnation, tail).set(undefined, tail)
   }
 
+  hasReached(incarnation: string | undefined): boolean {
+    return this.#tails.has(incarnation)
+  }
+
+  /** The stream is gone or may not be read, so its tail and these calls say nothing about it now. */
+  onLost(settledCalls: Call<T>[]): void {
+    this.#tails.delete(undefined)
+    this.#remove(...settledCalls)
+  }
+
+  release(): void {
+    this.#freeIfUnused()
+  }
+
   add(call: Call<T>): Promise<unknown> {
     if (this.calls.size >= MAX_CALLS || this.#bytes >= MAX_BYTES) {
       throw new HeadwaterError(0, "QUEUE_FULL", "too many appends wait for the server")
     }
+    this.#resume()
     return new Promise((resolve, reject) => {
       const queued: Queued<T> = Object.assign(call, {
         outbox: this,
@@ -123,6 +167,9 @@ export class Outbox<T> {
       call.endpoint.connection.unsent.calls.add(queued)
       for (const subscriber of this.#subscribers) subscriber.setRefusal(undefined)
       if (!this.#isSending) void this.#sendAll()
+      // The sign-out of another client's user would not reach what is kept here.
+      if (call.endpoint.connection === this.#client) this.#client.edited.add(this)
+      else this.#client.edited.delete(this)
       this.refresh()
     })
   }
@@ -209,16 +256,13 @@ export class Outbox<T> {
     for (const call of batch) this.#settle(call, outcome)
   }
 
-  async #closeSpanAfterOutage(batch: Batch<Queued<T>>): Promise<void> {
+  async #closeSpanAfterOutage(batch: Batch<Call<T>>): Promise<void> {
     const [first] = batch
-    const request = {
-      signal: this.#lifetime.signal,
-      retryForMs: Infinity,
-      pause: sleepInBackground,
-    }
+    const { signal } = this.#use
+    const request = { signal, retryForMs: Infinity, pause: sleepInBackground }
     await readTail(first.endpoint, request).then(
       (tail) => this.#closeSpan(first, tail),
-      () => this.#remove(...batch),
+      () => signal.aborted || this.#remove(...batch),
     )
     this.refresh()
   }
@@ -274,6 +318,7 @@ export class Outbox<T> {
     if (!this.#dequeue(call)) return
     call.settle(outcome)
     if (!("error" in outcome)) return
+    this.#failed.add(call)
     if (this.#subscribers.size === 0) console.error(outcome.error)
     for (const subscriber of this.#subscribers) subscriber.setRefusal(outcome.error)
   }
@@ -292,8 +337,24 @@ export class Outbox<T> {
 
   #freeIfUnused(): void {
     if (this.#isSending || this.#subscribers.size > 0) return
-    this.calls.clear()
-    this.#lifetime.abort()
+    this.#use.abort()
+    this.#tails.delete(undefined)
+    this.#remove(...this.settledCalls.filter((call) => this.#failed.has(call)))
+    const isSmall = this.calls.size <= MAX_KEPT_CALLS && this.#bytes <= MAX_KEPT_BYTES
+    if (isSmall && this.#client.edited.has(this)) return
+    this.#client.edited.delete(this)
+    this.#remove(...this.calls)
+    const ofClient = outboxes.get(this.#client)
+    if (ofClient?.get(this.#key) === this) ofClient.delete(this.#key)
+  }
+
+  /** Takes a kept outbox into use again. */
+  #resume(): void {
+    if (!this.#use.signal.aborted) return
+    this.#use = childController()
+    for (const call of this.calls) {
+      if (call.span?.end === Infinity) void this.#closeSpanAfterOutage([call])
+    }
   }
 }
 

@@ -1,0 +1,189 @@
+// What `useStreamState` shows when its component returns, and after a deletion or a deploy.
+
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { test } from "node:test"
+import { setImmediate } from "node:timers/promises"
+import { connect, gate, MUTABLE, mountLive, offline, pass } from "./hook-support.mjs"
+import { recreate } from "./state-support.mjs"
+import { newPath, range, setUp, until } from "./support.mjs"
+
+const { server } = await setUp()
+
+/** A live page whose `preloaded` has the event "a". */
+async function visit(t, props) {
+  const connected = await connect(server)
+  await connected.other.append(["a"])
+  const preloaded = await connected.other.state(MUTABLE).load()
+  const page = await mountLive(t, { stream: connected.stream, preloaded, ...props })
+  return { ...connected, page }
+}
+
+async function edit(page, event) {
+  await page.hook.append([event])
+  await until(() => page.hook.unsent === 0 && page.hook.state.includes(event))
+}
+
+async function leave(page) {
+  page.render(null)
+  await setImmediate()
+}
+
+/** Mounts the component again while the server is away. Returns the state of its first render. */
+function returnOffline({ page, network }, props = {}) {
+  Object.assign(network, { read: offline, tail: offline })
+  page.states.length = 0
+  page.render(props)
+  return page.states[0]
+}
+
+async function reconnect({ page, network }, text) {
+  Object.assign(network, { read: pass, tail: pass })
+  await page.shows(text)
+}
+
+const RETURNS = {
+  "an old preloaded": {},
+  "no preloaded": { preloaded: undefined },
+  "a new object as its definition": { definition: { ...MUTABLE } },
+}
+
+for (const [name, props] of Object.entries(RETURNS)) {
+  test(`a page that returns with ${name} shows its stored edit`, async (t) => {
+    const tab = await visit(t)
+    await edit(tab.page, "b")
+    await tab.other.append(["c"])
+    await tab.page.shows("live abc")
+    await leave(tab.page)
+    await tab.other.append(["d"])
+    assert.equal(returnOffline(tab, props), "abc")
+    await reconnect(tab, "live abcd")
+    assert.deepEqual(tab.page.states, ["abc", "abcd"])
+  })
+}
+
+test("a page shows the edits that were stored after it had left, but no failed one", async (t) => {
+  t.mock.method(console, "error", () => {})
+  const tab = await visit(t)
+  const { append, command } = tab.page.hook
+  await leave(tab.page)
+  const refuse = () => tab.other.append(["c"]).then(() => Promise.reject(new Error("refused")))
+  await Promise.allSettled([append(["b"]), command(["x"], refuse)])
+  // The hook cannot learn where this command's event is.
+  tab.network.tail = offline
+  await command(["d"], () => tab.other.append(["D"]))
+  await setImmediate()
+  assert.equal(returnOffline(tab), "abd")
+  await reconnect(tab, "live abcD")
+})
+
+test("a newer preloaded replaces the kept state, also that of a new stream", async (t) => {
+  const tab = await visit(t)
+  await edit(tab.page, "b")
+  await leave(tab.page)
+  await tab.other.append(["c"])
+  assert.equal(returnOffline(tab, { preloaded: await tab.other.state(MUTABLE).load() }), "abc")
+  await leave(tab.page)
+  await recreate(tab.other, ["x"])
+  assert.equal(returnOffline(tab, { preloaded: await tab.other.state(MUTABLE).load() }), "x")
+})
+
+test("the kept state of a new stream replaces a longer preloaded of the deleted one", async (t) => {
+  const tab = await visit(t)
+  await tab.other.delete()
+  await tab.other.create()
+  await tab.page.shows("gone a")
+  tab.page.hook.restart()
+  await tab.page.shows("live")
+  await edit(tab.page, 1)
+  await leave(tab.page)
+  assert.equal(returnOffline(tab), "1")
+})
+
+for (const signOut of ["discardUnsent", "forgetToken"]) {
+  test(`${signOut} drops the kept state, before or after the unmount`, async (t) => {
+    for (const isMounted of [true, false]) {
+      const tab = await visit(t)
+      await edit(tab.page, "b")
+      if (!isMounted) await leave(tab.page)
+      tab.client[signOut]()
+      await leave(tab.page)
+      assert.equal(returnOffline(tab, { preloaded: undefined }), "")
+    }
+  })
+}
+
+test("the kept edits go if the stream is deleted or may no longer be read", async (t) => {
+  const forbidden = () => Response.json({ error: { code: "FORBIDDEN" } }, { status: 403 })
+  for (const isDeleted of [true, false]) {
+    const tab = await visit(t, { preloaded: undefined, waitForCreation: true })
+    const { append } = tab.page.hook
+    await leave(tab.page)
+    await append(["b"])
+    if (isDeleted) await tab.other.delete()
+    else tab.network.read = forbidden
+    tab.page.render({})
+    await tab.page.shows(isDeleted ? "live" : "failed")
+  }
+})
+
+test("a client keeps the states of the 50 streams that were edited last", async (t) => {
+  const tab = await visit(t, { preloaded: undefined })
+  const streams = await Promise.all(range(51).map(() => tab.client.stream(newPath()).create()))
+  for (const stream of streams) {
+    tab.page.render({ stream })
+    await edit(tab.page, "b")
+  }
+  await leave(tab.page)
+  const shown = [0, 1, 50].map((at) => returnOffline(tab, { key: at, stream: streams[at] }))
+  assert.deepEqual(shown, ["", "b", "b"])
+})
+
+test("calls without a component do not add up to a full queue", async (t) => {
+  const { page } = await visit(t)
+  const { append } = page.hook
+  await leave(page)
+  for (const _ of range(3)) {
+    await Promise.all(range(4000).map(() => append([0])))
+    await setImmediate()
+  }
+  page.render({ draw: ({ state }) => `${state.length}` })
+  await page.shows("12001")
+})
+
+for (const way of ["restart", "return"]) {
+  test(`the command that creates a deleted stream again counts once after a ${way}`, async (t) => {
+    const { page, other } = await visit(t, { waitForCreation: true })
+    await edit(page, "a long event")
+    if (way === "return") await leave(page)
+    await other.delete()
+    if (way === "return") page.render({})
+    else await until(() => page.hook.status === "gone").then(page.hook.restart)
+    await page.shows("live")
+    page.states.length = 0
+    const responded = gate()
+    const send = () => other.create().then(() => other.append(["x"]).then(() => responded))
+    const matches = t.mock.fn(() => true)
+    page.hook.command(["x"], send, { matches })
+    await until(() => matches.mock.callCount() > 0)
+    page.render({})
+    responded.open()
+    await other.append(["y"])
+    await page.shows("live xy")
+    assert.deepEqual(page.states, ["x", "xy"])
+  })
+}
+
+test("the recipe for Next.js retries a proxy's error, but not an action that is gone", async (t) => {
+  const manual = readFileSync(new URL("../../../docs/reference/react.md", import.meta.url), "utf8")
+  const source = /^const retry = (.*)/m.exec(manual)[1].replace(": Error", "")
+  const gone = new Error("Server Action was not found on the server.")
+  const isGone = (error) => error === gone
+  const retry = new Function("unstable_isUnrecognizedActionError", `return ${source}`)(isGone)
+  const { page } = await visit(t)
+  const errors = [new Error("An unexpected response was received from the server."), gone]
+  const send = t.mock.fn(() => Promise.reject(errors.shift()))
+  await assert.rejects(page.hook.command(["b"], send, { retry }), isGone)
+  await page.shows("live a")
+  assert.deepEqual([send.mock.callCount(), isGone(page.hook.error)], [2, true])
+})
