@@ -114,8 +114,21 @@ class Receiver:
 
 
 class TypeScript(Receiver, Terminal):
+    (code,) = code_blocks(GUIDE, "ts")
+
+    def test_the_changed_receiver_gets_the_messages_as_text(self):
+        (diff,) = code_blocks(GUIDE, "diff")
+        old, new = ("".join(re.findall(f"^[{sign}](.*\n)", diff, re.M)) for sign in "-+")
+        self.assertIn(old, self.code)
+        self.code = self.code.replace(old, new)
+        receiver = self.start_receiver()
+        self.subscribe_and_edit()
+        self.see(receiver, "doc-1 [ 'Hello' ]")
+        self.type(EDIT.replace("Hello", "42"))
+        self.see(receiver, "doc-1 [ '42' ]")
+
     def install(self, clock_shift):
-        (code,) = code_blocks(GUIDE, "ts")
+        code = self.code
         if clock_shift:
             code = f"const now = Date.now; Date.now = () => now() + {clock_shift}e3;\n{code}"
         (self.work / "receiver.mts").write_text(code)

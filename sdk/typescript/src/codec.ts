@@ -30,6 +30,17 @@ export function asciiJson(value: object): string {
   return JSON.stringify(value).replace(/[^ -~]/g, escaped)
 }
 
+/** The server checks the messages of a JSON stream, so other text comes from another type. */
+function parseMessage<T>(bytes: Bytes): T {
+  try {
+    return parseJson(bytes)
+  } catch (cause) {
+    if (Object(cause).name !== "SyntaxError") throw cause
+    const advice = 'pass the type of its stream as the option contentType, such as "text/plain"'
+    throw new SyntaxError(`a message is not valid JSON: ${advice}`, { cause })
+  }
+}
+
 /** Converts messages by content type: values for JSON, strings for text, else bytes. */
 export class Codec<T> {
   readonly isJson: boolean
@@ -51,7 +62,7 @@ export class Codec<T> {
   }
 
   decode(bytes: Bytes): T {
-    if (this.isJson) return parseJson(bytes)
+    if (this.isJson) return parseMessage(bytes)
     return (this.#isText ? decoder.decode(bytes) : bytes) as T
   }
 

@@ -222,3 +222,13 @@ test("frames are found in chunks of every size", () => {
     assert.deepEqual(found, messages)
   }
 })
+
+test("text that is read as JSON fails with the name of the option", async () => {
+  const path = newPath()
+  const text = await client.stream(path, { contentType: "text/plain" }).create()
+  await text.append(["42"])
+  assert.deepEqual(await messagesOf(client.stream(path).read()), [42])
+  await text.append(["Hello"])
+  const error = { name: "SyntaxError", message: /option contentType/ }
+  await assert.rejects(messagesOf(client.stream(path).read()), error)
+})
