@@ -145,12 +145,31 @@ test("Python is refused by a run of TypeScript, reads it and stops it", GUARD, a
   assert.equal(await run.wait(), "stopped")
 })
 
-test("the run of a killed worker ends as interrupted, and frees its thread", GUARD, async () => {
-  const { tabs, ended } = await duringTool("kill")
-  const run = await runs.newest("kill")
-  first.child.kill("SIGKILL")
-  await ended
-  for (const { errors } of tabs) assert.deepEqual(errors, ["interrupted"])
-  await assertNextAnswer(tabs[1], "find kill")
-  assert.equal(await run.status(), "interrupted")
+test("the Python recipe for any framework prints the events and the end", GUARD, async () => {
+  assert.equal(await text(python("any_worker").stdout), "{'text': 'hello'}\ncomplete\n")
 })
+
+test(
+  "the runs of a killed worker end as interrupted, also one that nobody reads",
+  GUARD,
+  async () => {
+    const body = JSON.stringify({ id: "question", role: "user", content: "find unread" })
+    const headers = { "content-type": "application/json" }
+    await fetch(`${first.url}/threads/unread`, { method: "POST", headers, body })
+    await until(() => hasFile("unread.started"))
+    const unread = await runs.newest("unread")
+    const { tabs, ended } = await duringTool("kill")
+    const run = await runs.newest("kill")
+    first.child.kill("SIGKILL")
+    await ended
+    for (const { errors } of tabs) assert.deepEqual(errors, ["interrupted"])
+    await assertNextAnswer(tabs[1], "find kill")
+    assert.equal(await run.status(), "interrupted")
+    // `status` ends no run, so the other worker has done that, and no later caller has to wait.
+    await until(async () => (await unread.status()) === "interrupted")
+    const returning = openTab(second, "unread")
+    await returning.load()
+    assert.deepEqual(returning.errors, ["interrupted"])
+    await assertNextAnswer(returning, "find unread")
+  },
+)

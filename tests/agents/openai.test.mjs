@@ -14,4 +14,5 @@ test("a stop cancels a tool of the OpenAI Agents SDK, and the session goes on", 
   const items = []
   for await (const item of (await runs.newest("sdk")).follow()) items.push(item)
   assert.equal(items[0].event.response.output[0].content[0].text, "Hello.")
+  assert.doesNotMatch(JSON.stringify(items), /secret/)
 })

@@ -21,6 +21,7 @@ ANSWER = {
 RESPONSE = {
     "id": "3",
     "created_at": 0,
+    "instructions": "secret",
     "model": "scripted",
     "object": "response",
     "parallel_tool_calls": False,

@@ -1,4 +1,4 @@
-// Runs the recipes of the guides for agents with the packages of AG-UI and TanStack AI.
+// Runs the recipes of the guides for agents with the packages of AG-UI, LangGraph.js and TanStack AI.
 //
 //   HEADWATER_BINARY=PATH node --test agent-recipes.test.mjs
 
@@ -8,7 +8,10 @@ import { once } from "node:events"
 import { createServer } from "node:http"
 import { buffer } from "node:stream/consumers"
 import { after, test } from "node:test"
+import { BaseChatModel } from "@langchain/core/language_models/chat_models"
+import { MemorySaver } from "@langchain/langgraph"
 import { fakeText } from "@tanstack/ai/testing"
+import { AIMessage, createAgent, tool } from "langchain"
 import { startServer, until } from "../support/server.mjs"
 import { Headwater } from "./client.mjs"
 import { importRecipes } from "./guides.mjs"
@@ -19,8 +22,8 @@ const args = ["serve", "--auth", "--bucket", "demo"]
 const server = await startServer(process.env.HEADWATER_BINARY, args)
 after(() => server.stop())
 const bucket = new Headwater(server.url, rootKey).bucket("demo")
-const [backend, page] = await importRecipes("docs/guides/agents.md")
-const { StoredAgent, ask } = await import("../agents/guide.mjs")
+const [backend, page] = await importRecipes("docs/guides/tanstack-ai.md")
+const { StoredAgent, ask, langGraph, runsOf, threadsOf } = await import("../agents/guide.mjs")
 const { finishInterrupted, RunStore } = await import("headwater-client")
 const runs = new RunStore(bucket, { onError() {} })
 
@@ -157,6 +160,84 @@ test("the recipe for any framework prints the events and the end", async (t) => 
     mock.calls.flatMap((call) => call.arguments),
     ["a", "complete"],
   )
+})
+
+async function all(iterable) {
+  const items = []
+  for await (const item of iterable) items.push(item)
+  return items
+}
+
+test("the recipe for listings finds a user's threads and their runs, newest first", async () => {
+  const ids = []
+  for (const threadId of ["ada.a", "ada.a", "ada.b", "adam.a"]) {
+    const run = await runs.start(threadId, [])
+    await run.wait()
+    ids.push(run.id)
+    const endedAt = Date.now()
+    await until(() => Date.now() > endedAt + 1)
+  }
+  assert.deepEqual(await all(threadsOf(bucket, "ada")), ["ada.b", "ada.a"])
+  assert.deepEqual(await all(runsOf(bucket, "ada.a")), [ids[1], ids[0]])
+})
+
+/** Calls the tool for the question "find". Like a provider, it refuses a call without a result. */
+class ScriptedModel extends BaseChatModel {
+  _llmType() {
+    return "scripted"
+  }
+
+  bindTools() {
+    return this
+  }
+
+  async _generate(messages) {
+    messages.forEach(({ tool_calls: [call] = [] }, at) => {
+      if (call) assert.equal(messages[at + 1]?.tool_call_id, call.id, "a call has no result")
+    })
+    const questions = messages.filter(({ type }) => type === "human").map(({ text }) => text)
+    assert.notEqual(questions.at(-1), "fail", "overloaded")
+    const message =
+      questions.at(-1) === "find"
+        ? new AIMessage({ content: "", tool_calls: [{ id: "call", name: "find", args: {} }] })
+        : new AIMessage(`You asked: ${questions}`)
+    return { generations: [{ message, text: message.text }] }
+  }
+}
+
+/** Stops a turn in its tool. Returns a function that asks a further question in that thread. */
+async function stoppedThread(middleware) {
+  let toolSignal
+  function find(_, { signal }) {
+    toolSignal = signal
+    return once(signal, "abort").then(() => signal.throwIfAborted())
+  }
+  const agent = createAgent({
+    model: new ScriptedModel({}),
+    tools: [tool(find, { name: "find", schema: { type: "object", properties: {} } })],
+    systemPrompt: "secret",
+    checkpointer: new MemorySaver(),
+    middleware,
+  })
+  const threadId = randomUUID()
+  const start = (question) =>
+    runs.start(threadId, (signal) => langGraph.events(agent, threadId, question, signal))
+  const run = await start("find")
+  await until(() => toolSignal)
+  await runs.stop(threadId)
+  assert.deepEqual([await run.wait(), toolSignal.aborted], ["stopped", true])
+  return async (question) => {
+    const items = await all((await start(question)).follow())
+    return items.map((item) => item.event ?? item.reason)
+  }
+}
+
+test("LangGraph.js: a stop cancels the tool, and only the repaired thread goes on", async () => {
+  const askBroken = await stoppedThread([])
+  assert.deepEqual(await askBroken("next"), ["error"])
+  const askRepaired = await stoppedThread([langGraph.repairToolCalls])
+  assert.deepEqual(await askRepaired("next"), [{ text: "You asked: find,next" }, "complete"])
+  assert.deepEqual(await askRepaired("fail"), ["error"])
 })
 
 /** Serves a function from `Request` to `Response`, as a framework does. */

@@ -1,14 +1,23 @@
-// The `js` blocks of a guide, as modules.
+// The `js` blocks of a guide, and the files of `examples/`, as modules.
 
 import { readFileSync } from "node:fs"
 import { register } from "node:module"
+import { fileURLToPath } from "node:url"
+import { build } from "esbuild"
 
 register("./resolve.mjs", import.meta.url)
+
+const importCode = (code) => import(`data:text/javascript,${encodeURIComponent(code)}`)
 
 export function importRecipes(page, edit = (code) => code) {
   const guide = readFileSync(new URL(`../../${page}`, import.meta.url), "utf8")
   const blocks = [...guide.matchAll(/^```js\n(.*?)^```$/gms)]
-  return Promise.all(
-    blocks.map(([, code]) => import(`data:text/javascript,${encodeURIComponent(edit(code))}`)),
-  )
+  return Promise.all(blocks.map(([, code]) => importCode(edit(code))))
+}
+
+export async function importExample(file) {
+  const entryPoints = [fileURLToPath(new URL(`../../examples/${file}`, import.meta.url))]
+  const options = { bundle: true, packages: "external", format: "esm", write: false }
+  const { outputFiles } = await build({ entryPoints, ...options })
+  return importCode(outputFiles[0].text)
 }
