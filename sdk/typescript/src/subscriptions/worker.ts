@@ -12,6 +12,7 @@ import { type Batch, batches, read } from "../read/reader.js"
 import type { Session } from "../session.js"
 import { childController, sleep, unlessAborted } from "../signals.js"
 import { randomId } from "../write/producer.js"
+import { sharedAcks } from "./shared-acks.js"
 import { type Cursor, toWake, type Wake, type WireWake } from "./wake.js"
 
 /** A worker also claims without a wake event, which it may have missed or may not read. */
@@ -144,10 +145,11 @@ export class Worker {
       handled.set(batch.id, acks)
       return unlessAborted(result, signal)
     }
+    const ackBatch = concurrency > 1 ? sharedAcks(ack) : ack
     const processStream = async (cursor: Cursor) => {
       if (signal.aborted) return
       try {
-        await this.#processStream(cursor, handle, ack, { ...options, signal })
+        await this.#processStream(cursor, handle, ackBatch, { ...options, signal })
       } catch (error) {
         if (signal.aborted) return
         if (!hasCode(error, ...STREAM_ENDED)) {
