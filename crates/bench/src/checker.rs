@@ -180,6 +180,7 @@ mod tests {
             is_gzip: false,
             is_html: false,
             location: None,
+            detail: None,
             keep_alive: true,
             framing: Framing::Done,
         }

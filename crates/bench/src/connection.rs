@@ -12,6 +12,8 @@ use crate::wire::{Framing, Head, Step};
 pub(crate) const SMALL_BUFFER: usize = 8 * 1024;
 /// For bodies of megabytes: few system calls, and small enough for the CPU cache.
 pub(crate) const LARGE_BUFFER: usize = 256 * 1024;
+/// Only the beginning of a longer refusal is kept.
+const PROBLEM_BYTES_MAX: usize = 4096;
 
 /// A connection to the server, with received bytes that were not parsed yet.
 #[derive(Debug)]
@@ -129,8 +131,16 @@ impl Connection {
         mut head: Head,
         mut on_piece: impl FnMut(&[u8]),
     ) -> io::Result<Head> {
+        let mut problem = Vec::new();
         while let Some(piece) = self.piece(&mut head.framing).await? {
+            if head.status >= 400 && problem.len() < PROBLEM_BYTES_MAX {
+                problem.extend_from_slice(piece);
+            }
             on_piece(piece);
+        }
+        if !problem.is_empty() {
+            let problem: serde_json::Value = serde_json::from_slice(&problem).unwrap_or_default();
+            head.detail = problem["detail"].as_str().map(Box::from);
         }
         if !head.keep_alive {
             self.reopen().await?;

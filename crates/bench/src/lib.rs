@@ -14,6 +14,7 @@ mod append_many;
 mod bootstrap;
 mod catch_up;
 mod checker;
+mod comparison;
 mod connection;
 mod create;
 mod deliveries;

@@ -3,13 +3,14 @@
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::str::FromStr;
-use std::{fmt, io};
+use std::{fmt, io, iter};
 
 use derive_more::Display;
 use headwater_core::units::SIZES;
 use tokio::time::{Instant, timeout};
 
 use crate::checker::Checker;
+use crate::comparison::Comparison;
 use crate::connection::{Connection, SMALL_BUFFER};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::report::Report;
@@ -184,14 +185,18 @@ impl Load {
         n: usize,
     ) -> io::Result<u64> {
         let (path, mut at) = (target.stream(n), 0);
+        let message = self.content_type.message(self.size.0);
         loop {
             connection.send(&target.request("GET", &format!("{path}?offset={at:020}"))).await?;
-            let (head, body) = connection.whole_answer().await?;
+            let head = connection.head().await?;
             let next = head.next_offset.as_deref().and_then(|next| next.parse().ok());
             let Some(next) = next.filter(|next| head.status == 200 && *next >= at) else {
                 return Err(io::Error::other(format!("{} at offset {at}", head.unexpected())));
             };
-            if body != self.page(next - at) {
+            // A page can be the whole stream, so it is compared as it arrives.
+            let mut comparison = Comparison::new(self.page(&message, next - at));
+            let head = connection.body_to(head, |piece| comparison.push(piece)).await?;
+            if !comparison.is_equal() {
                 let what = format!("bytes {at} to {next} differ from the appended ones");
                 return Err(io::Error::other(what));
             }
@@ -202,15 +207,14 @@ impl Load {
         }
     }
 
-    /// The expected body for a read of `len` bytes in offsets.
-    fn page(&self, len: u64) -> Vec<u8> {
-        let MessageSize(size) = self.size;
-        let message = self.content_type.message(size);
-        let count = usize::try_from(len / self.unit()).unwrap_or(usize::MAX);
-        match self.content_type {
-            Content::Json => json_array(&message, count),
-            Content::Bytes | Content::Text => message.repeat(count),
-        }
+    /// The parts of the expected body for a read of `len` bytes in offsets.
+    fn page<'a>(&self, message: &'a [u8], len: u64) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let [open, separator, close] = match self.content_type {
+            Content::Json => ["[", ",", "]"].map(str::as_bytes),
+            Content::Bytes | Content::Text => [""; 3].map(str::as_bytes),
+        };
+        let messages = (0..len / self.unit()).flat_map(move |_| [separator, message]);
+        iter::once(open).chain(messages.skip(1)).chain([close])
     }
 
     pub(crate) fn add_to(&self, report: &mut Report) {
@@ -219,11 +223,6 @@ impl Load {
         report.add("size", self.size.0);
         report.add("content_type", self.content_type.media_type());
     }
-}
-
-/// A JSON array of `count` copies of `message`.
-fn json_array(message: &[u8], count: usize) -> Vec<u8> {
-    [b"[", vec![message; count].join(&b',').as_slice(), b"]"].concat()
 }
 
 /// The body of a batch: `count` copies of `message`, each after its length (`protocol.md` §19).

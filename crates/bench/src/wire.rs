@@ -19,6 +19,8 @@ pub(crate) struct Head {
     pub(crate) is_html: bool,
     /// The target of a redirect, without its query.
     pub(crate) location: Option<Box<str>>,
+    /// The reason of a refusal, once its body is read.
+    pub(crate) detail: Option<Box<str>>,
     /// Whether the connection can be reused.
     pub(crate) keep_alive: bool,
     pub(crate) framing: Framing,
@@ -92,6 +94,7 @@ impl Head {
             is_gzip: false,
             is_html: false,
             location: None,
+            detail: None,
             keep_alive: response.version != Some(0),
             framing: Framing::UntilClose,
         };
@@ -145,7 +148,10 @@ impl Head {
             None if status == 200 && self.next_offset.is_none() => {
                 "something else has answered in place of the server".to_owned()
             }
-            None => format!("the server answered {status}"),
+            None => match &self.detail {
+                Some(detail) => format!("the server answered {status}: {detail}"),
+                None => format!("the server answered {status}"),
+            },
         })
     }
 }
