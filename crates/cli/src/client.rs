@@ -11,12 +11,15 @@ mod interim;
 pub(crate) mod json_body;
 pub(crate) mod multi_append;
 pub(crate) mod multipart;
+pub(crate) mod page;
 mod response;
 pub(crate) mod retry;
 pub(crate) mod selection;
 pub(crate) mod server_args;
 pub(crate) mod snapshot;
+pub(crate) mod snapshot_body;
 mod socket;
+mod spool;
 pub(crate) mod upload;
 
 use std::fmt::Display;
@@ -131,8 +134,7 @@ impl Client {
         call.pinned(pin).header("stream-closed", "true").send()
     }
 
-    /// Sends HEAD. Error responses to HEAD have no body, so a refused request is repeated as GET to
-    /// get the reason. For the stream itself, this GET reads no data.
+    /// Sends HEAD, and finds the reason of a refusal.
     pub(crate) fn head(
         &self,
         stream: &StreamAddress,
@@ -142,9 +144,7 @@ impl Client {
     ) -> Result<Response, Failure> {
         let call = |method| self.stream_call(method, stream, resource, what).pinned(pin);
         match call(Method::HEAD).send() {
-            Err(failure) if !failure.is_transient() => {
-                Err(call(Method::GET).query("offset", "now").send().err().unwrap_or(failure))
-            }
+            Err(failure) if !failure.is_transient() => Err(call(Method::GET).explain_head(failure)),
             sent => sent,
         }
     }

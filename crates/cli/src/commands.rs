@@ -150,7 +150,7 @@ Exit codes:
        failed write or sync; object store unavailable
     7  damaged data
     8  done except for damaged data (backup --except-damaged, restore-stream)
-  130  interrupted
+  130  interrupted by Ctrl-C; 143 by SIGTERM, 129 by SIGHUP
 
 Examples:
   headwater dev

@@ -18,9 +18,6 @@ use crate::text::printable;
 /// The result of a verb.
 pub(crate) type Outcome = Result<(), Failure>;
 
-/// Exit code after SIGINT.
-pub(crate) const EXIT_INTERRUPTED: u8 = 130;
-
 /// Exit codes, documented in `headwater --help` and `docs/cli.md`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Exit {
@@ -43,8 +40,8 @@ pub(crate) enum Exit {
 pub(crate) enum Failure {
     /// The reader of stdout went away. This is not an error.
     BrokenPipe,
-    /// The user interrupted the command. Nothing is reported.
-    Interrupted,
+    /// A signal has interrupted the command, which exits with this code. Nothing is reported.
+    Interrupted(u8),
     /// All other errors. Boxed, because it is rare and large.
     Reported(Box<Report>),
 }
@@ -212,6 +209,10 @@ impl Failure {
         matches!(self, Self::Reported(report) if report.exit == Exit::NotFound)
     }
 
+    pub(crate) fn is_interrupted(&self) -> bool {
+        matches!(self, Self::Interrupted(_))
+    }
+
     /// Whether there was a conflict.
     pub(crate) fn is_conflict(&self) -> bool {
         matches!(self, Self::Reported(report) if report.exit == Exit::Conflict)
@@ -273,7 +274,7 @@ impl Failure {
     pub(crate) fn reason(&self) -> &str {
         match self {
             Self::BrokenPipe => "broken pipe",
-            Self::Interrupted => "interrupted",
+            Self::Interrupted(_) => "interrupted",
             Self::Reported(report) => report.causes.last().unwrap_or(&report.what),
         }
     }
@@ -284,6 +285,14 @@ pub(crate) fn unless_missing<T>(result: Result<T, Failure>) -> Result<Option<T>,
     match result {
         Err(failure) if failure.is_missing() => Ok(None),
         result => result.map(Some),
+    }
+}
+
+/// For a command with more work than its output, which would otherwise end early with exit code 0.
+pub(crate) fn unless_broken_pipe(printed: Outcome) -> Outcome {
+    match printed {
+        Err(Failure::BrokenPipe) => Ok(()),
+        printed => printed,
     }
 }
 
@@ -324,7 +333,7 @@ mod tests {
     fn report(failure: Failure) -> Report {
         match failure {
             Failure::Reported(report) => *report,
-            Failure::BrokenPipe | Failure::Interrupted => panic!("a report"),
+            Failure::BrokenPipe | Failure::Interrupted(_) => panic!("a report"),
         }
     }
 

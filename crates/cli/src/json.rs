@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use headwater_server::text_file;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
 /// Whether `content_type` is `application/json`, with or without parameters.
@@ -25,6 +26,17 @@ pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
 /// Whether the JSON value `text` is an array.
 pub(crate) fn is_array(text: &[u8]) -> bool {
     text.trim_ascii_start().starts_with(b"[")
+}
+
+/// Whether `text` is only the beginning of an array or an object.
+pub(crate) fn is_cut(text: &[u8]) -> bool {
+    match text.trim_ascii() {
+        [b'[', .., b']'] | [b'{', .., b'}'] => {
+            serde_json::from_slice::<IgnoredAny>(text).is_err_and(|error| error.is_eof())
+        }
+        [b'[' | b'{', ..] => true,
+        _ => false,
+    }
 }
 
 /// The body that appends the JSON value `text` as one message. The server splits an array into
@@ -107,6 +119,14 @@ pub(crate) fn for_header(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_beginning_of_an_array_or_object_is_cut_and_the_whole_is_not() {
+        for text in [r#"[[1],-2.5e1,"]\u00fc]",{"a":[]},null]"#, r#"{"a":{"b":"}"},"c":{}}"#] {
+            assert!((1..text.len()).all(|len| is_cut(&text.as_bytes()[..len])), "{text}");
+            assert!(!is_cut(text.as_bytes()));
+        }
+    }
 
     #[test]
     fn json_is_detected_by_the_media_type_only() {

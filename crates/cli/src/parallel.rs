@@ -86,7 +86,7 @@ mod tests {
         let mut results = Vec::new();
         let finish = |item: &u32, result| {
             results.push((*item, result));
-            if *item == 63 { Err(Failure::Interrupted) } else { Ok(()) }
+            if *item == 63 { Err(Failure::BrokenPipe) } else { Ok(()) }
         };
         assert!(in_order(&items, 16, work, finish).is_err());
         assert_eq!(results, (0..64).map(|item| (item, item * 2)).collect::<Vec<_>>());

@@ -1,5 +1,6 @@
 //! What only some systems offer: glibc's allocator returns free memory to the system
-//! (`docs/decisions/0012`), and Linux limits the unsent bytes of a socket.
+//! (`docs/decisions/0012`), and Linux limits the unsent bytes of a socket and shows ignored
+//! signals.
 
 use std::net::TcpStream;
 
@@ -21,6 +22,14 @@ pub(crate) fn limit_unsent_bytes(stream: &TcpStream, bytes: u32) {
 
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn limit_unsent_bytes(_stream: &TcpStream, _bytes: u32) {}
+
+/// Whether the process ignores the signal with this number. `None` if the system does not show it.
+pub(crate) fn is_signal_ignored(number: i32) -> Option<bool> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+    let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
+    Some(mask & (1 << (number - 1)) != 0)
+}
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[expect(unsafe_code, reason = "there is no safe way to say this to glibc")]

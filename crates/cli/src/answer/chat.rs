@@ -3,12 +3,11 @@
 
 use std::collections::VecDeque;
 
-use http::Method;
-
 use super::Joiner;
 use super::node::Node;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
+use crate::client::page::Pages;
 use crate::client::selection::Namespace;
 use crate::client::{Client, retry};
 use crate::failure::hint::shell;
@@ -19,9 +18,6 @@ pub(super) const ANSWER_PREFIX: &str = "answer-";
 
 /// The newest records that are searched for the last turn.
 const RECENT_RECORDS: &str = "1000";
-
-/// A page exceeds the server's limit by at most one record.
-const PAGE_BYTES_MAX: u64 = 1 << 30;
 
 /// A chat that has an answer.
 pub(crate) struct Chat {
@@ -139,9 +135,11 @@ impl Log {
 
     fn read(&mut self, client: &Client, query: &[(&'static str, &str)]) -> Outcome {
         let what = format!("read {}", self.stream);
-        let call = client.stream_call(Method::GET, &self.stream, None, what).pinned(&self.pin);
-        let mut page = query.iter().fold(call, |call, (name, it)| call.query(name, it)).send()?;
-        let body = page.bytes(PAGE_BYTES_MAX)?;
+        let pages =
+            Pages { client, stream: &self.stream, pin: &self.pin, what: &what, as_lines: false };
+        let mut page = pages.request(query)?;
+        let body = page.receive(true)?;
+        let page = page.response;
         let offset = page.promised("stream-next-offset")?;
         self.is_at_end = page.flag("stream-up-to-date");
         if offset == self.offset && !self.is_at_end {

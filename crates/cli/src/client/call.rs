@@ -116,6 +116,14 @@ impl<'a> Call<'a> {
         retry::repeatable(|| self.send())
     }
 
+    /// Error responses to HEAD have no body. This GET repeats the request that has got `refusal`,
+    /// to get the reason. For the stream itself, it reads no data.
+    pub(crate) fn explain_head(self, refusal: Failure) -> Failure {
+        let repeated = self.query("offset", "now").send().err();
+        let is_same = |failure: &Failure| failure.status() == refusal.status();
+        repeated.filter(is_same).unwrap_or(refusal)
+    }
+
     pub(crate) fn send_bytes(self, body: &[u8]) -> Result<Response, Failure> {
         let length = Some(body.len() as u64);
         if body.len() > SMALL_BYTES_MAX {

@@ -17,30 +17,31 @@ pub(crate) fn elements<T: DeserializeOwned>(
     response: Response,
     mut each: impl FnMut(T) -> Outcome,
 ) -> Outcome {
-    parse(response, None, &mut |_, element| each(element))
+    parse(response, Response::into_reader, None, &mut |_, element| each(element))
 }
 
 /// Calls `each` with the name and value of the members of an object. For the member `array`, it is
-/// called with each element.
+/// called with each element. `each` may block for long, as when it prints.
 pub(crate) fn members<T: DeserializeOwned>(
     response: Response,
     array: &str,
     mut each: impl FnMut(&str, T) -> Outcome,
 ) -> Outcome {
-    parse(response, Some(array), &mut each)
+    parse(response, Response::into_spool, Some(array), &mut each)
 }
 
 type Each<'a, T> = &'a mut dyn FnMut(&str, T) -> Outcome;
 
-fn parse<T: DeserializeOwned>(
+fn parse<T: DeserializeOwned, R: Read>(
     response: Response,
+    into_body: impl FnOnce(Response) -> R,
     array: Option<&str>,
     each: Each<'_, T>,
 ) -> Outcome {
     let (lost, protocol_error) =
         (response.on_lost(), response.protocol_error("the response has unexpected JSON"));
     let room = Cell::new(VALUE_BYTES_MAX);
-    let mut body = BufReader::new(Limited { body: response.into_reader(), room: &room });
+    let mut body = BufReader::new(Limited { body: into_body(response), room: &room });
     if body.fill_buf().map_err(|error| lost(&error))?.is_empty() {
         return Ok(());
     }

@@ -8,10 +8,12 @@ use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use ureq::Body;
 
+use super::spool::Spool;
 use super::{connections, incarnation};
 use crate::failure::hint::Subject;
 use crate::failure::problem::Problem;
 use crate::failure::{Exit, Failure};
+use crate::json;
 use crate::output::screen::{Field, say};
 
 /// Maximum JSON response. A page of 1000 streams with the longest names is well below it.
@@ -138,10 +140,27 @@ impl Response {
         self.received.into_body().into_reader()
     }
 
+    /// The body as a stream, for a command that prints it and so can be slow.
+    pub(crate) fn into_spool(self) -> Spool {
+        Spool::new(self.into_reader())
+    }
+
     /// The whole body, of at most `bytes_max` bytes.
     pub(crate) fn bytes(&mut self, bytes_max: u64) -> Result<Vec<u8>, Failure> {
         let read = self.received.body_mut().with_config().limit(bytes_max).read_to_vec();
         read.map_err(|error| self.on_lost()(&error.into_io()))
+    }
+
+    /// Like [`Self::bytes`] for an array or an object, which shows whether a proxy has cut it.
+    pub(crate) fn json_text(&mut self, bytes_max: u64) -> Result<Vec<u8>, Failure> {
+        let text = self.bytes(bytes_max)?;
+        let may_be_empty =
+            self.status() != StatusCode::OK || self.header("content-length").is_some();
+        if json::is_cut(&text) || (text.is_empty() && !may_be_empty) {
+            let error = io::Error::new(io::ErrorKind::UnexpectedEof, "its JSON is incomplete");
+            return Err(self.on_lost()(&error));
+        }
+        Ok(text)
     }
 
     /// The whole body as JSON.

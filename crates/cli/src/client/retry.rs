@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use headwater_client::Backoff;
 
 use crate::failure::Failure;
+use crate::interrupt;
 use crate::output::screen::say;
 
 /// Retries while the server gets too many requests, and the wait before each.
@@ -90,6 +91,7 @@ pub(crate) fn while_unavailable<T>(
     let shortest = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     let (mut retries, mut backoff) = (0, shortest.clone());
     loop {
+        interrupt::check()?;
         let begun = Instant::now();
         let failure = match read() {
             Err(failure) if failure.is_transient() && retries_max != Some(retries) => failure,

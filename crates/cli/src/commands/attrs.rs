@@ -59,7 +59,7 @@ pub(crate) fn run(verb: Verb) -> Outcome {
             let mut object = client
                 .stream_call(Method::GET, &stream, Some("attrs"), what)
                 .send()?
-                .bytes(ATTRIBUTES_BYTES_MAX)?;
+                .json_text(ATTRIBUTES_BYTES_MAX)?;
             object.push(b'\n');
             print(&object)
         }

@@ -9,15 +9,15 @@ use crate::output::screen::{Screen, say};
 
 pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
     let (interrupt, interrupted) = watch::channel(false);
-    interrupt::on_sigint(move || {
+    interrupt::on_signal(move || {
         say("interrupted: results so far");
         interrupt.send_replace(true);
     })?;
     let json = args.json();
-    let (report, clean_up) = headwater_bench::run(args, interrupted.clone()).map_err(failed)?;
+    let (report, clean_up) = headwater_bench::run(args, interrupted).map_err(failed)?;
     screen.record(report.fields(), json)?;
     clean_up.map_err(failed)?;
-    if *interrupted.borrow() { Err(Failure::Interrupted) } else { Ok(()) }
+    interrupt::check()
 }
 
 fn failed(failure: headwater_bench::Failure) -> Failure {

@@ -10,9 +10,10 @@ use self::printer::Printer;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::multipart::Parts;
+use crate::client::page::FRAMES;
 use crate::client::server_args::ServerArgs;
 use crate::client::{Call, Client, Response, retry, snapshot};
-use crate::copy::stream_reader::page::{FRAMES, frames};
+use crate::copy::stream_reader::page::frames;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::json::is_json;
 use crate::output::screen::{Field, json_line, print};
@@ -114,7 +115,7 @@ impl Body {
         let content_type = response.promised("content-type")?.to_owned();
         let protocol_error = response.protocol_error("the response is not multipart");
         let lost = Box::new(response.on_lost());
-        let reader: Box<dyn io::Read> = Box::new(response.into_reader());
+        let reader: Box<dyn io::Read> = Box::new(response.into_spool());
         Ok(Self { parts: Parts::new(reader, &content_type).ok_or(protocol_error)?, lost })
     }
 
@@ -211,7 +212,7 @@ impl Download<'_> {
         let response = self.call(None).query("offset", &offset).header("accept", FRAMES).send()?;
         let no_progress = response
             .protocol_error(format_args!("the server returned no progress at offset {offset}"));
-        frames(response, &mut |message| {
+        frames(response, Response::into_spool, &mut |message| {
             if !self.is_before(end) {
                 return Ok(());
             }

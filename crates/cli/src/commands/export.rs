@@ -20,6 +20,7 @@ use crate::copy::differences::{Copied, Difference, Differences};
 use crate::copy::stream_reader::{Location, StreamReader};
 use crate::copy::transfer::{Results, progress};
 use crate::failure::{Failure, Outcome};
+use crate::interrupt;
 use crate::json::push_line;
 use crate::output::screen::Screen;
 use crate::output::table::{Column, Kind};
@@ -85,6 +86,7 @@ const EXPORTS_MAX: usize = 16;
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.server)?;
     files::require_empty(&args.out)?;
+    interrupt::defer("the export has only the streams in its index.ndjson")?;
     let mut results = Results::new(COLUMNS, screen, args.json);
     results.summary.has_times = args.records;
     let mut namespace = None;
@@ -92,10 +94,10 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let export = |stream: &StreamAddress| {
         let pin = Pin::default();
         retry::while_stale(|| {
-            let reader =
-                StreamReader::open_pinned(&client, Location::Headwater(stream), pin.clone())?;
+            interrupt::check()?;
+            let reader = StreamReader::open_source(&client, Location::Headwater(stream), &pin)?;
             let entry = Export { reader, stream, out: &args.out, with_records: args.records }.run();
-            if entry.as_ref().is_err_and(Failure::is_stale) {
+            if entry.as_ref().is_err_and(|failure| failure.is_stale() || failure.is_interrupted()) {
                 files::remove_stream(&args.out, &stream.relative_name())?;
             }
             entry
@@ -118,6 +120,9 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         }
     };
     let outcome = outcome.and(index.finish());
+    if outcome.is_err() {
+        files::remove_empty_folder(&args.out);
+    }
     let settings = namespace.map(|namespace| NamespaceSettings::read(&client, namespace));
     results.summary.compare(settings.as_ref(), None);
     results.finish(outcome)?;

@@ -21,6 +21,7 @@ use crate::copy::original::Rules;
 use crate::copy::stream_reader::{Location, StreamReader};
 use crate::copy::transfer::Results;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::interrupt;
 use crate::output::screen::Screen;
 use crate::parallel::{self, Semaphore};
 
@@ -108,6 +109,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     }
     let results = Results::new(copy::COLUMNS, screen, args.json);
     let client = Client::new(&args.server)?;
+    interrupt::defer("copies can be incomplete; the same command continues them")?;
     let (sources, compared, queued, source_clients) = Default::default();
     let mut import =
         Import { args, client: &client, results, sources, compared, queued, source_clients };
@@ -253,7 +255,7 @@ impl Import<'_> {
                 source.path.as_deref().map_or(Location::Headwater(stream), Location::Other);
             let pin = Pin::default();
             retry::while_stale(|| {
-                let reader = StreamReader::open_pinned(&source.client, location, pin.clone())?;
+                let reader = StreamReader::open_source(&source.client, location, &pin)?;
                 let is_long = reader.len().is_none_or(|len| len > SHORT_BYTES);
                 let _permit = is_long.then(|| long_copies.acquire());
                 copy::run(&reader, client, target, rules, has_source_moved)

@@ -1,17 +1,17 @@
 //! `headwater read`: reads a stream up to its current end.
 
 use headwater_offline_commands::WallTime;
-use http::Method;
 
 use crate::address::StreamAddress;
 use crate::answer::{Chat, Joiner};
 use crate::client::incarnation::Pin;
+use crate::client::page::{NDJSON, Page, Pages};
 use crate::client::server_args::ServerArgs;
-use crate::client::{Client, EARLIEST, Response, snapshot};
+use crate::client::{Client, EARLIEST, snapshot};
 use crate::failure::hint::shell;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::json::{is_json, media_type};
-use crate::output::screen::{print, pump, say};
+use crate::output::screen::{print, say};
 use crate::source::point_in_time::time;
 
 /// Read a stream up to its current end.
@@ -88,9 +88,6 @@ Examples:
   headwater read demo/events --tail-records 10 --json | jq .kind
   headwater read demo/answer-1 --join";
 
-/// Maximum page, which is kept in memory. A page exceeds the server's limit by at most one message.
-pub(crate) const PAGE_BYTES_MAX: u64 = 1 << 30;
-
 /// The offset that stands for the retained offset. [`earliest_page`] resolves it on any server.
 pub(crate) const OLDEST: &str = "oldest";
 
@@ -104,21 +101,19 @@ pub(crate) fn run(mut args: Args) -> Outcome {
 
 /// If the stream is the answer of `chat`, its changes follow.
 fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
-    let page = |name, value: &str| {
-        let what = format!("read {}", args.stream);
-        let call = client.stream_call(Method::GET, &args.stream, None, what).pinned(&args.pin);
-        call.header_if("accept", args.json.then_some(NDJSON)).query(name, value).send()
-    };
-    let mut response = match args.start.parameter() {
+    let what = format!("read {}", args.stream);
+    let pages =
+        Pages { client, stream: &args.stream, pin: &args.pin, what: &what, as_lines: args.json };
+    let mut page = match args.start.parameter() {
         Some((name, value)) if value != EARLIEST && value != OLDEST => {
-            page(name, &value).map_err(|failure| match failure.code() {
+            pages.request(&[(name, &value)]).map_err(|failure| match failure.code() {
                 Some("RECORDS_NEED_JSON") => failure.hint(without_records("read", &args.stream)),
                 _ => failure,
             })?
         }
-        _ => earliest_page(&args.stream, |offset| page("offset", offset))?,
+        _ => earliest_page(&pages)?,
     };
-    let content_type = response.promised("content-type")?.to_owned();
+    let content_type = pages.content_type(&page)?;
     if args.json && media_type(&content_type) != NDJSON {
         return Err(not_json(&args.stream, &content_type).hint(OMIT_JSON));
     }
@@ -126,14 +121,14 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
     // The arrays of all pages are joined into one, without changing the messages.
     let (is_array, mut has_begun) = (!args.json && is_json(&content_type), false);
     loop {
-        let next = response.promised("stream-next-offset")?.to_owned();
-        let at_tail = response.flag("stream-up-to-date");
+        let next = page.response.promised("stream-next-offset")?.to_owned();
+        let at_tail = page.response.flag("stream-up-to-date");
         if let Some(joiner) = &mut joiner {
-            joiner.print(&response.bytes(PAGE_BYTES_MAX)?)?;
+            joiner.print(&page.receive(true)?)?;
         } else if is_array {
-            let body = response.bytes(PAGE_BYTES_MAX)?;
+            let body = page.receive(true)?;
             let inner = elements(&body).ok_or_else(|| {
-                response.protocol_error("a page of a JSON stream is not an array")
+                page.response.protocol_error("a page of a JSON stream is not an array")
             })?;
             if !inner.is_empty() {
                 print(if has_begun { b"," } else { b"[" })?;
@@ -141,13 +136,13 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
                 has_begun = true;
             }
         } else {
-            let lost = response.on_lost();
-            pump(&mut response.into_reader(), lost)?;
+            page.print()?;
         }
         if at_tail {
             break;
         }
-        response = page("offset", &next)?;
+        page = pages.request(&[("offset", &next)])?;
+        let response = &page.response;
         response.check_reaches(&next)?;
         if response.header("stream-next-offset") == Some(&next)
             && !response.flag("stream-up-to-date")
@@ -166,22 +161,19 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
 }
 
 /// Requests the first page that was not discarded.
-pub(crate) fn earliest_page(
-    stream: &StreamAddress,
-    page_at: impl Fn(&str) -> Result<Response, Failure>,
-) -> Result<Response, Failure> {
+pub(crate) fn earliest_page(pages: &Pages<'_>) -> Result<Page, Failure> {
     let mut offset = EARLIEST.to_owned();
     // A retention rule can move the boundary again between two requests.
-    let response = loop {
-        match page_at(&offset) {
-            Ok(response) => break response,
+    let page = loop {
+        match pages.request(&[("offset", &offset)]) {
+            Ok(page) => break page,
             Err(failure) => match failure.retained_offset() {
                 Some(retained) if retained > offset.as_str() => retained.clone_into(&mut offset),
                 _ => return Err(failure),
             },
         }
     };
-    if offset != EARLIEST && snapshot::is_placeholder(&response) {
+    if offset != EARLIEST && snapshot::is_placeholder(&page.response) {
         say(format_args!(
             "starting at offset {offset}, since a retention rule has discarded earlier messages"
         ));
@@ -189,10 +181,10 @@ pub(crate) fn earliest_page(
         say(format_args!(
             "starting at offset {offset}, since earlier messages were discarded; `headwater \
              bootstrap {}` includes the snapshot",
-            shell(&stream.to_string())
+            shell(&pages.stream.to_string())
         ));
     }
-    Ok(response)
+    Ok(page)
 }
 
 /// The error for a flag that needs a JSON stream.
@@ -211,9 +203,6 @@ pub(crate) fn without_records(verb: &str, stream: &StreamAddress) -> String {
          starts at the beginning, and `headwater read {stream} | tail` prints the last lines"
     )
 }
-
-/// Content type with one JSON message per line.
-pub(crate) const NDJSON: &str = "application/x-ndjson";
 
 /// The text between the brackets of an array.
 fn elements(array: &[u8]) -> Option<&[u8]> {

@@ -1,6 +1,7 @@
 //! `headwater restore-stream`: copies streams from a backup to a running server.
 
 mod bucket;
+mod unfinished;
 
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -8,6 +9,7 @@ use std::sync::OnceLock;
 use headwater_offline_commands::{Archive, Error, StreamMetadata};
 use serde_json::json;
 
+use self::unfinished::is_unfinished;
 use crate::address::StreamAddress;
 use crate::client::selection::Namespace;
 use crate::client::server_args::ServerArgs;
@@ -17,8 +19,8 @@ use crate::copy::differences::namespace::NamespaceSettings;
 use crate::copy::differences::{Copied, Difference, Summary};
 use crate::copy::original::{Original, Position, Rules};
 use crate::copy::stream_reader::{Location, StreamReader};
-use crate::copy::stream_writer::{Route, StreamWriter, lacks_route};
-use crate::failure::{Exit, Failure, Outcome};
+use crate::copy::stream_writer::{OFFSET_MISMATCH, PENDING_RULE, Route, StreamWriter, lacks_route};
+use crate::failure::{Exit, Failure, Outcome, unless_broken_pipe};
 use crate::interrupt;
 use crate::output::screen::{Field, Screen, say};
 use crate::parallel;
@@ -29,7 +31,8 @@ use crate::source::point_in_time::PointInTimeArgs;
 /// Streams are created with their messages, offsets, snapshots, attributes, TTL and retention rule.
 /// A missing bucket is created with its limits. Notes on stderr say how the copies differ from the
 /// originals. For a bucket, existing streams are skipped, and damaged ones are listed and skipped.
-/// So a repeated run continues. The backup is not changed.
+/// A repeated run completes the copies that an earlier one has left unfinished, if their messages
+/// are the first ones of the original. The backup is not changed.
 ///
 /// With the scope `*:admin`, the messages do not count as appended, and no limit of the bucket
 /// refuses them.
@@ -93,7 +96,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         return Err(Failure::new(Exit::NotFound, what).hint(hint.to_owned()));
     };
     let client = Client::new(server)?;
-    interrupt::defer()?;
+    interrupt::defer("the same command restores the rest")?;
     let source = NamespaceSettings {
         namespace: source_bucket.parse().unwrap_or(Namespace::Base),
         default_rule: settings.default_rule.clone(),
@@ -141,7 +144,7 @@ fn restore_all(
             match copied {
                 Ok(Copied { row: fields, differences }) => {
                     summary.add(&copy.address, &differences);
-                    screen.record(&fields, args.json)?;
+                    unless_broken_pipe(screen.record(&fields, args.json))?;
                 }
                 Err(failure) if failure.is_conflict() && copy.set_omitted_rule()? => {
                     say(format_args!("{} already exists, and has its rule now", copy.address));
@@ -177,7 +180,8 @@ fn fail_for(left_out: &[Failure], all: usize) -> Outcome {
     let hint = if is_damage {
         "`headwater inspect export` saves what is intact of a damaged stream"
     } else {
-        "delete the conflicting streams, or restore under other names with --as"
+        "restore under other names with --as, or delete the conflicting streams if nothing in them \
+         is needed"
     };
     Err(Failure::new(exit, what).hint(hint.to_owned()))
 }
@@ -229,11 +233,39 @@ struct Copy<'a> {
 }
 
 impl Copy<'_> {
-    /// Copies the stream, and returns the result. After an error, removes the incomplete copy.
+    /// Copies the stream, or completes the copy of an earlier run.
     fn run(&self) -> Result<Copied<[Field; 5]>, Failure> {
-        let (mut writer, route) = self.create()?;
-        let shift = self.original.retained().saturating_sub(writer.tail());
-        let messages = self.fill(&mut writer, shift).inspect_err(|_| writer.remove())?;
+        let conflict = match self.create() {
+            Ok((mut writer, route)) => {
+                let shift = self.original.retained().saturating_sub(writer.tail());
+                let copied = self.complete(&mut writer, route, shift);
+                return copied.inspect_err(|_| writer.remove_unless_grown());
+            }
+            Err(failure) if failure.is_conflict() => failure,
+            Err(failure) => return Err(failure),
+        };
+        let Some(copy) = retry::while_stale(|| self.unfinished_copy())? else {
+            return Err(conflict);
+        };
+        // This stream is never removed: its last messages can be equal ones of another client.
+        let route = self.route();
+        let mut writer = StreamWriter::resume(self.client, &self.address, &copy).with_route(route);
+        self.complete(&mut writer, route, 0)
+    }
+
+    /// Writes what the copy lacks. Its offsets are smaller than the original's by `shift`.
+    fn complete(
+        &self,
+        writer: &mut StreamWriter<'_>,
+        route: Route,
+        shift: u64,
+    ) -> Result<Copied<[Field; 5]>, Failure> {
+        let messages = self.fill(writer, shift).map_err(|failure| match failure.code() {
+            Some(OFFSET_MISMATCH) => Failure::new(Exit::Conflict, self.what())
+                .causes(["another client has appended to it during the restore"])
+                .hint("restore under another name with --as"),
+            _ => failure,
+        })?;
         let mut differences = self.original.differences(self.rules, shift);
         let lacks_mark = self.original.properties.is_imported && writer.is_on_older_server();
         differences.add_if(lacks_mark, Difference::OldOffsetsAccepted);
@@ -248,13 +280,27 @@ impl Copy<'_> {
         Ok(Copied { row: fields, differences })
     }
 
+    /// The stream on the server, unless it is gone or may not be read.
+    fn existing(&self) -> Result<Option<StreamReader<'_>>, Failure> {
+        match StreamReader::open(self.client, Location::Headwater(&self.address)) {
+            Err(failure) if failure.is_transient() => Err(failure),
+            copy => Ok(copy.ok()),
+        }
+    }
+
+    /// The stream on the server, if an earlier run has begun it and it has no other messages.
+    fn unfinished_copy(&self) -> Result<Option<StreamReader<'_>>, Failure> {
+        let rule = self.original.rule_of_copy(self.rules);
+        let copy = self.existing()?;
+        let copy = copy.filter(|copy| is_unfinished(copy, self.stream, &self.original, rule));
+        let Some(copy) = copy else { return Ok(None) };
+        let is_prefix = self.has_messages(&copy, copy.tail().unwrap_or(0))?;
+        Ok(is_prefix.then_some(copy))
+    }
+
     /// The stream on the server, if it has the same end and the same kind of snapshot.
     fn complete_copy(&self) -> Result<Option<StreamReader<'_>>, Failure> {
-        let copy = match StreamReader::open(self.client, Location::Headwater(&self.address)) {
-            Err(failure) if failure.is_transient() => return Err(failure),
-            copy => copy.ok(),
-        };
-        Ok(copy.filter(|copy| {
+        Ok(self.existing()?.filter(|copy| {
             // With older versions of Headwater, the copy of a trimmed stream starts at offset 0.
             let shift = if copy.is_trimmed() { 0 } else { self.original.retained() };
             copy.tail() == Some(self.stream.tail.0 - shift)
@@ -270,26 +316,26 @@ impl Copy<'_> {
         let Some(copy) = copy else { return Ok(false) };
         let incarnations = [copy.source_incarnation(), copy.pin.identity()];
         let is_equal = incarnations.contains(&self.original.incarnation.as_deref())
-            || self.has_messages(&copy)?;
+            || self.has_messages(&copy, self.stream.tail.0)?;
         if is_equal && copy.retained() > self.original.retained() {
             summary.add_one(&self.address, Difference::OnlyInBackup);
         }
         Ok(is_equal)
     }
 
-    /// Whether the messages that `copy` retains are the last ones of the stream in the backup.
-    fn has_messages(&self, copy: &StreamReader<'_>) -> Result<bool, Failure> {
-        let start = self.stream.tail.0.saturating_sub(copy.len().unwrap_or(0));
+    /// Whether the messages that `copy` retains are those before the offset `end` in the backup.
+    fn has_messages(&self, copy: &StreamReader<'_>, end: u64) -> Result<bool, Failure> {
+        let start = end.saturating_sub(copy.len().unwrap_or(0));
         let (mut found, mut expected) = (blake3::Hasher::new(), blake3::Hasher::new());
         copy.each_message(None, |message| {
-            found.update(message).update(b"\0");
-            interrupt::check()
+            found.update(&message.len().to_le_bytes()).update(message);
+            Ok(())
         })?;
-        let read = self.each_message(|offset, message| {
+        let read = self.each_message(end, |offset, message| {
             if offset >= start {
-                expected.update(message).update(b"\0");
+                expected.update(&message.len().to_le_bytes()).update(message);
             }
-            interrupt::check()
+            Ok(())
         });
         match read {
             Err(failure) if failure.is_damage() => Ok(false),
@@ -309,10 +355,14 @@ impl Copy<'_> {
         StreamWriter::resume(self.client, &self.address, &copy).set_rule(Some(rule)).map(|()| true)
     }
 
-    /// Calls `each` with the offset and the text of each message in the backup.
-    fn each_message(&self, mut each: impl FnMut(u64, &[u8]) -> Outcome) -> Outcome {
+    /// Calls `each` with the offset and the text of each message in the backup that begins before
+    /// the offset `end`.
+    fn each_message(&self, end: u64, mut each: impl FnMut(u64, &[u8]) -> Outcome) -> Outcome {
         let mut messages = self.archive.messages(self.stream);
-        while let Some((offset, message)) = messages.next().map_err(|error| self.damaged(&error))? {
+        while let Some((offset, message)) = messages.next().map_err(|error| self.damaged(&error))?
+            && offset < end
+        {
+            interrupt::check()?;
             match message.split_last() {
                 Some((_separator, text)) if self.stream.is_json() => each(offset, text)?,
                 _ => each(offset, &message)?,
@@ -323,21 +373,30 @@ impl Copy<'_> {
 
     /// Converts an error of the backup into a failure for this stream.
     fn damaged(&self, error: &Error) -> Failure {
-        failed(error).within(format!("cannot restore {}", self.address))
+        failed(error).within(self.what())
+    }
+
+    fn what(&self) -> String {
+        format!("cannot restore {}", self.address)
+    }
+
+    fn route(&self) -> Route {
+        self.lacks_restore_route.get().map_or(Route::Restore, |()| Route::Client)
     }
 
     fn create(&self) -> Result<(StreamWriter<'_>, Route), Failure> {
         let Self { client, address, original, lacks_restore_route, .. } = self;
         let attributes = self.stream.attributes.as_ref().map(|text| String::from_utf8_lossy(text));
-        let route = lacks_restore_route.get().map_or(Route::Restore, |()| Route::Client);
-        match StreamWriter::create(client, address, original, attributes.as_deref(), route) {
+        let route = self.route();
+        let rule = original.rule_of_copy(self.rules).and(Some(PENDING_RULE));
+        match StreamWriter::create(client, address, original, attributes.as_deref(), rule, route) {
             Err(failure) if lacks_route(&failure, route) => {
                 lacks_restore_route.get_or_init(|| ());
                 self.create()
             }
             // The server's text is about `If-None-Match`, which the user has not sent.
             Err(failure) if failure.code() == Some("PRECONDITION_FAILED") => {
-                Err(Failure::new(Exit::Conflict, format!("cannot restore {address}"))
+                Err(Failure::new(Exit::Conflict, self.what())
                     .causes(["a stream with this name exists"])
                     .hint(NAME_CONFLICT_HINT))
             }
@@ -346,12 +405,14 @@ impl Copy<'_> {
         }
     }
 
+    /// Returns the number of messages that the copy has.
     fn fill(&self, writer: &mut StreamWriter<'_>, shift: u64) -> Result<u64, Failure> {
         let (archive, stream) = (self.archive, self.stream);
         let mut count = 0;
-        self.each_message(|_, message| {
+        let first_missing = writer.tail() + shift;
+        self.each_message(stream.tail.0, |offset, message| {
             count += 1;
-            writer.push(message)
+            if offset < first_missing { Ok(()) } else { writer.push(message) }
         })?;
         writer.flush()?;
         if let Some(snapshot) = stream.application_snapshot() {

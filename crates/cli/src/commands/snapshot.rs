@@ -8,11 +8,12 @@ use headwater_client::escape;
 use http::Method;
 
 use crate::address::StreamAddress;
-use crate::client::Client;
 use crate::client::incarnation::Pin;
 use crate::client::server_args::{RecordArgs, ServerArgs};
 use crate::client::snapshot::{is_placeholder, report_placeholder};
+use crate::client::snapshot_body::SnapshotBody;
 use crate::client::upload::{Pipe, WholeFile};
+use crate::client::{Client, Response};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Field, Screen, pump, say};
 
@@ -190,7 +191,7 @@ fn get(args: &Get) -> Outcome {
     response.warn_without_stream_headers();
     report_placeholder(&response);
     let lost = response.on_lost();
-    pump(&mut response.into_reader(), lost)
+    pump(&mut SnapshotBody::new(response, Response::into_spool), lost, |_piece| {})
 }
 
 fn show(args: &Show, screen: Screen) -> Outcome {

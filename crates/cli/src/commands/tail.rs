@@ -13,11 +13,10 @@ use http::Method;
 use crate::address::StreamAddress;
 use crate::answer::{Chat, Joiner};
 use crate::client::incarnation::Pin;
+use crate::client::page::{PAGE_BYTES_MAX, Page, Pages};
 use crate::client::server_args::ServerArgs;
-use crate::client::{Client, EARLIEST, Response, retry, snapshot};
-use crate::commands::read::{
-    NDJSON, OLDEST, OMIT_JSON, PAGE_BYTES_MAX, Start, earliest_page, not_json, without_records,
-};
+use crate::client::{Client, EARLIEST, retry, snapshot, snapshot_body};
+use crate::commands::read::{OLDEST, OMIT_JSON, Start, earliest_page, not_json, without_records};
 use crate::failure::hint::shell;
 use crate::failure::{Failure, Outcome, unless_missing};
 use crate::interrupt;
@@ -200,7 +199,7 @@ impl Follower {
     /// Prints the next page, or the snapshot in its place.
     fn step(&mut self) -> Result<Printed, Failure> {
         match self.ask() {
-            Ok(response) => self.print(response),
+            Ok(page) => self.print(page),
             Err(failure) if failure.retained_offset().is_none() => Err(failure),
             Err(_discarded) if self.bootstrap => self.print_snapshot().map(|()| Printed::All),
             Err(discarded) => Err(discarded.hint(format!(
@@ -211,26 +210,23 @@ impl Follower {
     }
 
     /// Requests the next page, and waits until there is one.
-    fn ask(&self) -> Result<Response, Failure> {
-        let page = |name, value: &str| {
-            self.client
-                .stream_call(Method::GET, &self.stream, None, &self.what)
-                .pinned(&self.pin)
-                .header_if("accept", (self.json && self.joiner.is_none()).then_some(NDJSON))
-                .query(name, value)
-        };
+    fn ask(&self) -> Result<Page, Failure> {
+        let Self { client, stream, pin, what, .. } = self;
+        let as_lines = self.json && self.joiner.is_none();
+        let pages = Pages { client, stream, pin, what, as_lines };
         match &self.position {
-            Position::Next(offset) => page("offset", offset)
-                .query("live", "long-poll")
-                .query_if("cursor", self.cursor.as_deref())
-                .send(),
-            Position::Start(name, value)
+            Position::Next(offset) => {
+                let mut query = vec![("offset", offset.as_str()), ("live", "long-poll")];
+                query.extend(self.cursor.as_deref().map(|cursor| ("cursor", cursor)));
+                pages.request(&query)
+            }
+            Position::Start(_, value)
                 if value == OLDEST || (value == EARLIEST && !self.bootstrap) =>
             {
-                earliest_page(&self.stream, |offset| page(name, offset).send())
+                earliest_page(&pages)
             }
             // The server responds at once, with the next offset.
-            Position::Start(name, value) => page(name, value).send(),
+            Position::Start(name, value) => pages.request(&[(name, value)]),
         }
     }
 
@@ -246,7 +242,7 @@ impl Follower {
         let is_json = is_json(response.promised("content-type")?);
         end_line()?;
         snapshot::report_placeholder(&response);
-        let body = response.bytes(PAGE_BYTES_MAX)?;
+        let body = snapshot_body::receive(&mut response, PAGE_BYTES_MAX)?;
         if body.is_empty() {
             say(format_args!("skipping to offset {offset}, where the snapshot is empty"));
         } else {
@@ -260,7 +256,8 @@ impl Follower {
 
     /// Prints a response after it was received completely. A response that was cut off is not
     /// printed but requested again.
-    fn print(&mut self, mut response: Response) -> Result<Printed, Failure> {
+    fn print(&mut self, mut page: Page) -> Result<Printed, Failure> {
+        let response = &page.response;
         let mut next = response.promised("stream-next-offset")?.to_owned();
         if let Position::Next(offset) = &self.position
             && let Err(replaced) = response.check_reaches(offset)
@@ -275,21 +272,21 @@ impl Follower {
         let at_end = response.flag("stream-up-to-date");
         let closed = at_end && response.flag("stream-closed");
         // Servers with only the base protocol return arrays.
-        let is_array = self.json && response.header("content-type").is_some_and(is_json);
-        let mut page = response.bytes(PAGE_BYTES_MAX)?;
-        if page.is_empty() && !at_end {
+        let is_array = self.json && page.is_array();
+        let mut body = page.receive(self.json)?;
+        if body.is_empty() && !at_end {
             let why = format_args!("the server returned no progress at offset {next}");
-            return Err(response.protocol_error(why));
+            return Err(page.response.protocol_error(why));
         }
         if let Some(joiner) = &mut self.joiner {
-            joiner.print(&std::mem::take(&mut page))?;
+            joiner.print(&std::mem::take(&mut body))?;
         } else if is_array {
-            let array = std::mem::take(&mut page);
-            array_to_lines(&array, &mut page).map_err(|_error| {
-                response.protocol_error("a page of a JSON stream is not an array")
+            let array = std::mem::take(&mut body);
+            array_to_lines(&array, &mut body).map_err(|_error| {
+                page.response.protocol_error("a page of a JSON stream is not an array")
             })?;
         }
-        print(&page)?;
+        print(&body)?;
         self.position = Position::Next(next);
         self.note_next_command();
         self.cursor = cursor;

@@ -1,11 +1,13 @@
 //! `headwater torture`: kills this binary as a server repeatedly with `kill -9`, and checks its
 //! guarantees.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use clap::builder::ArgPredicate::IsPresent;
 use headwater_server::config::{ObjectStore, StoreUrl};
@@ -49,8 +51,9 @@ use crate::units::DurationArg;
 #[command(after_help = EXAMPLES)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct Args {
-    /// Directory for the data and the server's log. Removed after a run without violations. Must
-    /// not contain an earlier run [default: a new directory in the system's temporary directory].
+    /// Directory for the data and the server's log. Removed after a run without violations, except
+    /// for what it had before. Must not contain an earlier run [default: a new directory in the
+    /// system's temporary directory].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 
@@ -150,11 +153,12 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let own = format!("headwater-torture-{seed}-{}", std::process::id());
     let dir = args.dir.clone().unwrap_or_else(|| std::env::temp_dir().join(own));
     let prefix = args.durable_in.as_ref().map(fresh_prefix).transpose()?;
+    let earlier_entries = entries_of(&dir).map_err(Failure::of_file(Exit::Usage, "read", &dir))?;
     let launch = launch(args, &dir)?;
     say(format_args!("seed {seed}, data in {}", dir.display()));
     let stop = Arc::new(AtomicBool::new(false));
     let stop_flag = Arc::clone(&stop);
-    interrupt::on_sigint(move || {
+    interrupt::on_signal(move || {
         say("interrupted: stopping after this round");
         stop_flag.store(true, Ordering::SeqCst);
     })?;
@@ -179,7 +183,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let seconds = began.elapsed().as_secs();
     let fields = [report(&world, seed, seconds), more_fields].concat();
     if let Some(path) = &args.report {
-        std::fs::write(path, json_line(&fields)).map_err(Failure::of_file(
+        fs::write(path, json_line(&fields)).map_err(Failure::of_file(
             Exit::Failed,
             "write",
             path,
@@ -191,13 +195,32 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         return Err(Failure::new(Exit::Failed, what)
             .hint(format!("the data and the server's log are in {}", dir.display())));
     }
-    std::fs::remove_dir_all(&dir).map_err(Failure::of_file(Exit::Failed, "remove", &dir))?;
+    remove_run(&dir, &earlier_entries).map_err(Failure::of_file(Exit::Failed, "remove", &dir))?;
     if let Some(prefix) = prefix {
         prefix.delete(|_| true).map_err(|why| {
             Failure::new(Exit::Failed, format!("cannot delete {}: {why}", prefix.url))
         })?;
     }
-    if stop.load(Ordering::SeqCst) { Err(Failure::Interrupted) } else { Ok(()) }
+    interrupt::check()
+}
+
+/// The files and folders in `dir`. A missing one has none.
+fn entries_of(dir: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    match fs::read_dir(dir) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
+        entries => entries?.map(|entry| Ok(entry?.path())).collect(),
+    }
+}
+
+/// Removes `dir`, except for the entries that it had before the run.
+fn remove_run(dir: &Path, earlier_entries: &BTreeSet<PathBuf>) -> io::Result<()> {
+    if earlier_entries.is_empty() {
+        return fs::remove_dir_all(dir);
+    }
+    for path in entries_of(dir)?.difference(earlier_entries) {
+        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+    }
+    Ok(())
 }
 
 fn fresh_prefix(url: &StoreUrl) -> Result<Prefix, Failure> {
@@ -269,7 +292,7 @@ fn launch(args: &Args, dir: &Path) -> Result<Launch, Failure> {
     if let Some(path) = &args.old_binary {
         path.metadata().map_err(Failure::of_file(Exit::Usage, "find", path))?;
     }
-    std::fs::create_dir_all(dir).map_err(Failure::of_file(Exit::Usage, "create", dir))?;
+    fs::create_dir_all(dir).map_err(Failure::of_file(Exit::Usage, "create", dir))?;
     let binary = std::env::current_exe().map_err(|error| {
         Failure::because(Exit::Usage, "cannot find the path of this binary", &error)
     })?;

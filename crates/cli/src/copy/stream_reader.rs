@@ -22,6 +22,8 @@ use self::page::Each;
 use self::resume::Resume;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
+use crate::client::page::{FRAMES, FRAMES_OR_PLAIN, OFFSET_DIGITS, has_frames};
+use crate::client::snapshot_body::SnapshotBody;
 use crate::client::{Call, Client, EARLIEST, Response, retry, snapshot};
 use crate::copy::copy_of::{CopyOf, SourcePath};
 use crate::copy::original::{Original, Position};
@@ -78,8 +80,6 @@ pub(crate) struct Snapshot {
     pub(crate) content_type: String,
 }
 
-/// The length of Headwater's offsets.
-const OFFSET_DIGITS: usize = 20;
 /// Maximum attributes, far above the server's limit.
 const ATTRIBUTES_BYTES_MAX: u64 = 1 << 20;
 /// The page that is requested from Ursula. Its versions 0.4 and 0.5 otherwise load the whole stream
@@ -91,13 +91,33 @@ impl<'a> StreamReader<'a> {
         Self::open_pinned(client, location, Pin::default())
     }
 
+    /// Opens a stream that has to exist. The error says whether it is missing, or its bucket.
+    pub(crate) fn open_source(
+        client: &'a Client,
+        location: Location<'a>,
+        pin: &Pin,
+    ) -> Result<Self, Failure> {
+        Self::open_pinned(client, location, pin.clone()).map_err(|failure| match location {
+            Location::Headwater(_) if failure.is_missing() => {
+                location.call(client, Method::GET, None, pin).explain_head(failure)
+            }
+            _ => failure,
+        })
+    }
+
     pub(crate) fn open_pinned(
         client: &'a Client,
         location: Location<'a>,
         pin: Pin,
     ) -> Result<Self, Failure> {
         let call = |method| location.call(client, method, None, &pin);
-        let head = head::send(call(Method::HEAD))?;
+        let head = match head::send(call(Method::HEAD)) {
+            // Many callers only look whether the stream exists.
+            Err(failure) if failure.is_refusal() && !failure.is_missing() => {
+                return Err(call(Method::GET).explain_head(failure));
+            }
+            head => head?,
+        };
         let content_type = head.promised("content-type")?.to_owned();
         let tail = head.promised("stream-next-offset")?;
         if matches!(location, Location::Headwater(_))
@@ -252,7 +272,7 @@ impl<'a> StreamReader<'a> {
     /// The attributes as JSON text, unless there are none.
     pub(crate) fn attributes(&self) -> Result<Option<Vec<u8>>, Failure> {
         let Location::Headwater(_) = self.location else { return self.optional_attributes() };
-        let text = self.resource(Method::GET, "attrs")?.bytes(ATTRIBUTES_BYTES_MAX)?;
+        let text = self.resource(Method::GET, "attrs")?.json_text(ATTRIBUTES_BYTES_MAX)?;
         Ok(Some(text).filter(|text| text != b"{}"))
     }
 
@@ -273,7 +293,7 @@ impl<'a> StreamReader<'a> {
         if self.is_headwater() && response.promised("stream-snapshot-digest")? != snapshot.digest {
             return Err(Failure::snapshot_replaced());
         }
-        Ok(response.into_reader())
+        Ok(SnapshotBody::new(response, Response::into_reader))
     }
 
     fn snapshot_at(&self, method: Method, marker: &Marker) -> Result<Response, Failure> {
@@ -336,7 +356,8 @@ impl<'a> StreamReader<'a> {
             .call(Method::GET, None)
             .query("offset", &previous.offset)
             .query_if("max_bytes", self.is_ursula().then_some(URSULA_PAGE_BYTES))
-            .header_if("accept", self.is_headwater().then_some(page::FRAMES))
+            .header_if("accept", self.is_headwater().then_some(FRAMES))
+            .header_if("accept", self.may_have_frames().then_some(FRAMES_OR_PLAIN))
             .send_with_retries()
             .map_err(|failure| self.stale_if_trimmed(failure))?;
         let offset = response.promised("stream-next-offset")?.to_owned();
@@ -374,7 +395,10 @@ impl<'a> StreamReader<'a> {
             each(message)
         };
         match (self.is_headwater(), self.is_json()) {
-            (true, _) => page::frames(response, &mut count)?,
+            (true, _) => page::frames(response, Response::into_reader, &mut count)?,
+            (false, true) if has_frames(&response) => {
+                page::frames(response, Response::into_reader, &mut count)?;
+            }
             (false, true) if page::has_lines(&response) || !partial_line.is_empty() => {
                 return page::lines(response, partial_line, each);
             }
@@ -382,6 +406,12 @@ impl<'a> StreamReader<'a> {
             (false, false) => page::pieces(response, &mut count)?,
         }
         Ok(len)
+    }
+
+    /// Behind a proxy that passes on only its streams, Headwater counts as another server. Its
+    /// `--state-offsets` would change the messages of a plain read.
+    fn may_have_frames(&self) -> bool {
+        !self.is_headwater() && !self.is_ursula() && self.is_json() && self.pin.identity().is_some()
     }
 
     /// Whether `offset` is at or after the end that the stream had when it was opened.

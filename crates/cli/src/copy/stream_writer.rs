@@ -20,7 +20,7 @@ use crate::output::screen::say;
 
 /// Appends messages in batches, and keeps their boundaries. It fails if another client appends.
 ///
-/// The stream has no retention rule from the first append until [`StreamWriter::finish`]. A rule
+/// The stream has no effective rule from the first append until [`StreamWriter::finish`]. A rule
 /// would discard messages before they are verified, and before their snapshot is published.
 pub(crate) struct StreamWriter<'a> {
     client: &'a Client,
@@ -60,6 +60,13 @@ enum Cuts {
 /// one.
 const PRODUCER: &str = "headwater-copy";
 
+/// The error code for a write to a stream that has grown.
+pub(crate) const OFFSET_MISMATCH: &str = "OFFSET_MISMATCH";
+
+/// A rule that discards nothing. It marks a copy that waits for its own rule, which a later run
+/// could not otherwise tell from one whose user has removed that rule.
+pub(crate) const PENDING_RULE: &str = "max-bytes=8191TiB";
+
 /// The most bytes that a request has besides its messages: their lengths, and the first frame.
 const FRAMING_BYTES: usize = 4 * batch::FRAMES_MAX + 8192;
 
@@ -94,16 +101,25 @@ impl<'a> StreamWriter<'a> {
         }
     }
 
+    pub(crate) fn with_route(self, route: Route) -> Self {
+        Self { route, ..self }
+    }
+
     /// Creates the stream, and its bucket if missing. The stream starts at the retained offset of
-    /// `original`; on older servers, at 0.
+    /// `original`; on older servers, at 0. `rule` can be [`PENDING_RULE`].
     pub(crate) fn create(
         client: &'a Client,
         address: &'a StreamAddress,
         original: &'a Original,
         attributes: Option<&str>,
+        rule: Option<&str>,
         route: Route,
     ) -> Result<Self, Failure> {
-        let writer = Self { route, ..Self::new(client, address, &original.content_type) };
+        let writer = Self {
+            route,
+            rule: rule.map(str::to_owned),
+            ..Self::new(client, address, &original.content_type)
+        };
         let start = original.trimmed_at;
         let properties = original.properties_of_copy();
         let request = || {
@@ -114,7 +130,7 @@ impl<'a> StreamWriter<'a> {
                 .fold(call, |call, (name, value)| call.header(name.as_str(), value))
                 .header("content-type", writer.content_type)
                 .header("if-none-match", "*")
-                .header("stream-retention", NO_RETENTION_RULE)
+                .header("stream-retention", rule.unwrap_or(NO_RETENTION_RULE))
                 .header_if("stream-ttl", original.ttl.as_deref())
                 .header_if("stream-expires-at", original.expiry_of_copy())
                 .header_if("stream-attrs", attributes.map(json::for_header))
@@ -146,7 +162,7 @@ impl<'a> StreamWriter<'a> {
         let is_new = copy.properties.is_imported == is_imported
             && copy.properties.copy_of == copy_of
             && copy.content_type.eq_ignore_ascii_case(self.content_type)
-            && copy.retention_rule().is_none()
+            && copy.retention_rule() == self.rule.as_deref()
             && !copy.is_closed();
         Ok(copy.tail().filter(|tail| is_new && *tail == original.retained()))
     }
@@ -179,35 +195,40 @@ impl<'a> StreamWriter<'a> {
         StreamReader::open_pinned(self.client, Location::Headwater(self.address), self.pin.clone())
     }
 
-    /// Deletes the incomplete stream, or says that it stays.
-    pub(crate) fn remove(&self) {
-        self.remove_if_at(None);
-    }
-
-    /// Like [`Self::remove`], unless the stream has grown beyond what this writer has appended.
+    /// Deletes the incomplete stream, or says that it stays. It stays if it has grown beyond what
+    /// this writer has appended, since the server may have acknowledged that to another client.
     pub(crate) fn remove_unless_grown(&self) {
-        self.remove_if_at(Some(self.tail));
-    }
-
-    fn remove_if_at(&self, tail: Option<u64>) {
-        let expected = tail.map(|tail| format!("{tail:020}"));
-        let delete = || {
-            let call = self.call(Method::DELETE, None, "delete");
-            call.header_if("stream-expected-offset", expected.as_deref()).send()
-        };
-        match retry::repeatable(delete) {
-            Err(left) if !left.is_conflict() && !left.is_missing() => {
-                let (name, why) = (self.address.printable(), left.reason());
+        let name = self.address.printable();
+        match retry::repeatable(|| self.delete_at_tail()) {
+            Err(left) if left.is_missing() => {}
+            Ok(false) => say(format_args!("{name} is incomplete, and stays because it has grown")),
+            Err(left) if !left.is_conflict() => {
+                let why = left.reason();
                 say(format_args!("{name} is incomplete and could not be removed: {why}"));
             }
             _removed_or_replaced => {}
         }
     }
 
+    /// Returns false if the stream has another end than this writer knows.
+    fn delete_at_tail(&self) -> Result<bool, Failure> {
+        // An older server may ignore the expected offset.
+        if self.is_on_older_server() && self.reader()?.tail() != Some(self.tail) {
+            return Ok(false);
+        }
+        let call = self.call(Method::DELETE, None, "delete");
+        match call.header("stream-expected-offset", format_args!("{:020}", self.tail)).send() {
+            Err(failure) if failure.code() == Some(OFFSET_MISMATCH) => Ok(false),
+            deleted => deleted.map(|_| true),
+        }
+    }
+
     /// Adds a message to the next batch. A JSON message has no separator.
     pub(crate) fn push(&mut self, message: &[u8]) -> Outcome {
         self.has_pushed = true;
-        self.set_rule(None)?;
+        if self.rule.as_deref() != Some(PENDING_RULE) {
+            self.set_rule(None)?;
+        }
         let is_full = self.unsent_len + message.len() + FRAMING_BYTES > batch::BYTES_MAX;
         if is_full || self.unsent.len() == batch::FRAMES_MAX {
             self.flush()?;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::address::StreamAddress;
 use crate::copy::differences::{Copied, Summary};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Outcome, unless_broken_pipe};
 use crate::output::screen::{Screen, say};
 use crate::output::table::{Column, Table};
 use crate::text::escape_bidi;
@@ -46,11 +46,7 @@ impl Results {
                 self.summary.add(stream, &differences);
                 row["differences"] = json!(differences);
                 self.copied += 1;
-                match BARS.suspend(|| self.table.print(&[row])) {
-                    // The command would end with exit code 0 before it has copied all streams.
-                    Err(Failure::BrokenPipe) => Ok(()),
-                    printed => printed,
-                }
+                unless_broken_pipe(BARS.suspend(|| self.table.print(&[row])))
             }
             Err(failure)
                 if failure.is_missing() || failure.is_conflict() || failure.is_damage() =>

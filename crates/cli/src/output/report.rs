@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use crate::failure::{EXIT_INTERRUPTED, Failure};
+use crate::failure::Failure;
 
 use crate::output::screen::{Paint, Screen, say};
 
@@ -11,7 +11,7 @@ impl Failure {
     pub(crate) fn report(&self, screen: Screen) -> ExitCode {
         let report = match self {
             Self::BrokenPipe => return ExitCode::SUCCESS,
-            Self::Interrupted => return ExitCode::from(EXIT_INTERRUPTED),
+            Self::Interrupted(code) => return ExitCode::from(*code),
             Self::Reported(report) => report,
         };
         screen.say_labelled(Paint::Error, "error:", &report.what);

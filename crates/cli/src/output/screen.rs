@@ -175,13 +175,20 @@ fn write_all(out: &mut impl io::Write, mut data: &[u8]) -> io::Result<()> {
     }
 }
 
-/// Copies `reader` to stdout. `lost` converts a read error.
-pub(crate) fn pump(reader: &mut dyn io::Read, lost: impl FnOnce(&io::Error) -> Failure) -> Outcome {
+/// Copies `reader` to stdout. `lost` converts a read error, and `inspect` sees each piece.
+pub(crate) fn pump(
+    reader: &mut dyn io::Read,
+    lost: impl FnOnce(&io::Error) -> Failure,
+    mut inspect: impl FnMut(&[u8]),
+) -> Outcome {
     let mut buffer = vec![0; PUMP_BYTES];
     loop {
         match reader.read(&mut buffer) {
             Ok(0) => return Ok(()),
-            Ok(len) => print(&buffer[..len])?,
+            Ok(len) => {
+                inspect(&buffer[..len]);
+                print(&buffer[..len])?;
+            }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(lost(&error)),
         }

@@ -293,16 +293,21 @@ fn the_pid_flag_reports_server_resource_usage() {
 }
 
 #[test]
-fn sigint_prints_partial_results_and_deletes_the_streams() {
+fn a_signal_prints_partial_results_and_deletes_the_streams() {
+    interrupt("INT", 130);
+    interrupt("TERM", 143);
+}
+
+fn interrupt(signal_name: &str, exit_code: i32) {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let mut bench = Running::start(&server, &["bench", "append", "--seconds", "600", "--json"]);
     while streams(&server).is_empty() {
         assert!(bench.child.try_wait().expect("our child").is_none(), "it ended early");
     }
-    signal(&bench.child, "INT");
+    signal(&bench.child, signal_name);
     let (code, stdout, stderr) = bench.end();
-    assert_eq!(code, Some(130), "{stderr}");
+    assert_eq!(code, Some(exit_code), "{stderr}");
     assert!(stderr.contains("interrupted"), "{stderr}");
     let report: Value = serde_json::from_slice(&stdout).expect("one JSON object");
     assert_eq!(report["work"], "append");

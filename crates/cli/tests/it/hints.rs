@@ -34,3 +34,24 @@ fn a_hint_blames_only_given_flags_and_advises_only_flags_that_work() {
     server.run_with(&["append", "demo/ev", "--lines"], lines.as_bytes()).ok();
     assert_eq!(server.run(&["tail", "demo/log", "--offset", "oldest"]).ok(), "a\n");
 }
+
+#[test]
+fn a_refusal_has_its_reason_also_in_copies_and_benchmarks() {
+    let directory = Directory::new();
+    let out = Directory::new();
+    let server = Server::start(&directory, &["--bucket=demo"]);
+    server.create_json("demo/a", "[1]");
+    let url = &server.url;
+    for (command, reason) in [
+        (format!("import {url}/demo/a --as=ab/a"), "INVALID_BUCKET_ID"),
+        (format!("import {url}/demo --as=ab"), "INVALID_BUCKET_ID"),
+        (format!("import {url}/ab/a --as=demo/b"), "INVALID_BUCKET_ID"),
+        (format!("import {url}/none/a"), "BUCKET_NOT_FOUND"),
+        (format!("export ab/a {}", out.text()), "INVALID_BUCKET_ID"),
+        (format!("export demo/none {}", out.text()), "STREAM_NOT_FOUND"),
+        (format!("bench create --streams=1 --url={url}/ab"), "4 to 64"),
+    ] {
+        let ran = server.run(&command.split(' ').collect::<Vec<_>>());
+        assert!(ran.code != Some(0) && ran.stderr.contains(reason), "{command}: {ran:?}");
+    }
+}

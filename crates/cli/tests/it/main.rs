@@ -41,5 +41,7 @@ mod support;
 mod terminal;
 mod tidy;
 mod torture;
+mod unfinished_copies;
 mod usage;
+mod whole_output;
 mod wire;

@@ -36,6 +36,11 @@ fn a_short_run_has_no_violations_and_writes_its_report() {
 
 #[test]
 fn an_interrupted_run_is_checked_and_stops_its_server() {
+    interrupt("INT", 130);
+    interrupt("TERM", 143);
+}
+
+fn interrupt(signal_name: &str, exit_code: i32) {
     let directory = Directory::new();
     let dir = directory.path().join("run");
     let args = ["torture", "--rounds", "100000", "--round-ms", "20..50", "--json", "--dir"];
@@ -43,15 +48,24 @@ fn an_interrupted_run_is_checked_and_stops_its_server() {
     let mut output = BufReader::new(child.stderr.take().expect("a pipe")).lines();
     let begun = output.by_ref().any(|line| line.expect("UTF-8").starts_with("round 0:"));
     assert!(begun, "it ended early");
-    signal(&child, "INT");
+    signal(&child, signal_name);
     let rest: Vec<String> = output.map(|line| line.expect("UTF-8")).collect();
     let mut stdout = String::new();
     child.stdout.take().expect("a pipe").read_to_string(&mut stdout).expect("UTF-8");
-    assert_eq!(child.wait().expect("it ends").code(), Some(130), "{rest:?}");
+    assert_eq!(child.wait().expect("it ends").code(), Some(exit_code), "{rest:?}");
     let report: Value = serde_json::from_str(&stdout).expect("one JSON object");
     assert_eq!(report["violations"], 0, "{report}");
     assert!(report["rounds"].as_u64().is_some_and(|rounds| (1..100_000).contains(&rounds)));
     assert!(!dir.exists(), "a server that still ran would have its data here");
+}
+
+#[test]
+fn a_run_keeps_what_its_directory_had_before() {
+    let directory = Directory::new();
+    std::fs::write(directory.path().join("mine"), "text").expect("a file");
+    run(&["torture", "--rounds=1", "--round-ms=20..50", "--dir", directory.text()]).ok();
+    let entries = std::fs::read_dir(directory.path()).expect("a folder").flatten();
+    assert_eq!(entries.map(|entry| entry.file_name()).collect::<Vec<_>>(), ["mine"]);
 }
 
 #[test]

@@ -53,6 +53,11 @@ pub(super) fn remove_stream(out: &Path, stream: &str) -> Outcome {
     })
 }
 
+/// Lets a later export use `out`, if this one has left no file.
+pub(super) fn remove_empty_folder(out: &Path) {
+    let _has_files = fs::remove_dir(out.join(STREAMS));
+}
+
 impl<'a> Index<'a> {
     pub(super) fn new(out: &'a Path) -> Self {
         Self { out, output: None }
@@ -90,11 +95,10 @@ impl Output {
         self.file.write_all(bytes).map_err(failed(&self.path))
     }
 
-    /// Writes all of `content`, and finishes the file. Removes it if `content` comes from a
-    /// connection that dies, so that it can be written again.
+    /// Writes all of `content`, and finishes the file. Removes it if it stays incomplete.
     pub(super) fn fill(mut self, mut content: impl Read) -> Result<String, Failure> {
         let Err(error) = io::copy(&mut content, &mut self.file) else { return self.finish() };
-        let can_repeat = is_dead(&error) && fs::remove_file(&self.path).is_ok();
+        let can_repeat = fs::remove_file(&self.path).is_ok() && is_dead(&error);
         Err(failed(&self.path)(error).on_dead_connection(can_repeat))
     }
 

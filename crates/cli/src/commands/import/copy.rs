@@ -51,7 +51,7 @@ pub(super) fn run(
     let copy = Copy { source, original: &original, existing: existing.as_ref(), target, rules };
     let mut writer = match &existing {
         Some(existing) => StreamWriter::resume(client, target, existing),
-        None => StreamWriter::create(client, target, &original, None, Route::Client)?,
+        None => StreamWriter::create(client, target, &original, None, None, Route::Client)?,
     };
     if !source.is_headwater() && !source.is_json() {
         writer.allow_cuts();

@@ -2,11 +2,8 @@
 
 use std::cell::Cell;
 
-use crate::client::EARLIEST;
+use crate::client::page::offset_number as number;
 use crate::failure::{Exit, Failure, Outcome};
-
-/// The offsets of the official servers have this prefix before their number.
-const FIRST_GENERATION: &str = "0000000000000000_";
 
 /// What the pages of one stream have shown about its offsets.
 pub(super) struct LengthCheck {
@@ -68,12 +65,4 @@ pub(super) fn incomplete(why: &str) -> Failure {
     Failure::new(Exit::Corrupt, "the source has not sent the whole stream")
         .causes([why])
         .hint("check the source; then delete the incomplete copy, and run the command again")
-}
-
-/// The number in an offset. It need not count bytes.
-fn number(offset: &str) -> Option<u64> {
-    if offset == EARLIEST {
-        return Some(0);
-    }
-    offset.strip_prefix(FIRST_GENERATION).unwrap_or(offset).parse().ok()
 }

@@ -12,6 +12,7 @@ use serde_json::{Map, Value};
 
 use super::length::reaches;
 use super::{ATTRIBUTES_BYTES_MAX, Marker, Snapshot, StreamReader, head};
+use crate::client::snapshot_body::SnapshotBody;
 use crate::client::{EARLIEST, Response, retry, snapshot};
 use crate::failure::{Exit, Failure};
 
@@ -155,7 +156,8 @@ impl StreamReader<'_> {
         let content_type = content_type.to_owned();
         let lost = response.on_lost();
         let mut hasher = snapshot::hasher(&content_type);
-        io::copy(&mut response.into_reader(), &mut hasher).map_err(|error| lost(&error))?;
+        let mut body = SnapshotBody::new(response, Response::into_reader);
+        io::copy(&mut body, &mut hasher).map_err(|error| lost(&error))?;
         let digest = hasher.finalize().to_hex().to_string();
         Ok(Snapshot { offset: marker.position, digest, content_type })
     }
@@ -176,7 +178,8 @@ impl StreamReader<'_> {
             }
         };
         let response = response.filter(|response| response.header("stream-up-to-date").is_none());
-        let text = response.map(|mut response| response.bytes(ATTRIBUTES_BYTES_MAX)).transpose()?;
+        let text =
+            response.map(|mut response| response.json_text(ATTRIBUTES_BYTES_MAX)).transpose()?;
         Ok(text.filter(|text| {
             serde_json::from_slice::<Map<String, Value>>(text).is_ok_and(|all| !all.is_empty())
         }))
@@ -193,7 +196,7 @@ impl StreamReader<'_> {
                     .map_or(Resource::Failing, |response| Resource::Found(Box::new(response))))
             }
             Err(failure) => match failure.status() {
-                None if failure.is_conflict() => Err(failure),
+                None if failure.is_conflict() || failure.is_interrupted() => Err(failure),
                 None
                 | Some(
                     StatusCode::UNAUTHORIZED

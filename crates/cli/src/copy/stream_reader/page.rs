@@ -1,9 +1,10 @@
 //! Splits a page into messages as it arrives. Some servers send a whole stream as one page.
 
-use std::io::{self, BufRead, BufReader, Read as _};
+use std::io::{BufRead as _, BufReader, Read};
 
 use serde_json::value::RawValue;
 
+use crate::client::page::{FRAMES, read_frame};
 use crate::client::{Response, json_body};
 use crate::copy::cut::PIECE_BYTES_MAX;
 use crate::failure::{Exit, Failure, Outcome};
@@ -11,21 +12,23 @@ use crate::json::media_type;
 
 pub(super) type Each<'a> = &'a mut dyn FnMut(&[u8]) -> Outcome;
 
-/// Content type with each message behind its length.
-pub(crate) const FRAMES: &str = "application/vnd.headwater.frames";
-
 /// The media types of pages that have one JSON message on each line.
 const LINES: [&str; 4] =
     ["application/x-ndjson", "application/ndjson", "application/jsonl", "application/x-jsonlines"];
 
-pub(crate) fn frames(response: Response, each: Each<'_>) -> Outcome {
+/// `into_body` is [`Response::into_reader`] or [`Response::into_spool`].
+pub(crate) fn frames<R: Read>(
+    response: Response,
+    into_body: impl FnOnce(Response) -> R,
+    each: Each<'_>,
+) -> Outcome {
     if media_type(response.promised("content-type")?) != FRAMES {
         return Err(response
             .protocol_error("the server does not send the boundaries of messages")
             .hint("this needs a newer version of Headwater on that server"));
     }
     let lost = response.on_lost();
-    let (mut body, mut message) = (BufReader::new(response.into_reader()), Vec::new());
+    let (mut body, mut message) = (BufReader::new(into_body(response)), Vec::new());
     while read_frame(&mut body, &mut message).map_err(|error| lost(&error))? {
         each(&message)?;
     }
@@ -85,17 +88,4 @@ pub(super) fn pieces(response: Response, each: Each<'_>) -> Outcome {
         piece.clear();
     }
     Ok(())
-}
-
-/// Reads the next frame into `message`. Returns `false` at the end of `body`.
-fn read_frame(body: &mut impl BufRead, message: &mut Vec<u8>) -> io::Result<bool> {
-    if body.fill_buf()?.is_empty() {
-        return Ok(false);
-    }
-    let mut len = [0; 4];
-    body.read_exact(&mut len)?;
-    let mut frame = body.take(u32::from_be_bytes(len).into());
-    message.clear();
-    frame.read_to_end(message)?;
-    if frame.limit() == 0 { Ok(true) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
 }

@@ -3,6 +3,7 @@
 use super::page::Each;
 use crate::client::retry;
 use crate::failure::Failure;
+use crate::interrupt;
 
 /// Retries of a response while the server is unavailable: about half a minute.
 pub(super) const RETRIES_MAX: u64 = 10;
@@ -26,6 +27,7 @@ impl Resume {
             let mut received = 0;
             let mut is_refused = false;
             let result = read(&mut |message| {
+                interrupt::check()?;
                 let new = message.get(self.passed - received..).unwrap_or_default();
                 received += message.len();
                 self.passed += new.len();

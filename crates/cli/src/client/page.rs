@@ -1,0 +1,209 @@
+//! Requests one page of a stream, for the commands that print it.
+//!
+//! A proxy can end a response early without an error, so each page is compared with its headers.
+
+use std::io::{self, BufRead, Read as _};
+
+use http::{Method, StatusCode};
+
+use super::incarnation::Pin;
+use super::{Client, EARLIEST, Response};
+use crate::address::StreamAddress;
+use crate::failure::{Failure, Outcome};
+use crate::json::{self, media_type};
+use crate::output::screen::{print, pump};
+
+/// Content type with each message behind its length.
+pub(crate) const FRAMES: &str = "application/vnd.headwater.frames";
+/// Content type with one JSON message per line.
+pub(crate) const NDJSON: &str = "application/x-ndjson";
+/// The value of `Accept` for a server that may lack frames.
+pub(crate) const FRAMES_OR_PLAIN: &str = "application/vnd.headwater.frames, */*;q=0.5";
+
+/// Maximum page that is kept in memory. A page exceeds the server's limit by at most one message.
+pub(crate) const PAGE_BYTES_MAX: u64 = 1 << 30;
+
+/// The length of Headwater's offsets.
+pub(crate) const OFFSET_DIGITS: usize = 20;
+/// The offsets of the official servers have this prefix before their number.
+const FIRST_GENERATION: &str = "0000000000000000_";
+
+/// The pages of one stream.
+pub(crate) struct Pages<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) stream: &'a StreamAddress,
+    pub(crate) pin: &'a Pin,
+    /// Completes "cannot …".
+    pub(crate) what: &'a str,
+    /// Whether JSON messages are wanted as lines, and not as an array.
+    pub(crate) as_lines: bool,
+}
+
+/// A page whose body is not read yet.
+pub(crate) struct Page {
+    pub(crate) response: Response,
+    is_framed: bool,
+    /// `None` if the headers do not show it, as with the offsets of other servers.
+    length: Option<Length>,
+}
+
+/// How much a page has.
+#[derive(Clone, Copy)]
+enum Length {
+    /// As offsets count them, with a separator behind each JSON message.
+    Bytes(u64),
+    Records(u64),
+}
+
+/// How much of a page has arrived.
+#[derive(Default)]
+struct Received {
+    bytes: u64,
+    records: u64,
+}
+
+impl Pages<'_> {
+    pub(crate) fn request(&self, query: &[(&str, &str)]) -> Result<Page, Failure> {
+        // Under `/v1/stream`, `--whole-reads` and `--state-offsets` change a plain read.
+        let wants_frames = !self.as_lines && self.client.bucket(self.stream).is_none();
+        let call = self
+            .client
+            .stream_call(Method::GET, self.stream, None, self.what)
+            .pinned(self.pin)
+            .header_if("accept", self.as_lines.then_some(NDJSON))
+            .header_if("accept", wants_frames.then_some(FRAMES_OR_PLAIN));
+        let response =
+            query.iter().fold(call, |call, (name, value)| call.query(name, value)).send()?;
+        let is_framed = wants_frames && has_frames(&response);
+        // Only Headwater and Ursula identify a stream, and the offsets of both count bytes.
+        let counts_bytes = is_framed || self.pin.identity().is_some();
+        let start = query.iter().find(|(name, _)| *name == "offset" && counts_bytes);
+        let length = Length::of(&response, start.map(|(_, offset)| *offset));
+        Ok(Page { response, is_framed, length })
+    }
+
+    /// The content type that `page` has as a plain read. Frames do not name it.
+    pub(crate) fn content_type(&self, page: &Page) -> Result<String, Failure> {
+        if !page.is_framed {
+            return Ok(page.response.promised("content-type")?.to_owned());
+        }
+        let call = self.client.stream_call(Method::GET, self.stream, None, self.what);
+        let at_end = call.pinned(self.pin).query("offset", "now").send()?;
+        Ok(at_end.promised("content-type")?.to_owned())
+    }
+}
+
+impl Page {
+    /// The whole page as bytes, lines or an array. `is_json` is about the stream.
+    pub(crate) fn receive(&mut self, is_json: bool) -> Result<Vec<u8>, Failure> {
+        // An array shows by itself whether it is whole.
+        if self.is_array() {
+            return self.response.json_text(PAGE_BYTES_MAX);
+        }
+        let body = self.response.bytes(PAGE_BYTES_MAX)?;
+        if self.is_framed {
+            return self.join_frames(&body, is_json);
+        }
+        let mut received = Received::default();
+        received.add(&body);
+        received.check(self.length).map_err(|error| self.response.on_lost()(&error))?;
+        Ok(body)
+    }
+
+    /// Prints a page of bytes or lines. Other servers send a whole stream as one page, so it need
+    /// not fit into memory.
+    pub(crate) fn print(mut self) -> Outcome {
+        if self.is_framed {
+            return print(&self.receive(false)?);
+        }
+        let lost = self.response.on_lost();
+        let mut received = Received::default();
+        pump(&mut self.response.into_spool(), &lost, |piece| received.add(piece))?;
+        received.check(self.length).map_err(|error| lost(&error))
+    }
+
+    /// Whether [`Self::receive`] returns an array, although lines may have been requested.
+    pub(crate) fn is_array(&self) -> bool {
+        self.response.header("content-type").is_some_and(json::is_json)
+    }
+
+    fn join_frames(&self, mut frames: &[u8], is_json: bool) -> Result<Vec<u8>, Failure> {
+        let lost = self.response.on_lost();
+        let mut joined = Vec::with_capacity(frames.len());
+        let mut message = Vec::new();
+        let mut received = Received::default();
+        joined.extend(is_json.then_some(b'['));
+        while read_frame(&mut frames, &mut message).map_err(|error| lost(&error))? {
+            joined.extend((is_json && received.records > 0).then_some(b','));
+            joined.extend_from_slice(&message);
+            received.bytes += message.len() as u64 + u64::from(is_json);
+            received.records += 1;
+        }
+        joined.extend(is_json.then_some(b']'));
+        received.check(self.length).map_err(|error| lost(&error))?;
+        Ok(joined)
+    }
+}
+
+impl Length {
+    /// `start` is the requested offset, if the offsets of the server count bytes.
+    fn of(response: &Response, start: Option<&str>) -> Option<Self> {
+        if response.status() != StatusCode::OK {
+            return None;
+        }
+        let number = |name| response.number(name).as_u64();
+        let bytes = || {
+            let start = offset_number(start?)?.max(number("stream-retained-offset").unwrap_or(0));
+            let end = response.header("stream-next-offset")?;
+            offset_number(end).filter(|_| end.len() == OFFSET_DIGITS)?.checked_sub(start)
+        };
+        let records = || number("stream-record-next")?.checked_sub(number("stream-record-start")?);
+        bytes().map(Self::Bytes).or_else(|| records().map(Self::Records))
+    }
+}
+
+impl Received {
+    /// Counts a piece of bytes or lines.
+    fn add(&mut self, piece: &[u8]) {
+        self.bytes += piece.len() as u64;
+        self.records += memchr::memchr_iter(b'\n', piece).count() as u64;
+    }
+
+    fn check(&self, expected: Option<Length>) -> io::Result<()> {
+        let why = match expected {
+            Some(Length::Bytes(all)) if self.bytes < all => {
+                format!("it has {} of the {all} bytes between its offsets", self.bytes)
+            }
+            Some(Length::Records(all)) if self.records < all => {
+                format!("it has {} of its {all} records", self.records)
+            }
+            _ => return Ok(()),
+        };
+        Err(io::Error::new(io::ErrorKind::UnexpectedEof, why))
+    }
+}
+
+pub(crate) fn has_frames(response: &Response) -> bool {
+    response.header("content-type").map(media_type) == Some(FRAMES)
+}
+
+/// The number in an offset. It need not count bytes.
+pub(crate) fn offset_number(offset: &str) -> Option<u64> {
+    if offset == EARLIEST {
+        return Some(0);
+    }
+    offset.strip_prefix(FIRST_GENERATION).unwrap_or(offset).parse().ok()
+}
+
+/// Reads the next frame into `message`. Returns `false` at the end of `body`.
+pub(crate) fn read_frame(body: &mut impl BufRead, message: &mut Vec<u8>) -> io::Result<bool> {
+    if body.fill_buf()?.is_empty() {
+        return Ok(false);
+    }
+    let mut len = [0; 4];
+    body.read_exact(&mut len)?;
+    let mut frame = body.take(u32::from_be_bytes(len).into());
+    message.clear();
+    frame.read_to_end(message)?;
+    if frame.limit() == 0 { Ok(true) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
+}
