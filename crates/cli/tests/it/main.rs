@@ -27,6 +27,7 @@ mod ls;
 mod many_files;
 mod modules;
 mod monitoring;
+mod official_reads;
 mod offline;
 #[cfg(feature = "otel")]
 mod otel;

@@ -52,7 +52,7 @@ fn a_response_is_received_while_stdout_is_blocked() {
     assert!(finish(without_file.env("TMPDIR", "/nonexistent")).ok() == line);
 
     let stream = format!(r#"{{"stream_id":"a","unknown":"{}"}}"#, "x".repeat(LONG_BYTES / 10_000));
-    let feed = format!(r#"{{"next":"1","streams":[{}]}}"#, [stream.as_str(); 10_000].join(","));
+    let feed = format!(r#"{{"next":"1","streams":[{}]}}"#, vec![stream.as_str(); 10_000].join(","));
     let url = listen(move |request| {
         answer("200 OK", "", if request.line.contains("changes") { &feed } else { "{}" }).into()
     });
