@@ -6,7 +6,7 @@ import subprocess
 import threading
 
 from tests.cluster.nodes import GUARD_SECONDS, REACHABLE_TIMEOUT, is_ready, wait_until
-from tests.cluster.uplinks import ClusterTest
+from tests.cluster.uplinks import ClusterTest, proxied, wait_for_uplinks
 from tests.support.server import BINARY
 
 JSON = {"Content-Type": "application/json"}
@@ -49,6 +49,18 @@ class ManyStreams(ClusterTest):
             self.assertIn(slots(gateway) - before, range(1, most + 1), arguments)
         self.assertEqual(node.ask("HEAD", "/demo/log")["stream-record-next"], "10202")
         self.assertEqual(json.loads(node.ask("GET", "/demo/streams").body)["stream_count"], 65)
+
+    def test_the_level_of_the_owner_refuses_half_a_repetition_through_a_standby(self):
+        owner = self.node("owner", "--defaults", "0.9", "--allowed-hosts", "localhost")
+        standby = self.node("standby", "--allowed-hosts", "localhost")
+        wait_for_uplinks(standby)
+        key = {"id": "order-7", "epoch": 0, "seq": 0}
+        post(standby, "/-/append/demo", appends=creating(["a", "shop"], producer=key), atomic=True)
+        body = json.dumps({"appends": creating(["b", "shop"], producer=key), "atomic": True})
+        problem = json.loads(standby.ask("POST", "/-/append/demo", body, JSON).body)
+        self.assertEqual((problem["code"], problem["index"]), ("ATOMIC_REPETITION", 1))
+        self.assertEqual(proxied(standby), 0)
+        self.assertEqual(owner.ask("HEAD", "/demo/b").status, 404)
 
     def test_a_standby_passes_both_routes_on_and_has_the_atomic_append_after_a_kill(self):
         owner, standby = self.pair_with_fast_failover()

@@ -2,11 +2,14 @@
 //! by the rules of a single append or create. Their entries are one group, so a crash keeps all of
 //! them or none.
 
+mod repetition;
+
 use std::collections::HashMap;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::repetition::PartialRepetition;
 use crate::command::{Body, Command, Decision, Logged, Receipt, Undecided, View};
 use crate::ids::{BucketId, SHARD_COUNT, ShardNo, StreamName};
 use crate::refusal::Refusal;
@@ -147,9 +150,7 @@ pub fn decide(
     };
     let mut streams: HashMap<&StreamName, Changed> = HashMap::with_capacity(appends.len());
     let mut results = Vec::with_capacity(appends.len());
-    let (mut repetition, mut writes_without_producer) = (None, false);
     for (index, append) in appends.iter().enumerate() {
-        let entries = draft.group.len();
         let result = match draft.add(append, streams.entry(&append.name).or_default()) {
             Ok(receipt) => Ok(receipt),
             Err(Undecided::Refuse(refusal)) if is_atomic => {
@@ -159,23 +160,15 @@ pub fn decide(
             Err(Undecided::Widen(shard)) => return Err(shard),
             Err(Undecided::Stale) => unreachable!("appends and plain creates need no evidence"),
         };
-        if is_atomic {
-            let has_written = draft.group.len() > entries;
-            writes_without_producer |= has_written && append.append().producer.is_none();
-            if matches!(&result, Ok(Receipt::Appended(it)) if it.repeated && it.producer.is_some())
-            {
-                repetition.get_or_insert(index);
-            }
-        }
         results.push(result);
     }
-    Ok(match repetition {
-        // The whole request was probably stored before, so the others would be stored twice.
-        Some(index) if writes_without_producer => {
-            MultiDecision::Refuse(index, Refusal::AtomicRepetition)
-        }
-        _ => MultiDecision::Write(draft.group, results),
-    })
+    if is_atomic
+        && let Some(partial) = PartialRepetition::find(appends, &results)
+        && (now.refuses_partial_repetitions || partial.stores_without_producer)
+    {
+        return Ok(MultiDecision::Refuse(partial.index, Refusal::AtomicRepetition));
+    }
+    Ok(MultiDecision::Write(draft.group, results))
 }
 
 /// Entries that are decided, but not applied yet.

@@ -111,8 +111,7 @@ pub enum Refusal {
     },
     /// A temporary producer retries an append, and the stream may have forgotten the first attempt.
     ProducerForgotten,
-    /// An atomic multi-stream append repeats a producer's batch, and would store another append
-    /// that has no producer.
+    /// An atomic multi-stream append repeats a producer's batch, and would store another append.
     AtomicRepetition,
     /// `Stream-Seq` is not greater than the last one.
     StreamSeq {

@@ -38,12 +38,20 @@ pub struct Now {
     pub is_paused: bool,
     /// Whether a new producer replaces an idle temporary one, to save memory.
     pub is_memory_full: bool,
+    /// Whether each atomic request of which only a part is a repetition is refused.
+    pub refuses_partial_repetitions: bool,
 }
 
 impl Now {
-    /// The time of a server that is not paused, and has free memory.
+    /// The time of a server that is not paused, and has free memory and default settings.
     pub const fn new(node: NodeTime, wall: WallTime) -> Self {
-        Self { node, wall, is_paused: false, is_memory_full: false }
+        Self {
+            node,
+            wall,
+            is_paused: false,
+            is_memory_full: false,
+            refuses_partial_repetitions: false,
+        }
     }
 }
 

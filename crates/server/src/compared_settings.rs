@@ -63,6 +63,7 @@ pub(crate) fn texts(config: &Config, by: ComparedBy) -> Vec<(&'static str, Strin
         reads,
         ("read-page-size", SPLIT, page_size),
         rates,
+        ("defaults", SPLIT, config.refuses_partial_repetitions.text()),
         ("insecure-peers", SPLIT, config.store.insecure_peers.text()),
         ("max-request-rate", SPLIT, limits.rate.text()),
         ("max-snapshot-size", SPLIT, config.snapshot_bytes_max.text()),

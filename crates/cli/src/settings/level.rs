@@ -59,6 +59,10 @@ const ROWS: [Row; 7] = [
     Row { since: Level::V0_9, key: "whole-reads", value: |_| Some("true".to_owned()) },
 ];
 
+/// What clients notice of the newest level, besides its rows.
+const WITHOUT_FLAGS: &str = "refuses an atomic request of which only a part is a repetition, and \
+                             sends the id of an SSE event after its data";
+
 /// An eighth of the default of `--purge-within`.
 const DELETE_AFTER_MAX: Duration = Duration::from_hours(21);
 
@@ -71,7 +75,7 @@ pub(crate) struct Change {
 }
 
 impl Level {
-    pub(crate) const NEWEST: Self = Self::V0_7;
+    pub(crate) const NEWEST: Self = Self::V0_9;
 
     /// What this level changes in `config`. It leaves each setting that `is_given`.
     pub(crate) fn changes(self, config: &Config, is_given: impl Fn(&str) -> bool) -> Vec<Change> {
@@ -98,7 +102,10 @@ pub(crate) fn advice(config: &Config, is_given: impl Fn(&str) -> bool) -> String
     } else {
         format!("set {}", flags.join(" "))
     };
-    format!("defaults = \"{level}\" is recommended, and would {effect}; see docs/configuration.md")
+    format!(
+        "defaults = \"{level}\" is recommended, and would {effect}; it also {WITHOUT_FLAGS}; see \
+         docs/configuration.md"
+    )
 }
 
 fn hosts_of_dev(config: &Config) -> Option<String> {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::config::{inside, with_file};
-use crate::support::{Directory, Server, exchange, finish, lines, run};
+use crate::support::{Directory, Server, exchange, finish, lines, numbered, run};
 
 const LEVEL: &str = "defaults = '0.7'\n";
 const JWTS: &str = "auth = true\njwt-keys = 'keys.json'\njwt-scope = ['demo/{sub}.*:read']\n";
@@ -83,7 +83,8 @@ fn check_prints_the_warning_of_a_start_and_what_the_level_would_change() {
     let check = |text: &str| finish(&mut inside(&with_file(text), &["config", "check"])).stderr;
     let said = check(JWTS);
     assert!(said.starts_with("warning: the claims scope and scp"), "{said}");
-    assert!(said.contains("would set --container-quota=refuse --jwt-scope-claim=none;"), "{said}");
+    assert!(said.contains("defaults = \"0.9\" is recommended"), "{said}");
+    assert!(said.contains("would set --container-quota=refuse --jwt-scope-claim=none"), "{said}");
     assert_eq!(check(&format!("{LEVEL}{JWTS}")), "headwater.toml: no mistakes, 4 settings\n");
 }
 
@@ -116,4 +117,61 @@ fn without_the_level_the_log_recommends_it_and_the_first_key_names_earlier_ones(
     assert!(created.stderr.contains("*:admin planted"), "{created:?}");
     assert!(!created.stderr.contains("demo:read"), "{created:?}");
     created.ok();
+}
+
+const PARTIAL_REPETITIONS: &str = "\nheadwater_atomic_partial_repetitions_total";
+
+fn metrics(server: &Server) -> String {
+    exchange(server, "GET /-/metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+}
+
+/// Sends the first batch of one producer to `streams`, in an atomic request.
+fn relay(server: &Server, streams: &[&str]) -> String {
+    let producer = json!({ "id": "relay", "epoch": 0, "seq": 0 });
+    let append =
+        |stream| json!({ "stream": stream, "messages": [1], "create": true, "producer": producer });
+    let appends: Vec<_> = streams.iter().map(append).collect();
+    let body = json!({ "appends": appends, "atomic": true }).to_string();
+    let head = "POST /-/append/demo HTTP/1.1\r\nHost: localhost\r\n\
+                Content-Type: application/json\r\nConnection: close";
+    exchange(server, &format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()))
+}
+
+#[test]
+fn only_the_level_0_9_refuses_a_partial_repetition_and_others_warn_and_count() {
+    for (level, status, stored) in
+        [(None, 200, 1), (Some("--defaults=0.7"), 200, 1), (Some("--defaults=0.9"), 409, 0)]
+    {
+        let directory = Directory::new();
+        let flags: Vec<_> =
+            ["--bucket=demo", "--log-level=warn"].into_iter().chain(level).collect();
+        let server = Server::start(&directory, &flags);
+        for _ in 0..2 {
+            assert!(relay(&server, &["a"]).starts_with("HTTP/1.1 200"));
+        }
+        let answer = relay(&server, &["a", "b"]);
+        assert!(answer.starts_with(&format!("HTTP/1.1 {status}")), "{level:?}: {answer}");
+        assert_eq!(lines(&server.run(&["ls", "demo", "--json"]).ok()).len(), 1 + stored);
+        assert!(metrics(&server).contains(&format!("{PARTIAL_REPETITIONS} {stored}\n")));
+        assert_eq!(server.stop().stderr.matches("was stored in part").count(), stored);
+    }
+}
+
+#[test]
+fn a_resumed_append_of_lines_is_neither_refused_nor_counted() {
+    for level in ["--defaults=0.7", "--defaults=0.9"] {
+        let directory = Directory::new();
+        let server = Server::start(&directory, &["--bucket=demo", level]);
+        server.create_json("demo/log", "[]");
+        let append = ["append", "demo/log", "--lines", "--producer-id=import", "--producer-seq=0"];
+        let input = |count| numbered(count, |number| number.to_string());
+        for count in [5, 9] {
+            server.run_with(&append, input(count).as_bytes()).ok();
+        }
+        assert_eq!(server.run(&["read", "demo/log", "--json"]).ok(), input(9));
+        let metrics = metrics(&server);
+        assert!(metrics.contains(&format!("{PARTIAL_REPETITIONS} 0\n")));
+        // After a refusal, the command would send the lines one by one.
+        assert!(!metrics.contains("ATOMIC_REPETITION"), "{metrics}");
+    }
 }

@@ -39,8 +39,10 @@ impl fmt::Display for Refusal {
                  another name."
             ),
             Self::AtomicRepetition => f.write_str(
-                "This batch of the producer was stored before, so the appends without a producer \
-                 may have been stored with it. Nothing was changed. Give each append a producer.",
+                "This batch of the producer was stored before, but the request has other appends \
+                 that would be stored now. Nothing was changed. To repeat an atomic request \
+                 safely, give only its first append a producer: this error then means that the \
+                 producer's id and number were used before.",
             ),
             Self::StreamReplaced => f.write_str(
                 "The request is for another incarnation than the stream that has this name \

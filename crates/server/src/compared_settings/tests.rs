@@ -90,6 +90,7 @@ fn a_setting_for_reads_replaces_a_text_that_older_owners_demand() {
 #[test]
 fn a_split_compares_the_released_texts() {
     let others = [
+        "defaults = false",
         "insecure-peers = false",
         &format!("max-request-rate = {RATE}"),
         "max-snapshot-size = 3",

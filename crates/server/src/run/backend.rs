@@ -119,6 +119,7 @@ impl Starter {
             .rules
             .set_snapshot_grace(config.snapshot_grace.as_millis().try_into().unwrap_or(u64::MAX));
         engine.usage.set_quotas(config.limits.quotas);
+        engine.writer.set_refuses_partial_repetitions(config.refuses_partial_repetitions);
         container::update_quota(&engine, &config);
         let mut limits = config.limits.subscriptions;
         limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);

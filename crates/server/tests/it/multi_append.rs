@@ -157,6 +157,29 @@ fn a_thousand_appends_survive_a_restart_and_an_atomic_repetition_stores_nothing(
     }
 }
 
+/// A payment to the shop with one key on both appends.
+fn payment(payer: &str) -> Request {
+    let key = json!({ "id": "order-7", "epoch": 0, "seq": 0 });
+    atomic([
+        json!({ "stream": payer, "messages": [-5], "create": true, "producer": key }),
+        json!({ "stream": "shop", "messages": [5], "create": true, "producer": key }),
+    ])
+}
+
+#[test]
+fn with_the_level_a_partial_repetition_stores_nothing_also_after_a_restart() {
+    let mut server = Headwater::with(|config| config.refuses_partial_repetitions = true);
+    server.send(payment("first")).expect(200);
+    for restart in RESTARTS {
+        let refused = server.send(payment("second")).problem(409, "ATOMIC_REPETITION").value();
+        has_members(&refused, &json!({ "index": 1, "stream": "shop" }));
+        server.send(head("/demo/second")).expect(404);
+        assert_eq!(statuses(&results(&server, payment("first"))), [204; 2]);
+        assert_eq!(content(&server, "shop"), "[5]");
+        restart(&mut server);
+    }
+}
+
 #[test]
 fn a_malformed_part_refuses_the_whole_request() {
     let server = Headwater::start();

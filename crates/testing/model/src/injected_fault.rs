@@ -81,6 +81,8 @@ pub enum InjectedFault {
     RepeatedEvent,
     /// Webhooks after the first are lost.
     LostWebhook,
+    /// The new part of a partly repeated atomic request is stored.
+    HalfStored,
 }
 
 impl InjectedFault {
@@ -112,7 +114,7 @@ impl InjectedFault {
     ];
 
     /// The faults that need mixed cases.
-    pub const MIXED: [Self; 12] = [
+    pub const MIXED: [Self; 13] = [
         Self::NoRules,
         Self::NoGrace,
         Self::NoQuota,
@@ -125,6 +127,7 @@ impl InjectedFault {
         Self::LostEvent,
         Self::RepeatedEvent,
         Self::LostWebhook,
+        Self::HalfStored,
     ];
 
     /// Returns the settings that the server gets instead of the model's.
@@ -132,6 +135,7 @@ impl InjectedFault {
         match self {
             Self::NoGrace => Settings { snapshot_grace_ms: 0, ..settings },
             Self::NoQuota => Settings { bucket_bytes: None, ..settings },
+            Self::HalfStored => Settings { refuses_partial_repetitions: false, ..settings },
             _ => settings,
         }
     }

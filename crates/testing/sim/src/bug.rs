@@ -50,11 +50,12 @@ pub enum Bug {
     FeedOmitsDeletion,
     FeedResumesAtTheEnd,
     AtomicAppendSplit,
+    AtomicAppendHalfStored,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 41] = [
+    pub const ALL: [Self; 42] = [
         Self::SyncDoesNothing,
         Self::DirectorySyncDoesNothing,
         Self::LengthNotSynced,
@@ -96,6 +97,7 @@ impl Bug {
         Self::FeedOmitsDeletion,
         Self::FeedResumesAtTheEnd,
         Self::AtomicAppendSplit,
+        Self::AtomicAppendHalfStored,
     ];
 
     /// Maximum number of seeds until it must be detected.

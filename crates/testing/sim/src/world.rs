@@ -218,6 +218,8 @@ struct World {
     has_pauses: bool,
     /// Whether runs end in the middle of a purge.
     interrupts_purges: bool,
+    /// Whether the settings for producers differ from their defaults, and clients resend batches.
+    tests_producers: bool,
     bug: Option<Bug>,
 }
 
@@ -280,6 +282,7 @@ impl World {
             scripted: false,
             has_pauses: seed % 7 == 6,
             interrupts_purges: seed % 10 == 8 && config.planned_fault.is_none(),
+            tests_producers: seed % 8 == 3,
             bug: config.bug,
         }
     }
@@ -356,6 +359,7 @@ impl World {
             }
         }
         match self.rng.below(100) {
+            0..=14 if self.tests_producers => self.submit_resent(),
             0..=44 => self.submit_next(),
             45 => self.purge(),
             46..=49 => self.submit_multi(),

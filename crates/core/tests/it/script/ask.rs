@@ -105,6 +105,7 @@ impl Session {
                 self.world.restart();
                 "ok".to_owned()
             }
+            "settings" => self.settings(&mut words),
             "producers" => self.producers(&mut words),
             "forget-producers" => self.forget_producers(&mut words),
             "chain" => self.chain(&mut words),
@@ -477,6 +478,12 @@ impl Session {
         if joins {
             self.readers.insert(name.to_owned(), id);
         }
+        "ok".to_owned()
+    }
+
+    /// Replaces the settings of the server. `defaults=0.9` is the level.
+    fn settings(&mut self, words: &mut Words<'_>) -> String {
+        self.world.now.refuses_partial_repetitions = words.take("defaults") == Some("0.9");
         "ok".to_owned()
     }
 

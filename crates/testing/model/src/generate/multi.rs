@@ -11,26 +11,20 @@ use crate::rng::Rng;
 /// Fills in the body of `POST /-/append`.
 pub(super) fn append(rng: &mut Rng<'_>, model: &Model, scope: &Scope, mut ask: Ask) -> Ask {
     let (mut appends, mut frames) = (Vec::new(), Vec::new());
-    for _ in 0..=rng.below(3) {
+    let resends = model.settings.refuses_partial_repetitions && rng.one_in(2);
+    for _ in 0..=rng.below(if resends { 2 } else { 3 }) {
         let key = scope.key(rng.pick(&STREAMS));
         let stream = model.streams.get(&key);
-        let kind = own_kind(rng, stream);
-        let mut element = json!({ "stream": key.1, "content_type": kind });
-        if rng.one_in(25) {
-            element["close"] = true.into();
-        }
-        if kind.to_ascii_lowercase().starts_with(JSON) {
-            element["messages"] =
-                [json!([1]), json!([{ "a": [2] }, [3], "é"])][usize::from(rng.one_in(2))].clone();
+        if resends {
+            appends.extend(batches(rng, &key.1, stream, &mut frames));
         } else {
-            element["frames"] = 1.into();
-            frames.push(body(rng, &kind));
+            let mut element = element(rng, &key.1, stream, &mut frames);
+            add_condition(rng, model, stream, &mut element);
+            appends.push(element);
         }
-        element["create"] = (rng.one_in(4) != stream.is_none()).into();
-        add_condition(rng, model, stream, &mut element);
-        appends.push(element);
     }
-    ask.body = json!({ "appends": appends, "atomic": rng.one_in(2) }).to_string().into_bytes();
+    let is_atomic = resends || rng.one_in(2);
+    ask.body = json!({ "appends": appends, "atomic": is_atomic }).to_string().into_bytes();
     if !frames.is_empty() {
         head(&mut ask, "Content-Type", "application/vnd.headwater.frames".to_owned());
         frames.insert(0, std::mem::take(&mut ask.body));
@@ -40,6 +34,49 @@ pub(super) fn append(rng: &mut Rng<'_>, model: &Model, scope: &Scope, mut ask: A
         ask.body.extend(frame);
     }
     ask
+}
+
+/// An append without a producer or a condition. Adds its message to `frames`, unless that is JSON.
+fn element(
+    rng: &mut Rng<'_>,
+    name: &str,
+    stream: Option<&Stream>,
+    frames: &mut Vec<Vec<u8>>,
+) -> Value {
+    let kind = own_kind(rng, stream);
+    let mut element = json!({ "stream": name, "content_type": kind });
+    if rng.one_in(25) {
+        element["close"] = true.into();
+    }
+    if kind.to_ascii_lowercase().starts_with(JSON) {
+        element["messages"] =
+            [json!([1]), json!([{ "a": [2] }, [3], "é"])][usize::from(rng.one_in(2))].clone();
+    } else {
+        element["frames"] = 1.into();
+        frames.push(body(rng, &kind));
+    }
+    element["create"] = (rng.one_in(4) != stream.is_none()).into();
+    element
+}
+
+/// Two consecutive batches of a producer, of which the stream often has the first.
+fn batches(
+    rng: &mut Rng<'_>,
+    name: &str,
+    stream: Option<&Stream>,
+    frames: &mut Vec<Vec<u8>>,
+) -> [Value; 2] {
+    let known = stream.and_then(|stream| stream.producers.get("p"));
+    let epoch = known.map_or(0, |known| known.epoch);
+    let first = known.map_or(0, |known| known.seq + u64::from(rng.one_in(4)));
+    [first, first + 1].map(|seq| {
+        let mut element = element(rng, name, stream, frames);
+        element["producer"] = json!({ "id": "p", "epoch": epoch, "seq": seq });
+        if rng.one_in(6) {
+            element["expected_offset"] = offset(stream.map_or(0, Stream::tail)).into();
+        }
+        element
+    })
 }
 
 fn add_condition(rng: &mut Rng<'_>, model: &Model, stream: Option<&Stream>, element: &mut Value) {

@@ -47,12 +47,16 @@ impl Case {
             bucket_streams: rng.one_in(8).then_some(4),
             subscriptions: rng.pick(&[2, 3, 3]),
             snapshot_grace_ms: rng.pick(&[0, 3_000, 20_000]),
+            ..Settings::default()
         };
-        let settings = fault.map_or(model.settings, |fault| fault.settings(model.settings));
-        let host = SteppedHost::start(settings, rng.below(u64::MAX), rng.pick(&[4 << 10, 1 << 20]));
+        let log_id = rng.below(u64::MAX);
+        let replay_bytes_max = rng.pick(&[4 << 10, 1 << 20]);
         let replies = [&[Done][..], &[Accepted], &[Failed, Done, Failed, Failed, Failed, Accepted]];
         let receivers = replies.map(Receiver::start);
         let scope = Scope { is_base: rng.one_in(5), urls: receivers.each_ref().map(Receiver::url) };
+        model.settings.refuses_partial_repetitions = rng.one_in(2);
+        let settings = fault.map_or(model.settings, |fault| fault.settings(model.settings));
+        let host = SteppedHost::start(settings, log_id, replay_bytes_max);
         let trace = format!("{:?}\n", model.settings);
         Self {
             model,

@@ -54,6 +54,7 @@ impl Machine {
             bucket_bytes_max: settings.bucket_bytes,
             ..Quotas::default()
         });
+        engine.writer.set_refuses_partial_repetitions(settings.refuses_partial_repetitions);
         let subscriptions_max = settings.subscriptions;
         engine
             .subscriptions

@@ -21,12 +21,49 @@ const MEMBERS: [(&str, &str); 8] = [
     ("producer_received_seq", "producer-received-seq"),
 ];
 
+/// An accepted append of a request, and whether its stream differs afterwards.
+struct Part<'a> {
+    element: &'a Value,
+    has_changed: bool,
+}
+
+impl Part<'_> {
+    fn has_producer(&self) -> bool {
+        self.element["producer"].is_object()
+    }
+
+    /// Whether a producer's messages have not reached the stream.
+    fn is_dropped(&self) -> bool {
+        self.has_producer() && !self.has_changed
+    }
+}
+
+/// Whether sending the request once more would change no stream.
+fn is_deduplicated(parts: &[Part<'_>]) -> bool {
+    parts.iter().all(|part| part.has_producer() || !part.has_changed)
+}
+
+/// Whether an earlier request has stored the beginning of what each producer sends to each stream
+/// that it changes, and no expected offset is lost with the dropped parts.
+fn is_resumption(parts: &[Part<'_>]) -> bool {
+    let mut sequences = BTreeMap::<_, Vec<&Part<'_>>>::new();
+    for part in parts {
+        let stream = part.element["stream"].as_str();
+        let producer = part.element["producer"]["id"].as_str();
+        sequences.entry((stream, producer)).or_default().push(part);
+    }
+    let mut changing = sequences.values().filter(|all| all.iter().any(|part| part.has_changed));
+    let mut dropped = parts.iter().filter(|part| part.is_dropped());
+    changing.all(|sequence| sequence[0].is_dropped())
+        && dropped.all(|part| part.element["expected_offset"].is_null())
+}
+
 impl Model {
     pub(super) fn multi_append(&mut self, ask: &Ask) -> Answer {
         let (request, mut payloads) = parse(ask);
         let is_atomic = request["atomic"] == true;
         let (mut after, mut results) = (self.clone(), Vec::new());
-        let (mut repeats, mut writes_without_producer) = (false, false);
+        let mut parts = Vec::new();
         for element in request["appends"].as_array().into_iter().flatten() {
             let key = key_in(ask, &element["stream"]);
             let writes = after.streams.get(&key).map(|stream| stream.writes);
@@ -41,18 +78,24 @@ impl Model {
                 stream.sends_outdated_tag = false;
                 let is_new = stream.incarnation == "*";
                 result["incarnation"] = if is_new { ANY } else { &stream.incarnation }.into();
-                let (has_producer, has_written) =
-                    (element["producer"].is_object(), writes != Some(stream.writes));
-                if has_producer && !has_written {
-                    (result["duplicate"], repeats) = (true.into(), true);
+                let part = Part { element, has_changed: writes != Some(stream.writes) };
+                if part.is_dropped() {
+                    result["duplicate"] = true.into();
                 }
-                writes_without_producer |= has_written && !has_producer;
+                parts.push(part);
             }
             results.push(result);
         }
-        if is_atomic && repeats && writes_without_producer {
+        let is_mixed = is_atomic
+            && parts.iter().any(Part::is_dropped)
+            && parts.iter().any(|part| part.has_changed);
+        let is_strict = self.settings.refuses_partial_repetitions;
+        let may_mix = if is_strict { is_resumption(&parts) } else { is_deduplicated(&parts) };
+        if is_mixed && !may_mix {
+            self.coverage.count("half of an atomic append is refused", is_deduplicated(&parts));
             return Err(Expect::problem(409, "ATOMIC_REPETITION"));
         }
+        after.coverage.count("atomic append resumes", is_mixed && is_strict);
         *self = after;
         self.coverage.count("atomic append is stored", is_atomic);
         Ok(Expect::json(200, json!({ "results": results })))

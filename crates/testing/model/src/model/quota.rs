@@ -20,6 +20,8 @@ pub struct Settings {
     pub subscriptions: usize,
     /// `--snapshot-grace`.
     pub snapshot_grace_ms: u64,
+    /// `--defaults 0.9`, for atomic requests.
+    pub refuses_partial_repetitions: bool,
 }
 
 /// By how many bytes a snapshot may exceed the visible one.

@@ -1,8 +1,9 @@
 //! Generates multi-stream appends.
 
 use headwater_core::command::{Body, Command};
+use headwater_core::ids::StreamName;
 use headwater_core::json::Messages;
-use headwater_core::state::Now;
+use headwater_core::state::{Now, ProducerStamp};
 use headwater_core::stream::create::{Create, NewStream};
 
 use super::Workload;
@@ -28,6 +29,30 @@ impl Workload {
             Element { create: creates.then(|| self.create_by(&mut append, now)), append }
         };
         (0..3).map(element).collect()
+    }
+
+    /// Two consecutive batches of a producer for one or two streams, which often have the first.
+    pub(crate) fn resent(&mut self, model: &Model) -> Vec<Element> {
+        let first = self.name(model);
+        let is_beside = |name: &&StreamName| {
+            name.bucket() == first.bucket() && **name != first && model.visible(name).is_some()
+        };
+        let second = self.names.iter().find(is_beside).cloned().filter(|_| self.rng.one_in(2));
+        let mut elements = Vec::new();
+        for name in [first].into_iter().chain(second) {
+            let id = *self.rng.pick(&["ann", "ann", "bob"]);
+            let known = model.streams.get(&name).and_then(|stream| stream.producers.get(id));
+            let epoch = known.map_or(0, |known| known.epoch);
+            let start = known.map_or(0, |known| known.seq + u64::from(self.rng.one_in(3)));
+            for seq in [start, start + 1] {
+                let mut action = self.append_to(name.clone(), model, false);
+                if let Command::Append(append) = &mut action.command {
+                    append.producer = Some(ProducerStamp { id: id.into(), epoch, seq });
+                }
+                elements.push(Element { append: action, create: None });
+            }
+        }
+        elements
     }
 
     /// Sometimes adds a second message to an append that is not JSON.

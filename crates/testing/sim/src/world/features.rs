@@ -12,6 +12,7 @@ use super::feed::Follower;
 use super::requests::Gate;
 use super::webhooks::Webhook;
 use super::workers::Worker;
+use crate::bug::Bug;
 use crate::model::{Action, Model};
 use crate::oracle::Check;
 
@@ -93,8 +94,10 @@ impl World {
 
     /// Passes the settings to a new engine.
     pub(super) fn start_features(&mut self) -> Check {
-        let Some(limits) = self.features else { return Ok(()) };
         let engine = self.engine();
+        let is_strict = self.tests_producers && self.bug != Some(Bug::AtomicAppendHalfStored);
+        engine.writer.set_refuses_partial_repetitions(is_strict);
+        let Some(limits) = self.features else { return Ok(()) };
         engine.usage.set_quotas(self.history.live.quotas);
         engine.rules.set_snapshot_grace(self.history.live.snapshot_grace_ms);
         self.perturb_start()?;

@@ -12,7 +12,7 @@ use super::World;
 use super::act::{code, describe};
 use crate::bug::Bug;
 use crate::history::Key;
-use crate::model::{Action, Answer, Change, Expect, Stream};
+use crate::model::{Action, Answer, Change, Expect, Model, Stream};
 use crate::oracle::subscription::equal;
 use crate::oracle::{Check, violation};
 use crate::workload::Element;
@@ -25,6 +25,16 @@ impl World {
         let now = self.engine().now();
         let elements = self.workload.multi(&self.history.live, now);
         let is_atomic = self.rng.one_in(2);
+        self.submit_elements(&elements, is_atomic)
+    }
+
+    /// An atomic request that probably repeats a part of an earlier one.
+    pub(super) fn submit_resent(&mut self) -> Check {
+        let elements = self.workload.resent(&self.history.live);
+        self.submit_elements(&elements, true)
+    }
+
+    fn submit_elements(&mut self, elements: &[Element], is_atomic: bool) -> Check {
         let appends: Vec<StreamAppend> = elements.iter().map(Element::stream_append).collect();
         let names: Vec<StreamName> = appends.iter().map(|it| it.name().clone()).collect();
         names.iter().try_for_each(|name| self.decide_age(name))?;
@@ -41,7 +51,7 @@ impl World {
             Ok(submitted) => submitted,
             Err(fault) => return self.refused_write("a multi-stream append", &fault),
         };
-        let (expected, changes) = self.expect_multi(&elements, is_atomic, now);
+        let (expected, changes) = self.expect_multi(elements, is_atomic, now);
         equal("the result of a multi-stream append", &answers(outcome)?, &expected)?;
         if !changes.is_empty() {
             let Some(group) = self.next_group() else { return violation!("nothing was logged") };
@@ -68,7 +78,7 @@ impl World {
         let age = |stream: &Stream| self.history.age(stream, now);
         let mut model = self.history.live.clone();
         let (mut answers, mut changes) = (Vec::new(), Vec::<Change>::new());
-        let (mut repetition, mut writes_without_producer) = (None, false);
+        let mut repetition = None;
         for (index, Element { append, create }) in elements.iter().enumerate() {
             let name = append.command.stream().expect("an append names its stream");
             let is_created = |it: &Change| matches!(it, Change::Created(own, _) if own == name);
@@ -88,17 +98,53 @@ impl World {
                     // No stream has this id, so it has no earlier reads.
                     stream.id = StreamId(u64::MAX - index as u64);
                 }
-                writes_without_producer |= action.append().is_none_or(|it| it.producer.is_none());
                 model.apply(&change);
                 changes.push(change);
             }
             answers.push(answer);
         }
-        match repetition.filter(|_| is_atomic && writes_without_producer) {
-            Some(index) => (Err((index, "ATOMIC_REPETITION")), Vec::new()),
-            None => (Ok(answers), changes),
+        match repetition.filter(|_| is_atomic && !changes.is_empty()) {
+            Some(index) if !self.may_complete_repetition(elements, &changes) => {
+                (Err((index, "ATOMIC_REPETITION")), Vec::new())
+            }
+            _ => (Ok(answers), changes),
         }
     }
+
+    /// Whether an atomic request may make `changes`, although another part of it has no effect.
+    fn may_complete_repetition(&mut self, elements: &[Element], changes: &[Change]) -> bool {
+        let Some(senders) = changes.iter().map(sender).collect::<Option<Vec<_>>>() else {
+            return false;
+        };
+        if !self.tests_producers {
+            return true;
+        }
+        let before = &self.history.live;
+        let resumes = senders.into_iter().all(|(name, id)| has_begun(before, elements, name, id));
+        self.sometimes(if resumes {
+            "atomic append resumed"
+        } else {
+            "atomic append refused as half a repetition"
+        });
+        resumes
+    }
+}
+
+/// The stream and the producer of a change that is a producer's batch.
+fn sender(change: &Change) -> Option<(&StreamName, &str)> {
+    let Change::Appended { name, appended, .. } = change else { return None };
+    Some((name, &appended.stamp.as_ref()?.id))
+}
+
+/// Whether `before` has the first batch that the producer `id` sends to the stream `name`.
+fn has_begun(before: &Model, elements: &[Element], name: &StreamName, id: &str) -> bool {
+    let appends = elements.iter().filter_map(|element| element.append.append());
+    let to_stream = appends.filter(|append| append.name == *name);
+    let first = to_stream.filter_map(|append| append.producer.as_ref()).find(|own| *own.id == *id);
+    let known = before.streams.get(name).and_then(|stream| stream.producers.get(id));
+    first
+        .zip(known)
+        .is_some_and(|(first, known)| first.epoch == known.epoch && first.seq <= known.seq)
 }
 
 impl Element {

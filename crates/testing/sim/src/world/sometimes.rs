@@ -1,13 +1,15 @@
 //! The rare events that simulations count.
 
 /// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 99] = [
+pub const SOMETIMES: [&str; 101] = [
     "ack inside a message",
     "ack skipped a stream",
     "answered after several in one frame",
     "at rest at the link limit",
     "at rest with secondary events",
     "atomic append refused after its first part",
+    "atomic append refused as half a repetition",
+    "atomic append resumed",
     "atomic append stored",
     "batch appended",
     "bucket deleted with subscriptions",

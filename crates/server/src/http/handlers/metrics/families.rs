@@ -103,7 +103,7 @@ fn requests(metrics: &Metrics) -> [Family; 2] {
     ]
 }
 
-fn appends(owner: &Owner, metrics: &Metrics) -> [Family; 7] {
+fn appends(owner: &Owner, metrics: &Metrics) -> [Family; 8] {
     [
         histogram("headwater_ack_duration_seconds", one(durations(metrics, |it| &it.ack)))
             .help("Time from the decision of an append until it is durable."),
@@ -113,6 +113,11 @@ fn appends(owner: &Owner, metrics: &Metrics) -> [Family; 7] {
             .help("Messages stored by appends, without duplicates."),
         counter("headwater_producer_duplicates", count(metrics, |it| &it.producer_duplicates))
             .help("Repeated appends of idempotent producers, which were stored before."),
+        counter(
+            "headwater_atomic_partial_repetitions",
+            one(owner.engine.writer.partial_repetitions()),
+        )
+        .help("Atomic requests that were stored in part, because the rest was a repetition."),
         counter("headwater_producer_fenced", count(metrics, |it| &it.producer_fenced))
             .help("Appends refused because a newer epoch of the producer exists."),
         counter("headwater_producer_gaps", count(metrics, |it| &it.producer_gaps))
