@@ -1,6 +1,7 @@
 """Nodes of the last release beside those of this build. `./test release` runs these tests."""
 
 import contextlib
+import json
 import os
 import subprocess
 
@@ -23,6 +24,11 @@ OLD_HAS_TLS = OLD_VERSION != "0.2.0"
 LAST_VERSION_WITHOUT_SPLITS = "0.4.0"
 #: The exit code of a command that gets 409.
 CONFLICT = 4
+JSON = {"Content-Type": "application/json"}
+
+
+def first_batch(key):
+    return {"id": str(key), "epoch": 0, "seq": 0}
 
 
 def with_crc32c(data):
@@ -93,6 +99,32 @@ class Upgrade(RollingTest):
         find_owner([self.node("new", "--whole-reads")])
         owner.start()
         wait_for_log(owner, "its settings differ: read-page-size or whole-reads")
+
+    def test_an_old_node_passes_on_the_newer_rules_and_keeps_more_keys_than_it_takes(self):
+        def send(node, *pairs):
+            appends = [
+                {"stream": stream, "messages": [1], "create": True, "producer": first_batch(key)}
+                for stream, key in pairs
+            ]
+            body = json.dumps({"appends": appends, "atomic": True})
+            return json.loads(node.ask("POST", "/-/append/demo", body, JSON).body)
+
+        hosts = ("--allowed-hosts", "localhost")
+        owner = self.node("owner", *hosts, "--defaults", "0.9", "--max-producers", "12000")
+        old = self.node("old", *hosts, binary=OLD)
+        wait_for_uplinks(old)
+        for first in range(0, 12_000, 1000):
+            stored = send(old, *(("shop", key) for key in range(first, first + 1000)))
+            self.assertIn("results", stored)
+        self.assertEqual(send(old, ("shop", "further"))["code"], "PRODUCER_LIMIT")
+        self.assertEqual(send(old, ("payer", 0), ("shop", 0))["code"], "ATOMIC_REPETITION")
+        self.expect(404, old, "HEAD", "/demo/payer")
+
+        self.assertEqual(owner.stop(), 0)
+        find_owner([old])
+        again = send(old, ("shop", 0), ("shop", 11_999))["results"]
+        self.assertEqual([result["duplicate"] for result in again], [True, True])
+        self.assertEqual(send(old, ("shop", "further"))["code"], "PRODUCER_LIMIT")
 
     def test_an_old_node_stops_a_split_and_the_cluster_still_rolls_back(self):
         owner = self.node("owner")

@@ -457,6 +457,7 @@ impl Refusal {
         match self {
             Self::Json(JsonError::TooMany { .. }) => Some(MESSAGES_MAX as u64),
             Self::Json(JsonError::TooLong { .. }) => Some(u64::from(u32::MAX)),
+            Self::ProducerLimit { limit } => Some(*limit as u64),
             Self::StreamLimit { limit } | Self::MemoryFull { limit } => Some(*limit),
             Self::BucketStreamLimit(limit) | Self::BucketBytesLimit(limit) => Some(limit.value),
             Self::Subscription(refusal) => refusal.limit(),

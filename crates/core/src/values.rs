@@ -27,6 +27,12 @@ pub use subscription::{
 /// The maximum number of streams in a chain of forks.
 pub const FORK_DEPTH_MAX: usize = 1024;
 
+/// The default of [`Now::producer_limit`].
+pub const PRODUCER_LIMIT_DEFAULT: u32 = 10_000;
+
+/// The highest [`Now::producer_limit`].
+pub const PRODUCER_LIMIT_MAX: u32 = 1_000_000;
+
 /// The two clocks that decisions use, and the condition of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
@@ -40,6 +46,8 @@ pub struct Now {
     pub is_memory_full: bool,
     /// Whether each atomic request of which only a part is a repetition is refused.
     pub refuses_partial_repetitions: bool,
+    /// With this many producers that are not temporary, a stream takes no further one.
+    pub producer_limit: u32,
 }
 
 impl Now {
@@ -51,6 +59,7 @@ impl Now {
             is_paused: false,
             is_memory_full: false,
             refuses_partial_repetitions: false,
+            producer_limit: PRODUCER_LIMIT_DEFAULT,
         }
     }
 }

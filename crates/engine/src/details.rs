@@ -75,7 +75,7 @@ impl Engine {
         limit: usize,
     ) -> DurableResult<Vec<(Arc<str>, ProducerState)>> {
         self.log.after_whole_log(self.with_live(id, |stream| {
-            let selected = stream.producers_after(after).filter(|(id, _)| id.starts_with(prefix));
+            let selected = stream.producers(prefix, after);
             selected.take(limit).map(|(id, state)| (Arc::clone(id), *state)).collect()
         }))
     }

@@ -65,6 +65,7 @@ pub(crate) fn texts(config: &Config, by: ComparedBy) -> Vec<(&'static str, Strin
         rates,
         ("defaults", SPLIT, config.refuses_partial_repetitions.text()),
         ("insecure-peers", SPLIT, config.store.insecure_peers.text()),
+        ("max-producers", SPLIT, u64::from(limits.quotas.producers_max).text()),
         ("max-request-rate", SPLIT, limits.rate.text()),
         ("max-snapshot-size", SPLIT, config.snapshot_bytes_max.text()),
         ("max-user-rate", SPLIT, limits.user_rate.text()),

@@ -15,6 +15,7 @@ pub(crate) use admission::{AdmissionControl, LiveReaderPermit, RequestPermit};
 pub(crate) use budget::{Budget, Order, Permit, Tenant};
 pub(crate) use connection_share::ConnectionShare;
 pub use headwater_core::limits::Rate;
+pub use headwater_core::values::PRODUCER_LIMIT_MAX;
 pub(crate) use headwater_uplink::wire::RateKey;
 pub(crate) use rate::{RateKind, RateLimited, RateSubject, Rates, Refill, rate_key_at};
 pub(crate) use reader_budget::{FOLLOWED_STREAM_BYTES, ReaderBudget, ReaderLimit, ReaderPermit};

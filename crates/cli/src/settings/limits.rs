@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 
 use headwater_engine::{Quotas, SubscriptionLimits};
-use headwater_server::limits::{Limits, Rate};
+use headwater_server::limits::{Limits, PRODUCER_LIMIT_MAX, Rate};
 
 use super::DEFAULTS;
 use crate::units::SizeArg;
@@ -91,6 +91,15 @@ pub(crate) struct LimitArgs {
     #[arg(long, env = "HEADWATER_MAX_BUCKET_SIZE", value_name = "SIZE", help_heading = LIMITS)]
     max_bucket_size: Option<SizeArg>,
 
+    /// Maximum producers or idempotency keys of the last 7 days per stream, up to 1000000 (else
+    /// 429).
+    #[arg(
+        long, env = "HEADWATER_MAX_PRODUCERS", value_name = "COUNT",
+        default_value_t = DEFAULTS.limits.quotas.producers_max, help_heading = LIMITS,
+        value_parser = clap::value_parser!(u32).range(1..=i64::from(PRODUCER_LIMIT_MAX))
+    )]
+    max_producers: u32,
+
     /// Maximum subscriptions per bucket (else 409).
     #[arg(
         long, env = "HEADWATER_MAX_SUBSCRIPTIONS", value_name = "COUNT",
@@ -137,6 +146,7 @@ impl LimitArgs {
                 streams_max: self.max_streams,
                 bucket_streams_max: self.max_bucket_streams,
                 bucket_bytes_max: self.max_bucket_size.map(|size| size.0),
+                producers_max: self.max_producers,
                 no_bucket_shares: self.no_bucket_shares,
                 ..Quotas::default()
             },
@@ -172,6 +182,14 @@ mod tests {
     }
 
     #[test]
+    fn a_stream_may_have_one_to_a_million_producers() {
+        for (count, is_valid) in [("0", false), ("1", true), ("1000000", true), ("1000001", false)]
+        {
+            assert_eq!(Flags::try_parse_from(["x", "--max-producers", count]).is_ok(), is_valid);
+        }
+    }
+
+    #[test]
     fn every_flag_reaches_its_own_limit() {
         let number = |n| NonZeroU32::new(n).unwrap();
         let mut expected = Limits {
@@ -188,6 +206,7 @@ mod tests {
                 streams_max: Some(6),
                 bucket_streams_max: Some(7),
                 bucket_bytes_max: Some(8),
+                producers_max: 17,
                 memory: None,
                 no_bucket_shares: true,
             },
@@ -200,7 +219,7 @@ mod tests {
         let flags = "--max-requests 1 --max-live-readers 2 --max-stream-readers 3 \
             --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8 \
             --max-subscriptions 9 --max-subscription-links 10 --max-webhook-deliveries 11 \
-            --max-user-rate 14 --max-user-readers 15 --max-keys 16 \
+            --max-user-rate 14 --max-user-readers 15 --max-keys 16 --max-producers 17 \
             --max-followed-streams 12 --max-watches 13 --no-bucket-shares";
         assert_eq!(limits(&format!("{flags} --max-request-burst 5")), expected);
         expected.rate = Some(Rate { per_second: number(4), burst: number(4) });

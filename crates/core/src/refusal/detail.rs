@@ -101,8 +101,9 @@ impl fmt::Display for Refusal {
             ),
             Self::ProducerLimit { limit } => write!(
                 f,
-                "The stream has {limit} producers, the maximum, and none of them has been idle for \
-                 seven days. Reuse a Producer-Id, or wait."
+                "The stream has reached its limit of {limit} producers or idempotency keys, and \
+                 none of them has been idle for seven days. Reuse a Producer-Id, wait, or raise \
+                 --max-producers of the server."
             ),
             Self::ProducerForgotten => f.write_str(
                 "The stream may have forgotten this temporary producer since its first attempt. \

@@ -341,11 +341,12 @@ fn take_retained(d: &mut Decoder<'_>) -> Result<Boundary, Damaged> {
 fn put_extra(e: &mut Encoder, extra: &Extra, stream: &Stream) {
     let nothing = Rare::default();
     let rare = stream.rare().unwrap_or(&nothing);
-    let producers: Vec<_> = extra.producers.range(Bound::Unbounded).collect();
-    e.list(producers.into_iter(), |e, (id, state)| {
+    let producers = || extra.producers.range(Bound::Unbounded);
+    e.number(producers().count() as u64);
+    for (id, state) in producers() {
         e.text(id).number(state.epoch).number(state.seq).number(state.at.0);
         e.number(state.last.start.0).number(state.last.next.0);
-    });
+    }
     e.option(rare.stream_seq.as_deref(), |e, seq| {
         e.bytes(seq);
     });

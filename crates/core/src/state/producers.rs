@@ -1,5 +1,5 @@
 //! The producers that a stream remembers. Most streams have one, which must take little memory. A
-//! few have thousands, and must find the next one to forget without a look at each.
+//! few have a million, and must find the next one to forget without a look at each.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,8 +13,9 @@ use crate::ids::{NodeTime, Record, RecordRange};
 /// The beginning of the id of a temporary producer, which may be forgotten after any idle time.
 pub const TEMPORARY_PREFIX: &str = "hw-tmp-";
 
-/// With this many producers, a stream forgets one for each new one, if it may.
-pub const PRODUCERS_MAX: usize = 10_000;
+/// With this many producers, a stream forgets one for each new one, if it may. Images and
+/// `apply` depend on this number, so it is no setting.
+pub const REPLACED_FROM: usize = 10_000;
 
 /// The id under which a stream keeps [`Producers::forgotten_until`]. No request can have this id.
 /// Older programs take it for a temporary producer.
@@ -32,6 +33,13 @@ const COPIED_AN_APPEND: usize = 3;
 /// The memory of a producer without its id, in that array and in the trees of [`Many`].
 const FEW_BYTES: usize = 80;
 const MANY_BYTES: usize = 200;
+
+/// The memory quota leaves room for the image of a usual shard. Producers beyond this number can
+/// make one image a large part of the state, so they count with their bytes in it too.
+const IMAGE_COUNTED_FROM: usize = 20_000;
+
+/// The bytes of a producer in an image, without its id.
+const IMAGE_BYTES: usize = 24;
 
 /// The state of one producer on one stream (`protocol.md` §8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,7 +108,7 @@ impl Producers {
     pub(crate) fn memory_bytes(&self) -> usize {
         match self {
             Self::Few(few) => few.iter().map(|(id, _)| FEW_BYTES + id.len()).sum(),
-            Self::Many(many) => many.by_id.len() * MANY_BYTES + many.id_bytes,
+            Self::Many(many) => many.memory_bytes(),
         }
     }
 
@@ -141,10 +149,13 @@ impl Producers {
         of_few.into_iter().chain(many.into_iter().flatten().cloned())
     }
 
-    /// Of the producers that are not temporary, the one that is idle longest, if there are many.
+    /// Of the producers that are not temporary, the one that is idle longest.
     pub(crate) fn oldest_other(&self) -> Option<Idle> {
         match self {
-            Self::Few(_) => None,
+            Self::Few(few) => (few.iter())
+                .filter(|(id, _)| !is_temporary(id))
+                .map(|(id, state)| Idle { since: state.at, id: Arc::clone(id) })
+                .min(),
             Self::Many(many) => many.others.first().cloned(),
         }
     }
@@ -192,10 +203,10 @@ impl Producers {
     }
 
     /// Completes producers from an image. Versions up to 0.4.0 have not recorded what they forgot
-    /// at [`PRODUCERS_MAX`], but none of that is newer than a temporary producer that is left.
+    /// at [`REPLACED_FROM`], but none of that is newer than a temporary producer that is left.
     pub(crate) fn note_unrecorded(&mut self, written_at: NodeTime) {
         let is_recorded = || self.last_forgotten().is_some_and(|state| state.last == NO_BATCH);
-        if self.len() >= PRODUCERS_MAX && !is_recorded() {
+        if self.len() >= REPLACED_FROM && !is_recorded() {
             let oldest = self.temporary().next();
             self.note_forgotten(oldest.map_or(written_at, |idle| idle.since));
         }
@@ -251,6 +262,15 @@ fn has_room(few: &[(Arc<str>, ProducerState)], id: &str) -> bool {
 }
 
 impl Many {
+    fn memory_bytes(&self) -> usize {
+        let count = self.by_id.len();
+        let in_trees = count * MANY_BYTES + self.id_bytes;
+        if count <= IMAGE_COUNTED_FROM {
+            return in_trees;
+        }
+        in_trees + (count - IMAGE_COUNTED_FROM) * (IMAGE_BYTES + self.id_bytes / count)
+    }
+
     fn insert(&mut self, id: &Arc<str>, state: ProducerState) {
         // The trees share one copy of the id.
         let entry = self.by_id.entry(Arc::clone(id));
@@ -341,9 +361,7 @@ mod tests {
             prop_assert_eq!(producers.temporary_count(), by_idleness(true).len());
             prop_assert!(producers.temporary().eq(by_idleness(true)));
             prop_assert_eq!(matches!(producers, Producers::Many(_)), map.len() > FEW_MAX);
-            if map.len() > FEW_MAX {
-                prop_assert_eq!(producers.oldest_other(), by_idleness(false).pop_first());
-            }
+            prop_assert_eq!(producers.oldest_other(), by_idleness(false).pop_first());
         }
     }
 
@@ -415,7 +433,7 @@ mod tests {
             loaded.forgotten_until().map(|at| at.0)
         };
         let mut producers = Producers::default();
-        for key in 1..PRODUCERS_MAX {
+        for key in 1..REPLACED_FROM {
             producers.insert(&key.to_string().into(), state(1));
         }
         assert_eq!(loaded(&producers), None);

@@ -220,14 +220,17 @@ impl Stream {
         forks.map(|(id, inherited)| (*id, inherited.end))
     }
 
-    /// The producers whose ids follow `after`, in order.
-    pub fn producers_after<'a>(
+    /// The producers whose ids begin with `prefix` and follow `after`, in order. Looks at no others.
+    pub fn producers<'a>(
         &'a self,
+        prefix: &'a str,
         after: &'a str,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a ProducerState)> {
+        let start = if after < prefix { Bound::Included(prefix) } else { Bound::Excluded(after) };
         self.extra
             .iter()
-            .flat_map(move |extra| extra.producers.range(Bound::Excluded(after)))
+            .flat_map(move |extra| extra.producers.range(start))
+            .take_while(move |(id, _)| id.starts_with(prefix))
             .filter(|(id, _)| ***id != *LAST_FORGOTTEN)
     }
 

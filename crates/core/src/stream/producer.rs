@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::ids::{NodeTime, Record, RecordRange};
 use crate::refusal::Refusal;
-use crate::state::producers::{Idle, LAST_FORGOTTEN, Producers, is_temporary};
-pub use crate::state::producers::{PRODUCERS_MAX, TEMPORARY_PREFIX};
+pub use crate::state::producers::TEMPORARY_PREFIX;
+use crate::state::producers::{Idle, LAST_FORGOTTEN, Producers, REPLACED_FROM, is_temporary};
 use crate::state::{Now, ProducerStamp, ProducerState, Stream};
 
 /// A stream has room for this many temporary producers, however many other producers it has.
@@ -90,25 +90,32 @@ pub(crate) fn judge_first(stamp: &ProducerStamp) -> Result<(), Refusal> {
 /// The producer to forget for the new producer `id`.
 fn room_for(stream: &Stream, id: &str, now: Now) -> Result<Option<Arc<str>>, Refusal> {
     let Some(producers) = stream.extra.as_ref().map(|it| &it.producers) else { return Ok(None) };
-    if producers.len() >= PRODUCERS_MAX
-        && let Some(evicted) = evicted_at_limit(producers, id, now)?
+    let limit = now.producer_limit as usize;
+    let count = producers.len();
+    if count >= limit && !is_temporary(id) && count - producers.temporary_count() >= limit {
+        let expired = oldest_expired(producers, now).ok_or(Refusal::ProducerLimit { limit })?;
+        return Ok(Some(expired.id));
+    }
+    if count >= REPLACED_FROM
+        && let Some(evicted) = evicted_among_many(producers, id, now)
     {
         return Ok(Some(evicted.id));
     }
     Ok(now.is_memory_full.then(|| evicted_for_memory(producers, id, now)).flatten())
 }
 
-/// Of the producers that may be forgotten, the one idle longest. `None` if none may, but `id` fits,
-/// since up to [`TEMPORARY_PLACES`] temporary producers come on top of [`PRODUCERS_MAX`].
-fn evicted_at_limit(producers: &Producers, id: &str, now: Now) -> Result<Option<Idle>, Refusal> {
-    let old_other = producers.oldest_other().filter(|it| is_idle_for(PRODUCER_IDLE_MS, it, now));
+/// Of the producers that are not temporary, the one idle longest, if it may be forgotten.
+fn oldest_expired(producers: &Producers, now: Now) -> Option<Idle> {
+    producers.oldest_other().filter(|idle| is_idle_for(PRODUCER_IDLE_MS, idle, now))
+}
+
+/// Of the producers that may be forgotten, the one idle longest. Up to [`TEMPORARY_PLACES`]
+/// temporary ones stay, and come on top of the limit.
+fn evicted_among_many(producers: &Producers, id: &str, now: Now) -> Option<Idle> {
     let temporary = producers.temporary_count();
-    if !is_temporary(id) && producers.len() - temporary >= PRODUCERS_MAX {
-        return old_other.map(Some).ok_or(Refusal::ProducerLimit { limit: PRODUCERS_MAX });
-    }
     let lacks_place = temporary + usize::from(is_temporary(id)) > TEMPORARY_PLACES;
     let old_temporary = producers.temporary().next().filter(|_| lacks_place || now.is_memory_full);
-    Ok(old_other.into_iter().chain(old_temporary).min())
+    oldest_expired(producers, now).into_iter().chain(old_temporary).min()
 }
 
 /// The producer to forget if memory is full: the temporary one idle longest. A stream that has
@@ -147,7 +154,7 @@ pub(crate) fn accept(stream: &mut Stream, stamp: &ProducerStamp, at: NodeTime, f
     let state = ProducerState { epoch: stamp.epoch, seq: stamp.seq, at, last };
     let producers = &mut stream.extra_mut().producers;
     producers.insert(&stamp.id, state);
-    if stamp.seq == 0 && producers.len() >= PRODUCERS_MAX {
+    if stamp.seq == 0 && producers.len() >= REPLACED_FROM {
         // Without this, an image of the stream would look like one of an older version.
         producers.note_forgotten(NodeTime(0));
     }

@@ -10,6 +10,7 @@ use headwater_core::multi_append::Growth;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Bucket, Now, State};
 use headwater_core::stream::read::StreamMetadata;
+use headwater_core::values::PRODUCER_LIMIT_DEFAULT;
 use parking_lot::MutexGuard;
 
 use super::{OtherMemory, Usage};
@@ -22,7 +23,7 @@ const SPARE_DIVISOR: u64 = 128;
 const SPARE_BYTES_MAX: u64 = 64 << 10;
 
 /// The quotas. Those of buckets are defaults for their limits. `None` means no limit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Quotas {
     /// The most streams on the server, including deleted ones that forks still need.
     pub streams_max: Option<u64>,
@@ -32,10 +33,25 @@ pub struct Quotas {
     /// and appends are refused, and so are snapshots that [`SnapshotGrowth`] does not allow.
     /// Concurrent requests may exceed it slightly.
     pub bucket_bytes_max: Option<u64>,
+    /// The most producers of a stream, without temporary ones.
+    pub producers_max: u32,
     /// The memory of all streams.
     pub memory: Option<MemoryQuota>,
     /// Whether one of several buckets may use all of each limit that they share.
     pub no_bucket_shares: bool,
+}
+
+impl Default for Quotas {
+    fn default() -> Self {
+        Self {
+            streams_max: None,
+            bucket_streams_max: None,
+            bucket_bytes_max: None,
+            producers_max: PRODUCER_LIMIT_DEFAULT,
+            memory: None,
+            no_bucket_shares: false,
+        }
+    }
 }
 
 impl Quotas {
@@ -191,12 +207,13 @@ impl Usage {
         too_many.or_else(|| self.refuse_memory(MemoryUse::Create))
     }
 
-    /// The time for the decision of an append, and whether a new producer would be refused unless
-    /// it replaces another.
+    /// The time for the decision of an append, and when a new producer would be refused unless it
+    /// replaces another.
     #[inline]
     pub(crate) fn now_for_appends(&self) -> Now {
         let is_memory_full = self.refuse_memory(MemoryUse::Enlarge).is_some();
-        Now { is_memory_full, ..self.clock.now() }
+        let producer_limit = self.quotas().producers_max;
+        Now { is_memory_full, producer_limit, ..self.clock.now() }
     }
 
     /// The refusal of a group that enlarges the state, if the memory is full.

@@ -92,6 +92,7 @@ fn a_split_compares_the_released_texts() {
     let others = [
         "defaults = false",
         "insecure-peers = false",
+        "max-producers = 10000",
         &format!("max-request-rate = {RATE}"),
         "max-snapshot-size = 3",
         "max-user-rate = None",

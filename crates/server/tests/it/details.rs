@@ -112,6 +112,10 @@ fn producers_are_listed_by_id_with_their_last_batch() {
     for (id, epoch, seq) in [("b", 0, 0), ("a", 0, 0), ("b", 2, 0), ("b", 2, 1), ("c", 0, 0)] {
         server.send(post("/demo/a").text("x").producer(id, epoch, seq)).expect(200);
     }
+    for (query, count) in [("b", 1), ("b&after=a", 1), ("b&after=b", 0), ("a&after=b", 0)] {
+        let page = shown(&server, &format!("/demo/a/producers?prefix={query}"));
+        assert_eq!(page["producer_count"], count, "{query}");
+    }
     let page = shown(&server, "/demo/a/producers?after=a&limit=1");
     has_members(&page, &json!({ "has_more": true, "next_cursor": "b" }));
     has_members(&page["producers"][0], &json!({ "producer_id": "b", "epoch": 2, "seq": 1 }));

@@ -6,7 +6,9 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::clock::{MINUTE, manual_clock};
-use crate::support::{Headwater, delete, eventually, get, head, offset, post, put};
+use crate::metrics::measured;
+use crate::multi_append::appends;
+use crate::support::{Headwater, RESTARTS, delete, eventually, get, head, offset, post, put};
 
 #[test]
 fn a_body_over_the_append_limit_is_413_declared_or_not() {
@@ -153,7 +155,10 @@ fn a_stream_remembers_ten_thousand_producers() {
         }
     });
     let one_more = |id: &str, seq: u32| server.send(post("/demo/s").producer(id, 0, seq).text("x"));
-    one_more("another", 0).problem(429, "PRODUCER_LIMIT").need("retry-after");
+    let refused = one_more("another", 0).problem(429, "PRODUCER_LIMIT");
+    refused.need("retry-after");
+    assert_eq!(refused.value()["limit"], 10_000);
+    assert_eq!(refused.value()["limit_name"], "max-producers");
     // Those that are known go on.
     one_more("0-0", 1).expect(200);
     // A temporary producer has room too, also if its first attempt was lost.
@@ -162,6 +167,35 @@ fn a_stream_remembers_ten_thousand_producers() {
     server.send(retry()).expect(204);
     one_more("another", 0).problem(429, "PRODUCER_LIMIT");
     assert_eq!(server.send(head("/demo/s")).next_offset(), offset(10_002));
+}
+
+#[test]
+fn a_higher_limit_on_producers_counts_against_memory_and_a_lower_one_forgets_none() {
+    const KEYS: u32 = 21_000;
+    let mut server = Headwater::with(|config| config.limits.quotas.producers_max = KEYS);
+    server.send(put("/demo/s").json("[]")).expect(201);
+    let element = |key: u32| {
+        let producer = json!({ "id": format!("{key:05}"), "epoch": 0, "seq": 0 });
+        json!({ "stream": "s", "messages": [1], "producer": producer })
+    };
+    for first in (0..KEYS).step_by(1000) {
+        server.send(appends((first..first + 1000).map(element).collect::<Vec<_>>())).expect(200);
+    }
+    let memory = |server: &Headwater| measured(server, "headwater_stream_memory_bytes").unwrap();
+    let counted = memory(&server);
+    // The last thousand also count with their bytes in a checkpoint.
+    assert!(counted > f64::from(KEYS * 205 + 1000 * 29), "{counted}");
+    let append = |id: &str| post("/demo/s").producer(id, 0, 0).json("1");
+    assert_eq!(server.send(append("new")).problem(429, "PRODUCER_LIMIT").value()["limit"], KEYS);
+
+    server.restart_with(|config| config.limits.quotas.producers_max = 3);
+    for restart in RESTARTS {
+        restart(&mut server);
+        server.send(append("00000")).expect(204);
+        server.send(append("20999")).expect(204);
+        assert_eq!(server.send(append("new")).problem(429, "PRODUCER_LIMIT").value()["limit"], 3);
+        assert!((memory(&server) - counted).abs() < 1.0);
+    }
 }
 
 #[test]

@@ -283,7 +283,7 @@ impl World {
 }
 
 fn producers_of(stream: &Stream) -> BTreeMap<Arc<str>, NodeTime> {
-    stream.producers_after("").map(|(id, state)| (Arc::clone(id), state.at)).collect()
+    stream.producers("", "").map(|(id, state)| (Arc::clone(id), state.at)).collect()
 }
 
 /// Room for a few producers in each stream, for some dozens, or for all.

@@ -21,6 +21,7 @@ use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::read::Start;
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
+use headwater_core::values::PRODUCER_LIMIT_DEFAULT;
 use headwater_core::values::StoredUsage;
 use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers::{Fields, STREAM_EXPECTED_OFFSET};
@@ -484,6 +485,8 @@ impl Session {
     /// Replaces the settings of the server. `defaults=0.9` is the level.
     fn settings(&mut self, words: &mut Words<'_>) -> String {
         self.world.now.refuses_partial_repetitions = words.take("defaults") == Some("0.9");
+        let limit = words.number("max-producers").map(|limit| limit.try_into().unwrap());
+        self.world.now.producer_limit = limit.unwrap_or(PRODUCER_LIMIT_DEFAULT);
         "ok".to_owned()
     }
 
@@ -509,7 +512,7 @@ impl Session {
         let most = usize::try_from(words.number("most").unwrap()).unwrap();
         let id = self.world.stream(&name).unwrap().id;
         self.submit(&Command::ForgetProducers(id, most));
-        let left = self.world.stream(&name).unwrap().producers_after("");
+        let left = self.world.stream(&name).unwrap().producers("", "");
         format!("left: {}", left.map(|(id, _)| &**id).collect::<Vec<_>>().join(" "))
     }
 

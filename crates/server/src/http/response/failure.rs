@@ -409,6 +409,7 @@ pub(crate) fn limit_name(refusal: &Refusal) -> Option<&'static str> {
     };
     match refusal {
         Refusal::StreamLimit { .. } => Some("max-streams"),
+        Refusal::ProducerLimit { .. } => Some("max-producers"),
         Refusal::MemoryFull { .. } => Some("memory"),
         Refusal::BucketStreamLimit(limit) => name(limit, "max-bucket-streams", Limit::Streams),
         Refusal::BucketBytesLimit(limit) => name(limit, "max-bucket-size", Limit::Bytes),

@@ -52,6 +52,7 @@ impl Machine {
         engine.usage.set_quotas(Quotas {
             bucket_streams_max: settings.bucket_streams,
             bucket_bytes_max: settings.bucket_bytes,
+            producers_max: settings.producers.unwrap_or(Quotas::default().producers_max),
             ..Quotas::default()
         });
         engine.writer.set_refuses_partial_repetitions(settings.refuses_partial_repetitions);

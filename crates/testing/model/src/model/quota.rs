@@ -20,6 +20,8 @@ pub struct Settings {
     pub subscriptions: usize,
     /// `--snapshot-grace`.
     pub snapshot_grace_ms: u64,
+    /// `--max-producers`. No case lasts long enough for a producer to expire.
+    pub producers: Option<u32>,
     /// `--defaults 0.9`, for atomic requests.
     pub refuses_partial_repetitions: bool,
 }

@@ -28,6 +28,8 @@ struct Append<'a> {
     conditions: Conditions<'a>,
     /// The bytes up to the quota of the bucket.
     free: u64,
+    /// The most producers of the stream.
+    producers_max: Option<u32>,
 }
 
 /// Preconditions of a write. The generator uses at most one entity tag.
@@ -71,6 +73,7 @@ impl<'a> Conditions<'a> {
 impl Model {
     pub(super) fn append(&mut self, ask: &Ask, key: &Key) -> Answer {
         let (now, free) = (self.now, self.free_bytes(&key.0));
+        let producers_max = self.settings.producers;
         let stream = self.stream(key)?;
         let stamp = stamp(ask)?;
         let record_match = match ask.header("stream-record-match") {
@@ -85,13 +88,23 @@ impl Model {
         }
         let (seq, close) = (ask.header("stream-seq"), asks_to_close(ask));
         let (body, conditions) = (&ask.body, Conditions::of(ask));
-        let append =
-            Append { content_type, body, stamp, seq, close, record_match, conditions, free };
+        let append = Append {
+            content_type,
+            body,
+            stamp,
+            seq,
+            close,
+            record_match,
+            conditions,
+            free,
+            producers_max,
+        };
         stream.append(&append, now)
     }
 
     pub(super) fn batch(&mut self, ask: &Ask, key: &Key) -> Answer {
         let (now, free) = (self.now, self.free_bytes(&key.0));
+        let producers_max = self.settings.producers;
         let stream = self.stream(key)?;
         for header in ["stream-seq", "stream-closed", "stream-record-match"] {
             if ask.header(header).is_some() {
@@ -116,8 +129,17 @@ impl Model {
             let (seq, close, record_match) = (None, false, None);
             let (conditions, free) =
                 (Conditions::default(), free.saturating_sub(stream.tail() - start));
-            let append =
-                Append { content_type, body, stamp, seq, close, record_match, conditions, free };
+            let append = Append {
+                content_type,
+                body,
+                stamp,
+                seq,
+                close,
+                record_match,
+                conditions,
+                free,
+                producers_max,
+            };
             reports.push(report(&stream.append(&append, now)));
         }
         let tag = reports.iter().any(|report| report["status"] == 204).then_some(ANY_TAG);
@@ -158,6 +180,10 @@ impl Stream {
             let known = &self.producers[&stamp.0];
             self.sends_outdated_tag = (known.seq, known.end) != (stamp.2, self.tail());
             return Ok(repeated);
+        }
+        let is_new = append.stamp.as_ref().is_some_and(|(id, ..)| !self.producers.contains_key(id));
+        if is_new && append.producers_max.is_some_and(|max| self.producers.len() >= max as usize) {
+            return Err(Expect::problem(429, "PRODUCER_LIMIT").with("retry-after", 3600));
         }
         let last = self.seq.as_deref();
         let is_late = append.seq.is_some_and(|seq| last.is_some_and(|last| seq <= last));

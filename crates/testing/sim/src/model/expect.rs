@@ -148,9 +148,9 @@ impl Model {
                 Ok((Answer::Done, Change::BucketDeleted(bucket.clone())).into())
             }
             Command::Create(create) => self.create(create, action, at, age),
-            Command::Append(append) => self
-                .live(&append.name, age)
-                .and_then(|stream| expect_append(stream, append, &action.messages, at)),
+            Command::Append(append) => self.live(&append.name, age).and_then(|stream| {
+                expect_append(stream, append, &action.messages, at, self.quotas.producers_max)
+            }),
             Command::Delete(name) => {
                 self.live(name, age).map(|_| (Answer::Done, Change::Ended(name.clone())).into())
             }
@@ -375,7 +375,13 @@ fn expect_same(stream: &Stream, create: &Create) -> Expectation {
     Ok(Answer::Created { fresh: false, tail, closed, records: (next, next) }.into())
 }
 
-fn expect_append(stream: &Stream, append: &Append, messages: &[Bytes], at: u64) -> Expectation {
+fn expect_append(
+    stream: &Stream,
+    append: &Append,
+    messages: &[Bytes],
+    at: u64,
+    producers_max: u32,
+) -> Expectation {
     let empty = append.body == Body::Empty;
     if empty && !append.close {
         return Err("EMPTY_BODY");
@@ -402,6 +408,10 @@ fn expect_append(stream: &Stream, append: &Append, messages: &[Bytes], at: u64) 
     if let Some(stamp) = stamp {
         match stream.producers.get(&stamp.id) {
             None if stamp.seq > 0 => return Err("PRODUCER_GAP"),
+            // No simulation lasts long enough for a producer to expire.
+            None if stream.producers.len() >= producers_max as usize => {
+                return Err("PRODUCER_LIMIT");
+            }
             Some(known) if stamp.epoch < known.epoch => return Err("PRODUCER_FENCED"),
             Some(known) if stamp.epoch > known.epoch && stamp.seq > 0 => {
                 return Err("PRODUCER_EPOCH_START");

@@ -340,6 +340,7 @@ impl World {
                 "duplicate after a crash"
             }
             (Answer::Refused("PRODUCER_FENCED"), _) => "producer fenced",
+            (Answer::Refused("PRODUCER_LIMIT"), _) => "producer limit reached",
             (Answer::Refused(code), _) if code.ends_with("_LIMIT") => "quota reached",
             (_, Some(Change::BucketDeleted(bucket)))
                 if self.history.live.subscriptions_in(bucket).next().is_some() =>

@@ -97,8 +97,12 @@ impl World {
         let engine = self.engine();
         let is_strict = self.tests_producers && self.bug != Some(Bug::AtomicAppendHalfStored);
         engine.writer.set_refuses_partial_repetitions(is_strict);
-        let Some(limits) = self.features else { return Ok(()) };
+        if self.tests_producers {
+            // Streams often have more producers than the limit of the next run allows.
+            self.history.live.quotas.producers_max = *self.rng.pick(&[1, 2, 4]);
+        }
         engine.usage.set_quotas(self.history.live.quotas);
+        let Some(limits) = self.features else { return Ok(()) };
         engine.rules.set_snapshot_grace(self.history.live.snapshot_grace_ms);
         self.perturb_start()?;
         engine.subscriptions.start(limits);

@@ -1,7 +1,7 @@
 //! The rare events that simulations count.
 
 /// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 101] = [
+pub const SOMETIMES: [&str; 102] = [
     "ack inside a message",
     "ack skipped a stream",
     "answered after several in one frame",
@@ -46,6 +46,7 @@ pub const SOMETIMES: [&str; 101] = [
     "placeholder replaced",
     "power cut",
     "producer fenced",
+    "producer limit reached",
     "purge ended a read of deleted data",
     "purge erased data",
     "purge interrupted",
