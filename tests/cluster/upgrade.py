@@ -110,7 +110,8 @@ class Upgrade(RollingTest):
             return json.loads(node.ask("POST", "/-/append/demo", body, JSON).body)
 
         hosts = ("--allowed-hosts", "localhost")
-        owner = self.node("owner", *hosts, "--defaults", "0.9", "--max-producers", "12000")
+        newer = ("--defaults", "0.9", "--max-producers", "12000")
+        owner = self.node("owner", *hosts, *newer, "--replay-max", "64KiB")
         old = self.node("old", *hosts, binary=OLD)
         wait_for_uplinks(old)
         for first in range(0, 12_000, 1000):

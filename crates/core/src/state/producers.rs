@@ -15,7 +15,7 @@ pub const TEMPORARY_PREFIX: &str = "hw-tmp-";
 
 /// With this many producers, a stream forgets one for each new one, if it may. Images and
 /// `apply` depend on this number, so it is no setting.
-pub const REPLACED_FROM: usize = 10_000;
+pub(crate) const REPLACED_FROM: usize = 10_000;
 
 /// The id under which a stream keeps [`Producers::forgotten_until`]. No request can have this id.
 /// Older programs take it for a temporary producer.
