@@ -52,7 +52,7 @@ class ManyStreams(ClusterTest):
 
     def test_the_level_of_the_owner_refuses_half_a_repetition_through_a_standby(self):
         owner = self.node("owner", "--defaults", "0.9", "--allowed-hosts", "localhost")
-        standby = self.node("standby", "--allowed-hosts", "localhost")
+        standby = self.node("standby", "--allowed-hosts", "localhost", "--whole-reads")
         wait_for_uplinks(standby)
         key = {"id": "order-7", "epoch": 0, "seq": 0}
         post(standby, "/-/append/demo", appends=creating(["a", "shop"], producer=key), atomic=True)

@@ -110,7 +110,7 @@ class Upgrade(RollingTest):
             return json.loads(node.ask("POST", "/-/append/demo", body, JSON).body)
 
         hosts = ("--allowed-hosts", "localhost")
-        newer = ("--defaults", "0.9", "--max-producers", "12000")
+        newer = ("--defaults", "0.9", "--whole-reads=false", "--max-producers", "12000")
         owner = self.node("owner", *hosts, *newer, "--replay-max", "64KiB")
         old = self.node("old", *hosts, binary=OLD)
         wait_for_uplinks(old)
