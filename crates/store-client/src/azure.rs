@@ -147,6 +147,12 @@ impl Backend for Azure {
         self.is_hierarchical.load(Ordering::Relaxed)
     }
 
+    /// Azure begins at the offset itself. With soft delete, it would scan each earlier content of
+    /// `key`, of which a heartbeat has 72,000 a day. No character of a key sorts before a hyphen.
+    fn offset_after(&self, key: String) -> String {
+        key + "-"
+    }
+
     /// The library only deletes in batches, whose responses have their statuses in the body.
     async fn delete_one(&self, path: &Path) -> object_store::Result<()> {
         let mut url = self.container.clone();

@@ -20,6 +20,11 @@ pub(crate) trait Backend: Send + Sync {
         false
     }
 
+    /// The offset with which the library lists the keys after `key`.
+    fn offset_after(&self, key: String) -> String {
+        key
+    }
+
     /// See [`crate::ObjectStore::prepare`].
     fn prepare(&self, _body: &Bytes) {}
 

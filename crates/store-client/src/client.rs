@@ -109,7 +109,7 @@ impl Client {
     ) -> object_store::Result<Option<Vec<Listed>>> {
         let absolute = self.absolute(prefix);
         let mut options = PaginatedListOptions {
-            offset: (after > prefix).then(|| self.absolute(after)),
+            offset: (after > prefix).then(|| self.backend.offset_after(self.absolute(after))),
             max_keys: Some(PAGE_OBJECTS_MAX),
             ..PaginatedListOptions::default()
         };

@@ -53,6 +53,7 @@ pub trait ObjectStore: Send + Sync {
     /// ends with `/`. Only an empty page ends a listing.
     ///
     /// `after` must not name a folder without its final `/`: `SeaweedFS` then skips the folder.
+    /// Azure skips a key that continues `after` with a character before `-`, such as a space.
     fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>>;
 
     /// What the operator must check, if `get` at this endpoint is known to miss answered writes

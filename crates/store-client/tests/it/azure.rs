@@ -147,3 +147,18 @@ fn a_connection_string_needs_an_account_unless_it_has_an_endpoint_and_a_signatur
         assert!(error.message.contains("AccountName"), "{error}");
     }
 }
+
+#[test]
+fn a_listing_begins_beyond_its_key_because_azure_would_scan_the_deleted_contents_of_that() {
+    let (mock, _paths) = hierarchical_account();
+    let store = mock.connect("az", &[]).unwrap();
+    for key in ["node/1", "node/1-a", "node/10"] {
+        put(&store, key);
+    }
+    for (after, next) in [("node/1", "node/1-a"), ("node/1-a", "node/10")] {
+        let before = mock.requests();
+        let listed = store.list("node/", after, LONG);
+        assert_eq!(listed, Ok(vec![Listed { key: next.into(), len: 1 }]));
+        assert_eq!(mock.requests(), before + 1, "a page has been spent on {after}");
+    }
+}
