@@ -8,6 +8,7 @@
 
 mod hedging;
 mod long_listings;
+mod quick_listings;
 mod timeouts;
 
 use std::cell::Cell;
@@ -23,7 +24,8 @@ use headwater_store_client::{Copied, StoreUrl};
 use parking_lot::Mutex;
 
 use self::hedging::{HEDGED_BYTES_MAX, Hedging};
-use self::long_listings::ListingPace;
+pub(crate) use self::quick_listings::PageOr;
+use self::quick_listings::{AwaitedPage, ListingPace};
 use self::timeouts::{Class, Timeouts};
 use crate::clock::Clock;
 use crate::layout::{Heartbeat, LogName, Member, Mode, Version};
@@ -67,6 +69,8 @@ pub struct Client {
     is_patient: bool,
     /// No attempt begins after this time.
     deadline: Arc<OnceLock<Duration>>,
+    /// Nor does one begin once this page has arrived. See [`Self::list_or`].
+    ends_with: Option<AwaitedPage>,
     timeouts: Arc<Timeouts>,
     hedging: Arc<Mutex<Hedging>>,
     listing_pace: Arc<Mutex<ListingPace>>,
@@ -89,6 +93,7 @@ impl Client {
             settings,
             is_patient: true,
             deadline,
+            ends_with: None,
             timeouts,
             hedging: Arc::default(),
             listing_pace: Arc::default(),
@@ -132,6 +137,7 @@ impl Client {
 
     pub(crate) fn is_closed(&self) -> bool {
         self.deadline.get().is_some_and(|deadline| self.now() >= *deadline)
+            || self.ends_with.as_ref().is_some_and(|page| page.get().is_some())
     }
 
     /// The clock for timeouts and pauses.
@@ -259,6 +265,7 @@ impl Client {
         self.retry(key, Class::Background, delete)
     }
 
+    /// One page. Only an empty one ends a listing.
     pub(crate) fn list(&self, prefix: &str, after: &str) -> Result<Vec<Listed>> {
         self.retry(prefix, Class::Log, |timeout| {
             self.count(Operation::List).list(prefix, after, timeout)

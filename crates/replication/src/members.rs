@@ -70,6 +70,13 @@ impl Client {
     /// All members with their keys.
     pub fn members(&self) -> Result<Vec<(String, Member)>> {
         let mut listed = self.list(Member::PREFIX, "")?;
+        while let Some(last) = listed.last().filter(|_| listed.len() < MEMBERS_MAX) {
+            let page = self.list(Member::PREFIX, &last.key)?;
+            if page.is_empty() {
+                break;
+            }
+            listed.extend(page);
+        }
         listed.truncate(MEMBERS_MAX);
         let members =
             parallel::map(&listed, self.settings().concurrency, |it| self.member_at(&it.key))?;

@@ -7,7 +7,7 @@ use headwater_core::ids::Lsn;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_store_client::Listed;
 
-use crate::client::Client;
+use crate::client::{Client, PageOr};
 use crate::layout::{self, Batch, LogName, Mode, Slot, TailLog, Version};
 use crate::parallel;
 use crate::settings::FILE_SLOTS_MAX;
@@ -23,6 +23,9 @@ const SEAL_AHEAD_SLOTS: u64 = 8;
 /// an owner writes at most as many beyond both its heartbeat and its newest manifest version.
 pub(crate) const LOOK_AHEAD_SLOTS: u64 = 1_000;
 
+/// How many of these GETs are sent at a time, also with little memory: each has a few bytes.
+const LOOK_AHEAD_CONCURRENCY: usize = 32;
+
 /// Tests with short log files read only the slots of this many files.
 const LOOK_AHEAD_FILES: u64 = 2;
 const _: () = assert!(LOOK_AHEAD_FILES * FILE_SLOTS_MAX >= LOOK_AHEAD_SLOTS);
@@ -37,17 +40,18 @@ pub(crate) fn find_end(client: &Client, log: TailLog, mode: Mode) -> Result<u64>
         return Ok(end);
     }
     let prefix = log.name.prefix();
-    if let Some(page) = client.list_quickly(&prefix, &key_before(log.name, end)) {
-        return end_of_listed(client, log.name, end, page);
-    }
-    // A replica does not keep to `LOOK_AHEAD_SLOTS`.
-    let (found, is_certain) = match mode {
-        Mode::Durable => end_without_listing(client, log.name, end)?,
-        Mode::Replica => (end, false),
+    let found = match mode {
+        Mode::Durable => {
+            let by_numbers = |client: &Client| end_without_listing(client, log.name, end);
+            match client.list_or(&prefix, &key_before(log.name, end), by_numbers)? {
+                PageOr::Page(page) => return end_of_listed(client, log.name, end, page),
+                PageOr::Substitute((found, true)) => return Ok(found),
+                PageOr::Substitute((found, false)) => found,
+            }
+        }
+        // A replica does not keep to `LOOK_AHEAD_SLOTS`.
+        Mode::Replica => end,
     };
-    if is_certain {
-        return Ok(found);
-    }
     // The gap may be longer. Or the log has no slots left, and then its listing is fast.
     let page = client.list_patiently(&prefix, &key_before(log.name, found))?;
     end_of_listed(client, log.name, found, page)
@@ -67,8 +71,9 @@ fn end_of_listed(
 ) -> Result<u64> {
     loop {
         let was_free = end;
+        let last = client.find_listed(&log.prefix(), page, |page| Ok(last_with_frames(page)))?;
         // A listing may be late.
-        let listed_end = last_with_frames(&page).map_or(end, |last| last + 1);
+        let listed_end = last.map_or(end, |last| last + 1);
         end = first_without_frames(client, log, listed_end)?;
         // An owner that is still writing could fill each further page.
         if end == was_free || is_intact(client, log, was_free)? {
@@ -149,7 +154,8 @@ fn look_ahead(client: &Client, log: LogName, first: u64) -> Result<Option<u64>> 
     let settings = client.settings();
     let count = (LOOK_AHEAD_FILES * settings.file_slots_max).min(LOOK_AHEAD_SLOTS);
     let slots: Vec<_> = (first..=first + count).collect();
-    let written = parallel::map(&slots, settings.concurrency, |slot| {
+    let threads = if settings.concurrency == 1 { 1 } else { LOOK_AHEAD_CONCURRENCY };
+    let written = parallel::map(&slots, threads, |slot| {
         // The restore reports or repairs a damaged slot.
         let found = unless_unreadable(has_frames(client, log, *slot))?;
         Ok((found != Some(false)).then_some(*slot))

@@ -5,8 +5,8 @@ use headwater_format::error::{Error, Kind, Result};
 use headwater_format::manifest::Manifest;
 use headwater_store_client::Listed;
 
-use crate::client::Client;
-use crate::layout::{self, Body, BodyName, Heartbeat, Mode, Origin, Version};
+use crate::client::{Client, PageOr};
+use crate::layout::{self, Body, BodyName, Heartbeat, ListName, Mode, Origin, Version};
 use crate::parallel;
 
 /// Without a listing, this many versions after the newest known one are read.
@@ -85,9 +85,11 @@ pub(crate) fn refuse_reserved(newest: &Version) -> Result<()> {
 
 /// The first epoch after `epoch` that has a heartbeat.
 pub(crate) fn later_epoch(client: &Client, epoch: u64) -> Result<Option<u64>> {
-    let listed = client.list_patiently(Heartbeat::PREFIX, &Heartbeat::key(epoch))?;
+    let page = client.list_patiently(Heartbeat::PREFIX, &Heartbeat::key(epoch))?;
     let epoch_of = |key: &str| layout::epoch_of(key).filter(|it| Heartbeat::key(*it) == key);
-    Ok(listed.iter().find_map(|object| epoch_of(&object.key)))
+    client.find_listed(Heartbeat::PREFIX, page, |page| {
+        Ok(page.iter().find_map(|object| epoch_of(&object.key)))
+    })
 }
 
 /// The newest version that the store has.
@@ -96,40 +98,60 @@ pub(crate) fn later_epoch(client: &Client, epoch: u64) -> Result<Option<u64>> {
 /// version must not be taken for the newest one then.
 pub(crate) fn newest_remaining(client: &Client) -> Result<Option<Version>> {
     let mut newest = newest_from(client, 0)?;
-    loop {
-        let last = later_number(client, newest.as_ref())?;
-        match last.map(|last| newest_from(client, last)).transpose()?.flatten() {
-            Some(later) => newest = Some(later),
-            None => return Ok(newest),
-        }
+    while let Some(later) = later_version(client, newest.as_ref())? {
+        newest = Some(later);
     }
+    Ok(newest)
 }
 
-/// The number of some version after `known`, also beyond deleted ones.
-fn later_number(client: &Client, known: Option<&Version>) -> Result<Option<u64>> {
-    let after = known.map(|known| Version::key(known.number)).unwrap_or_default();
-    if let Some(known) = known {
-        if let Some(listed) = client.list_quickly(Version::PREFIX, &after) {
-            return Ok(last_number(&listed));
+/// Some version after `known`, also beyond deleted ones.
+fn later_version(client: &Client, known: Option<&Version>) -> Result<Option<Version>> {
+    let page = match known {
+        None => client.list_patiently(Version::PREFIX, "")?,
+        Some(known) => {
+            let after = Version::key(known.number);
+            match client.list_or(Version::PREFIX, &after, |client| look_ahead(client, known))? {
+                PageOr::Page(page) => page,
+                PageOr::Substitute(Later::Nothing) => return Ok(None),
+                PageOr::Substitute(Later::Number(number)) => return newest_from(client, number),
+                PageOr::Substitute(Later::Unknown) => {
+                    client.list_patiently(Version::PREFIX, &after)?
+                }
+            }
         }
-        // Each version but a claim has a body with its number, and old bodies are deleted.
-        let body = known.body.map(BodyName::key).unwrap_or_default();
-        let last_body = last_number(&client.list_patiently(BodyName::PREFIX, &body)?);
-        let next: Vec<_> = (known.number + 1..=known.number + LOOK_AHEAD_VERSIONS).collect();
-        let found = parallel::map(&next, client.settings().concurrency, |number| {
-            Ok(exists(client, *number)?.then_some(*number))
-        })?;
-        let found = found.into_iter().flatten().max();
-        // A body is written before its version.
-        if found.is_some() || last_body.is_none_or(|number| number <= known.number + 1) {
-            return Ok(found);
-        }
-    }
-    Ok(last_number(&client.list_patiently(Version::PREFIX, &after)?))
+    };
+    client.find_listed(Version::PREFIX, page, |page| {
+        // A late listing may have deleted versions.
+        let mut numbers = page.iter().rev().filter_map(|object| layout::number_of(&object.key));
+        numbers.find_map(|number| newest_from(client, number).transpose()).transpose()
+    })
 }
 
-fn last_number(listed: &[Listed]) -> Option<u64> {
-    listed.iter().rev().find_map(|object| layout::number_of(&object.key))
+/// What follows a version, as far as that shows without a listing of the versions.
+enum Later {
+    Nothing,
+    Number(u64),
+    Unknown,
+}
+
+fn look_ahead(client: &Client, known: &Version) -> Result<Later> {
+    // Each version but a claim has a body with its number, which is written before it. Old bodies
+    // are deleted.
+    let is_later_body = |object: &Listed| {
+        ListName::of_key(&object.key).is_none()
+            && layout::number_of(&object.key).is_some_and(|number| number > known.number + 1)
+    };
+    let known_body = known.body.map(BodyName::key).unwrap_or_default();
+    let page = client.list_patiently(BodyName::PREFIX, &known_body)?;
+    let later_body = client.find_listed(BodyName::PREFIX, page, |page| {
+        Ok(page.iter().any(is_later_body).then_some(Later::Unknown))
+    })?;
+    let next: Vec<_> = (known.number + 1..=known.number + LOOK_AHEAD_VERSIONS).collect();
+    let found = parallel::map(&next, client.settings().concurrency, |number| {
+        Ok(exists(client, *number)?.then_some(*number))
+    })?;
+    let found = found.into_iter().flatten().max();
+    Ok(found.map(Later::Number).or(later_body).unwrap_or(Later::Nothing))
 }
 
 fn exists(client: &Client, number: u64) -> Result<bool> {

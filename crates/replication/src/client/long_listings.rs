@@ -10,30 +10,14 @@ use headwater_store_client::Listed;
 use super::{Client, Operation};
 use crate::layout::{Heartbeat, Version};
 
-/// A quick listing may take this long, or as long as this many small requests.
-const QUICK_TIMEOUT_MIN: Duration = Duration::from_millis(500);
-const QUICK_TIMEOUT_REQUESTS: u32 = 10;
-
-/// How long none is tried after that timeout. An abandoned listing still loads the store.
-const PAUSE_AFTER_TIMEOUT: Duration = Duration::from_mins(5);
-
-/// After any other failure, a quick listing is repeated.
-const QUICK_ATTEMPTS: u32 = 3;
-const QUICK_RETRY_PAUSE: Duration = Duration::from_millis(50);
-
 /// The timeouts of the last attempts of a listing for which there is no substitute.
 const PATIENT_TIMEOUTS: [Duration; 2] = [Duration::from_secs(40), Duration::from_mins(5)];
 
-/// What a client has learned about the speed of its store.
-#[derive(Clone, Copy, Default)]
-pub(super) struct ListingPace {
-    /// The response time of the last small request.
-    pub(super) response_time: Duration,
-    paused_until: Duration,
-}
+/// It sorts after the key of each heartbeat.
+const BEYOND_HEARTBEATS: &str = "node/z";
 
 /// Why a single attempt has no page.
-enum Unlisted {
+pub(super) enum Unlisted {
     TimedOut,
     Failed,
 }
@@ -43,27 +27,6 @@ impl Client {
     #[must_use]
     pub fn impatient(&self) -> Self {
         Self { is_patient: false, ..self.clone() }
-    }
-
-    /// A page, if the store lists it quickly. If not, the caller reads objects by their numbers.
-    pub(crate) fn list_quickly(&self, prefix: &str, after: &str) -> Option<Vec<Listed>> {
-        let ListingPace { response_time, paused_until } = *self.listing_pace.lock();
-        if self.now() < paused_until {
-            return None;
-        }
-        let timeout = (response_time * QUICK_TIMEOUT_REQUESTS).min(self.settings.timeout);
-        for _ in 0..QUICK_ATTEMPTS {
-            match self.try_list(prefix, after, timeout.max(QUICK_TIMEOUT_MIN)) {
-                Ok(page) => return Some(page),
-                Err(Unlisted::Failed) => self.clock.sleep(QUICK_RETRY_PAUSE),
-                Err(Unlisted::TimedOut) => {
-                    tracing::info!(prefix, "a listing is slow; reading objects by their numbers");
-                    self.listing_pace.lock().paused_until = self.now() + PAUSE_AFTER_TIMEOUT;
-                    break;
-                }
-            }
-        }
-        None
     }
 
     /// Like [`Self::list`], but waits for minutes while the store answers other requests.
@@ -84,13 +47,29 @@ impl Client {
         })
     }
 
-    /// Fails if a gateway answers in place of the store. Its page can pass for an object or for the
-    /// absence of one, but not for a listing. There are only a few heartbeats to list.
-    pub(super) fn rule_out_gateway(&self) -> Result<()> {
-        self.list(Heartbeat::PREFIX, "").map(drop)
+    /// Reads a listing from `page` on, until `find` has a result for a page or the listing ends.
+    pub(crate) fn find_listed<T>(
+        &self,
+        prefix: &str,
+        mut page: Vec<Listed>,
+        find: impl Fn(&[Listed]) -> Result<Option<T>>,
+    ) -> Result<Option<T>> {
+        while let Some(last) = page.last() {
+            if let Some(found) = find(&page)? {
+                return Ok(Some(found));
+            }
+            page = self.list_patiently(prefix, &last.key)?;
+        }
+        Ok(None)
     }
 
-    fn try_list(
+    /// Fails if a gateway answers in place of the store. Its page can pass for an object or for the
+    /// absence of one, but not for a listing. This one leaves the store nothing to scan.
+    pub(super) fn rule_out_gateway(&self) -> Result<()> {
+        self.list(Heartbeat::PREFIX, BEYOND_HEARTBEATS).map(drop)
+    }
+
+    pub(super) fn try_list(
         &self,
         prefix: &str,
         after: &str,

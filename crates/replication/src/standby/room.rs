@@ -46,15 +46,18 @@ impl Standby {
         let mut after = tail::key_before(log.name, log.first);
         let mut bytes = 0;
         loop {
-            let Some(mut page) = self.client.list_quickly(&log.name.prefix(), &after) else {
+            let Some(page) = self.client.list_quickly(&log.name.prefix(), &after) else {
                 return self.estimate_bytes(log);
             };
-            page.retain(|object| {
-                layout::number_of(&object.key).is_some_and(|it| log.end.is_none_or(|end| it < end))
-            });
-            bytes += page.iter().map(|object| object.len).sum::<u64>();
-            let Some(last) = page.pop() else { return Ok(bytes) };
-            after = last.key;
+            let Some(last) = page.last() else { return Ok(bytes) };
+            for object in &page {
+                match layout::number_of(&object.key) {
+                    Some(slot) if log.end.is_some_and(|end| slot >= end) => return Ok(bytes),
+                    Some(_) => bytes += object.len,
+                    None => {}
+                }
+            }
+            after.clone_from(&last.key);
         }
     }
 

@@ -45,6 +45,10 @@ pub(super) struct Bucket {
     pub(super) delay: Micros,
     /// The time that it adds to each listing of slots.
     pub(super) slot_listing_delay: Micros,
+    /// If set, listings with this prefix are slow instead.
+    pub(super) slow_prefix: Option<&'static str>,
+    /// The number of listings whose client has not waited for that long.
+    pub(super) abandoned_listings: u64,
     /// If set, listings wait for those of slots, as on `MinIO`. This is the end of the last one.
     pub(super) listings_wait_until: Option<Micros>,
     /// If set, a page of a listing has only this many objects.
@@ -68,7 +72,8 @@ fn blob_keys(model: &Model) -> impl Iterator<Item = String> {
 impl Bucket {
     /// Returns the time that a listing takes in addition, also if its client leaves.
     pub(super) fn begin_listing(&mut self, prefix: &str, now: Micros) -> Micros {
-        let delay = if prefix.starts_with(LogName::PREFIX) { self.slot_listing_delay } else { 0 };
+        let is_slow = prefix.starts_with(self.slow_prefix.unwrap_or(LogName::PREFIX));
+        let delay = if is_slow { self.slot_listing_delay } else { 0 };
         let Some(end) = &mut self.listings_wait_until else { return delay };
         *end = now.max(*end) + delay;
         *end - now
@@ -95,6 +100,11 @@ impl Bucket {
         let log = self.newest.as_ref().expect("the store is claimed").tail[0];
         let end = (log.first..u64::MAX).find(|slot| self.get(&log.name.key(*slot)).is_none());
         (log, log.first..end.expect("a slot is free"))
+    }
+
+    /// Adds an object of another program, which is listed right after `key`.
+    pub(super) fn add_stray_after(&mut self, key: &str) {
+        self.objects.insert(format!("{key}.bak"), Bytes::from_static(b"of another program"));
     }
 
     /// Drops all objects with `prefix`, like a lifecycle rule.

@@ -17,7 +17,7 @@ use super::task::{MS, Micros, SECOND};
 use crate::oracle::{Check, Violation, violation};
 
 /// Long enough for two audits.
-const AUDITS: Micros = 15 * SECOND;
+pub(super) const AUDITS: Micros = 15 * SECOND;
 
 /// What has become of an owner with a damaged file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +31,7 @@ pub enum Damaged {
 }
 
 /// A busy owner with a cache for everything, and frequent audits.
-fn setup(seed: u64) -> Setup {
+pub(super) fn setup(seed: u64) -> Setup {
     let mut setup = Setup { write_interval: 80 * MS, ..Setup::random(seed) };
     (setup.settings.cache_bytes, setup.settings.takeover_after) = (1 << 30, Duration::from_secs(1));
     setup.options.compact_bytes = 1;

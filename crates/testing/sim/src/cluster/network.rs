@@ -76,6 +76,7 @@ impl ObjectStore for Host {
         if delay > 0 {
             task::sleep(delay.min(micros(timeout)));
             if delay >= micros(timeout) {
+                self.env.bucket.lock().abandoned_listings += 1;
                 return Err(transient());
             }
         }

@@ -26,6 +26,15 @@ pub enum Listings {
     ShortPages,
 }
 
+/// What a take-over has cost.
+#[derive(Debug, Clone, Copy)]
+pub struct TimedTakeOver {
+    /// The time until the successor has served.
+    pub took: Duration,
+    /// The listings that have timed out meanwhile.
+    pub abandoned_listings: u64,
+}
+
 /// An owner with a tail of several slots. A listing of slots takes `listing_delay` from now on.
 fn busy_owner(seed: u64, listing_delay: Micros) -> Check<(Nodes, Rc<Process>)> {
     let mut setup = Setup { write_interval: 80 * MS, latency: MS, ..Setup::random(seed) };
@@ -35,8 +44,8 @@ fn busy_owner(seed: u64, listing_delay: Micros) -> Check<(Nodes, Rc<Process>)> {
     Ok((nodes, owner))
 }
 
-/// The time of a take-over with fast listings, and with slow ones.
-pub fn time_take_overs(seed: u64, ending: Ending) -> Result<[Duration; 2], Violation> {
+/// A take-over with fast listings, and one with slow ones.
+pub fn time_take_overs(seed: u64, ending: Ending) -> Result<[TimedTakeOver; 2], Violation> {
     let time = |listing_delay| -> Check<_> {
         let (mut nodes, owner) = busy_owner(seed, listing_delay)?;
         nodes.env.bucket.lock().listings_wait_until = Some(0);
@@ -45,7 +54,9 @@ pub fn time_take_overs(seed: u64, ending: Ending) -> Result<[Duration; 2], Viola
         let began = nodes.env.now();
         nodes.run_until_serving(&successor)?;
         let took = Duration::from_micros(nodes.env.now() - began);
-        check_successor(&mut nodes, &owner, &successor).map(|()| took)
+        let abandoned_listings = nodes.env.bucket.lock().abandoned_listings;
+        check_successor(&mut nodes, &owner, &successor)?;
+        Ok(TimedTakeOver { took, abandoned_listings })
     };
     Ok([time(0)?, time(SLOW_LISTING)?])
 }
@@ -84,7 +95,10 @@ pub fn delete_several_runs(seed: u64, listings: Listings) -> Result<(), Violatio
 }
 
 /// An owner whose tail keeps growing, and whose heartbeats are rare.
-fn owner_without_versions(seed: u64, file_slots_max: u64) -> Check<(Nodes, Rc<Process>)> {
+pub(super) fn owner_without_versions(
+    seed: u64,
+    file_slots_max: u64,
+) -> Check<(Nodes, Rc<Process>)> {
     let mut setup = Setup { write_interval: 5 * MS, latency: MS, ..Setup::random(seed) };
     (setup.options.log_file_bytes, setup.options.replay_bytes_max) = (8 << 20, 8 << 20);
     setup.settings.file_slots_max = file_slots_max;
@@ -95,7 +109,7 @@ fn owner_without_versions(seed: u64, file_slots_max: u64) -> Check<(Nodes, Rc<Pr
 }
 
 /// Kills `owner` when its tail has `tail_slots`, and deletes the slots that `choose` takes from
-/// those before the last one.
+/// those before the last one. With short pages, stray objects take their places.
 fn delete_from_tail(
     mut nodes: Nodes,
     owner: &Process,
@@ -108,7 +122,11 @@ fn delete_from_tail(
     owner.host.end();
     let (log, Range { start, end }) = bucket.lock().first_log();
     for slot in choose(&nodes.env, start..end - 1) {
-        bucket.lock().lose(&log.name.key(slot));
+        let mut bucket = bucket.lock();
+        bucket.lose(&log.name.key(slot));
+        if bucket.page_objects_max.is_some() {
+            bucket.add_stray_after(&log.name.key(slot));
+        }
     }
     let successor = nodes.start(1, MemDisk::new());
     nodes.run_until("a claim", || successor.host.is_owner())?;

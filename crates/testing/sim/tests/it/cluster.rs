@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use headwater_sim::cluster::{
-    self, Config, Damaged, EVENTS, Ending, Listings, Shortcut, UPLINK_EVENTS,
+    self, Config, Damaged, EVENTS, Ending, Folder, Listings, Shortcut, UPLINK_EVENTS,
 };
 
 /// Each shortcut must do harm within this many seeds of its focus. Most need fewer than ten.
@@ -150,7 +150,12 @@ fn an_owner_stays_ready_while_the_store_is_slow() {
 fn slow_listings_add_less_than_a_second_to_a_take_over() {
     for (seed, ending) in seeds(4).zip(Ending::ALL.into_iter().cycle()) {
         let [fast, slow] = cluster::time_take_overs(seed, ending).unwrap();
-        assert!(slow <= fast + Duration::from_secs(1), "seed {seed}: {fast:?}, {slow:?}");
+        let runs = format!("seed {seed}, {ending:?}: {fast:?}, {slow:?}");
+        assert!(slow.took <= fast.took + Duration::from_secs(1), "{runs}");
+        assert_eq!(fast.abandoned_listings, 0, "{runs}");
+        // After a clean stop, the seal shows the end of the log without a listing.
+        let has_waited = slow.abandoned_listings > 0 && slow.took > fast.took;
+        assert!(has_waited || ending == Ending::CleanStop, "no listing was slow in {runs}");
     }
 }
 
@@ -180,6 +185,16 @@ fn no_gap_among_several_ends_a_log_that_is_listed_in_short_pages() {
     for seed in seeds(4) {
         assert_eq!(cluster::delete_several_runs(seed, Listings::ShortPages), Ok(()), "seed {seed}");
     }
+}
+
+#[test]
+fn each_other_listing_reads_on_after_a_short_page() {
+    let runs = seeds(2).flat_map(|seed| Folder::ALL.map(|folder| (seed, folder)));
+    let failures = runs.filter_map(|(seed, folder)| {
+        let violation = cluster::list_in_short_pages(seed, folder).err()?;
+        Some(format!("seed {seed}, {folder:?}: {}", violation.0))
+    });
+    assert_eq!(Vec::from_iter(failures), [""; 0]);
 }
 
 #[test]
