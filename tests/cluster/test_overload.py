@@ -1,17 +1,38 @@
 """Nodes at `--max-connections`, and a store that cannot list its commits."""
 
+import select
 import socket
+import threading
 import time
 import urllib.parse
 
 from tests.cluster.gateway import DENY
-from tests.cluster.nodes import SMALL_FILES, is_ready, metric, read_all, readiness, wait_until
-from tests.cluster.uplinks import STREAM, TEXT, ClusterTest, finish, wait_for_uplinks, workers
+from tests.cluster.nodes import (
+    GUARD_SECONDS,
+    SMALL_FILES,
+    is_ready,
+    metric,
+    read_all,
+    readiness,
+    wait_until,
+)
+from tests.cluster.uplinks import (
+    PATIENT,
+    STREAM,
+    TEXT,
+    ClusterTest,
+    finish,
+    wait_for_uplinks,
+    workers,
+)
 
 CONNECTIONS = 8
 LIMIT = ("--max-connections", str(CONNECTIONS))
 #: Longer than a full node takes to learn of a new node, and to leave the balancer.
 OBSERVED_SECONDS = 8
+ROOT_KEY = "0123456789abcdef" * 4
+ROOT = {"Authorization": f"Bearer {ROOT_KEY}"}
+ROOT_HEADER = f"Authorization: Bearer {ROOT_KEY}"
 
 
 def is_in_balancer(node, role="any"):
@@ -112,13 +133,47 @@ class FullNodes(ClusterTest):
         wait_until("a refusal", lambda: b"OVERLOADED" in standby.ask("GET", "/-/refusals").body)
         self.expect(201, standby, "PUT", "/other/s")
 
+    def pair_with_keys(self):
+        """A full owner whose queue has 1,024 places, and a standby."""
+        keys = {"HEADWATER_ROOT_KEY": ROOT_KEY, **PATIENT}
+        flags = ("--auth", "--public-metrics")
+        owner = self.durable("owner", *flags, *LIMIT, "--memory", "64MiB", environment=keys)
+        self.expect(201, owner, "PUT", STREAM, None, {**TEXT, **ROOT})
+        for _ in range(CONNECTIONS + 2):
+            self.send(owner, f"GET {STREAM}?offset=now&live=sse", ROOT_HEADER)
+        wait_until("a queue", lambda: waiting(owner) > 2)
+        return owner, self.durable("standby", *flags, environment=keys)
+
+    def test_proxied_requests_that_would_not_stay_open_do_not_wait_at_a_full_owner(self):
+        _owner, standby = self.pair_with_keys()
+        for path in ("/demo", "/-/changes/demo", "/demo/streams"):
+            for headers in ({}, {"Authorization": "Bearer unknown"}):
+                self.expect(401, standby, "GET", f"{path}?live=sse", None, headers)
+        self.expect(200, standby, "GET", "/demo?live=sse", None, ROOT)
+
+    def test_proxied_requests_take_at_most_half_of_the_queue(self):
+        owner, standby = self.pair_with_keys()
+        wait_for_uplinks(standby)
+        before, line = waiting(owner), "GET /-/changes/demo?live=sse"
+        # In steps, since each one first needs a connection of the reserve.
+        for count in range(32, 513, 32):
+            for _ in range(32):
+                self.send(standby, line, ROOT_HEADER)
+            wait_until("they wait", lambda count=count: waiting(owner) >= before + count - 2)
+        further = [self.send(standby, line, ROOT_HEADER) for _ in range(8)]
+        answered, _, _ = select.select(further, [], [], GUARD_SECONDS)
+        self.assertIn(b" 503 ", answered[0].recv(100))
+        self.expect(200, owner, "GET", "/-/healthz")
+        self.expect(201, standby, "PUT", "/demo/later", None, ROOT)
+
+
+def listed_folder(path):
+    query = urllib.parse.parse_qs(urllib.parse.urlsplit(path).query)
+    return query.get("prefix", [""])[0]
+
 
 def deny_listings(folder):
-    def fault(_method, path):
-        query = urllib.parse.parse_qs(urllib.parse.urlsplit(path).query)
-        return DENY if folder in query.get("prefix", [""])[0] else None
-
-    return fault
+    return lambda _method, path: DENY if folder in listed_folder(path) else None
 
 
 class FailingListings(ClusterTest):
@@ -156,3 +211,27 @@ class FailingListings(ClusterTest):
         owner.start()
         wait_until("the start", lambda: is_ready(owner))
         self.assertEqual(read_all(owner, STREAM), b"kept")
+
+    def test_a_slow_listing_ends_the_search_by_numbers_also_after_another_slow_one(self):
+        gateway = self.gateway()
+        owner = self.node("owner", gateway=gateway)
+        self.expect(201, owner, "PUT", STREAM, "kept", TEXT)
+        owner.kill()
+        gets, is_searching = [], threading.Event()
+
+        def delay(method, path):
+            if "/manifest/" in listed_folder(path):
+                time.sleep(0.7)
+            elif "/log/" in listed_folder(path):
+                is_searching.wait(GUARD_SECONDS)
+            elif method == "GET" and "/log/" in path:
+                gets.append(path)
+                if len(gets) > 40:
+                    is_searching.set()
+                    time.sleep(0.2)
+
+        gateway.fault = delay
+        owner.start()
+        wait_until("the start", lambda: is_ready(owner))
+        self.assertEqual(read_all(owner, STREAM), b"kept")
+        self.assertTrue(40 < len(gets) < 500, len(gets))

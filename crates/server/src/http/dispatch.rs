@@ -444,6 +444,27 @@ impl App {
         self.refuse_without_head(failure, None)
     }
 
+    /// Whether a request would stay open for new data. One with `live` in its query does not, if
+    /// its route ignores that, or refuses its credential.
+    pub(crate) fn would_stay_open(&self, head: &Parts) -> bool {
+        let Ok(target) = path::parse(head.uri.path()) else { return false };
+        let Ok(route) = router::find(&head.method, &target).map(RouteNo::route) else {
+            return false;
+        };
+        route.is_live(head) && self.access.permits_live_read(head, &target, route.permission)
+    }
+
+    /// The response to a proxied request, if `waiting_max` of them wait at this full node.
+    pub(crate) fn refuse_proxied(&self, head: &Parts, waiting_max: usize) -> Reply {
+        let detail =
+            "The server has too many connections, and too many proxied requests wait for one.";
+        let failure = Failure::busy(detail, waiting_max as u64).named("max-connections");
+        let mut reply = self.refuse(failure.closing(), head, &mut None);
+        self.finish(&mut reply, head);
+        self.telemetry.worker().counted(None, reply.status().as_u16());
+        reply
+    }
+
     /// Like [`Self::refuse`] and [`Self::finish`], if the head of the request is not at hand.
     fn refuse_without_head(&self, failure: Failure, request_id: Option<String>) -> Reply {
         let (mut problem, headers) = failure.into_problem();

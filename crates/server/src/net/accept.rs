@@ -102,6 +102,18 @@ impl ConnectionPermit {
         }
     }
 
+    /// The place in the queue for a proxied request, if it has to wait. The error is the number of
+    /// such places, if none is free.
+    pub(super) fn take_place(&self, is_live: bool) -> Result<Option<OwnedSemaphorePermit>, usize> {
+        match &self.held.for_peers {
+            Some(reserve) if is_live || reserve.requests.available_permits() == 0 => {
+                let place = Arc::clone(&reserve.places).try_acquire_owned();
+                place.map(Some).map_err(|_none_is_free| reserve.places_max)
+            }
+            _ => Ok(None),
+        }
+    }
+
     pub(super) fn leave_reserve(&self) {
         if let Some(_returned_last) = self.held.reserved.lock().take() {
             self.held.share.set_reserve(None);
@@ -115,7 +127,7 @@ impl ConnectionPermit {
     }
 
     pub(super) fn is_in_reserve(&self) -> bool {
-        self.held.reserved.lock().is_some()
+        self.held.for_peers.is_some() && self.held.reserved.lock().is_some()
     }
 
     pub(super) fn is_admitted(&self) -> bool {

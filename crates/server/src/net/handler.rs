@@ -55,10 +55,15 @@ pub(super) fn handle(
 }
 
 impl<P: OnPanic> Handler<P> {
-    /// Lets the handler begin only after `wait`.
-    pub(super) fn delay(&mut self, wait: impl Future<Output = ()> + Send + 'static) {
+    /// Lets the handler begin only after `wait`, and not at all if that has a response.
+    pub(super) fn delay(&mut self, wait: impl Future<Output = Option<Reply>> + Send + 'static) {
         self.work = self.work.take().map(|RunningHandler { answer, on_panic }| RunningHandler {
-            answer: Box::pin(wait.then(|()| answer)),
+            answer: Box::pin(async move {
+                match wait.await {
+                    Some(reply) => reply,
+                    None => answer.await,
+                }
+            }),
             on_panic,
         });
     }

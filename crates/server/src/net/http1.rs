@@ -29,7 +29,7 @@ use super::io::{Io, Plain, SHUTDOWN, Secure};
 use super::resumed::Resumed;
 use super::sendfile;
 use super::timeout_socket::TimeoutSocket;
-use super::waiting::{hold_proxied, must_hold};
+use super::waiting::Hold;
 use crate::config::Config;
 use crate::http::{
     CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, Service, Upgrade,
@@ -268,13 +268,13 @@ impl Http1 {
         if is_live {
             request.extensions_mut().insert(Arc::clone(signals));
         }
-        let is_held = must_hold(&request, is_live, permit);
         permit.share().attach(request.extensions_mut());
         let (head, body) = request.into_parts();
         signals.set_tenant(service.app.access.reader_of(&head));
+        let hold = Hold::of(&head, is_check, permit, service);
         let mut handler = handle(Arc::clone(service), permit.clone(), head, body.into(), *peer);
-        if is_held {
-            handler.delay(hold_proxied(is_live, permit.clone(), Arc::clone(signals)));
+        if let Some(hold) = hold {
+            handler.delay(hold.wait(permit.clone(), Arc::clone(signals)));
         }
         state.step(Stage::Answering);
         signals.set_waiting(is_live);

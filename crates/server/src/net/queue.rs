@@ -37,18 +37,25 @@ pub(super) struct Reserve {
     pub(super) requests: Arc<Semaphore>,
     /// Divides the latter among the buckets.
     pub(super) shares: Arc<Budget>,
+    /// For proxied requests that wait outside of the reserve.
+    pub(super) places: Arc<Semaphore>,
+    pub(super) places_max: usize,
 }
 
 impl Reserve {
-    /// A third of the queue stays for clients and health checks.
+    /// The reserve leaves a third of the queue to clients and health checks, and the proxied
+    /// requests outside of it leave half.
     fn new(waiting_max: usize, workers: usize) -> Self {
         let [links, requests] =
             [RESERVED_REQUESTS + RESERVED_STANDBYS * workers, RESERVED_REQUESTS]
                 .map(|count| count.min(waiting_max / 3));
+        let places_max = waiting_max / 2;
         Self {
             links: limits::permits(links),
             requests: limits::permits(requests),
             shares: Budget::new(requests),
+            places: limits::permits(places_max),
+            places_max,
         }
     }
 }

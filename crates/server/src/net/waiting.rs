@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Request;
+use http::request::Parts;
 use tokio::io::{AsyncReadExt as _, Interest, Ready};
 use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::accept::ConnectionPermit;
 use super::io::{Io, timeout_socket};
 use super::queue::Turn;
 use super::resumed::Resumed;
-use crate::http::{ConnectionSignals, Service, is_owner_check, names_store};
+use crate::http::{ConnectionSignals, Reply, Service, names_store};
 use crate::metrics::OpenGuard;
 
 const MONITORING_METHODS: [&str; 2] = ["GET", "HEAD"];
@@ -94,27 +96,53 @@ async fn is_of_peer(io: &mut Io, head: &mut Vec<u8>, store: Option<u128>) -> boo
     false
 }
 
-/// Whether `request` is a proxied one that needs [`hold_proxied`].
-pub(super) fn must_hold<B>(request: &Request<B>, is_live: bool, permit: &ConnectionPermit) -> bool {
-    if is_live {
-        return permit.is_in_reserve();
-    }
-    permit.is_reserved_link() && !is_owner_check(request) && request.uri().path() != "/-/readyz"
+/// What happens to a proxied request on a connection in the reserve, before its handler begins.
+pub(super) enum Hold {
+    /// It waits for its turn, or for room in the reserve. A live read would keep that room for
+    /// good, so it gets none.
+    Waiting { is_live: bool, place: Option<OwnedSemaphorePermit> },
+    /// Too many others wait.
+    Refused(Box<Reply>),
 }
 
-/// Holds a proxied request until its turn, or until the reserve has room for it. A live read would
-/// keep that room for good, so it gets none.
-pub(super) async fn hold_proxied(
-    is_live: bool,
-    permit: ConnectionPermit,
-    signals: Arc<ConnectionSignals>,
-) {
-    permit.leave_reserve();
-    tokio::select! {
-        biased;
-        () = permit.admitted() => {}
-        () = permit.enter_reserve_for_requests(), if !is_live => {}
-        () = signals.closed(), if is_live => {}
+impl Hold {
+    /// `None` if the request is served at once.
+    pub(super) fn of(
+        head: &Parts,
+        is_owner_check: bool,
+        permit: &ConnectionPermit,
+        service: &Service,
+    ) -> Option<Self> {
+        if !permit.is_in_reserve() || is_owner_check || head.uri.path() == "/-/readyz" {
+            return None;
+        }
+        let is_live = service.app.would_stay_open(head);
+        (is_live || permit.is_reserved_link()).then(|| match permit.take_place(is_live) {
+            Ok(place) => Self::Waiting { is_live, place },
+            Err(places) => Self::Refused(Box::new(service.app.refuse_proxied(head, places))),
+        })
+    }
+
+    /// Resolves when the handler may begin, or with the response that replaces it.
+    pub(super) async fn wait(
+        self,
+        permit: ConnectionPermit,
+        signals: Arc<ConnectionSignals>,
+    ) -> Option<Reply> {
+        match self {
+            Self::Refused(reply) => Some(*reply),
+            Self::Waiting { is_live, place } => {
+                permit.leave_reserve();
+                tokio::select! {
+                    biased;
+                    () = permit.admitted() => {}
+                    () = permit.enter_reserve_for_requests(), if !is_live => {}
+                    () = signals.closed(), if is_live => {}
+                }
+                drop(place);
+                None
+            }
+        }
     }
 }
 

@@ -137,6 +137,26 @@ impl Access {
         })
     }
 
+    /// Whether the credential of a live read passes the check of its route. Nothing is counted.
+    pub(crate) fn permits_live_read(
+        &self,
+        head: &Parts,
+        target: &Target<'_>,
+        permission: Permission,
+    ) -> bool {
+        let Some(auth) = &self.auth else { return true };
+        let now = self.source.now().wall;
+        if let (Permission::Within(action), Target::BucketResource { bucket, .. }) =
+            (permission, target)
+        {
+            return auth.admit_if(head, now, |sender| sender.check_within(action, bucket)).is_ok();
+        }
+        let admit = |action, subject: Subject<'_>| {
+            auth.admit(head, now, action, subject).map_err(|denied| denied_on(denied, subject))
+        };
+        permission.check(target, head.uri.query(), admit).is_ok()
+    }
+
     /// The sender of a request with a valid credential, also if the request is refused or proxied.
     pub(crate) fn sender(&self, head: &Parts) -> Option<Principal> {
         let identify =
