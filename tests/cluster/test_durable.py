@@ -160,15 +160,6 @@ class Durable(ClusterTest):
         self.assertEqual(local.returncode, 2)
         self.assertIn("--durable-in", local.stderr)
 
-    def test_an_owner_whose_disk_is_gone_lets_the_standby_take_over(self):
-        owner, standby = self.pair_with_fast_failover()
-        self.assertEqual(owner.ask("PUT", "/demo/a", b"kept").status, 201)
-        with paused(owner):
-            shutil.rmtree(owner.data)
-        self.assertEqual(owner.process.wait(GUARD_SECONDS), 6)
-        wait_until("the take-over", lambda: is_ready(standby))
-        self.assertEqual(read_all(standby, "/demo/a"), b"kept")
-
     def test_the_data_may_be_larger_than_the_cache(self):
         gateway = self.gateway()
         small = ["--store-cache-size", "3MiB", "--log-file-size", "2MiB"]

@@ -58,6 +58,11 @@ pub trait Disk: Send + Sync {
             names => names,
         }
     }
+    /// Whether a file is known to be missing from the directory that this disk has opened, also if
+    /// that has another name by now.
+    fn is_deleted(&self, _path: &str) -> bool {
+        false
+    }
     /// Creates a directory, unless it exists.
     fn create_dir(&self, _dir: &str) -> io::Result<()> {
         Err(ReadOnlyFilesystem.into())
@@ -128,6 +133,10 @@ pub trait DiskFile: Send + Sync {
     /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
+    }
+    /// Whether the file is known to have no name any more, so that it is lost when it is closed.
+    fn is_deleted(&self) -> bool {
+        false
     }
     /// Writes up to `len` bytes from `position` to a socket. Writes fewer if the socket accepts no
     /// more, and none at the end of the file. The operating system may copy the bytes directly,

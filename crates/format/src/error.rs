@@ -78,6 +78,12 @@ impl Error {
         Self::at(Kind::Io, "", None, format!("the log has stopped: {reason}"))
     }
 
+    /// Somebody else has deleted the file at `path`.
+    pub fn deleted(path: &str) -> Self {
+        let source = Some(rustix::io::Errno::NOENT.into());
+        Self { source, ..Self::at(Kind::Io, path, None, "it was deleted from the data directory") }
+    }
+
     /// A request for the object `key` has failed.
     pub fn unavailable(key: &str, detail: impl Into<String>) -> Self {
         Self::at(Kind::Unavailable, key, None, detail)
@@ -107,6 +113,11 @@ impl Error {
     /// nothing about the stored data.
     pub fn is_about_content(&self) -> bool {
         matches!(self.kind, Kind::Corrupt | Kind::Format)
+    }
+
+    /// Whether the error is that a local file or directory does not exist.
+    pub fn is_missing_file(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.kind() == io::ErrorKind::NotFound)
     }
 
     /// Whether the error is that too many files are open, which is temporary.

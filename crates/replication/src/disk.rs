@@ -40,6 +40,8 @@ pub(crate) struct TieredDisk {
     pub(crate) inventory: Mutex<Inventory>,
     pins: Mutex<BTreeMap<String, Pin>>,
     pub(crate) garbage: GarbageQueue,
+    /// Without a cache: the log files of this run, as far as the data directory has them open.
+    open_logs: Mutex<BTreeMap<String, Weak<dyn DiskFile>>>,
 }
 
 /// All users of a file share one handle, which switches to the store after the upload.
@@ -78,7 +80,25 @@ impl TieredDisk {
             inventory: Mutex::new(Inventory::new()),
             pins: Mutex::default(),
             garbage: GarbageQueue::new(Arc::clone(client)),
+            open_logs: Mutex::default(),
         }
+    }
+
+    /// A local log file. One that is still open is found also if somebody has deleted it, so that
+    /// its last commits reach the replica.
+    pub(crate) fn open_log(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        let open = self.open_logs.lock().get(path).and_then(Weak::upgrade);
+        open.map_or_else(|| self.local.open(path), Ok)
+    }
+
+    fn create_without_cache(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        let file = self.local.create(path)?;
+        if let Some(FileId::Log(_)) = FileId::of_path(path) {
+            let mut open_logs = self.open_logs.lock();
+            open_logs.retain(|_, log| log.strong_count() > 0);
+            open_logs.insert(path.to_owned(), Arc::downgrade(&file));
+        }
+        Ok(file)
     }
 
     /// Pins files. The caller holds the lock of the inventory in which it has found them, and
@@ -189,7 +209,7 @@ impl TieredDisk {
 
 impl Disk for TieredDisk {
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let Some(cache) = &self.cache else { return self.local.create(path) };
+        let Some(cache) = &self.cache else { return self.create_without_cache(path) };
         cache.trim();
         let file = self.local.create(path)?;
         Ok(self.open.lock().insert(path, Content::Local(file)))
@@ -218,6 +238,11 @@ impl Disk for TieredDisk {
         names.sort();
         names.dedup();
         Ok(names)
+    }
+
+    /// With a cache, a file that the store has needs no local one.
+    fn is_deleted(&self, path: &str) -> bool {
+        self.local.is_deleted(path) && (self.cache.is_none() || self.stored(path).is_none())
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {

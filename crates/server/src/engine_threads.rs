@@ -2,6 +2,7 @@
 //! thread does background work. When the log writer is idle, the thread that serves a request can
 //! commit its own entries. This saves a single client two thread switches.
 
+mod file_check;
 mod window;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use headwater_engine::{Engine, EngineError, PendingOutcome};
 use headwater_os::abort::AbortOnPanic;
 use headwater_storage::{Error, Failure};
 
+use self::file_check::FileCheck;
 use self::window::CommitWindow;
 use crate::metrics::{Commits, Metrics};
 
@@ -64,7 +66,9 @@ impl Threads {
                     _ => commit(engine, &commits),
                 }
             })?;
+        let mut file_check = FileCheck::new();
         let maintenance = spawn("maintenance", engine, &stop, on_failure, move |engine| {
+            file_check.run_if_due(engine)?;
             let (began, durable) = (Instant::now(), engine.store().durable());
             let maintained = engine.maintain();
             for failure in engine.store().take_failures() {
@@ -95,6 +99,8 @@ impl Threads {
         }
         if self.engine.store().is_remote() {
             self.engine.checkpoint_for_successor()?;
+        } else {
+            let _reported_by_the_seal = self.engine.store().check_files().is_err();
         }
         self.engine.seal()
     }

@@ -1,11 +1,12 @@
 //! Whether the log accepts writes. After a failed commit it never does again, because only recovery
 //! can find out what is durable. It also accepts none while the start still has to write something,
-//! for example on a full disk.
+//! for example on a full disk, or while a file is missing that the next start needs.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use headwater_format::error::{Error, Kind, Result};
+use parking_lot::Mutex;
 
 /// The log runs until it is stopped, which is final. It may also still wait for its start.
 #[derive(Default)]
@@ -14,6 +15,10 @@ pub(crate) struct Health {
     reason: OnceLock<(Kind, String)>,
     /// Whether the start still has to write something before the log can run.
     waits: AtomicBool,
+    /// A deleted file that the next start needs.
+    deleted_file: Mutex<Option<String>>,
+    /// Whether there is one, so that writes take no lock.
+    has_deleted_file: AtomicBool,
 }
 
 impl Health {
@@ -25,9 +30,12 @@ impl Health {
     }
 
     /// # Errors
-    /// `Io` if the log has stopped, `Full` if it has not started.
+    /// `Io` if the log has stopped or a file is deleted, `Full` if the log has not started.
     pub(crate) fn check_begun(&self) -> Result<()> {
         self.check()?;
+        if let Some(path) = self.deleted_file() {
+            return Err(Error::deleted(&path));
+        }
         if self.is_waiting() {
             return Err(Error::full("the disk has accepted no writes since the start"));
         }
@@ -42,6 +50,17 @@ impl Health {
     /// Sets whether the log has not started yet.
     pub(crate) fn set_waiting(&self, waits: bool) {
         self.waits.store(waits, Ordering::Release);
+    }
+
+    /// The path of a deleted file that the next start needs.
+    pub(crate) fn deleted_file(&self) -> Option<String> {
+        self.has_deleted_file.load(Ordering::Acquire).then(|| self.deleted_file.lock().clone())?
+    }
+
+    pub(crate) fn set_deleted_file(&self, path: Option<String>) {
+        let mut deleted_file = self.deleted_file.lock();
+        self.has_deleted_file.store(path.is_some(), Ordering::Release);
+        *deleted_file = path;
     }
 
     /// Stops the log because of `error`, and returns the error.

@@ -15,6 +15,7 @@
 
 mod commit;
 mod compact;
+mod deleted_files;
 mod merges;
 mod mirrored;
 mod open;

@@ -17,7 +17,8 @@ use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use rustix::io::retry_on_intr;
+use rustix::fs::{AtFlags, statat};
+use rustix::io::{Errno, retry_on_intr};
 
 use self::file_system::{FileSystem, is_unsupported};
 use self::lock::Lock;
@@ -30,6 +31,8 @@ use crate::names;
 /// A directory on a local file system, with an exclusive lock on it.
 pub struct OsDisk {
     root: PathBuf,
+    /// The directory that had this path at the start. `None` if changes are refused.
+    opened_root: Option<File>,
     file_system: FileSystem,
     /// Whether changes are refused.
     read_only: bool,
@@ -83,7 +86,8 @@ impl OsDisk {
         create_durably(&root, OWNER_ONLY).map_err(failed)?;
         let lock = lock::exclusive(&root)?;
         let file_system = FileSystem::of(&root);
-        Ok(Self { root, file_system, read_only: false, _lock: lock })
+        let opened_root = Some(File::open(&root).map_err(failed)?);
+        Ok(Self { root, opened_root, file_system, read_only: false, _lock: lock })
     }
 
     /// Opens `dir` for reading only. Other processes can do the same, but none can open it for
@@ -126,7 +130,7 @@ impl OsDisk {
         let read = fs::read_dir(&root);
         read.map_err(|source| Error::io(&root.display().to_string(), "opening", source))?;
         let file_system = FileSystem::of(&root);
-        Ok(Self { root, file_system, read_only: true, _lock: Lock::new() })
+        Ok(Self { root, opened_root: None, file_system, read_only: true, _lock: Lock::new() })
     }
 
     fn may_change(&self) -> io::Result<()> {
@@ -275,6 +279,12 @@ impl Disk for OsDisk {
         Ok(names)
     }
 
+    fn is_deleted(&self, path: &str) -> bool {
+        self.opened_root.as_ref().is_some_and(|root| {
+            matches!(statat(root, path, AtFlags::empty()), Err(Errno::NOENT | Errno::NOTDIR))
+        })
+    }
+
     fn create_dir(&self, dir: &str) -> io::Result<()> {
         self.may_change()?;
         create_dir(&self.root, &self.path(dir), DEFAULT_MODE)
@@ -392,6 +402,10 @@ impl DiskFile for OsFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.file.metadata().is_ok_and(|metadata| metadata.nlink() == 0)
     }
 
     fn send(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {

@@ -114,6 +114,10 @@ impl DiskFile for TieredFile {
         }
     }
 
+    fn is_deleted(&self) -> bool {
+        self.writable().is_ok_and(|file| file.is_deleted())
+    }
+
     /// No start uses the local files of an earlier run.
     fn sync(&self) -> io::Result<()> {
         Ok(())

@@ -160,7 +160,7 @@ impl Shipper {
         end: LogEnd,
         batch: Batch,
     ) -> Result<()> {
-        let file = self.disk.local.open(path);
+        let file = self.disk.open_log(path);
         let file = file.map_err(|e| Error::io(path, "opening a log file for its upload", e))?;
         let unverified =
             progress.verified.clamp(frames.bytes.start, frames.bytes.end)..frames.bytes.end;

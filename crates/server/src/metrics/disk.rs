@@ -69,6 +69,10 @@ impl<D: Disk> Disk for Watched<D> {
         self.disk.list(dir)
     }
 
+    fn is_deleted(&self, path: &str) -> bool {
+        self.disk.is_deleted(path)
+    }
+
     fn create_dir(&self, dir: &str) -> io::Result<()> {
         self.disk.create_dir(dir)
     }
@@ -137,6 +141,10 @@ impl DiskFile for WatchedFile {
 
     fn is_empty(&self) -> io::Result<bool> {
         self.file.is_empty()
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.file.is_deleted()
     }
 
     fn send(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {

@@ -13,7 +13,7 @@ use headwater_storage::{Disk, Kind, Options, OsDisk, Recovery};
 
 use super::error::{RunError, stop_the_process};
 use super::store::{Store, location_id};
-use super::store_tasks::StoreTasks;
+use super::store_tasks::{StoreTasks, give_up_if_deleted};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::engine_threads::Threads;
@@ -130,7 +130,13 @@ impl Starter {
             tasks.start_uploads(&engine, window).map_err(RunError::System)?;
         }
 
-        let on_failure = Arc::new(|error| stop_the_process(&error));
+        let failed = Arc::clone(&engine);
+        let on_failure = Arc::new(move |error| {
+            if let Some(Remote::Owner(owner)) = failed.remote() {
+                give_up_if_deleted(owner, failed.now(), &error);
+            }
+            stop_the_process(&error)
+        });
         let threads =
             Threads::start(&engine, &metrics, window, on_failure).map_err(RunError::System)?;
         Ok(Backend { engine, threads, store_tasks })
@@ -185,7 +191,12 @@ impl Backend {
         if let Some(client) = self.engine.remote().map(Remote::client) {
             client.close_after(client.settings().timeout);
         }
-        self.threads.stop().map_err(RunError::Seal)?;
+        if let Err(error) = self.threads.stop() {
+            if let Some(tasks) = self.store_tasks.filter(|_| error.is_missing_file()) {
+                tasks.ship_last_commits();
+            }
+            return Err(RunError::Seal(error));
+        }
         let released = self.store_tasks.map_or(Ok(()), StoreTasks::release);
         released.map_err(|error| RunError::Incomplete(Box::new(error)))
     }

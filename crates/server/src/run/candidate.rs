@@ -252,6 +252,9 @@ impl takeover::Candidate for Candidate<'_> {
 
     fn pause(&mut self, standby: &mut Standby) {
         self.cluster.wait_for_poll(standby.client().settings());
+        if let Some(Err(deleted)) = self.disk.as_ref().map(StandbyDisk::check_files) {
+            restart::request(&deleted);
+        }
         let is_lost = self.cluster.contact().has_lost_uplink(cluster::now(), epoch(standby));
         // A standby with room but without an uplink waits for the ordinary limit, and comes first.
         let has_room = self.disk.as_ref().is_none_or(|disk| disk.room() == Room::Enough);

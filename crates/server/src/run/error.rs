@@ -103,8 +103,9 @@ fn is_temporary(error: &Error) -> bool {
 /// Ends this run when the log has failed. Applied changes cannot be undone, and after a failed sync
 /// the kernel may have dropped the pages. Only a replay of the log yields the durable state.
 ///
-/// A node of a cluster restarts as a standby after `Fenced` and `Unavailable`. The thread that
-/// accepts connections does that, so it must use [`RunError::request_restart`] instead.
+/// A node of a cluster restarts as a standby after `Fenced`, `Unavailable` and the deletion of its
+/// files. The thread that accepts connections does that, so it must use
+/// [`RunError::request_restart`] instead.
 pub(super) fn stop_the_process(error: &Error) -> ! {
     let cause = error.source.as_ref().map(tracing::field::display);
     if restart::request(error) {

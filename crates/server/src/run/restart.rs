@@ -106,6 +106,9 @@ pub(super) fn request(error: &Error) -> bool {
             Kind::Unavailable => {
                 tracing::error!(%error, cause, "the store has failed; restarting as a standby");
             }
+            Kind::Io if error.is_missing_file() => {
+                tracing::error!(%error, "local files are deleted; restarting as a standby");
+            }
             _ => return false,
         }
         *state = State::Requested;

@@ -99,6 +99,10 @@ impl StoreTasks {
             "upload",
             |_| CHECK_INTERVAL,
             |shared| {
+                // The store may have the only copy of the data now, so all of it stays as it is.
+                if shared.engine.get().is_some_and(|engine| engine.store().has_deleted_file()) {
+                    return Ok(());
+                }
                 let began = Instant::now();
                 // If only listings or uploads fail, deletions must go on, or the store only grows.
                 let uploaded = match shared.remote.upload(shared.now()) {
@@ -148,6 +152,17 @@ impl StoreTasks {
                 drop(self);
                 replicator.release(shared.now())
             }
+        }
+    }
+
+    /// Stops the tasks of a server whose files are deleted, and gives a replica the last commits.
+    pub(super) fn ship_last_commits(self) {
+        let shared = Arc::clone(&self.shared);
+        drop(self);
+        if let Remote::Replicator(replicator) = &shared.remote
+            && let Err(error) = replicator.ship(shared.now())
+        {
+            tracing::error!(%error, "the replica lacks the last commits");
         }
     }
 
@@ -214,6 +229,16 @@ impl StoreTasks {
     }
 }
 
+/// Lets the next owner begin at once if `error` is about a deleted file. That may be the next run
+/// of this node, which has no file left to tell it that this run has ended.
+pub(super) fn give_up_if_deleted(owner: &Owner, now: Now, error: &Error) {
+    if error.is_missing_file() {
+        tracing::error!(%error, "local files are deleted; giving up the object store");
+        // If the store does not take the last heartbeat, the take-over comes after the silence.
+        drop(owner.give_up(now));
+    }
+}
+
 impl Drop for StoreTasks {
     fn drop(&mut self) {
         self.shared.is_stopped.store(true, Ordering::Release);
@@ -243,7 +268,10 @@ impl Shared {
         match (&self.remote, error.kind) {
             _ if self.is_stopped() => {}
             // The store has everything, and the next start uses no local file unchecked.
-            (Remote::Owner(_), kind) if kind != Kind::Unavailable && !error.lacks_descriptors() => {
+            (Remote::Owner(owner), kind)
+                if kind != Kind::Unavailable && !error.lacks_descriptors() =>
+            {
+                give_up_if_deleted(owner, self.now(), error);
                 stop_the_process(error);
             }
             (Remote::Replicator(_), Kind::Fenced | Kind::Format) => {

@@ -59,12 +59,13 @@ impl Unfinished {
 
     /// Makes the file durable with its header and name, since a crash must not remove a file with
     /// frames. A failed sync stops the log, unless the cause was a lack of space or of file
-    /// descriptors.
+    /// descriptors, or a missing directory.
     pub(crate) fn finish(self, disk: &dyn Disk, health: &Health) -> Result<LogFile> {
         self.check(disk, self.handle.write_at(&self.header.encode(), 0))?;
         let synced = self.handle.sync().and_then(|()| disk.sync_dir(DIR));
         self.check(disk, synced).map_err(|error| {
-            let passes = error.kind == Kind::Full || error.lacks_descriptors();
+            let passes =
+                error.kind == Kind::Full || error.lacks_descriptors() || error.is_missing_file();
             if passes { error } else { health.stop(error) }
         })?;
         let Self { header, handle, .. } = self;

@@ -108,6 +108,10 @@ impl Disk for OpenFiles {
         self.shared.with_room(|| self.disk.list(dir))
     }
 
+    fn is_deleted(&self, path: &str) -> bool {
+        self.disk.is_deleted(path)
+    }
+
     fn create_dir(&self, dir: &str) -> io::Result<()> {
         self.disk.create_dir(dir)
     }
@@ -254,6 +258,10 @@ impl DiskFile for File {
 
     fn len(&self) -> io::Result<u64> {
         self.with(|file| file.len())
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.handle.read().as_ref().is_some_and(|file| file.is_deleted())
     }
 
     fn send(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {

@@ -157,7 +157,7 @@ impl<T: Send> Store<T> {
         self.health.check()?;
         // Until the old log is complete, no other task may write.
         let waits = self.health.is_waiting() && task != Task::Start;
-        if waits || !self.retries.is_due(&task) {
+        if waits || self.has_deleted_file() || !self.retries.is_due(&task) {
             return Ok(false);
         }
         step().or_else(|error| {

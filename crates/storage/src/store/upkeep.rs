@@ -28,7 +28,7 @@ impl<T: Send> Store<T> {
     /// If the log has stopped.
     pub fn maintain(&self) -> Result<bool> {
         self.attempt(Task::Start, || self.begin().map(|()| false))?;
-        if self.health.is_waiting() {
+        if self.health.is_waiting() || self.has_deleted_file() {
             return Ok(false);
         }
         let mut state = self.manifest_state();
@@ -198,7 +198,7 @@ impl<T: Send> Store<T> {
     /// do. Returns the last completions. After this, all writes fail.
     ///
     /// # Errors
-    /// Like [`Store::commit`].
+    /// Like [`Store::commit`] and [`Store::check_files`].
     pub fn seal(&self, now: NodeTime) -> Result<Vec<(Lsn, T)>> {
         if self.health.is_waiting() {
             // The next start will have the same writes to do.
@@ -206,6 +206,7 @@ impl<T: Send> Store<T> {
             return Ok(Vec::new());
         }
         let mut state = self.manifest_state();
+        self.replace_deleted_manifest(&state.manifest)?;
         let done = self.commit_last(now)?;
         loop {
             match self.write_footer(&state) {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use headwater_format::names::NEXT_STORE_POSITION;
+use headwater_format::names::{LOCK, NEXT_STORE_POSITION};
 use headwater_replication::Standby;
 use headwater_replication::failover::{FullDisk, Occasion, Room};
 use headwater_storage::{Disk, Error, Kind, Space, Use};
@@ -25,6 +25,8 @@ const SHORT_TAIL_BYTES: u64 = 1 << 20;
 /// The disk of a standby, and the result of its last check.
 pub(super) struct StandbyDisk {
     disk: Arc<dyn Disk>,
+    /// On a full disk, the start may not have created it.
+    has_lock_file: bool,
     space: Space,
     room: Room,
     checked_at: Option<Instant>,
@@ -37,7 +39,16 @@ impl StandbyDisk {
     pub(super) fn new(disk: Arc<dyn Disk>, reserve: Option<u64>) -> Self {
         // Without any reserve, a check of the space would always succeed.
         let space = Space::new(Arc::clone(&disk), reserve.map(|bytes| bytes.max(1)));
-        Self { disk, space, room: Room::Enough, checked_at: None, tail: None }
+        let has_lock_file = !disk.is_deleted(LOCK);
+        Self { disk, has_lock_file, space, room: Room::Enough, checked_at: None, tail: None }
+    }
+
+    /// Fails if somebody has deleted the directory or its files. A take-over could fail then.
+    pub(super) fn check_files(&self) -> Result<(), Error> {
+        if self.has_lock_file && self.disk.is_deleted(LOCK) {
+            return Err(Error::deleted(LOCK));
+        }
+        Ok(())
     }
 
     /// The result of the last check.
