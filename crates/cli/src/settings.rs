@@ -75,6 +75,16 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "HEADWATER_PAUSED")]
     paused: bool,
 
+    /// Under /v1/stream, a plain read returns everything up to the tail instead of a page, as on
+    /// the official Durable Streams servers.
+    #[arg(long, env = "HEADWATER_WHOLE_READS")]
+    whole_reads: bool,
+
+    /// Under /v1/stream, reads add `headers.offset` to each event of the State Protocol, as on the
+    /// official Node server. These reads are slower.
+    #[arg(long, env = "HEADWATER_STATE_OFFSETS")]
+    state_offsets: bool,
+
     #[command(flatten)]
     access: Access,
 
@@ -218,16 +228,6 @@ pub(crate) struct ServeArgs {
         default_value_t = SizeArg(DEFAULTS.read_page_bytes), help_heading = LIMITS
     )]
     read_page_size: SizeArg,
-
-    /// Under /v1/stream, a plain read returns everything up to the tail instead of a page, as on
-    /// the official Durable Streams servers.
-    #[arg(long, env = "HEADWATER_WHOLE_READS")]
-    whole_reads: bool,
-
-    /// Under /v1/stream, reads add `headers.offset` to each event of the State Protocol, as on the
-    /// official Node server. These reads are slower.
-    #[arg(long, env = "HEADWATER_STATE_OFFSETS")]
-    state_offsets: bool,
 
     #[command(flatten)]
     memory: MemoryArgs,
