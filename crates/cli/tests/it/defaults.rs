@@ -37,6 +37,13 @@ fn each_row_applies_to_the_servers_that_it_suits() {
 }
 
 #[test]
+fn the_level_0_9_adds_whole_reads_unless_they_are_turned_off() {
+    let flags = "--auth --memory 1GiB --defaults 0.9";
+    assert_eq!(of_level("", flags, &[]), json!({ "strict-memory": true, "whole-reads": true }));
+    assert_eq!(of_level("whole-reads = false", flags, &[]), json!({ "strict-memory": true }));
+}
+
+#[test]
 fn an_explicit_setting_wins_in_each_layer_also_with_the_former_default() {
     let file = format!("{LEVEL}container-quota = 'warn'\nallowed-hosts = []");
     let flags = "--durable-in s3://store --forward-moved=false";
