@@ -16,7 +16,7 @@ const PROBLEM_TYPE: &str = "urn:headwater:error:";
 pub(crate) const BODY_BYTES: usize = 1024;
 
 const WARNING: &str = "writes may be lost, because the response to one is not the \
-                       server's. Check the URL. If your route or mock answers in its own way, use \
+                       server's. Check the URL. If your route or mock has its own response, use \
                        --no-write-warning, or silence_write_warning() in Rust";
 
 static WARNED: Once = Once::new();

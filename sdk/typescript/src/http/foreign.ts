@@ -10,7 +10,7 @@ const PROBLEM_TYPE = /urn:headwater:error:(\w*)/
 const BODY_BYTES = 1024
 const WARNING =
   "writes may be lost, because the response to one is not the server's. " +
-  "Check the URL. If your route or mock answers in its own way, call silenceWriteWarning()"
+  "Check the URL. If your route or mock has its own response, call silenceWriteWarning()"
 
 let isSilent = false
 

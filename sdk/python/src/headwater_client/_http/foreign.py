@@ -10,7 +10,7 @@ from .forms import foreign_error, has_form, is_raw_json_of_append, lacks_result,
 MIN_PAGE_BYTES = 3
 WARNING = (
     "headwater: writes may be lost, because the response to one is not the server's. "
-    "Check the URL. If your route or mock answers in its own way, call silence_write_warning()"
+    "Check the URL. If your route or mock has its own response, call silence_write_warning()"
 )
 
 # Only the first thread gets it, and none releases it.
