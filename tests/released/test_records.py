@@ -17,7 +17,8 @@ from tests.released.session import UPGRADE, Record, compared, record_after_upgra
 BINARY = os.environ.get("HEADWATER_BINARY", "target/release/headwater")
 ROOT = Path(__file__).resolve().parents[2]
 VERSIONS = (ROOT / "docs/versions.md").read_text()
-STEPS = (ROOT / "docs/upgrade-steps.md").read_text()
+STEPS = "".join((ROOT / page).read_text()
+                for page in ("docs/upgrade-steps.md", "docs/reference/older-upgrade-steps.md"))
 
 #: The steps of a script, and the archive that they start from after an upgrade.
 Run = tuple[tuple[str, ...], Path | None]

@@ -330,7 +330,9 @@ if (files.length > 0) {
   const { status } = spawnSync(process.execPath, [...flags, ...files], { stdio: "inherit" })
   process.exitCode = status ?? 1
 }
+const STEPS =
+  read(ROOT, "docs/upgrade-steps.md") + read(ROOT, "docs/reference/older-upgrade-steps.md")
 for (const { step } of DIFFERENCES) {
   const anchor = `<a id="${step}">`
-  assert.ok(read(ROOT, "docs/upgrade-steps.md").includes(anchor), `no upgrade step has ${anchor}`)
+  assert.ok(STEPS.includes(anchor), `no upgrade step has ${anchor}`)
 }
