@@ -22,6 +22,7 @@ import {
 } from "./streamdb-support.mjs"
 
 const guarded = await startGuarded()
+const withSettings = await startGuarded(["--whole-reads", "--state-offsets"])
 const { server, root, headers } = guarded
 const [{ openDb }, { publishRows }] = await importRecipes(
   "docs/reference/official-clients.md",
@@ -42,10 +43,11 @@ async function readAll(url, options) {
   return (await read({ url, headers, live: false, fetch: snapshotFetch(), ...options })).json()
 }
 
-for (const path of ["/v1/stream/app/rows", "/demo/rows"]) {
-  test(`StreamDB equals a full replay through deletes, trims and kill -9: ${path}`, (t) =>
-    followHistory(t, guarded, path, open))
-}
+test("StreamDB equals a full replay through deletes, trims and kill -9", (t) =>
+  followHistory(t, guarded, "/demo/rows", open))
+
+test("it does so under /v1/stream with --whole-reads and --state-offsets", (t) =>
+  followHistory(t, withSettings, "/v1/stream/app/rows", open))
 
 test("after 100,000 changes of 200 rows, a new reader loads under 100 kB", async (t) => {
   const stream = await root.stream("/v1/stream/long").create()
