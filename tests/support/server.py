@@ -174,7 +174,7 @@ class Server:
         """Resident bytes."""
         return self._status("VmRSS")
 
-    def memory_peak(self):
+    def memory_peak(self) -> int:
         """The most resident bytes that there ever were."""
         return self._status("VmHWM")
 
