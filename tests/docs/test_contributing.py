@@ -79,9 +79,14 @@ class Contributing(Terminal):
         self.assertRegex(table, r"\| a webhook on all streams \| [\d,]+ \|")
 
     def test_appends_with_an_object_store_are_measured(self):
-        bench = "bench/object-store --parts durable --rounds 1 --seconds 0.5"
+        bench = "bench/object-store --parts durable --sigma 0 --rounds 1 --seconds 0.5"
         table = in_repository(f"HEADWATER_BINARY={BINARY.resolve()} tests/stores/run moto {bench}")
-        self.assertEqual(len(re.findall(r"\| \d+ ms \| \d+ ms \|", table)), 7, table)
+        rows = re.findall(r"^\| (.+?) \| (\d+) ms \| (\d+) ms \|", table, re.M)
+        self.assertEqual(len(rows), 7, table)
+        for case, median, p99 in rows:
+            # The store takes about 50 ms for a PUT, and each append waits for one.
+            self.assertGreaterEqual(int(median), 25, case)
+            self.assertGreaterEqual(int(p99), int(median), case)
 
 
 if __name__ == "__main__":
