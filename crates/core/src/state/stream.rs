@@ -220,7 +220,7 @@ impl Stream {
         forks.map(|(id, inherited)| (*id, inherited.end))
     }
 
-    /// The producers whose ids begin with `prefix` and follow `after`, in order. Looks at no others.
+    /// The producers whose ids begin with `prefix` and follow `after`, in order, without a scan.
     pub fn producers<'a>(
         &'a self,
         prefix: &'a str,
