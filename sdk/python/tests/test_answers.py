@@ -3,10 +3,11 @@
 import asyncio
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import anyio
 import pytest
-from headwater_client import Conflict, finish_interrupted, stop_answer, write_answer
+from headwater_client import Conflict, drain_answers, finish_interrupted, stop_answer, write_answer
 from support import GUARD_SECONDS, collect, other_tasks, shown, until
 from test_stream import messages, refused
 
@@ -103,6 +104,51 @@ def test_a_stop_ends_a_blocking_model_that_never_pauses(client, name):
     assert write_answer(stream, model()) == "stopped"
     assert has_ended.wait(GUARD_SECONDS)
     assert shown(messages(stream.follow())) == "start,stopped"
+
+
+# The writer notices a stop after a second, so that `finally` has to take longer.
+@pytest.mark.parametrize(("way", "seconds"), [("stop", 1.3), ("drain", 0.3)])
+def test_a_blocking_answer_waits_for_the_finally_of_its_model(client, name, way, seconds):
+    bucket, has_begun = client.bucket("demo"), threading.Event()
+    stream, turns = bucket.stream(name), bucket.stream(f"{name}-turns")
+
+    def model():
+        try:
+            while True:
+                yield "a"
+                has_begun.set()
+                time.sleep(0.05)
+        finally:
+            time.sleep(seconds)
+            turns.append("saved")
+
+    stream.create()
+    turns.create()
+    with ThreadPoolExecutor() as pool:
+        answer = pool.submit(write_answer, stream, model())
+        assert has_begun.wait(GUARD_SECONDS)
+        if way == "stop":
+            stop_answer(stream)
+            answer.result(GUARD_SECONDS)
+        else:
+            drain_answers(bucket, timeout=0)
+        assert messages(turns.read()) == ["saved"]
+    assert answer.result() == "stopped"
+
+
+def test_a_blocking_answer_returns_although_its_stopped_model_stays_silent(client, name):
+    stream, may_go_on = client.stream(f"demo/{name}"), threading.Event()
+    waits = []
+
+    def model():
+        stop_answer(stream)
+        waits.append(may_go_on.wait(GUARD_SECONDS))
+        yield "a"
+
+    stream.create()
+    assert write_answer(stream, model()) == "stopped"
+    assert waits == []
+    may_go_on.set()
 
 
 def test_the_model_of_a_second_writer_is_closed(client, name):

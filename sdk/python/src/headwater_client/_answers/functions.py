@@ -43,7 +43,10 @@ def stop_answer(stream: Stream) -> None: ...
 @overload
 def stop_answer(stream: AsyncStream) -> Coroutine[Any, Any, None]: ...
 def stop_answer(stream: Stream | AsyncStream) -> Coroutine[Any, Any, None] | None:
-    """Ends an answer from any process. Its `write_answer` returns within about two seconds."""
+    """Ends an answer from any process. Its writer notices that within about two seconds.
+
+    `write_answer` then waits up to two seconds for the `finally` of its generator.
+    """
     if isinstance(stream, AsyncStream):
         return answer.stop(stream)
     return run(answer.stop(stream._stream))

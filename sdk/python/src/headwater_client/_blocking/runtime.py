@@ -7,7 +7,9 @@ from contextlib import suppress
 from typing import TypeVar, cast
 
 from .._runtime import Runtime, Sink
+from .._scheduler import GRACE_SECONDS
 from .calls import application_pool, call_in_caller, run, start_for_caller
+from .pools import settle
 from .threads import has_stopped, threads
 
 T = TypeVar("T")
@@ -36,14 +38,20 @@ class BlockingRuntime(Runtime):
     async def copy(
         self, source: AsyncIterable[T] | Iterable[T], encode: Callable[[T], bytes], sink: Sink
     ) -> None:
-        """A thread cannot be interrupted, so a silent generator ends at its next item."""
+        """A thread cannot be interrupted, so a silent generator ends at its next item.
+
+        A cancellation waits for that end, up to a deadline.
+        """
         if isinstance(source, AsyncIterable) and not isinstance(source, Iterable):
             raise TypeError("an asynchronous iterator needs AsyncHeadwater")
         is_wanted, has_ended = True, False
+        needs_cleanup = False
+        cleanup: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
         def copy_all() -> None:
-            nonlocal has_ended
+            nonlocal has_ended, needs_cleanup
             iterator = iter(source)
+            needs_cleanup = hasattr(iterator, "close")
             try:
                 for item in iterator:
                     if not is_wanted:
@@ -52,9 +60,12 @@ class BlockingRuntime(Runtime):
                         run(sink.put(data))
             finally:
                 has_ended = True
-                _close(iterator)
-                if iterator is not source:
-                    _close(source)
+                try:
+                    _close(iterator)
+                    if iterator is not source:
+                        _close(source)
+                finally:
+                    settle(cleanup, None)
 
         try:
             await application_pool().call(copy_all)
@@ -64,6 +75,8 @@ class BlockingRuntime(Runtime):
                 # Closing the response of a model ends the read that waits for it.
                 with suppress(Exception):
                     await self.end(source)
+            if needs_cleanup and not cleanup.done():
+                await asyncio.wait([cleanup], timeout=GRACE_SECONDS)
 
     async def end(self, source: object) -> None:
         await application_pool().call(_close, source)
