@@ -77,6 +77,30 @@ test("a page shows the edits that were stored after it had left, but no failed o
   await reconnect(tab, "live abcD")
 })
 
+for (const when of ["before", "after"]) {
+  test(`a command that is refused by its result ${when} the unmount does not return`, async (t) => {
+    const fold = t.mock.fn(MUTABLE.fold)
+    const tab = await visit(t, { definition: { ...MUTABLE, fold } })
+    const { command } = tab.page.hook
+    const left = gate()
+    tab.network.read = (receive) => left.then(receive)
+    const refuse = async () => {
+      await tab.other.append(["c"])
+      const { offset, incarnation } = await tab.other.state(MUTABLE).load()
+      if (when === "after") await left
+      return { isRefused: true, offset, incarnation }
+    }
+    const refused = command(["x"], refuse)
+    if (when === "before") await refused
+    await leave(tab.page)
+    left.open()
+    await refused
+    await until(() => fold.mock.calls.some((call) => call.arguments[1] === "c"))
+    await setImmediate()
+    assert.equal(returnOffline(tab), "ac")
+  })
+}
+
 test("a newer preloaded replaces the kept state, also that of a new stream", async (t) => {
   const tab = await visit(t)
   await edit(tab.page, "b")

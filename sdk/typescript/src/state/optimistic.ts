@@ -9,7 +9,7 @@ import { batches } from "../read/reader.js"
 import type { Session } from "../session.js"
 import { childController } from "../signals.js"
 import { type AnyStateDefinition, reducerOf } from "./definition.js"
-import { type Loaded, type Reducer, states } from "./fold.js"
+import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
 import type { UseStreamStateOptions, UseStreamStateResult } from "./live-state.js"
 import { Outbox, type Subscriber } from "./outbox.js"
 import { Overlay } from "./overlay.js"
@@ -146,6 +146,15 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     else if (!this.isReading) this.#outbox?.states.delete(this.#definition)
     this.#isViewStale = true
     this.#onChange?.()
+  }
+
+  async catchUp(signal: AbortSignal): Promise<void> {
+    const outbox = this.#outbox
+    if (!this.#confirmed || !this.isReading) return
+    const from = this.#confirmed === this.#empty ? undefined : this.#confirmed
+    const request = { signal, retryForMs: 0 }
+    const loaded = await firstOf(states(this.#endpoint, this.#reducer, from, request))
+    if (!signal.aborted && this.#isCertain(loaded)) outbox?.states.set(this.#definition, loaded)
   }
 
   readonly #actions: Pick<View<T, S>, "append" | "command" | "restart"> = {

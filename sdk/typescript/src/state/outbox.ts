@@ -41,6 +41,8 @@ export interface Subscriber<T> {
   /** Gets the reason why a call was taken back, and `undefined` at each new call. */
   setRefusal(error: unknown): void
   refresh(): void
+  /** After the unmount, reads to the tail once, and puts the result into the outbox's `states`. */
+  catchUp(signal: AbortSignal): Promise<void>
 }
 
 interface Queued<T> extends Call<T>, UnsentCall {
@@ -65,10 +67,13 @@ export class Outbox<T> implements EditedStream {
   readonly #unsent = new Set<Queued<T>>()
   readonly #failed = new WeakSet<Call<T>>()
   readonly #subscribers = new Set<Subscriber<T>>()
+  /** The components that have unmounted last, until the outbox is unused. */
+  readonly #leavers = new Set<Subscriber<T>>()
   /** The highest known offset of each incarnation. `undefined` stands for the latest one. */
   readonly #tails = new Map<string | undefined, number>()
   /** Aborted while the outbox has neither a component nor an unsent call. */
   #use = childController()
+  #catchingUp?: AbortController
   #bytes = 0
   #isSending = false
   #leftAt = performance.now()
@@ -118,12 +123,14 @@ export class Outbox<T> implements EditedStream {
 
   subscribe(subscriber: Subscriber<T>): void {
     this.#subscribers.add(subscriber)
+    this.#leavers.clear()
     this.#resume()
   }
 
   unsubscribe(subscriber: Subscriber<T>): void {
     if (!this.#subscribers.delete(subscriber)) return
     this.#leftAt = performance.now()
+    this.#leavers.add(subscriber)
     // React subscribes a component's successor in the same task.
     void Promise.resolve().then(() => this.#freeIfUnused())
   }
@@ -339,18 +346,33 @@ export class Outbox<T> implements EditedStream {
     if (this.#isSending || this.#subscribers.size > 0) return
     this.#use.abort()
     this.#tails.delete(undefined)
+    const hasUnreadCommand = this.settledCalls.some((call) => call.command)
+    const leavers = [...this.#leavers]
+    this.#leavers.clear()
     this.#remove(...this.settledCalls.filter((call) => this.#failed.has(call)))
     const isSmall = this.calls.size <= MAX_KEPT_CALLS && this.#bytes <= MAX_KEPT_BYTES
-    if (isSmall && this.#client.edited.has(this)) return
+    if (isSmall && this.#client.edited.has(this)) {
+      if (hasUnreadCommand) this.#catchUp(leavers)
+      return
+    }
+    this.#catchingUp?.abort()
     this.#client.edited.delete(this)
     this.#remove(...this.calls)
     const ofClient = outboxes.get(this.#client)
     if (ofClient?.get(this.#key) === this) ofClient.delete(this.#key)
   }
 
+  /** Only the stream shows what a command has stored. If the read fails, the call stays. */
+  #catchUp(leavers: Subscriber<T>[]): void {
+    this.#catchingUp ??= childController()
+    for (const leaver of leavers) leaver.catchUp(this.#catchingUp.signal).catch(() => {})
+  }
+
   /** Takes a kept outbox into use again. */
   #resume(): void {
     if (!this.#use.signal.aborted) return
+    this.#catchingUp?.abort()
+    this.#catchingUp = undefined
     this.#use = childController()
     for (const call of this.calls) {
       if (call.span?.end === Infinity) void this.#closeSpanAfterOutage([call])
