@@ -1,6 +1,8 @@
 // What `updateAll` has beyond the shared scenarios of sdk/scenarios/tests/transactions.mjs.
 
 import assert from "node:assert/strict"
+import { spawnSync } from "node:child_process"
+import { join } from "node:path"
 import { test } from "node:test"
 import { Headwater, updateAll } from "headwater-client"
 import { LIST, SUM } from "./state-support.mjs"
@@ -135,4 +137,12 @@ test("an update that waits for either handle shares the outage", async () => {
   const waiting = handles[0].update(assert.fail)
   await assert.rejects(failing, { status: 503 })
   await assert.rejects(waiting, { status: 503 })
+})
+
+test("each handle has its own types of events and state", () => {
+  const compiler = join(import.meta.dirname, "../node_modules/.bin/tsc")
+  const flags = "--ignoreConfig --noEmit --strict --skipLibCheck --module nodenext --rootDir ."
+  const args = [...flags.split(" "), "update-all-types.ts"]
+  const tsc = spawnSync(compiler, args, { cwd: import.meta.dirname })
+  assert.equal(tsc.status, 0, String(tsc.stdout))
 })
