@@ -36,11 +36,13 @@ def test_the_handles_have_different_definitions_and_content_types(client, path):
     threads = set()
 
     def decide(states):
+        assert isinstance(states, tuple)
         threads.add(threading.get_ident())
         return ["a"], (states[1] + 1,), [Paid(5)]
 
     update_all(handles, decide)
     updated = update_all(handles, decide, key="k")
+    assert isinstance(updated.results, tuple)
     expected = [[b"a", b"a"], 3, 2 * [{"cents": 5}]]
     assert [each.state for each in updated.results] == states_of(handles) == expected
     assert [each.offset for each in updated.results] == [each.load().offset for each in handles]

@@ -1,36 +1,89 @@
 """One command on the states of several streams. With asynchronous handles, it is awaited."""
 
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Coroutine, Sequence
 from functools import partial
-from typing import Any, overload
+from typing import Any, TypeVar, overload
 
 from ._blocking.calls import run
 from ._blocking.state import StateHandle, updating
-from ._state.decisions import DecideAll, decided_for_all
-from ._state.definition import UpdatedAll
+from ._state.decisions import BlockingDecideAll, DecideAll, decided_for_all
+from ._state.definition import Updated, UpdatedAll
 from ._state.handle import AsyncStateHandle, run_command
 
 # The server's limit for one request.
 MAX_STREAMS = 1000
 
+A = TypeVar("A")
+B = TypeVar("B")
+C = TypeVar("C")
+D = TypeVar("D")
 
+
+# With `Sequence` for `list`, a tuple would match two overloads, and mypy would infer `Any`.
 @overload
 def update_all(
-    handles: Sequence[StateHandle[Any]],
-    decide: Callable[[list[Any]], Sequence[Sequence[object]]],
+    handles: tuple[StateHandle[A], StateHandle[B]],
+    decide: BlockingDecideAll[tuple[A, B]],
     *,
     key: str | None = None,
-) -> UpdatedAll: ...
+) -> UpdatedAll[tuple[Updated[A], Updated[B]]]: ...
 @overload
 def update_all(
-    handles: Sequence[AsyncStateHandle[Any]], decide: DecideAll, *, key: str | None = None
-) -> Coroutine[Any, Any, UpdatedAll]: ...
+    handles: tuple[StateHandle[A], StateHandle[B], StateHandle[C]],
+    decide: BlockingDecideAll[tuple[A, B, C]],
+    *,
+    key: str | None = None,
+) -> UpdatedAll[tuple[Updated[A], Updated[B], Updated[C]]]: ...
+@overload
+def update_all(
+    handles: tuple[StateHandle[A], StateHandle[B], StateHandle[C], StateHandle[D]],
+    decide: BlockingDecideAll[tuple[A, B, C, D]],
+    *,
+    key: str | None = None,
+) -> UpdatedAll[tuple[Updated[A], Updated[B], Updated[C], Updated[D]]]: ...
+@overload
+def update_all(
+    handles: list[StateHandle[A]],
+    decide: BlockingDecideAll[tuple[A, ...]],
+    *,
+    key: str | None = None,
+) -> UpdatedAll[tuple[Updated[A], ...]]: ...
+@overload
+def update_all(
+    handles: tuple[AsyncStateHandle[A], AsyncStateHandle[B]],
+    decide: DecideAll[tuple[A, B]],
+    *,
+    key: str | None = None,
+) -> Coroutine[Any, Any, UpdatedAll[tuple[Updated[A], Updated[B]]]]: ...
+@overload
+def update_all(
+    handles: tuple[AsyncStateHandle[A], AsyncStateHandle[B], AsyncStateHandle[C]],
+    decide: DecideAll[tuple[A, B, C]],
+    *,
+    key: str | None = None,
+) -> Coroutine[Any, Any, UpdatedAll[tuple[Updated[A], Updated[B], Updated[C]]]]: ...
+@overload
+def update_all(
+    handles: tuple[
+        AsyncStateHandle[A], AsyncStateHandle[B], AsyncStateHandle[C], AsyncStateHandle[D]
+    ],
+    decide: DecideAll[tuple[A, B, C, D]],
+    *,
+    key: str | None = None,
+) -> Coroutine[Any, Any, UpdatedAll[tuple[Updated[A], Updated[B], Updated[C], Updated[D]]]]: ...
+@overload
+def update_all(
+    handles: list[AsyncStateHandle[A]],
+    decide: DecideAll[tuple[A, ...]],
+    *,
+    key: str | None = None,
+) -> Coroutine[Any, Any, UpdatedAll[tuple[Updated[A], ...]]]: ...
 def update_all(
     handles: Sequence[StateHandle[Any]] | Sequence[AsyncStateHandle[Any]],
-    decide: DecideAll,
+    decide: DecideAll[Any],
     *,
     key: str | None = None,
-) -> UpdatedAll | Coroutine[Any, Any, UpdatedAll]:
+) -> UpdatedAll[Any] | Coroutine[Any, Any, UpdatedAll[Any]]:
     """Like `StateHandle.update`, for several streams of one bucket.
 
     It stores the events for all of them or for none, and only if each state that `decide` saw is
@@ -43,7 +96,7 @@ def update_all(
     account = bucket.states(balance, create=True)
     account("ada").update(lambda _: [100])
     updated = update_all(
-        [account("ada"), account("shop")],
+        (account("ada"), account("shop")),
         lambda balances: [[-80], [80]] if balances[0] >= 80 else [],
         key="invoice-7",
     )
@@ -52,7 +105,9 @@ def update_all(
 
     Args:
         handles: Those of different streams, from one client. Their definitions can differ.
-        decide: Gets the list of the states, and returns a list with at least one event for each
+            In a tuple of two to four handles, each state has its own type. The states of a list
+            have one type, which you can declare as `Any`.
+        decide: Gets a tuple of the states, and returns a list with at least one event for each
             handle. It refuses the command by returning `[]` or by raising.
         key: An idempotency key, which the stream of the first handle keeps.
 
@@ -73,11 +128,11 @@ def update_all(
 
 
 async def _update_all(
-    handles: list[AsyncStateHandle[Any]], decide: DecideAll, key: str | None
-) -> UpdatedAll:
+    handles: list[AsyncStateHandle[Any]], decide: DecideAll[Any], key: str | None
+) -> UpdatedAll[Any]:
     endpoints = [handle._endpoint for handle in handles]
     results = await run_command(handles, partial(decided_for_all, endpoints, decide), key)
-    return UpdatedAll(results, results[0].duplicate)
+    return UpdatedAll(tuple(results), results[0].duplicate)
 
 
 def _checked(handles: list[AsyncStateHandle[Any]]) -> list[AsyncStateHandle[Any]]:

@@ -3,7 +3,7 @@
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import is_dataclass
 from itertools import islice
-from typing import Any
+from typing import Any, TypeVar
 
 from .._endpoint import Endpoint
 from .._http.retries import backoff
@@ -12,9 +12,11 @@ from .definition import State
 from .folding import Folded
 
 Decide = Callable[[State], Sequence[object] | Awaitable[Sequence[object]]]
-DecideAll = Callable[
-    [list[Any]], Sequence[Sequence[object]] | Awaitable[Sequence[Sequence[object]]]
-]
+# A tuple with the state of each handle.
+States = TypeVar("States")
+EventsForAll = Sequence[Sequence[object]]
+DecideAll = Callable[[States], EventsForAll | Awaitable[EventsForAll]]
+BlockingDecideAll = Callable[[States], EventsForAll]
 
 MAX_ATTEMPTS = 100
 FIRST_DELAY_SECONDS = 0.02
@@ -34,11 +36,11 @@ async def decided_events(runtime: Runtime, decide: Decide[State], state: State) 
 
 
 async def decided_for_all(
-    endpoints: list[Endpoint], decide: DecideAll, states: list[Folded[Any]]
+    endpoints: list[Endpoint], decide: DecideAll[Any], states: list[Folded[Any]]
 ) -> list[list[object]]:
     """Events for each stream, or no list at all. The server checks only streams that get one."""
     call = endpoints[0].session.runtime.call
-    lists: Any = await call(lambda: decide([each.for_application() for each in states])) or []
+    lists: Any = await call(lambda: decide(tuple(map(Folded.for_application, states)))) or []
     are_lists = _is_list(lists) and all(map(_is_list, lists))
     if not are_lists or len(lists) not in (0, len(endpoints)):
         raise TypeError(f"decide returns a list of events for each of {len(endpoints)} handles")

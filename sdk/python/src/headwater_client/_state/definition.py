@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 State = TypeVar("State")
+Results_co = TypeVar("Results_co", bound="tuple[Updated[Any], ...]", covariant=True)
 
 
 def _unchanged(value: Any) -> Any:
@@ -115,11 +116,11 @@ class Updated(Loaded[State]):
 
 
 @dataclass(frozen=True)
-class UpdatedAll:
+class UpdatedAll(Generic[Results_co]):
     """The result of `update_all`."""
 
-    results: list[Updated[Any]]
-    """For each handle, what its `update` would return.
+    results: Results_co
+    """A tuple that has, for each handle, what its `update` would return.
 
     A refused command has no `events`, and a duplicate has them only for the first handle.
     """
