@@ -193,6 +193,57 @@ test("a reader that has fallen behind on a re-created stream loses its old rows"
   assert.deepEqual(summary(events), ["delete old", "insert new", "insert newer"])
 })
 
+test("a reader that reconnects to a re-created stream gets only its rows", async (t) => {
+  // The old offset is beyond the tail, between two messages, and inside a message.
+  const successors = [["x"], ["x", "y", "z"], ["long", "y", "z"]]
+  async function recreate(live, keys) {
+    const { stream, path } = await streamWith([insert("a"), insert("b")])
+    const proxy = await openProxy(t, server.url)
+    const reader = await open({ url: proxy.url + path, headers, live })
+    t.after(reader.close)
+    proxy.rule = () => drop
+    proxy.disconnect()
+    await stream.delete()
+    await (await stream.create()).append(keys.map((key) => insert(key)))
+    proxy.rule = () => undefined
+    const ids = () => reader.rows().map(({ id }) => id)
+    await until(() => ids().join() === keys.join())
+    await stream.append([insert("zz")])
+    await until(() => ids().join() === [...keys, "zz"].join())
+  }
+  const modes = ["sse", "long-poll"]
+  await Promise.all(modes.flatMap((live) => successors.map((keys) => recreate(live, keys))))
+})
+
+test("a re-created stream with another snapshot is 409", async () => {
+  const fetch = snapshotFetch()
+  const { stream, offset } = await streamWith([insert("a")])
+  await readAll(stream.url, { fetch })
+  await stream.delete()
+  const tail = await (await stream.create()).append([insert("x"), insert("y")])
+  await stream.publishSnapshot(tail, { other: true })
+  await assert.rejects(readAll(stream.url, { fetch, offset }), { status: 409 })
+})
+
+test("streams that a proxy selects by a parameter do not count as re-created", async (t) => {
+  const fetch = snapshotFetch()
+  const first = await streamWith([insert("a")])
+  const second = await streamWith([insert("b")])
+  const proxy = await openProxy(t, server.url)
+  proxy.rule = ({ line }) => {
+    const { pathname, search, searchParams } = new URL(line.split(" ")[1], proxy.url)
+    if (pathname !== "/api") return refuse(404)
+    const path = searchParams.get("path") + search
+    return ({ response, forward }) => pass({ response, forward: () => forward(path) })
+  }
+  const eventsOf = ({ path }, offset) =>
+    readAll(`${proxy.url}/api`, { fetch, offset, params: { path } })
+  await eventsOf(first, "-1")
+  await eventsOf(second, "-1")
+  await first.stream.append([insert("c")])
+  assert.deepEqual(await eventsOf(first, first.offset), [insert("c")])
+})
+
 test("a closed stream ends its SSE reader after the bootstrap", async (t) => {
   const { stream, path } = await streamWith([insert("a")])
   const proxy = await openProxy(t, server.url)
@@ -287,8 +338,15 @@ test("an application's proxy with its own path works, also if it refuses the boo
     return ({ response, forward }) => pass({ response, forward: () => forward(path) })
   }
   assert.deepEqual(await readAll(`${proxy.url}/api/proxied`), [insert("a")])
-  proxy.always(/bootstrap/, refuse(403))
-  assert.deepEqual(await readAll(`${proxy.url}/api/proxied`), [insert("a"), insert("a")])
+  const forwarding = proxy.rule
+  // A browser reports a 404 without CORS headers like a dropped connection.
+  for (const fault of [refuse(403), refuse(401), refuse(500), drop]) {
+    const failAt = (path) => (request) => (path.test(request.line) ? fault : forwarding(request))
+    proxy.rule = failAt(/bootstrap/)
+    assert.deepEqual(await readAll(`${proxy.url}/api/proxied`), [insert("a"), insert("a")])
+    proxy.rule = failAt(/proxied\/bootstrap/)
+    assert.deepEqual(await readAll(`${proxy.url}/api/proxied`), [insert("a")])
+  }
 })
 
 test("a signed link and a Request load the snapshot", async () => {

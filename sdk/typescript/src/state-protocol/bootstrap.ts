@@ -5,8 +5,10 @@ import { parseLabel, SNAPSHOT_TYPE_HEADER } from "../state/label.js"
 import { parseArray } from "./events.js"
 import { stateProtocolRows } from "./rows.js"
 
-/** A plain read would fail in the same way, and the client retries or renews its credential. */
-const isPassedOn = (status: number): boolean => status >= 500 || [401, 408, 429].includes(status)
+/** The client retries these. A read of the whole history would only add to the load. */
+const isBusy = (status: number): boolean => [408, 429, 502, 503, 504].includes(status)
+/** The client retries these too, or renews its credential. */
+const isFailure = (status: number): boolean => status >= 500 || status === 401
 
 export interface Bootstrap {
   headers: Headers
@@ -17,22 +19,32 @@ export interface Bootstrap {
 /**
  * Returns a response if the request has failed, and undefined if the stream has no bootstrap
  * that amounts to its rows. Throws if the connection breaks.
+ *
+ * An application's proxy can fail for good on a path that it does not know, and a browser reports
+ * a 404 without CORS headers as a broken connection. So these failures count only if `isNeeded`.
  */
 export async function loadBootstrap(
   read: URL,
   init: RequestInit,
+  isNeeded: boolean,
 ): Promise<Bootstrap | Response | undefined> {
   const headers = new Headers(init.headers)
   headers.set("accept", FRAMES_TYPE)
+  let failed: Promise<Response> | undefined
   for (const url of bootstrapUrls(read)) {
-    const response = await fetch(url, { ...init, headers })
-    if (isPassedOn(response.status)) return response
+    const request = fetch(url, { ...init, headers })
+    const response = await request.catch(() => undefined)
+    if (response && isBusy(response.status)) return response
+    if (!response || isFailure(response.status)) {
+      failed ??= request
+      continue
+    }
     const isBootstrap = response.ok && response.headers.has(SNAPSHOT_TYPE_HEADER)
     if (isBootstrap && hasAllRows(response.headers)) return readBootstrap(response)
     await response.body?.cancel()
-    if (isBootstrap) break
+    if (isBootstrap) return undefined
   }
-  return undefined
+  return isNeeded ? failed : undefined
 }
 
 /** The path of an application's proxy does not show whether the stream is in a bucket. */

@@ -15,6 +15,8 @@ export class DeliveredRows {
   readonly #deleted = new Map<string, Row>()
   /** A reader before this offset can have other rows. */
   #knownFrom: number
+  /** Identifies the read that continues the newest batch of this incarnation. */
+  nextRead: string | undefined
 
   /** `offset` is the end of a batch that has all rows up to there. */
   constructor(

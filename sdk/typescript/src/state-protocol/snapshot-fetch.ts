@@ -22,7 +22,8 @@ type Streams = Map<string, DeliveredRows>
  * Returns a `fetch` with which StreamDB and the official client start from the snapshot of
  * `stateProtocolRows`. A reader whose next messages are discarded gets a `delete` event for each
  * of its rows, and then the snapshot. If it began at an offset of its own, it gets the control
- * event `reset` instead of the deletes.
+ * event `reset` instead of the deletes. A reader that reconnects to a re-created stream also
+ * starts again, unless it shares the returned function with another reader of that stream.
  *
  * Any other snapshot is refused: the reader gets the whole history, or 410 if that is discarded.
  * The events of a bootstrap lack `headers.offset`, so Electric's agents cannot use this function.
@@ -72,16 +73,36 @@ class Read {
   async send(): Promise<Response> {
     const first = this.#offset === BEGINNING ? await this.#bootstrap() : undefined
     if (first) return first
-    const response = await fetch(this.#url.href, this.#init)
-    if (response.status !== 410) return this.#relay(response)
+    const response = await fetch(this.#urlWithIncarnation(), this.#init)
+    if (![409, 410].includes(response.status)) return this.#relay(response)
     const problem = await response.text()
+    if (problem.includes("STREAM_REPLACED")) {
+      return (await this.#bootstrap(true)) ?? withBody(response, problem)
+    }
     if (!problem.includes("OFFSET_TRIMMED")) return withBody(response, problem)
     const explained = JSON.stringify({ status: 410, code: "OFFSET_TRIMMED", detail: NO_ROWS })
-    return (await this.#bootstrap()) ?? withBody(response, explained)
+    return (await this.#bootstrap(true)) ?? withBody(response, explained)
   }
 
-  async #bootstrap(): Promise<Response | undefined> {
-    const loaded = await loadBootstrap(this.#url, this.#init)
+  /** Without the incarnation, the server would apply the old offset to a re-created stream. */
+  #urlWithIncarnation(): string {
+    const rows = this.#streams.get(this.#stream)
+    const continues = rows?.nextRead === this.#readAt(this.#offset)
+    if (!continues || !rows.incarnation) return this.#url.href
+    const url = new URL(this.#url)
+    url.searchParams.set("incarnation", rows.incarnation)
+    return url.href
+  }
+
+  /** Includes the other parameters, since an application's proxy can select the stream by them. */
+  #readAt(offset: string | null): string {
+    const parameters = new URLSearchParams(this.#url.search)
+    for (const name of ["offset", "live", "cursor"]) parameters.delete(name)
+    return `${offset}?${parameters}`
+  }
+
+  async #bootstrap(isNeeded = false): Promise<Response | undefined> {
+    const loaded = await loadBootstrap(this.#url, this.#init, isNeeded)
     return loaded && "messages" in loaded ? this.#respondWith(loaded) : loaded
   }
 
@@ -130,6 +151,7 @@ class Read {
     }
     if (!rows) return
     for (const page of pages) rows.add(parseArray(page) ?? [], Number(offset))
+    if (rows.incarnation === incarnation) rows.nextRead = this.#readAt(offset)
     this.#streams.delete(this.#stream)
     this.#streams.set(this.#stream, rows)
     const [oldest] = this.#streams.keys()
