@@ -46,6 +46,8 @@ test("the worker publishes snapshots of idle and of changing documents", async (
   const short = await write("doc-a-short", 2)
   const damaged = await write("doc-b-damaged", 30)
   await damaged.stream.publishSnapshot("0", new Uint8Array([255, 255]))
+  const foreign = await bucket.stream("doc-b-foreign", BINARY).create()
+  await foreign.append([new Uint8Array(300_000).fill(255)])
   const idle = await write("doc-c-idle", 30)
   const reported = t.mock.method(console, "error", () => {})
   const { token } = await root.keys.create({ scopes: ["worker/doc-*:read,snapshot"] })
@@ -61,6 +63,7 @@ test("the worker publishes snapshots of idle and of changing documents", async (
 
   assert.ok(reported.mock.callCount() > 0)
   assert.equal((await short.stream.head()).snapshotOffset, null)
+  assert.equal((await foreign.head()).snapshotOffset, null)
   for (const { stream, offset } of [idle, later]) {
     const { value } = await stream.bootstrap().next()
     assert.ok(value.snapshot.length < Number(offset) / 20)
