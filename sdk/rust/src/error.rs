@@ -81,13 +81,13 @@ impl HeadwaterError {
     /// for example for a missing stream, a credential or a limit. [`Self::code`] then says why.
     pub fn fault(&self) -> Option<Fault> {
         match self {
-            Self::Network(_) => Some(Fault::Connection),
             Self::Invalid(text) if text.starts_with(ARGUMENT_LABEL) => Some(Fault::Argument),
             Self::Invalid(text) if text.starts_with(CONNECTION_LABEL) => Some(Fault::Connection),
             Self::Invalid(_) => Some(Fault::Data),
             _ if self.has_code(&[TRIMMED_CODE, "DATA_DAMAGED"]) => Some(Fault::Data),
             Self::Refused { status: 400 | 413..=416 | 422 | 431, .. } => Some(Fault::Argument),
-            Self::Refused { status: 300..=399 | 407 | 502 | 504, code: None, .. } => {
+            Self::Network(_)
+            | Self::Refused { status: 300..=399 | 407 | 502 | 504, code: None, .. } => {
                 Some(Fault::Connection)
             }
             Self::Refused { .. } | Self::Conflict | Self::Cancelled => None,

@@ -73,7 +73,7 @@ impl AtomicSender {
             None
         };
         let tries = self.tries();
-        let tries = Vec::from_iter(&tries);
+        let tries: Vec<&Try> = tries.iter().collect();
         let route = format!("/-/append{}", path.scope);
         let (results, _token) = shared::exchange(session, &route, &tries, self.grouping).await?;
         results.into_iter().zip(tries).map(|(result, this)| result.of(&this.append)).collect()

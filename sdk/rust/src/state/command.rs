@@ -1,6 +1,7 @@
 //! A command on one or several streams: decide, append, and decide again on newer states.
 
 use futures_util::future::{BoxFuture, join_all};
+use serde::Serialize;
 
 use super::handle::{AsyncStateHandle, Updated};
 use super::participant::{AnyHandle, AnyState, AnyUpdated, Participant};
@@ -65,7 +66,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     }
 }
 
-pub(super) fn encode(events: &[impl serde::Serialize]) -> Result<Vec<Message>> {
+pub(super) fn encode(events: &[impl Serialize]) -> Result<Vec<Message>> {
     events.iter().map(Message::json).collect()
 }
 
@@ -89,7 +90,7 @@ where
 
 /// Takes the turns in the order of the streams' names, so that no commands wait for each other.
 async fn join<'a>(handles: &[&'a dyn AnyHandle]) -> Result<Vec<Box<dyn Participant + 'a>>> {
-    let mut places = Vec::from_iter(0..handles.len());
+    let mut places: Vec<usize> = (0..handles.len()).collect();
     places.sort_by_key(|place| &handles[*place].stream().path.name);
     let mut joined = Vec::new();
     for place in places {

@@ -29,27 +29,28 @@ pub(super) fn agent_config() -> TlsConfig {
     TlsConfig::builder().root_certs(roots).build()
 }
 
-/// The provider that the application has installed, or else the fallback.
+/// The provider that the application has installed, or else ring. That is not installed, so the
+/// application can still install its own.
+#[cfg(feature = "default-provider")]
+fn find_provider() -> Option<Arc<CryptoProvider>> {
+    let ring = || Some(Arc::new(tokio_rustls::rustls::crypto::ring::default_provider()));
+    CryptoProvider::get_default().cloned().or_else(ring)
+}
+
+/// Unless a provider is installed, rustls installs the one that its features select. It panics if
+/// they select none.
+#[cfg(not(feature = "default-provider"))]
+#[allow(deprecated, reason = "no other function of rustls selects a provider by its features")]
+fn find_provider() -> Option<Arc<CryptoProvider>> {
+    std::panic::catch_unwind(|| ClientConfig::builder().crypto_provider().clone()).ok()
+}
+
 pub(super) fn provider() -> Result<Arc<CryptoProvider>> {
-    let installed = CryptoProvider::get_default().cloned();
-    installed.or_else(fallback_provider).ok_or_else(|| {
+    find_provider().ok_or_else(|| {
         HeadwaterError::bad_connection(
             "rustls has no provider: install one, or turn on the feature `default-provider`",
         )
     })
-}
-
-/// It is not installed, so the application can still install its own.
-#[cfg(feature = "default-provider")]
-#[expect(clippy::unnecessary_wraps, reason = "it can fail without the feature")]
-fn fallback_provider() -> Option<Arc<CryptoProvider>> {
-    Some(Arc::new(tokio_rustls::rustls::crypto::ring::default_provider()))
-}
-
-/// rustls installs the provider that its features select, and panics if they select none.
-#[cfg(not(feature = "default-provider"))]
-fn fallback_provider() -> Option<Arc<CryptoProvider>> {
-    std::panic::catch_unwind(|| ClientConfig::builder().crypto_provider().clone()).ok()
 }
 
 /// They are read once in a process.

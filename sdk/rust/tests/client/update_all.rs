@@ -130,8 +130,8 @@ fn bad_handles_and_decisions_change_nothing() -> Result<()> {
         client.stream("other/bob")?.state(),
         account(&server.client(), "bob")?,
     ];
-    let mut calls =
-        Vec::from_iter(others.iter().map(|other| (vec![&payer, other], vec![vec![1]; 2])));
+    let mut calls: Vec<_> =
+        others.iter().map(|other| (vec![&payer, other], vec![vec![1]; 2])).collect();
     calls.push((vec![], vec![]));
     calls.push((vec![&payer, &payee], vec![vec![1], vec![]]));
     calls.push((vec![&payer, &payee], vec![vec![1]]));

@@ -228,8 +228,8 @@ pub(crate) fn stream_ids(wake: Wake) -> Value {
 pub(crate) fn show_updates(results: &[Updated<Events>]) -> Value {
     json!({
         "duplicate": results[0].duplicate,
-        "states": Vec::from_iter(results.iter().map(|result| &result.state)),
-        "events": Vec::from_iter(results.iter().map(|result| &result.events)),
+        "states": results.iter().map(|result| &result.state).collect::<Vec<_>>(),
+        "events": results.iter().map(|result| &result.events).collect::<Vec<_>>(),
     })
 }
 
