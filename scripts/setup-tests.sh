@@ -81,9 +81,8 @@ conda_packages() {
 for part; do
   case $part in
     azurite) npm_packages tests/stores ;;
-    conformance) npm_packages conformance ;;
     deploy) conda_packages tests/deploy/conda-packages.txt .cache/deploy ;;
-    editing | identity | import | injection | runtimes) npm_packages "tests/$part" ;;
+    conformance | editing | identity | import | injection | runtimes) npm_packages "tests/$part" ;;
     engines) engines ;;
     lint | stock)
       npm_packages "tests/$part"

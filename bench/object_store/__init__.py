@@ -1,1 +1,1 @@
-"""The parts of `bench/object-store`."""
+"""The parts of `bench/object_store/run`."""

@@ -1,4 +1,4 @@
-"""The smallest form of `bench/aged-store`, which checks the result of each operation.
+"""The smallest form of `bench/aged_store/run`, which checks the result of each operation.
 
 These tests add bounds on counts. The store has more snapshots than any bound that is to be
 independent of its size.

@@ -1,4 +1,4 @@
-"""The smallest form of `bench/aged-store --full-segments` that gets segment lists."""
+"""The smallest form of `bench/aged_store/run --full-segments` that gets segment lists."""
 
 from contextlib import closing
 

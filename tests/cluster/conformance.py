@@ -5,7 +5,7 @@ import subprocess
 from tests.cluster.nodes import ROOT
 from tests.cluster.uplinks import ClusterTest, proxied, served, wait_for_uplinks
 
-#: conformance/run.mjs explains the timeout.
+#: tests/conformance/run.mjs explains the timeout.
 FLAGS = ("--long-poll-timeout", "500ms", "--store-window", "0")
 
 
@@ -14,7 +14,7 @@ class Conformance(ClusterTest):
         nodes = [self.durable(name, *FLAGS, "--takeover-after", "1h") for name in "abc"]
         for standby in nodes[1:]:
             wait_for_uplinks(standby)
-        command = ["node", ROOT / "conformance/run.mjs", "--surface", "base"]
+        command = ["node", ROOT / "tests/conformance/run.mjs", "--surface", "base"]
         command += [f"--url=http://127.0.0.1:{node.port}" for node in nodes]
         suite = subprocess.run(command, capture_output=True, text=True)
         self.assertEqual(suite.returncode, 0, suite.stdout + suite.stderr)

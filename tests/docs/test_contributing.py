@@ -79,7 +79,7 @@ class Contributing(Terminal):
         self.assertRegex(table, r"\| a webhook on all streams \| [\d,]+ \|")
 
     def test_appends_with_an_object_store_are_measured(self):
-        bench = "bench/object-store --parts durable --sigma 0 --rounds 1 --seconds 0.5"
+        bench = "bench/object_store/run --parts durable --sigma 0 --rounds 1 --seconds 0.5"
         table = in_repository(f"HEADWATER_BINARY={BINARY.resolve()} tests/stores/run moto {bench}")
         rows = re.findall(r"^\| (.+?) \| (\d+) ms \| (\d+) ms \|", table, re.M)
         self.assertEqual(len(rows), 7, table)

@@ -134,7 +134,7 @@ class TypeScript(Receiver, Terminal):
         (self.work / "receiver.mts").write_text(code)
         self.use_typescript_package()
         # Node 20 cannot remove the types by itself.
-        esbuild = ROOT / "conformance/node_modules/.bin/esbuild"
+        esbuild = ROOT / "tests/conformance/node_modules/.bin/esbuild"
         (self.home / "bin/esbuild").symlink_to(esbuild)
         self.type("esbuild receiver.mts --outfile=receiver.mjs")
         return block(GUIDE, "node")[0].replace(".mts", ".mjs")

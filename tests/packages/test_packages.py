@@ -123,7 +123,7 @@ class ApplicationTests(Home):
         for name in ("package.json", "node_modules"):
             (modules / "headwater-client" / name).symlink_to(client / name)
         for name in ("vitest", ".bin/vitest"):
-            (modules / name).symlink_to(ROOT / "conformance/node_modules" / name)
+            (modules / name).symlink_to(ROOT / "tests/conformance/node_modules" / name)
         (run,) = terminal.block(self.GUIDE, "npx")
         self.assert_tests_pass("ts", f"{run} --testTimeout {1000 * terminal.PATIENCE_SECONDS}")
         tsc = shlex.quote(str(client / "node_modules/.bin/tsc"))

@@ -33,7 +33,7 @@ test("each file of the server selects the broad steps, also a new one", () => {
 })
 
 test("the load generator and the Rust tests do not select the tests of the server", () => {
-  assertSelects("crates/bench/src/lib.rs", ["programs"], ["conformance", "split"])
+  assertSelects("crates/load-generator/src/lib.rs", ["programs"], ["conformance", "split"])
   assertSelects("crates/testing/sim/src/lib.rs", ["clippy"], ["cluster", "records"])
 })
 

@@ -51,7 +51,7 @@ const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/
 /** Playwright's default browser. It takes a quarter less processor time than the whole Chromium. */
 const HEADLESS_SHELL = '[ -n "$CHROMIUM" ] || export CHROMIUM=$(command -v chromium-headless-shell)'
 const IGNORED_TESTS = "cargo test --quiet $WORKSPACE --test it -- --ignored"
-const CONFORMANCE = 'node conformance/run.mjs --binary "$HEADWATER_BINARY"'
+const CONFORMANCE = 'node tests/conformance/run.mjs --binary "$HEADWATER_BINARY"'
 /** `sdk_typescript` covers what these tests use of the package. */
 const OTHER_EXAMPLES = "editor|official-transport|orders|resumable"
 const TLS_SCAN = "test_only_what_is_strong"
@@ -88,7 +88,7 @@ const GROUPS = {
       purpose: "installs the conformance suite",
       seconds: 5,
       run: "scripts/setup-tests.sh conformance",
-      paths: ["conformance/package"],
+      paths: ["tests/conformance/package"],
     },
     python_libraries: {
       purpose: "installs the Python libraries of the tests",
@@ -219,8 +219,8 @@ const GROUPS = {
     bench: {
       purpose: "the benchmark harness works; measures nothing",
       seconds: 1,
-      run: "unittest tests/bench",
-      paths: [/^bench\/(?!README)/, "tests/bench/"],
+      run: "unittest bench/tests",
+      paths: [/^bench\/(?!README)/],
     },
   },
 
@@ -230,7 +230,7 @@ const GROUPS = {
       seconds: 50,
       run: [CONFORMANCE, `${CONFORMANCE} --settings`],
       needs: ["debug", "suite"],
-      paths: ["conformance/"],
+      paths: ["tests/conformance/"],
       except: [NOT_SERVER],
       load: "quiet",
     },
@@ -240,7 +240,7 @@ const GROUPS = {
       run: "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p conformance.py",
       needs: ["build", "suite", "minio"],
       programs: [MINIO],
-      paths: ["tests/cluster/conformance.py", CLUSTER_HELPERS, "conformance/"],
+      paths: ["tests/cluster/conformance.py", CLUSTER_HELPERS, "tests/conformance/"],
       except: [NOT_SERVER],
       load: "quiet",
     },
@@ -523,7 +523,7 @@ const GROUPS = {
       ],
       programs: [MINIO, "haproxy"],
       paths: ["tests/split/", CLUSTER_HELPERS, "deploy/clusters/", DRIVERS],
-      except: ["crates/bench/"],
+      except: ["crates/load-generator/"],
       reads: ["sdk/typescript"],
     },
     stores: {
@@ -587,7 +587,7 @@ const GROUPS = {
       seconds: 61,
       run: `${TORTURE} --rounds 60 --round-ms 200..900`,
       needs: ["debug"],
-      except: ["crates/bench/", "sdk/rust/"],
+      except: ["crates/load-generator/", "sdk/rust/"],
     },
   },
 

@@ -1,6 +1,6 @@
-//! `headwater bench`: runs a benchmark of `headwater-bench` and prints its results.
+//! `headwater bench`: runs a benchmark of `headwater-load-generator` and prints its results.
 
-pub(crate) use headwater_bench::Args;
+pub(crate) use headwater_load_generator::Args;
 use tokio::sync::watch;
 
 use crate::failure::{Exit, Failure, Outcome};
@@ -14,20 +14,20 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
         interrupt.send_replace(true);
     })?;
     let json = args.json();
-    let (report, clean_up) = headwater_bench::run(args, interrupted).map_err(failed)?;
+    let (report, clean_up) = headwater_load_generator::run(args, interrupted).map_err(failed)?;
     screen.record(report.fields(), json)?;
     clean_up.map_err(failed)?;
     interrupt::check()
 }
 
-fn failed(failure: headwater_bench::Failure) -> Failure {
+fn failed(failure: headwater_load_generator::Failure) -> Failure {
     let exit = match failure.exit {
-        headwater_bench::Exit::Failed => Exit::Failed,
-        headwater_bench::Exit::Usage => Exit::Usage,
-        headwater_bench::Exit::NotFound => Exit::NotFound,
-        headwater_bench::Exit::Conflict => Exit::Conflict,
-        headwater_bench::Exit::Auth => Exit::Auth,
-        headwater_bench::Exit::Unavailable => Exit::Unavailable,
+        headwater_load_generator::Exit::Failed => Exit::Failed,
+        headwater_load_generator::Exit::Usage => Exit::Usage,
+        headwater_load_generator::Exit::NotFound => Exit::NotFound,
+        headwater_load_generator::Exit::Conflict => Exit::Conflict,
+        headwater_load_generator::Exit::Auth => Exit::Auth,
+        headwater_load_generator::Exit::Unavailable => Exit::Unavailable,
     };
     let reported = Failure::new(exit, failure.what).causes(failure.causes);
     failure.hint.into_iter().fold(reported, Failure::hint)

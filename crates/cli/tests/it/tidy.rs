@@ -129,7 +129,8 @@ fn only_designated_modules_open_files_or_read_clocks() {
     let clocks = ["SystemTime::now", "std::time::Instant::now"];
     let mut violations = Vec::new();
     for source in sources().iter().filter(|source| source.ships()) {
-        let engine = !["crates/cli/", "crates/bench/"].iter().any(|it| source.path.starts_with(it));
+        let engine =
+            !["crates/cli/", "crates/load-generator/"].iter().any(|it| source.path.starts_with(it));
         let handed_over = HANDED_OVER.iter().any(|file| source.path.starts_with(file));
         // These read what the system says of itself, and no file of the data directory.
         let of_system = SYSTEM.iter().any(|path| source.path.starts_with(path));

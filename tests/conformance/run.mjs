@@ -23,7 +23,7 @@ import { tmpdir } from "node:os"
 import { join } from "node:path"
 import { fileURLToPath } from "node:url"
 import { parseArgs } from "node:util"
-import { ensureBucket, openServer } from "../tests/support/server.mjs"
+import { ensureBucket, openServer } from "../support/server.mjs"
 import { startProxy } from "./proxy.mjs"
 
 // Suite 0.3.6 has 338 tests. Without its own `subscriptions` flag it skips one block of 6, which
