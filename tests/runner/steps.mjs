@@ -40,7 +40,7 @@ const SERVER = "crates/server/src"
 /** The sources of the binary. */
 const PROGRAM = /^(crates\/(?!testing\/)[^/]+|sdk\/rust)\/(src\/|assets\/|build\.rs|Cargo\.toml)/
 /** The crates that `headwater serve` does not call. */
-const NOT_SERVER = /^(crates\/(bench|linearizability|torture)|sdk\/rust)\//
+const NOT_SERVER = /^(crates\/(linearizability|load-generator|plain-http|torture)|sdk\/rust)\//
 const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
 /** A Rust test compares their versions with that of the binary. */
 const VERSIONED = /^(deploy\/.*\/Chart\.yaml|sdk\/\w+\/(pyproject\.toml|package\.json))$/
@@ -544,6 +544,7 @@ const GROUPS = {
       paths: [
         "crates/cli/tests/it/torture.rs",
         "crates/torture/",
+        "crates/plain-http/",
         "crates/testing/model/",
         CLUSTER_HELPERS,
         "tests/stores/",

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use headwater_plain_http::{Connection, Lost};
+
 /// Where clients connect, and how long they wait. Clones share the addresses.
 #[derive(Debug, Clone)]
 pub struct Addresses {
@@ -27,6 +29,11 @@ impl Addresses {
     /// No server listens yet.
     pub fn new(timeout: Duration, backoff: Duration, think_time: Duration) -> Self {
         Self { servers: Arc::default(), timeout, backoff, think_time }
+    }
+
+    /// Connects to the next of the running servers.
+    pub fn connect(&self) -> Result<Connection, Lost> {
+        Connection::with_timeout(self.next().ok_or(Lost::NotSent)?, self.timeout)
     }
 
     /// Adds a server that has started.

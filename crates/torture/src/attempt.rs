@@ -3,7 +3,9 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::http::{Client, Lost, Request, Response};
+use headwater_plain_http::{Lost, Request, Response};
+
+use crate::client::Client;
 use crate::judge::RoundContext;
 use crate::log::Breach;
 use crate::world::World;

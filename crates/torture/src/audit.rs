@@ -4,8 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use headwater_plain_http::{Request, Response};
+
 use crate::bootstrap;
-use crate::http::{Client, Request, Response};
+use crate::client::Client;
 use crate::judge::{Verdict, ask};
 use crate::lifecycle::BUCKETS;
 use crate::listing::check_bucket;

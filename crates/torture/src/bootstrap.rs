@@ -3,9 +3,10 @@
 
 use std::sync::Arc;
 
+use headwater_plain_http::Request;
 use memchr::memmem::find;
 
-use crate::http::{Client, Request};
+use crate::client::Client;
 use crate::judge::ask;
 use crate::log::{Checked, breach};
 use crate::message::excerpt;

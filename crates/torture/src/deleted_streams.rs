@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
-use crate::http::{Client, Request};
+use headwater_plain_http::Request;
+
+use crate::client::Client;
 use crate::rng::Rng;
 use crate::stream_state::Certainty;
 use crate::world::{Stream, StreamName, World};

@@ -1,10 +1,11 @@
 //! The worker that follows the change feed of a bucket, and compares its projection with the
 //! listing. It keeps its token across restarts.
 
+use headwater_plain_http::{Lost, Request};
 use serde_json::Value;
 
 use crate::attempt::{Attempt, Failure, check_status, expect};
-use crate::http::{Client, Connection, Lost, Request};
+use crate::client::Client;
 use crate::judge::RoundContext;
 use crate::listing::{Listing, listing};
 use crate::log::{Checked, breach};
@@ -91,7 +92,7 @@ impl Follower {
         let request = self.request("&live=sse");
         let broken = |error| Failure::lost(&request, &Lost::Unknown(error));
         let mut connection =
-            Connection::to_any(round.addresses).map_err(|lost| Failure::lost(&request, &lost))?;
+            round.addresses.connect().map_err(|lost| Failure::lost(&request, &lost))?;
         connection.send(&request).map_err(broken)?;
         check_status(&request, connection.receive_head().map_err(broken)?.0, &[200])?;
         let mut parser = Parser::default();

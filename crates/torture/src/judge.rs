@@ -4,8 +4,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use headwater_plain_http::{Lost, Request, Response};
+
 use crate::addresses::Addresses;
-use crate::http::{Client, Lost, Request, Response};
+use crate::client::Client;
 use crate::log::{Breach, Checked};
 use crate::stream_state::{Certainty, KnownFacts};
 use crate::world::{Stream, World};

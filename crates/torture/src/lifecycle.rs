@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::http::{Client, Request, Response};
+use headwater_plain_http::{Request, Response};
+
+use crate::client::Client;
 use crate::judge::{RoundContext, Verdict};
 use crate::log::{Breach, Checked, breach};
 use crate::message::Key;

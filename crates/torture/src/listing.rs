@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::Duration;
 
+use headwater_plain_http::Request;
 use serde_json::Value;
 
 use crate::attempt::{Attempt, expect};
-use crate::http::{Client, Request};
+use crate::client::Client;
 use crate::judge::ask;
 use crate::log::{Checked, breach};
 use crate::stream_state::Certainty;

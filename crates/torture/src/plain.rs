@@ -4,11 +4,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use headwater_plain_http::Request;
 use serde_json::Value;
 
 use crate::append::Append;
 pub(crate) use crate::append::body;
-use crate::http::{Client, Connection, Request};
+use crate::client::Client;
 use crate::judge::{RoundContext, Verdict};
 use crate::message::Key;
 use crate::rng::Rng;
@@ -174,7 +175,9 @@ fn hang_up(round: &RoundContext<'_>, stream: &Arc<Stream>, rng: &mut Rng) {
         .body(stream.form.content_type(), append.body(world));
     let is_whole = rng.one_in(2);
     let cut = if is_whole { 0 } else { rng.within(1, 60) };
-    let sent = Connection::to_any(round.addresses)
+    let sent = round
+        .addresses
+        .connect()
         .and_then(|mut connection| Ok(connection.send_all_but(cut, &request)?));
     world.count("hang-ups", 1);
     if is_whole && sent.is_ok() { unknown(world, &append) } else { refused(world, &append) }

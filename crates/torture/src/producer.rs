@@ -4,8 +4,10 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use headwater_plain_http::{Lost, Request, Response};
+
 use crate::append::Append;
-use crate::http::{Client, Lost, Request, Response};
+use crate::client::Client;
 use crate::judge::{RoundContext, Verdict};
 use crate::message::Key;
 use crate::plain::frame;

@@ -3,7 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::http::{Client, Request, Response};
+use headwater_plain_http::{Request, Response};
+
+use crate::client::Client;
 use crate::judge::{RoundContext, Verdict};
 use crate::log::{Checked, breach};
 use crate::rng::Rng;

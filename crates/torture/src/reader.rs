@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use headwater_plain_http::{Connection, Lost, Request, Response};
 
-use crate::http::{Client, Connection, Lost, Request, Response};
+use crate::client::Client;
 use crate::judge::{RoundContext, Verdict};
 use crate::log::{Breach, Checked, breach};
 use crate::rng::Rng;
@@ -218,7 +219,7 @@ fn follow(round: &RoundContext<'_>, stream: &Arc<Stream>, from: u64, rng: &mut R
     let world = round.world;
     let known = stream.ledger().known();
     let path = format!("{}?offset={from:020}&live=sse", stream.place.path(rng));
-    let opened = Connection::to_any(round.addresses).and_then(|mut connection| {
+    let opened = round.addresses.connect().and_then(|mut connection| {
         connection.send(&Request::new("GET", path.clone()))?;
         let (mut answer, is_chunked) = connection.receive_head()?;
         if !is_chunked {

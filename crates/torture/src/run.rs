@@ -5,13 +5,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use headwater_plain_http::Request;
+
 use crate::addresses::Addresses;
 use crate::attempt::expect;
 use crate::audit::audit;
+use crate::client::Client;
 use crate::deleted_streams::DeletedStreams;
 use crate::events::{self, EventStreams, EventWriter, Subscriber};
 use crate::follower::{Follower, Selection};
-use crate::http::{Client, Request};
 use crate::judge::RoundContext;
 use crate::lifecycle::{BUCKETS, Lifecycle};
 use crate::log::{Breach, Checked};

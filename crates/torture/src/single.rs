@@ -3,10 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
+use headwater_plain_http::ANSWER_TIMEOUT;
 use rustix::process::Signal;
 
 use crate::addresses::Addresses;
-use crate::http::ANSWER_TIMEOUT;
 use crate::process::{Launch, Server, Start, copy_dir};
 use crate::rng::Rng;
 use crate::run::{Deployment, Settings};

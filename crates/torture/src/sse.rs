@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::http::Connection;
+use headwater_plain_http::Connection;
 
 /// An event.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

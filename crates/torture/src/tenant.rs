@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::http::{Client, Request, Response};
+use headwater_plain_http::{Request, Response};
+
+use crate::client::Client;
 use crate::judge::RoundContext;
 use crate::judge::ask;
 use crate::log::Breach;

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::process::Stdio;
 use std::thread;
 
-use headwater_torture::http::Received;
+use headwater_plain_http::Received;
 
 use crate::fake::{answer, serve};
 use crate::support::{

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::thread;
 
-use headwater_torture::http::Received;
+use headwater_plain_http::Received;
 use serde_json::Value;
 
 use crate::support::{

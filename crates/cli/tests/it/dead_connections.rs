@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use headwater_torture::http::Received;
+use headwater_plain_http::Received;
 
 use crate::append::forward;
 use crate::support::{DEMO, Directory, Server, finish, headwater, mock_listener, run, spawn};

@@ -4,7 +4,7 @@
 use std::io::{BufReader, Write as _};
 use std::thread::{self, JoinHandle};
 
-use headwater_torture::http::Received;
+use headwater_plain_http::Received;
 
 use crate::support::{Run, finish, headwater, lines, mock_listener};
 

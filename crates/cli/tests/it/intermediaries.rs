@@ -7,7 +7,7 @@ use std::path::Path;
 use std::thread;
 
 use headwater_client::ResponseForm;
-use headwater_torture::http::Received;
+use headwater_plain_http::Received;
 use walkdir::WalkDir;
 
 use crate::append::forward;

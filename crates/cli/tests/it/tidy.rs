@@ -43,7 +43,7 @@ impl Source {
     /// What ships: no tests, no test-only crates.
     fn ships(&self) -> bool {
         let test = self.path.contains("/tests/") || self.path.ends_with("tests.rs");
-        let test_crate = ["crates/testing/", "crates/torture/", "bench/"]
+        let test_crate = ["crates/testing/", "crates/torture/", "crates/plain-http/", "bench/"]
             .iter()
             .any(|folder| self.path.starts_with(folder));
         !test && !test_crate

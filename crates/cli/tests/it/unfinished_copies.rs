@@ -5,7 +5,7 @@ use std::io::{BufRead as _, BufReader};
 use std::process::Command;
 use std::sync::mpsc;
 
-use headwater_torture::http::Received;
+use headwater_plain_http::Received;
 
 use crate::append::forward;
 use crate::fake::listen;

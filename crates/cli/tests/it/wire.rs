@@ -1,7 +1,7 @@
 //! One connection to a server, for requests that no verb of the binary makes.
 
-pub(crate) use headwater_torture::http::Response as Answer;
-use headwater_torture::http::{Connection, Request};
+pub(crate) use headwater_plain_http::Response as Answer;
+use headwater_plain_http::{Connection, Request};
 
 use crate::support::Server;
 

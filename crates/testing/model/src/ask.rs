@@ -3,7 +3,7 @@
 use std::fmt;
 
 use headwater_core::wire::headers::{BOTH, RESPONSE};
-use headwater_torture::http::Request;
+use headwater_plain_http::Request;
 
 /// In an expected JSON body: any value but `null`.
 pub const ANY: &str = "<any>";

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use headwater_torture::http::{Connection, Response};
+use headwater_plain_http::{Connection, Response};
 use serde_json::Value;
 
 use crate::ask::{ANY, Ask, Body, Expect, UNCHECKED, checked, excerpt};

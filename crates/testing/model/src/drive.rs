@@ -11,7 +11,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use headwater_torture::http::{Connection, Request};
+use headwater_plain_http::{Connection, Request};
 
 use crate::ask::{Ask, Body, Expect};
 use crate::check::{self, check};

@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc;
 
-use headwater_torture::http::Connection;
+use headwater_plain_http::Connection;
 use serde_json::Value;
 
 /// The response of a receiver.

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::http::{Connection, Lost, Request, Response};
+use headwater_plain_http::{Connection, Lost, Request, Response};
+
 use crate::world::World;
 
 const STREAM: &str = "/v1/stream/probe";

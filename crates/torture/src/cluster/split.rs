@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
 
+use headwater_plain_http::Request;
 use serde_json::json;
 
 use self::journal::Journal;
 use self::side::Side;
 use super::{Options, Prefix};
-use crate::http::Request;
 use crate::process::Launch;
 use crate::rng::Rng;
 use crate::run::Settings;

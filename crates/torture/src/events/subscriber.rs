@@ -4,12 +4,13 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
+use headwater_plain_http::{Connection, Request};
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
 use super::{BUCKET, EventStreams, Link, PREFIX, SUBSCRIPTIONS, WAKE_STREAMS, subscription_path};
 use crate::attempt::{Attempt, expect};
-use crate::http::{Client, Connection, Request};
+use crate::client::Client;
 use crate::judge::RoundContext;
 use crate::log::{Checked, breach};
 use crate::rng::Rng;

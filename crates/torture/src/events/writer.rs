@@ -4,11 +4,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use headwater_plain_http::Request;
+
 use super::rule::Rule;
 use super::stream::{EventStream, Phase};
 use super::{BUCKET, EventStreams, Link, PREFIX, SUBSCRIPTIONS, subscription_path};
 use crate::attempt::{Attempt, PAUSE, expect};
-use crate::http::{Client, Request};
+use crate::client::Client;
 use crate::judge::RoundContext;
 use crate::listing::{Listing, listing};
 use crate::log::{Checked, breach};

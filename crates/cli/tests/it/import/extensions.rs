@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::io::{BufReader, Write as _};
 use std::thread;
 
-use headwater_torture::http::Received;
+use headwater_plain_http::Received;
 use serde_json::{Value, json};
 
 use super::{AT_END, not_found, page};

@@ -5,7 +5,7 @@ use std::io::{BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use headwater_torture::http::Received;
+use headwater_plain_http::Received;
 use serde_json::Value;
 
 use crate::metrics::reaches;

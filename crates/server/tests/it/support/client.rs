@@ -1,11 +1,11 @@
-//! Requests, and assertions on their responses, over the blocking client of `headwater-torture`.
+//! Requests, and assertions on their responses, over the blocking client of `headwater-plain-http`.
 
 use std::fmt::Display;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use headwater_torture::http;
+use headwater_plain_http as http;
 use serde_json::Value;
 
 /// A test that waits for longer than this is broken.

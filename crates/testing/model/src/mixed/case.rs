@@ -2,8 +2,8 @@
 
 use std::fmt::{self, Write as _};
 
+use headwater_plain_http::Connection;
 use headwater_storage::MemDisk;
-use headwater_torture::http::Connection;
 use serde_json::Value;
 
 use super::host::{SteppedHost, Stop};

@@ -4,10 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Instant;
 
+use headwater_plain_http::Request;
+
 use super::side::Side;
 use crate::addresses::Addresses;
+use crate::client::Client;
 use crate::cluster::{POLL_INTERVAL, TIMEOUT};
-use crate::http::{Client, Request};
 use crate::rng::{Rng, hash};
 use crate::world::World;
 

@@ -4,13 +4,14 @@ use std::net::SocketAddr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use headwater_plain_http::{Connection, Request, Response};
 use rustix::process::Signal;
 
 use crate::addresses::Addresses;
+use crate::client::Client;
 use crate::cluster::node::Node;
 use crate::cluster::peers::Peers;
 use crate::cluster::{BACKOFF, Options, POLL_INTERVAL, TIMEOUT};
-use crate::http::{Client, Connection, Request, Response};
 use crate::process::Launch;
 use crate::run::check_log;
 use crate::world::World;

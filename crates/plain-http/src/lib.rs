@@ -1,17 +1,15 @@
-//! A small HTTP client with one blocking connection. It never repeats a write, since the torture
-//! test must find out whether a request without a response was executed. A connection can also
-//! receive a webhook. The model and the tests of the server and the binary use it too.
+//! HTTP/1.1 on one blocking connection, for the crash test, the model and the tests of the server.
+//!
+//! It never repeats a request, and tells one that was not sent from one that may have been
+//! executed. A connection can also receive a request, such as a webhook.
 
 use std::error::Error;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::thread;
 use std::time::Duration;
 
 use httparse::{EMPTY_HEADER, Header};
 use serde_json::Value;
-
-use crate::addresses::Addresses;
 
 /// Longer waits are reported as a hang of the server.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,6 +22,9 @@ const FIELDS_MAX: usize = 128;
 
 /// Maximum body.
 const BODY_BYTES_MAX: usize = 512 * 1024 * 1024;
+
+/// How much of a body a message shows.
+const EXCERPT_BYTES: usize = 400;
 
 /// A request without a response.
 #[derive(Debug)]
@@ -149,7 +150,8 @@ impl Response {
 
     /// Status and beginning of the body, for error messages.
     pub fn brief(&self) -> String {
-        format!("{} {}", self.status, crate::message::excerpt_long(&self.body))
+        let excerpt = &self.body[..self.body.len().min(EXCERPT_BYTES)];
+        format!("{} {}", self.status, excerpt.escape_ascii())
     }
 }
 
@@ -197,9 +199,9 @@ impl Connection {
         Self::with_timeout(host, ANSWER_TIMEOUT)
     }
 
-    /// Connects to the next of the running servers.
-    pub fn to_any(addresses: &Addresses) -> Result<Self, Lost> {
-        Self::with_timeout(addresses.next().ok_or(Lost::NotSent)?, addresses.timeout)
+    /// The other end.
+    pub fn host(&self) -> SocketAddr {
+        self.host
     }
 
     /// Connects. A longer wait than `timeout` counts as a hang.
@@ -355,91 +357,4 @@ fn read_line(input: &mut impl BufRead) -> io::Result<String> {
 
 fn broken(what: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, what)
-}
-
-/// A client with a keep-alive connection.
-#[derive(Debug)]
-pub struct Client {
-    addresses: Addresses,
-    connection: Option<Connection>,
-    /// Number of sent requests for which [`Self::receive`] is still to be called.
-    in_flight: usize,
-    has_failed: bool,
-    read_retries: u32,
-    think_time: Duration,
-}
-
-impl Client {
-    /// A worker's client of the running servers. It connects when needed.
-    pub fn new(addresses: &Addresses) -> Self {
-        Self { think_time: addresses.think_time, ..Self::with_read_retries(addresses, 0) }
-    }
-
-    /// A client that repeats a failed GET or HEAD, and has no think time.
-    pub fn with_read_retries(addresses: &Addresses, read_retries: u32) -> Self {
-        let (addresses, think_time) = (addresses.clone(), Duration::ZERO);
-        Self {
-            addresses,
-            connection: None,
-            in_flight: 0,
-            has_failed: false,
-            read_retries,
-            think_time,
-        }
-    }
-
-    /// Whether the last request got 503 or no response.
-    pub fn has_failed(&self) -> bool {
-        self.has_failed
-    }
-
-    /// Sends a request and waits for the response.
-    pub fn call(&mut self, request: &Request) -> Result<Response, Lost> {
-        let is_read = matches!(request.method(), "GET" | "HEAD");
-        let mut retries = if is_read { self.read_retries } else { 0 };
-        loop {
-            let answer = self.send(request).and_then(|()| self.receive(request.method()));
-            if !self.has_failed || retries == 0 || answer.as_ref().is_err_and(Lost::is_hang) {
-                return answer;
-            }
-            retries -= 1;
-        }
-    }
-
-    /// Sends a request without waiting. [`Self::receive`] returns the responses in order.
-    pub fn send(&mut self, request: &Request) -> Result<(), Lost> {
-        if self.has_failed {
-            thread::sleep(self.addresses.backoff);
-        }
-        if self.in_flight == 0 {
-            thread::sleep(self.think_time);
-            self.connection.take_if(|connection| !self.addresses.is_reachable(connection.host));
-        }
-        let sent = self.connect().and_then(|connection| Ok(connection.send(request)?));
-        self.has_failed = sent.is_err();
-        sent.inspect(|()| self.in_flight += 1).inspect_err(|_lost| self.connection = None)
-    }
-
-    /// Waits for the next response.
-    pub fn receive(&mut self, method: &str) -> Result<Response, Lost> {
-        self.in_flight -= 1;
-        let Some(connection) = &mut self.connection else {
-            return Err(Lost::Unknown(ErrorKind::NotConnected.into()));
-        };
-        let answer = connection.receive(method);
-        self.has_failed = answer.as_ref().map_or(true, |answer| answer.status == 503);
-        if answer.as_ref().map_or(true, |answer| answer.header("connection") == Some("close")) {
-            self.connection = None;
-        }
-        Ok(answer?)
-    }
-
-    fn connect(&mut self) -> Result<&mut Connection, Lost> {
-        match &mut self.connection {
-            Some(connection) => Ok(connection),
-            // A response on a new connection would be taken for that of an earlier request.
-            None if self.in_flight > 0 => Err(Lost::NotSent),
-            none => Ok(none.insert(Connection::to_any(&self.addresses)?)),
-        }
-    }
 }
