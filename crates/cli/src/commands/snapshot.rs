@@ -185,13 +185,14 @@ fn get(args: &Get) -> Outcome {
     let what = format!("get the snapshot of {}", args.stream);
     let client = Client::new(&args.server)?;
     let response = client
-        .stream_call(Method::GET, &args.stream, Some(&resource(args.offset.as_deref())), what)
+        .stream_call(Method::GET, &args.stream, Some(&resource(args.offset.as_deref())), &what)
         .pinned(&args.pin)
         .send()?;
     response.warn_without_stream_headers();
     report_placeholder(&response);
     let lost = response.on_lost();
-    pump(&mut SnapshotBody::new(response, Response::into_spool), lost, |_piece| {})
+    let info = client.stream_call(Method::GET, &args.stream, Some("info"), &what);
+    pump(&mut SnapshotBody::new(response, Some(info), Response::into_spool), lost, |_piece| {})
 }
 
 fn show(args: &Show, screen: Screen) -> Outcome {

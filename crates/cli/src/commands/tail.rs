@@ -242,7 +242,8 @@ impl Follower {
         let is_json = is_json(response.promised("content-type")?);
         end_line()?;
         snapshot::report_placeholder(&response);
-        let body = snapshot_body::receive(&mut response, PAGE_BYTES_MAX)?;
+        let info = self.client.stream_call(Method::GET, &self.stream, Some("info"), &self.what);
+        let body = snapshot_body::receive(&mut response, info, PAGE_BYTES_MAX)?;
         if body.is_empty() {
             say(format_args!("skipping to offset {offset}, where the snapshot is empty"));
         } else {

@@ -293,7 +293,8 @@ impl<'a> StreamReader<'a> {
         if self.is_headwater() && response.promised("stream-snapshot-digest")? != snapshot.digest {
             return Err(Failure::snapshot_replaced());
         }
-        Ok(SnapshotBody::new(response, Response::into_reader))
+        let info = self.is_headwater().then(|| self.call(Method::GET, Some("info")));
+        Ok(SnapshotBody::new(response, info, Response::into_reader))
     }
 
     fn snapshot_at(&self, method: Method, marker: &Marker) -> Result<Response, Failure> {

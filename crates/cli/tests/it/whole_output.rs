@@ -161,6 +161,52 @@ fn a_snapshot_matches_its_digest_behind_a_proxy_that_adds_a_charset() {
     assert_eq!(run_at(&url, "snapshot get demo/text").ok(), "the state");
 }
 
+/// A proxy that replaces the content type of the snapshot, and then applies `edits` to each
+/// response.
+fn retyping_proxy(server: &Server, edits: &[(&'static str, &'static str)]) -> String {
+    let address = server.url.replace("http://", "");
+    let edits = edits.to_vec();
+    listen(move |request| {
+        let mut response = String::from_utf8(forward(&address, request)).expect("text");
+        if request.line.contains("/snapshot") {
+            response = response.replace("text/plain", "application/octet-stream");
+        }
+        edits.iter().fold(response, |response, (old, new)| response.replace(old, new)).into()
+    })
+}
+
+#[test]
+fn behind_a_proxy_that_replaces_its_type_only_a_whole_snapshot_is_a_success() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    short_streams(&server);
+    let no_length = ("content-length:", "x-length:");
+    let shortened = ("the state", "the");
+    let own_length = ("content-length: 9\r", "content-length: 3\r");
+    let replaced_since = (r#""digest":"#, r#""former":"#);
+    let same_type = ("application/octet-stream", "text/plain");
+    for (edits, is_whole) in [
+        (vec![], true),
+        (vec![no_length], true),
+        (vec![replaced_since], true),
+        (vec![shortened, no_length], false),
+        (vec![shortened, own_length], false),
+        (vec![shortened, no_length, replaced_since], false),
+        (vec![("the state", "THE STATE"), same_type], false),
+    ] {
+        let url = retyping_proxy(&server, &edits);
+        let out = Directory::new();
+        let export = format!("export demo/text {}", out.text());
+        for command in ["snapshot get demo/text", "tail demo/text --bootstrap", &export] {
+            let ran = run_at(&url, command);
+            assert_eq!(ran.code == Some(0), is_whole, "{command}, {edits:?}: {ran:?}");
+            assert_eq!(ran.stderr.contains("its digest"), !is_whole, "{command}: {ran:?}");
+        }
+        let saved = fs::read_to_string(out.path().join("streams/text.snapshot")).ok();
+        assert_eq!(saved.as_deref(), is_whole.then_some("the state"), "{edits:?}");
+    }
+}
+
 #[test]
 fn the_offsets_of_another_server_say_nothing_about_a_length() {
     for offset in ["0000000000000000_0000000000000099", "00000000000000000099", "01JZ8Q"] {

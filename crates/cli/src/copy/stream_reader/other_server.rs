@@ -156,7 +156,7 @@ impl StreamReader<'_> {
         let content_type = content_type.to_owned();
         let lost = response.on_lost();
         let mut hasher = snapshot::hasher(&content_type);
-        let mut body = SnapshotBody::new(response, Response::into_reader);
+        let mut body = SnapshotBody::new(response, None, Response::into_reader);
         io::copy(&mut body, &mut hasher).map_err(|error| lost(&error))?;
         let digest = hasher.finalize().to_hex().to_string();
         Ok(Snapshot { offset: marker.position, digest, content_type })
