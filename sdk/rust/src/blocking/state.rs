@@ -126,7 +126,7 @@ impl<S: VersionedState> Member for StateHandle<S> {
     type State = S;
 
     fn erase(&self) -> Erased<'_> {
-        self.inner.erase().with_cancellation(self.runner.0.as_ref())
+        Member::erase(&self.inner).with_cancellation(self.runner.0.as_ref())
     }
 }
 

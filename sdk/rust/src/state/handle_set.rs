@@ -1,7 +1,7 @@
 //! The forms in which [`update_all`](super::update_all) takes handles, and gives their states.
 
-use std::array;
 use std::sync::Arc;
+use std::{array, vec};
 
 use super::command::{Events, encode};
 use super::handle::{AsyncStateHandle, Updated};
@@ -9,18 +9,20 @@ use super::loader::State;
 use super::participant::{AnyHandle, AnyState, AnyUpdated};
 use super::version::VersionedState;
 use crate::cancellation::Cancellation;
-use crate::error::Result;
+use crate::error::{HeadwaterError, Result};
 
 /// The state handles of [`update_all`](crate::update_all), or references to them.
 ///
 /// The handles of an array or a `Vec` have one type of state. Those of a tuple, which has two to
-/// six, can have different ones. Other crates cannot implement this trait.
+/// six elements, can have different ones. An element can also be a `Vec`, as for an order and the
+/// stock of its articles. Other crates cannot implement this trait.
 ///
 /// | handles | `States` | `Events` | `Updated` |
 /// | --- | --- | --- | --- |
 /// | array | `[Arc<S>; N]` | `[Vec<S::Event>; N]` | `[Updated<S>; N]` |
 /// | `Vec` | `Vec<Arc<S>>` | `Vec<Vec<S::Event>>` | `Vec<Updated<S>>` |
 /// | tuple | `(Arc<A>, Arc<B>)` | `(Vec<A::Event>, Vec<B::Event>)` | `(Updated<A>, Updated<B>)` |
+/// | `Vec` in a tuple | `(_, Vec<Arc<B>>)` | `(_, Vec<Vec<B::Event>>)` | `(_, Vec<Updated<B>>)` |
 pub trait HandleSet {
     /// What `decide` gets.
     type States;
@@ -32,12 +34,16 @@ pub trait HandleSet {
     #[doc(hidden)]
     fn erase(&self) -> Vec<Erased<'_>>;
     #[doc(hidden)]
-    fn states(states: Vec<AnyState>) -> Self::States;
+    fn states(&self, states: &mut States) -> Self::States;
     #[doc(hidden)]
-    fn encode(events: Self::Events) -> Result<Events>;
+    fn encode(&self, events: Self::Events) -> Result<Events>;
     #[doc(hidden)]
-    fn updated(results: Vec<AnyUpdated>) -> Result<Self::Updated>;
+    fn updated(&self, results: &mut Results) -> Result<Self::Updated>;
 }
+
+/// Each set takes one value for each of its handles, and leaves the rest to the next set.
+type States = vec::IntoIter<AnyState>;
+type Results = vec::IntoIter<AnyUpdated>;
 
 /// An asynchronous or blocking state handle, or a reference to one.
 pub trait Member {
@@ -72,7 +78,30 @@ impl<M: Member> Member for &M {
     type State = M::State;
 
     fn erase(&self) -> Erased<'_> {
-        M::erase(self)
+        Member::erase(*self)
+    }
+}
+
+/// The usual element of a tuple.
+impl<M: Member> HandleSet for M {
+    type States = Arc<M::State>;
+    type Events = Vec<<M::State as State>::Event>;
+    type Updated = Updated<M::State>;
+
+    fn erase(&self) -> Vec<Erased<'_>> {
+        vec![Member::erase(self)]
+    }
+
+    fn states(&self, states: &mut States) -> Self::States {
+        next(states).downcast()
+    }
+
+    fn encode(&self, events: Self::Events) -> Result<Events> {
+        Ok(vec![encode(&events)?])
+    }
+
+    fn updated(&self, results: &mut Results) -> Result<Self::Updated> {
+        next(results).downcast()
     }
 }
 
@@ -82,19 +111,24 @@ impl<M: Member> HandleSet for Vec<M> {
     type Updated = Vec<Updated<M::State>>;
 
     fn erase(&self) -> Vec<Erased<'_>> {
-        self.iter().map(M::erase).collect()
+        self.iter().map(Member::erase).collect()
     }
 
-    fn states(states: Vec<AnyState>) -> Self::States {
-        states.into_iter().map(AnyState::downcast).collect()
+    fn states(&self, states: &mut States) -> Self::States {
+        states.take(self.len()).map(AnyState::downcast).collect()
     }
 
-    fn encode(events: Self::Events) -> Result<Events> {
-        events.iter().map(|events| encode(events)).collect()
+    fn encode(&self, events: Self::Events) -> Result<Events> {
+        // In a tuple, a further list would go to the stream of the next element.
+        if events.len() > self.len() && events.iter().any(|events| !events.is_empty()) {
+            let problem = "`decide` has returned more lists of events than it got states";
+            return Err(HeadwaterError::bad_argument(problem));
+        }
+        events.iter().take(self.len()).map(|events| encode(events)).collect()
     }
 
-    fn updated(results: Vec<AnyUpdated>) -> Result<Self::Updated> {
-        results.into_iter().map(AnyUpdated::downcast).collect()
+    fn updated(&self, results: &mut Results) -> Result<Self::Updated> {
+        results.take(self.len()).map(AnyUpdated::downcast).collect()
     }
 }
 
@@ -104,58 +138,56 @@ impl<M: Member, const N: usize> HandleSet for [M; N] {
     type Updated = [Updated<M::State>; N];
 
     fn erase(&self) -> Vec<Erased<'_>> {
-        self.iter().map(M::erase).collect()
+        self.iter().map(Member::erase).collect()
     }
 
-    fn states(states: Vec<AnyState>) -> Self::States {
-        to_array(Vec::<M>::states(states))
+    fn states(&self, states: &mut States) -> Self::States {
+        array::from_fn(|_| next(states).downcast())
     }
 
-    fn encode(events: Self::Events) -> Result<Events> {
-        Vec::<M>::encode(events.into())
+    fn encode(&self, events: Self::Events) -> Result<Events> {
+        events.iter().map(|events| encode(events)).collect()
     }
 
-    fn updated(results: Vec<AnyUpdated>) -> Result<Self::Updated> {
-        Vec::<M>::updated(results).map(to_array)
+    fn updated(&self, results: &mut Results) -> Result<Self::Updated> {
+        let results: Vec<_> = results.take(N).map(AnyUpdated::downcast).collect::<Result<_>>()?;
+        let mut results = results.into_iter();
+        Ok(array::from_fn(|_| next(&mut results)))
     }
 }
 
-fn to_array<T, const N: usize>(values: Vec<T>) -> [T; N] {
-    let mut values = values.into_iter();
-    array::from_fn(|_| values.next().expect("a value for each handle"))
+fn next<T>(values: &mut vec::IntoIter<T>) -> T {
+    values.next().expect("a value for each handle")
 }
 
 macro_rules! tuple_of_handles {
-    ($($member:ident $value:ident),+) => {
-        impl<$($member: Member),+> HandleSet for ($($member,)+) {
-            type States = ($(Arc<$member::State>,)+);
-            type Events = ($(Vec<<$member::State as State>::Event>,)+);
-            type Updated = ($(Updated<$member::State>,)+);
+    ($($set:ident $place:tt),+) => {
+        impl<$($set: HandleSet),+> HandleSet for ($($set,)+) {
+            type States = ($($set::States,)+);
+            type Events = ($($set::Events,)+);
+            type Updated = ($($set::Updated,)+);
 
             fn erase(&self) -> Vec<Erased<'_>> {
-                let ($($value,)+) = self;
-                vec![$($member::erase($value)),+]
+                [$(self.$place.erase()),+].into_iter().flatten().collect()
             }
 
-            fn states(states: Vec<AnyState>) -> Self::States {
-                let [$($value),+] = to_array(states);
-                ($($value.downcast(),)+)
+            fn states(&self, states: &mut States) -> Self::States {
+                ($(self.$place.states(states),)+)
             }
 
-            fn encode(($($value,)+): Self::Events) -> Result<Events> {
-                Ok(vec![$(encode(&$value)?),+])
+            fn encode(&self, events: Self::Events) -> Result<Events> {
+                Ok([$(self.$place.encode(events.$place)?),+].into_iter().flatten().collect())
             }
 
-            fn updated(results: Vec<AnyUpdated>) -> Result<Self::Updated> {
-                let [$($value),+] = to_array(results);
-                Ok(($($value.downcast()?,)+))
+            fn updated(&self, results: &mut Results) -> Result<Self::Updated> {
+                Ok(($(self.$place.updated(results)?,)+))
             }
         }
     };
 }
 
-tuple_of_handles!(A first, B second);
-tuple_of_handles!(A first, B second, C third);
-tuple_of_handles!(A first, B second, C third, D fourth);
-tuple_of_handles!(A first, B second, C third, D fourth, E fifth);
-tuple_of_handles!(A first, B second, C third, D fourth, E fifth, F sixth);
+tuple_of_handles!(A 0, B 1);
+tuple_of_handles!(A 0, B 1, C 2);
+tuple_of_handles!(A 0, B 1, C 2, D 3);
+tuple_of_handles!(A 0, B 1, C 2, D 3, E 4);
+tuple_of_handles!(A 0, B 1, C 2, D 3, E 4, F 5);

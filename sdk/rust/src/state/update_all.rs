@@ -7,15 +7,16 @@ use futures_util::stream::FuturesUnordered;
 
 use super::command::{Events, execute};
 use super::handle_set::{Erased, HandleSet};
+use super::participant::AnyState;
 use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
 
 /// Decides on the states of several streams, and stores the events for all of them or for none.
 ///
-/// `handles` is a [tuple, an array or a `Vec`](HandleSet) of handles from one client, for different
-/// streams of one bucket. `decide` gets their states in the same form, and returns events for each
-/// stream. It refuses with an error or without any event. Events for only some streams are an
-/// error, since the server cannot check that the other states are still current.
+/// `handles` is a [tuple, an array or a `Vec`](HandleSet) of handles from one client, for up to
+/// 1,000 different streams of one bucket. `decide` gets their states in the same form, and returns
+/// events for each stream. It refuses with an error or without any event. Events for only some
+/// streams are an error, since the server cannot check that the other states are still current.
 ///
 /// Only the first stream keeps the `key`. So a duplicate has only the events of that stream. All
 /// else is as in [`update`](super::AsyncStateHandle::update).
@@ -43,23 +44,23 @@ pub async fn update_all<H: HandleSet, E: From<HeadwaterError>>(
     let members = handles.erase();
     check_handles(&members)?;
     let count = members.len();
-    let decide_on_any = |states| {
-        let events = H::encode(decide(H::states(states))?)?;
+    let decide_on_any = |states: Vec<AnyState>| {
+        let events = handles.encode(decide(handles.states(&mut states.into_iter()))?)?;
         check_events(&events, count)?;
         Ok(events)
     };
-    let mut handles = Vec::new();
+    let mut erased = Vec::new();
     let mut cancellations = FuturesUnordered::new();
     for member in &members {
-        handles.push(member.handle);
+        erased.push(member.handle);
         cancellations.extend(member.cancellation.map(Cancellation::cancelled));
     }
     let results: Result<_, E> = tokio::select! {
         biased;
         Some(()) = cancellations.next() => Err(HeadwaterError::Cancelled.into()),
-        results = Box::pin(execute(&handles, key, decide_on_any)) => results,
+        results = Box::pin(execute(&erased, key, decide_on_any)) => results,
     };
-    Ok(H::updated(results?)?)
+    Ok(handles.updated(&mut results?.into_iter())?)
 }
 
 fn check_handles(members: &[Erased<'_>]) -> Result<()> {

@@ -70,6 +70,43 @@ async fn handles_of_different_states_are_updated_in_a_task() -> Result<(), BoxEr
     Ok(())
 }
 
+#[tokio::test]
+async fn a_tuple_can_have_a_vec_of_handles() -> Result<(), BoxError> {
+    let server = Server::new();
+    let bucket = server.async_client().bucket("demo")?;
+    let accounts =
+        bucket.states(|stream| stream.state().create_on_update(CreateOptions::default()));
+    let show = bucket.stream("show")?.state::<Seats>().create_on_update(CreateOptions::default());
+    let guests = vec![accounts.get("ada")?, accounts.get("bob")?];
+    guests[1].update(None, book(5)).await?;
+    let refund = async move {
+        let handles = (guests.iter().collect::<Vec<_>>(), &show);
+        update_all(handles, None, |(balances, _)| -> Result<_> {
+            let refunds = balances.iter().map(|balance| vec![balance.0 + 10]).collect();
+            Ok((refunds, vec!["nobody".to_owned()]))
+        })
+        .await
+    };
+    let (refunded, seated) = tokio::spawn(refund).await??;
+    assert_eq!(refunded.iter().map(|account| account.state.0).collect::<Vec<_>>(), [10, 20]);
+    assert_eq!(seated.state.0, ["nobody"]);
+    assert_eq!(events(&server, "bob")?, ["5", "15"]);
+    Ok(())
+}
+
+#[test]
+fn events_never_go_to_the_streams_of_another_vec() -> Result<()> {
+    let server = Server::new();
+    let [payer, payee] = accounts(&server.client())?;
+    for decision in [(vec![vec![1]; 2], vec![]), (vec![], vec![vec![1]; 2])] {
+        let handles = (vec![&payer], vec![&payee]);
+        let result: Result<_> = update_all_blocking(handles, None, |_| Ok(decision.clone()));
+        assert_eq!(result.err().and_then(|error| error.fault()), Some(Fault::Argument));
+    }
+    assert_eq!(events(&server, "ada")?, ["100"]);
+    Ok(())
+}
+
 #[test]
 fn a_repetition_is_a_duplicate_whatever_decide_says() -> Result<()> {
     let server = Server::new();
