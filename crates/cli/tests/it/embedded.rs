@@ -20,12 +20,12 @@ fn call(server: &Server, key: Option<&str>, method: &str, path: &str, body: &str
     if let Some(key) = key {
         request = request.header("authorization", format!("Bearer {key}"));
     }
-    let mut response = agent.run(request.body(body).unwrap()).unwrap();
-    (response.status().as_u16(), response.body_mut().read_to_string().unwrap())
+    let mut response = agent.run(request.body(body).expect("a request")).expect("a response");
+    (response.status().as_u16(), response.body_mut().read_to_string().expect("a response"))
 }
 
 fn error_of(flags: &[&str]) -> String {
-    Server::temporary(flags).unwrap_err().to_string()
+    Server::temporary(flags).expect_err("a refusal").to_string()
 }
 
 #[test]
@@ -130,10 +130,14 @@ const HOST: &str = "EMBEDDING_HOST";
 
 /// Runs the calling test again in a process of its own, with `dir` for its files.
 fn in_own_process(dir: &TempDir, variables: &[(&str, &str)]) -> Output {
-    let mut command = Command::new(env::current_exe().unwrap());
-    command.args(["--exact", thread::current().name().unwrap(), "--nocapture"]);
+    let mut command = Command::new(env::current_exe().expect("the test program"));
+    command.args([
+        "--exact",
+        thread::current().name().expect("the name of the test"),
+        "--nocapture",
+    ]);
     command.current_dir(dir).env(HOST, "1").env("TMPDIR", dir.path());
-    command.envs(variables.iter().copied()).output().unwrap()
+    command.envs(variables.iter().copied()).output().expect("a process")
 }
 
 /// The signals that this process catches or ignores. Only Linux tells.

@@ -148,7 +148,9 @@ fn repair_and_sweep(seed: u64) -> Check {
     let last_of = |folder| bucket.named.iter().rfind(|key| key.starts_with(folder)).cloned();
     let lost: Vec<_> =
         ["checkpoint/", "file/", "segment/"].into_iter().filter_map(last_of).collect();
-    lost.iter().for_each(|key| bucket.lose(key));
+    for key in &lost {
+        bucket.lose(key);
+    }
     drop(bucket);
     if lost.is_empty() {
         return violation!("the store has no files to lose");

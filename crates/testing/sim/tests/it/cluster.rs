@@ -194,7 +194,7 @@ fn each_other_listing_reads_on_after_a_short_page() {
         let violation = cluster::list_in_short_pages(seed, folder).err()?;
         Some(format!("seed {seed}, {folder:?}: {}", violation.0))
     });
-    assert_eq!(Vec::from_iter(failures), [""; 0]);
+    assert_eq!(failures.collect::<Vec<_>>(), [""; 0]);
 }
 
 #[test]
