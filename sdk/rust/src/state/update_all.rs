@@ -11,6 +11,9 @@ use super::participant::AnyState;
 use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
 
+/// The server's limit for one request.
+const MAX_STREAMS: usize = 1000;
+
 /// Decides on the states of several streams, and stores the events for all of them or for none.
 ///
 /// `handles` is a [tuple, an array or a `Vec`](HandleSet) of handles from one client, for up to
@@ -66,6 +69,9 @@ pub async fn update_all<H: HandleSet, E: From<HeadwaterError>>(
 fn check_handles(members: &[Erased<'_>]) -> Result<()> {
     let refuse = |problem: &str| Err(HeadwaterError::bad_argument(format!("update_all {problem}")));
     let Some(first) = members.first() else { return refuse("needs a handle") };
+    if members.len() > MAX_STREAMS {
+        return refuse(&format!("takes at most {MAX_STREAMS} handles"));
+    }
     let first = first.handle.stream();
     let mut names = HashSet::new();
     for stream in members.iter().map(|member| member.handle.stream()) {

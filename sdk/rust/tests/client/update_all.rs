@@ -169,6 +169,9 @@ fn bad_handles_and_decisions_change_nothing() -> Result<()> {
     ];
     let mut calls: Vec<_> =
         others.iter().map(|other| (vec![&payer, other], vec![vec![1]; 2])).collect();
+    let many = (0..1000).map(|number| account(&client, &format!("shop-{number}")));
+    let many: Vec<_> = many.collect::<Result<_>>()?;
+    calls.push((many.iter().chain([&payee]).collect(), vec![vec![1]; 1001]));
     calls.push((vec![], vec![]));
     calls.push((vec![&payer, &payee], vec![vec![1], vec![]]));
     calls.push((vec![&payer, &payee], vec![vec![1]]));
