@@ -1,4 +1,4 @@
-"""The smallest form of `bench/aged_store/run --segments`, which checks the result of each operation.
+"""The smallest form of `bench/aged_store/run --segments`, which checks each operation's result.
 
 These tests add bounds on counts. Each bound is below the number of segments.
 """

@@ -10,18 +10,13 @@ const MAX_STREAMS = 1000
  * Gets the state of each handle in `H`, and returns at least one event for each. It refuses the
  * command with `[]`, or by throwing.
  */
-export type DecideAll<H extends readonly unknown[]> = AfterInference<
-  H,
+export type DecideAll<H extends readonly unknown[]> = [
   (
     states: { -readonly [I in keyof H]: H[I] extends StateHandle<infer _, infer S> ? S : never },
-  ) => EventsForAll<H> | Promise<EventsForAll<H>>
->
-
-/**
- * `T`, once `H` is inferred. Otherwise an event's `type: "sold"` would widen to `string`.
- * `NoInfer` does the same, but needs TypeScript 5.4.
- */
-type AfterInference<H, T> = [T][H extends unknown ? 0 : never]
+  ) => EventsForAll<H> | Promise<EventsForAll<H>>,
+  // The index waits until `H` is inferred. Otherwise an event's `type: "sold"` would widen to
+  // `string`. `NoInfer` does the same, but needs TypeScript 5.4.
+][H extends unknown ? 0 : never]
 
 /** A list of events for each handle in `H`, or `[]`. */
 export type EventsForAll<H extends readonly unknown[]> =
