@@ -140,15 +140,16 @@ fn in_own_process(dir: &TempDir, variables: &[(&str, &str)]) -> Output {
     command.envs(variables.iter().copied()).output().expect("a process")
 }
 
-/// The signals that this process catches or ignores. Only Linux tells.
+/// The signals that this process catches or ignores.
 fn handled_signals() -> Vec<String> {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let status = fs::read_to_string("/proc/self/status").expect("Linux");
     let masks =
         status.lines().filter(|line| line.starts_with("SigCgt") || line.starts_with("SigIgn"));
     masks.map(str::to_owned).collect()
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn the_host_keeps_its_environment_signals_logger_and_providers() {
     if env::var_os(HOST).is_none() {
         let dir = TempDir::new().unwrap();

@@ -77,7 +77,7 @@ async fn a_tuple_can_have_a_vec_of_handles() -> Result<(), BoxError> {
     let accounts =
         bucket.states(|stream| stream.state().create_on_update(CreateOptions::default()));
     let show = bucket.stream("show")?.state::<Seats>().create_on_update(CreateOptions::default());
-    let guests = vec![accounts.get("ada")?, accounts.get("bob")?];
+    let guests = [accounts.get("ada")?, accounts.get("bob")?];
     guests[1].update(None, book(5)).await?;
     let refund = async move {
         let handles = (guests.iter().collect::<Vec<_>>(), &show);
