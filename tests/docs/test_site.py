@@ -20,7 +20,7 @@ QUESTIONS = {
     "what is the throughput?": "benchmarks.html#benchmarks",
     "how do I get high availability?": "object-store.html",
     "how do I detect data corruption?": "runbook.html#data-is-damaged",
-    "how does pagination work?": "http.html#read",
+    "is there pagination?": "http.html#read",
     "how do I migrate from Ursula?": "migrating.html",
     "is it multi-tenant?": "customers.html",
     "can I use OIDC?": "users.html",
@@ -31,7 +31,7 @@ QUESTIONS = {
     "how do I delete old messages?": "concepts.html#delete-old-messages",
     "how do I read from the beginning?": "http.html#read",
     "how do I change the port?": "install.html#change-the-port",
-    "how do I add a password?": "install.html#change-the-port",
+    "how do I add a password?": "install.html#keys-instead-of-passwords",
     "how do I list streams?": "http.html#create-buckets-and-list-streams",
     "can I edit a message?": "concepts.html#messages-are-immutable",
 }
