@@ -10,6 +10,8 @@ import { newPath, range, setUp, until } from "./support.mjs"
 
 const { server } = await setUp()
 
+const forbidden = () => Response.json({ error: { code: "FORBIDDEN" } }, { status: 403 })
+
 /** A live page whose `preloaded` has the event "a". */
 async function visit(t, props) {
   const connected = await connect(server)
@@ -37,6 +39,13 @@ function returnOffline({ page, network }, props = {}) {
   return page.states[0]
 }
 
+/** Returns the state that the component shows once it has noticed the outage. */
+async function returnToOutage(tab, props) {
+  returnOffline(tab, props)
+  await until(() => tab.page.hook.status === "retrying")
+  return tab.page.states.at(-1)
+}
+
 async function reconnect({ page, network }, text) {
   Object.assign(network, { read: pass, tail: pass })
   await page.shows(text)
@@ -44,7 +53,6 @@ async function reconnect({ page, network }, text) {
 
 const RETURNS = {
   "an old preloaded": {},
-  "no preloaded": { preloaded: undefined },
   "a new object as its definition": { definition: { ...MUTABLE } },
 }
 
@@ -61,6 +69,54 @@ for (const [name, props] of Object.entries(RETURNS)) {
     assert.deepEqual(tab.page.states, ["abc", "abcd"])
   })
 }
+
+test("a page that returns without preloaded shows its stored edits in an outage", async (t) => {
+  const tab = await visit(t, { preloaded: undefined })
+  await edit(tab.page, "b")
+  const { append } = tab.page.hook
+  await leave(tab.page)
+  await append(["c"])
+  await setImmediate()
+  assert.equal(await returnToOutage(tab), "abc")
+  await tab.page.hook.append(["d"])
+  await tab.other.append(["e"])
+  await reconnect(tab, "live abcde")
+  assert.deepEqual(tab.page.states, ["", "abc", "abcd", "abcde"])
+})
+
+// The component tests of an application do this if they share a client.
+for (const when of ["before", "after"]) {
+  test(`an edit ${when} the unmount does not affect a new stream of the same name`, async (t) => {
+    const { page, other, stream, stored } = await visit(t, { preloaded: undefined })
+    const second = await mountLive(t, { stream })
+    await leave(second)
+    const { append } = page.hook
+    if (when === "before") await edit(page, "b")
+    await leave(page)
+    if (when === "after") await append(["b"])
+    await other.delete()
+    await other.create()
+    page.states.length = second.states.length = 0
+    page.render({})
+    const appended = page.hook.append(["x"])
+    second.render({})
+    await Promise.all([appended, second.hook.append(["y"])])
+    await page.shows("live xy")
+    assert.equal(await stored(), "xy")
+    assert.doesNotMatch([...page.states, ...second.states].join(), /a|b/)
+  })
+}
+
+test("the next user of a client sees nothing of a stream that they may not read", async (t) => {
+  const { page, network } = await visit(t, { preloaded: undefined })
+  await edit(page, "b")
+  await leave(page)
+  network.read = forbidden
+  page.states.length = 0
+  page.render({})
+  await page.shows("failed")
+  assert.deepEqual(page.states, [""])
+})
 
 test("a page shows the edits that were stored after it had left, but no failed one", async (t) => {
   t.mock.method(console, "error", () => {})
@@ -132,21 +188,21 @@ for (const signOut of ["discardUnsent", "forgetToken"]) {
       if (!isMounted) await leave(tab.page)
       tab.client[signOut]()
       await leave(tab.page)
-      assert.equal(returnOffline(tab, { preloaded: undefined }), "")
+      assert.equal(await returnToOutage(tab, { preloaded: undefined }), "")
     }
   })
 }
 
 test("the kept edits go if the stream is deleted or may no longer be read", async (t) => {
-  const forbidden = () => Response.json({ error: { code: "FORBIDDEN" } }, { status: 403 })
   for (const isDeleted of [true, false]) {
     const tab = await visit(t, { preloaded: undefined, waitForCreation: true })
     const { append } = tab.page.hook
     await leave(tab.page)
     await append(["b"])
+    await setImmediate()
+    assert.equal(await returnToOutage(tab), "b")
     if (isDeleted) await tab.other.delete()
-    else tab.network.read = forbidden
-    tab.page.render({})
+    Object.assign(tab.network, { read: isDeleted ? pass : forbidden, tail: pass })
     await tab.page.shows(isDeleted ? "live" : "failed")
   }
 })
@@ -159,7 +215,10 @@ test("a client keeps the states of the 50 streams that were edited last", async 
     await edit(tab.page, "b")
   }
   await leave(tab.page)
-  const shown = [0, 1, 50].map((at) => returnOffline(tab, { key: at, stream: streams[at] }))
+  const shown = []
+  for (const at of [0, 1, 50]) {
+    shown.push(await returnToOutage(tab, { key: at, stream: streams[at] }))
+  }
   assert.deepEqual(shown, ["", "b", "b"])
 })
 

@@ -11,6 +11,7 @@ export class LastStates {
   readonly #byDefinition = new WeakMap<Definition, Loaded<unknown>>()
   /** For a component that creates its definition in each render. */
   readonly #byLabel = new Map<string, Loaded<unknown>>()
+  #ofThisVisit = new WeakSet<Loaded<unknown>>()
 
   /** `trustsLabel` accepts the state of another definition with the same name and version. */
   get<S>(definition: Definition, trustsLabel: boolean): Loaded<S> | undefined {
@@ -19,9 +20,18 @@ export class LastStates {
   }
 
   set(definition: Definition, state: Loaded<unknown>): void {
+    this.#ofThisVisit.add(state)
     if (this.#byDefinition.get(definition) === state) return
     this.#byDefinition.set(definition, state)
     this.#byLabel.set(labelText(definition), state)
+  }
+
+  isOfThisVisit(state: Loaded<unknown>): boolean {
+    return this.#ofThisVisit.has(state)
+  }
+
+  beginVisit(): void {
+    this.#ofThisVisit = new WeakSet()
   }
 
   delete(definition: Definition): void {

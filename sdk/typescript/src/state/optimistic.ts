@@ -42,6 +42,11 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   #followed?: Loaded<S>
   /** The newest state of which it is known which own events it includes. */
   #confirmed?: Loaded<S>
+  /**
+   * The state of an earlier visit, for an outage before the first load. It is only shown: the stream
+   * or the user may be another one by now, so neither the reader nor a call relies on it.
+   */
+  #standIn?: Loaded<S>
   /** Where `#followed` comes from, until the server has let this client continue from it. */
   #takenFrom?: "earlier load" | "earlier visit" | "other client"
   #connection: { status: Status; error?: unknown } = { status: "connecting" }
@@ -103,7 +108,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     if (this.#view && !this.#isViewStale) return this.#view
     const { status, error = this.#refusal } = this.#connection
     const next = {
-      state: this.#overlay.show(this.#base.state, this.#callsOnTop()),
+      state: this.#overlay.show(...this.#layers()),
       status: status === "live" ? this.#liveStatus : status,
       error,
       unsent: this.#outbox?.unsent ?? 0,
@@ -197,7 +202,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     const endpoint = this.#endpoint
     const call = { endpoint, command, encoded: events.map((event) => endpoint.codec.encode(event)) }
     // An event on which `fold` throws would stop all readers.
-    this.#overlay.add(this.#base.state, this.#callsOnTop(), call)
+    this.#overlay.add(...this.#layers(), call)
     return this.#join().add(call)
   }
 
@@ -217,14 +222,22 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   #chooseStart(): Loaded<S> | undefined {
     const preloaded = this.#preloaded
     const outbox = this.#outbox
-    const kept = outbox?.states.get<S>(this.#definition, preloaded !== undefined)
-    if (!kept?.incarnation || !outbox?.hasEdits || !this.#fitsPin(kept)) return preloaded
-    if (!preloaded) return kept
+    const kept = this.#keptState()
+    if (!outbox || !kept) return preloaded
+    if (!preloaded) {
+      const isCurrent = outbox.callsOfThisVisit.length > 0 && outbox.states.isOfThisVisit(kept)
+      return isCurrent ? kept : undefined
+    }
     const isNewer =
       preloaded.incarnation === kept.incarnation
         ? offsetOf(preloaded) > offsetOf(kept) && this.#isCertain(preloaded)
         : !outbox.hasReached(preloaded.incarnation)
     return isNewer ? preloaded : kept
+  }
+
+  #keptState(): Loaded<S> | undefined {
+    const kept = this.#outbox?.states.get<S>(this.#definition, this.#preloaded !== undefined)
+    return kept?.incarnation && this.#outbox?.hasEdits && this.#fitsPin(kept) ? kept : undefined
   }
 
   #fitsPin({ incarnation }: Loaded<S>): boolean {
@@ -233,6 +246,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
 
   #startFrom(start: Loaded<S> | undefined): void {
     this.#followed = this.#confirmed = start
+    this.#standIn = undefined
     this.#takenFrom = start && "earlier load"
     this.#endpoint = { ...this.#endpoint, pin: this.#givenPin ?? new Pin(start?.incarnation) }
   }
@@ -336,6 +350,8 @@ export class OptimisticState<T, S> implements Subscriber<T> {
 
   #show(status: Status, error?: unknown): void {
     this.#connection = { status, error }
+    if (this.#confirmed || !this.isReading) this.#standIn = undefined
+    else if (status === "retrying") this.#standIn ??= this.#keptState() ?? this.#empty
     this.#join().refresh()
   }
 
@@ -352,13 +368,22 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     return isForIncarnation(call, this.#endpoint.pin?.incarnation)
   }
 
-  #calls(): Call<T>[] {
-    return [...(this.#outbox?.calls ?? [])].filter((call) => this.#concerns(call))
+  #calls(calls: Iterable<Call<T>> = this.#outbox?.calls ?? []): Call<T>[] {
+    return [...calls].filter((call) => this.#concerns(call))
   }
 
-  #callsOnTop(): Call<T>[] {
+  /** The state that the page shows, and the calls on top of it. */
+  #layers(): [S, Call<T>[]] {
+    const standIn = this.#confirmed ? undefined : this.#standIn
+    const incarnation = this.#endpoint.pin?.incarnation
+    const isReplaced = incarnation && standIn?.incarnation && incarnation !== standIn.incarnation
+    if (standIn && !isReplaced) {
+      return [standIn.state, this.#calls().filter((call) => !isIncludedAt(call, offsetOf(standIn)))]
+    }
     const offset = offsetOf(this.#base)
-    return this.#calls().filter((call) => isAbsentAt(call, offset) && !isIncludedAt(call, offset))
+    const calls = this.#confirmed ? this.#calls() : this.#calls(this.#outbox?.callsOfThisVisit)
+    const onTop = calls.filter((call) => isAbsentAt(call, offset) && !isIncludedAt(call, offset))
+    return [this.#base.state, onTop]
   }
 
   #isCertain(loaded: Loaded<S>): boolean {

@@ -66,6 +66,7 @@ export class Outbox<T> implements EditedStream {
   readonly #key: string
   readonly #unsent = new Set<Queued<T>>()
   readonly #failed = new WeakSet<Call<T>>()
+  readonly #ofEarlierVisits = new WeakSet<Call<T>>()
   readonly #subscribers = new Set<Subscriber<T>>()
   /** The components that have unmounted last, until the outbox is unused. */
   readonly #leavers = new Set<Subscriber<T>>()
@@ -114,6 +115,11 @@ export class Outbox<T> implements EditedStream {
   /** The calls that have had their response, and that a component still has to read. */
   get settledCalls(): Call<T>[] {
     return [...this.calls].filter((call) => !this.#unsent.has(call as Queued<T>))
+  }
+
+  /** The calls that were made since the outbox was last unused. */
+  get callsOfThisVisit(): Call<T>[] {
+    return [...this.calls].filter((call) => !this.#ofEarlierVisits.has(call))
   }
 
   /** The number of events that wait for a response. */
@@ -352,6 +358,7 @@ export class Outbox<T> implements EditedStream {
     this.#remove(...this.settledCalls.filter((call) => this.#failed.has(call)))
     const isSmall = this.calls.size <= MAX_KEPT_CALLS && this.#bytes <= MAX_KEPT_BYTES
     if (isSmall && this.#client.edited.has(this)) {
+      for (const call of this.calls) this.#ofEarlierVisits.add(call)
       if (hasUnreadCommand) this.#catchUp(leavers)
       return
     }
@@ -374,6 +381,7 @@ export class Outbox<T> implements EditedStream {
     this.#catchingUp?.abort()
     this.#catchingUp = undefined
     this.#use = childController()
+    this.states.beginVisit()
     for (const call of this.calls) {
       if (call.span?.end === Infinity) void this.#closeSpanAfterOutage([call])
     }
