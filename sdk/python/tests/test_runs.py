@@ -170,6 +170,22 @@ def test_a_run_that_ends_with_its_client_or_loop_is_reported(server, name, close
     assert errors == ([] if progress == "the end" else [ClientClosed])
 
 
+@pytest.mark.parametrize("end", ["stop", "delete", "follow", "wait"])
+async def test_a_run_that_has_ended_is_no_error_when_its_client_closes(server, runs, name, end):
+    errors = []
+    async with AsyncHeadwater(server.url, server.token) as client:
+        own = AsyncRunStore(client.bucket("demo"), on_error=lambda error, _: errors.append(error))
+        run = await own.start(name, Agent().events())
+        if end == "stop":
+            await own.stop(name)
+        elif end == "delete":
+            await own.delete(name)
+        else:
+            await runs.get(run.id).stop()
+            await (shown(run) if end == "follow" else own.get(run.id).wait())
+    assert errors == []
+
+
 @pytest.mark.parametrize("end", ["stop", "drain"])
 async def test_wait_and_a_drain_cover_the_finally_of_an_agent(runs, bucket, name, end):
     progress = []

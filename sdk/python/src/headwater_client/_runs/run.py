@@ -11,6 +11,7 @@ from .._results import Batch, Link
 from .._stream import AsyncStream
 from .format import EndReason, RunEnd, RunEvent, end_of, is_bare, read_tail, reason_of
 from .liveness import follow_while_alive
+from .worker import note_end
 
 
 class AsyncRun:
@@ -40,6 +41,7 @@ class AsyncRun:
                 for event in self._events_of(messages):
                     yield RunEvent(type="event", event=event)
                 if batch.closed:
+                    note_end(self._stream)
                     yield RunEnd(type="end", reason=reason_of(batch, self.id))
 
     async def wait(self) -> EndReason:
@@ -51,6 +53,7 @@ class AsyncRun:
         if self._writing:
             await self._stream._session.scheduler.join(self._writing)
         (closing,) = [batch async for batch in self._batches(last=1) if batch.closed]
+        note_end(self._stream)
         return reason_of(closing, self.id)
 
     async def status(self) -> EndReason | Literal["open"]:
@@ -68,6 +71,7 @@ class AsyncRun:
                     raise
                 # A run that is closed without an end counts as stopped.
                 await self._stream.close()
+        note_end(self._stream)
 
     async def link(self, expires_in_seconds: int = 900) -> Link:
         """Has the server sign a link. A client with the link's `token` can read only this run."""

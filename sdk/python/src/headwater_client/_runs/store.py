@@ -13,7 +13,7 @@ from .._stream import AsyncStream
 from .format import KEY_SEPARATOR, RUN_PREFIX, THREAD_PREFIX, end_of, is_key, new_key, read_tail
 from .liveness import has_worker
 from .run import AsyncRun
-from .worker import start_writing
+from .worker import note_end, start_writing
 
 DAY_SECONDS = 86_400
 # With less, an open run could expire between two heartbeats.
@@ -125,7 +125,9 @@ class AsyncRunStore:
         """Deletes the thread and its runs, which cancels an open one. Repeat it after a failure."""
         thread = await self._read_thread(thread_id)
         if thread.run_id:
-            await self._stream_of(thread.run_id).delete()
+            newest = self._stream_of(thread.run_id)
+            await newest.delete()
+            note_end(newest)
         # A concurrent start now fails to claim the thread, or its run is in the listing.
         with ignoring("STREAM_REPLACED"):
             await thread.stream.delete()

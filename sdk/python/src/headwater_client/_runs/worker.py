@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import AsyncIterable, Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 from .._answers.answer import Answer, make_drainable
 from .._answers.heartbeat import RUN_HEARTBEAT, RunHeartbeat
 from .._errors import STREAM_ENDED, ClientClosed, HeadwaterError, log
 from .._messages import JSON, encode, to_json
+from .._session import Session
 from .._stream import AsyncStream
 
 # Leaves a second of the two in which a stop has to reach a silent tool.
@@ -25,10 +27,27 @@ async def start_writing(
 ) -> asyncio.Task[None]:
     worker = _Worker(run, events)
     task = run._session.scheduler.spawn(worker.work(on_error))
+    workers = run._session.part(_Workers).by_path
+    workers[run._address.path] = worker
+    task.add_done_callback(lambda _: workers.pop(run._address.path))
     make_drainable(run, lambda: worker.stop("interrupted"), task)
     # A task that is cancelled before its first step could not report that.
     await asyncio.sleep(0)
     return task
+
+
+def note_end(run: AsyncStream) -> None:
+    """The client has ended the run, or read its end. A worker notices that only a little later."""
+    with suppress(ClientClosed):
+        if worker := run._session.part(_Workers).by_path.get(run._address.path):
+            worker._is_ending = True
+
+
+class _Workers:
+    """Those of the runs that a client is writing."""
+
+    def __init__(self, _: Session) -> None:
+        self.by_path: dict[str, _Worker] = {}
 
 
 class _Worker(Answer):
