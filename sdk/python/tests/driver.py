@@ -31,6 +31,8 @@ from headwater_client import (
     update_all,
     write_answer,
 )
+from headwater_client._http import Request, Response
+from headwater_client._http.forms import has_form
 
 JSON = "application/json"
 MAX_LINE_BYTES = 64 << 20
@@ -133,6 +135,13 @@ class Operation:
 
     async def do_forget_token(self):
         self.headwater.forget_token()
+
+    async def do_fits(self):
+        responses = [
+            Response(each["status"], httpx.Headers(each["headers"]), each["body"].encode())
+            for each in self.responses
+        ]
+        return [has_form(Request(self.method, self.path), response) for response in responses]
 
     async def do_create(self):
         await result(self.stream.create(attrs=self.attrs, if_missing=bool(self.if_missing)))

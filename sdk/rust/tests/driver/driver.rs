@@ -5,6 +5,7 @@ mod blocking;
 mod call;
 #[path = "../client/caller.rs"]
 mod caller;
+mod forms;
 
 use std::collections::HashMap;
 use std::io::stdin;
@@ -55,13 +56,15 @@ fn serve<C>(
 ) -> Result<(), BoxError> {
     let (mut clients, mut cancels) = (HashMap::new(), HashMap::<u64, Cancel>::new());
     for line in stdin().lines() {
-        let call: Call = serde_json::from_str(&line?)?;
+        let line = line?;
+        let call: Call = serde_json::from_str(&line)?;
         match call.op.as_str() {
             "client" => {
                 clients.insert(call.client.clone(), new_client(&call));
                 call.reply(Ok(().into()));
             }
             "cancel" => cancels.get(&call.target).ok_or("no such request")?(),
+            "fits" => call.reply(Ok(forms::fits(&line)?)),
             _ => {
                 let client = clients.get(&call.client).ok_or("no such client")?;
                 cancels.insert(call.id, start(client, call));

@@ -118,7 +118,7 @@ function lacksResult({ route, form, isRaw, strictWrites }: Call): boolean {
 const isJson = ({ headers }: Incoming) => headers.get("content-type")?.includes("json")
 
 /** How a success differs from the server's, if it does. Content stays unread. */
-async function findMismatch(
+export async function findMismatch(
   form: Form,
   incoming: Incoming,
   canBeEmpty: boolean,
