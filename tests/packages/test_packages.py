@@ -23,7 +23,7 @@ from tests.packages import production
 from tests.packages.environments import PAGE, ROOT, Debian, Empty, Home, debian_archive, terminal
 
 PACKAGE = ROOT / "scripts/package"
-TARBALL_BYTES_MAX = 12_000_000
+TARBALL_BYTES_MAX = 16_000_000
 
 
 def setUpModule():

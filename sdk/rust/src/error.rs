@@ -59,6 +59,7 @@ pub enum HeadwaterError {
     /// No complete response arrived. A write may have been applied.
     Network(String),
     /// An argument, a message or a response is malformed, or the response is not the server's.
+    /// [`Self::fault`] says which. The text begins with a label for that, which `Display` omits.
     Invalid(String),
     /// A [`Cancellation`](crate::Cancellation) has ended the operation. A write may be applied.
     Cancelled,

@@ -2,13 +2,15 @@
 
 use std::future::ready;
 use std::io::{self, Read as _};
+use std::iter;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::header::CONTENT_LENGTH;
 use http::uri::Scheme;
-use http::{Request, Response};
+use http::{Request, Response, Uri};
 use tokio::sync::{mpsc, oneshot};
 use ureq::config::ConfigBuilder;
 use ureq::typestate::HttpCrateScope;
@@ -40,24 +42,26 @@ impl HttpClient for AgentClient {
     }
 }
 
-/// The package's own agent.
-pub(super) struct DefaultAgent(AgentClient);
+/// The package's own agent. Its first request sets it up, with the provider that rustls has then.
+#[derive(Default)]
+pub(super) struct DefaultAgent(OnceLock<AgentClient>);
 
 impl DefaultAgent {
-    pub(super) fn new() -> Self {
-        Self(AgentClient(Agent::config_builder().tls_config(tls::agent_config()).build().into()))
+    fn client(&self) -> Result<&AgentClient> {
+        if let Some(client) = self.0.get() {
+            return Ok(client);
+        }
+        let config = Agent::config_builder().tls_config(tls::agent_config()?).build();
+        Ok(self.0.get_or_init(|| AgentClient(config.into())))
     }
 }
 
 impl HttpClient for DefaultAgent {
     fn send(&self, request: Request<Bytes>) -> ResponseFuture {
-        // Without a provider of its own, ureq finds only an installed one.
-        if request.uri().scheme() == Some(&Scheme::HTTPS)
-            && let Err(error) = tls::provider()
-        {
-            return Box::pin(ready(Err(error)));
+        match self.client() {
+            Ok(client) => client.send(request),
+            Err(error) => Box::pin(ready(Err(error))),
         }
-        self.0.send(request)
     }
 }
 
@@ -106,6 +110,12 @@ fn configure<B: AsSendBody>(
         .timeout_per_write(Some(longest))
 }
 
+/// Whether the connection to `uri`, or to the agent's proxy, needs TLS.
+fn needs_tls(agent: &Agent, uri: &Uri) -> bool {
+    let proxy = agent.config().proxy().map(ureq::Proxy::uri);
+    iter::once(uri).chain(proxy).any(|uri| uri.scheme() == Some(&Scheme::HTTPS))
+}
+
 /// Sends a raw request on the caller's thread.
 pub(crate) fn run_raw(
     agent: &Agent,
@@ -115,14 +125,21 @@ pub(crate) fn run_raw(
     if agent.config().http_status_as_error() || agent.config().timeout_per_read().is_none() {
         request = configure(agent, request).build();
     }
+    let follows_redirects = agent.config().max_redirects() > 0;
     // The agent would follow with a GET, whose success would pass for that of the write.
-    if !request.method().is_safe() && agent.config().max_redirects() > 0 {
+    if !request.method().is_safe() && follows_redirects {
         request = agent.configure_request(request).max_redirects(0).build();
+    }
+    if follows_redirects || needs_tls(agent, request.uri()) {
+        tls::install_provider_for(agent.config().tls_config());
     }
     agent.run(request).map_err(ureq::Error::into_io)
 }
 
 fn run(agent: &Agent, request: Request<impl AsSendBody>) -> Result<Response<Body>> {
+    if needs_tls(agent, request.uri()) {
+        tls::install_provider_for(agent.config().tls_config());
+    }
     agent.run(configure(agent, request).max_redirects(0).build()).map_err(|error| match error {
         ureq::Error::BadUri(_) | ureq::Error::Http(_) => HeadwaterError::bad_connection(error),
         // A failed TLS handshake, for example with an untrusted certificate.

@@ -1,5 +1,6 @@
 //! The cryptography and the trusted certificates of the package's own HTTP clients.
 
+use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use tokio_rustls::rustls::crypto::CryptoProvider;
@@ -21,17 +22,34 @@ pub(super) fn client_config() -> Result<ClientConfig> {
 }
 
 /// The settings for ureq, which cannot combine Mozilla's roots with others.
-pub(super) fn agent_config() -> TlsConfig {
+pub(super) fn agent_config() -> Result<TlsConfig> {
     let roots = match system_roots() {
         [] => RootCerts::WebPki,
         roots => RootCerts::from(roots.iter().map(|root| Certificate::from_der(root))),
     };
-    TlsConfig::builder().root_certs(roots).build()
+    let config = TlsConfig::builder().root_certs(roots);
+    // The cast keeps this compiling if a later ureq 3 has another version of rustls.
+    let provider: Arc<dyn Any + Send + Sync> = provider()?;
+    Ok(match provider.downcast() {
+        Ok(provider) => config.unversioned_rustls_crypto_provider(provider).build(),
+        Err(_other_version) => config.build(),
+    })
+}
+
+/// Installs a provider for an application's agent that has none. The settings of a single request
+/// could name one too, but ureq would then not reuse its connection.
+pub(super) fn install_provider_for(config: &TlsConfig) {
+    let has_provider = config.unversioned_rustls_crypto_provider().is_some()
+        || CryptoProvider::get_default().is_some();
+    if !has_provider && let Some(provider) = find_provider() {
+        // This fails only if another thread was faster.
+        drop(Arc::unwrap_or_clone(provider).install_default());
+    }
 }
 
 /// The provider that the application has installed, or else ring. That is not installed, so the
 /// application can still install its own.
-#[cfg(feature = "default-provider")]
+#[cfg(not(headwater_no_ring))]
 fn find_provider() -> Option<Arc<CryptoProvider>> {
     let ring = || Some(Arc::new(tokio_rustls::rustls::crypto::ring::default_provider()));
     CryptoProvider::get_default().cloned().or_else(ring)
@@ -39,17 +57,15 @@ fn find_provider() -> Option<Arc<CryptoProvider>> {
 
 /// Unless a provider is installed, rustls installs the one that its features select. It panics if
 /// they select none.
-#[cfg(not(feature = "default-provider"))]
+#[cfg(headwater_no_ring)]
 #[allow(deprecated, reason = "no other function of rustls selects a provider by its features")]
 fn find_provider() -> Option<Arc<CryptoProvider>> {
     std::panic::catch_unwind(|| ClientConfig::builder().crypto_provider().clone()).ok()
 }
 
-pub(super) fn provider() -> Result<Arc<CryptoProvider>> {
+fn provider() -> Result<Arc<CryptoProvider>> {
     find_provider().ok_or_else(|| {
-        HeadwaterError::bad_connection(
-            "rustls has no provider: install one, or turn on the feature `default-provider`",
-        )
+        HeadwaterError::bad_connection("rustls has no provider: `headwater_no_ring` needs one")
     })
 }
 

@@ -1,30 +1,52 @@
-//! A program with its own provider for rustls. `test-dependencies` builds it.
+//! A program that also uses rustls itself. `test-dependencies` builds it.
 
 use std::env;
 
+use headwater_client::reexports::ureq::Agent;
+use headwater_client::reexports::ureq::tls::TlsConfig;
 use headwater_client::{BoxError, Headwater};
 use rustls::ClientConfig;
-use rustls::crypto::aws_lc_rs;
+use rustls::crypto::CryptoProvider;
 
 /// `trusted`, or the fault of a request.
-fn connect(url: &str) -> String {
-    match Headwater::new(url, None).stream("demo/a").and_then(|stream| stream.create()) {
+fn connect(client: &Headwater) -> String {
+    match client.stream("demo/a").and_then(|stream| stream.create()) {
         Ok(()) => "trusted".to_owned(),
         Err(error) => format!("{:?}", error.fault().expect("a fault")),
     }
 }
 
+/// Each handshake of this provider fails, which shows that it is used.
+#[cfg(feature = "aws-lc")]
+fn without_signatures(mut provider: CryptoProvider) -> CryptoProvider {
+    provider.signature_verification_algorithms.all = &[];
+    provider
+}
+
 fn main() -> Result<(), BoxError> {
     let arguments: Vec<String> = env::args().collect();
-    let [_, url, provider] = &arguments[..] else { return Err("usage: URL PROVIDER".into()) };
-    if provider == "installed" {
-        aws_lc_rs::default_provider().install_default().map_err(|_other| "installed before")?;
-    }
+    let [_, url, installed] = &arguments[..] else { return Err("usage: URL PROVIDER".into()) };
+    let provider = match installed.as_str() {
+        #[cfg(feature = "aws-lc")]
+        "aws-lc" => Some(rustls::crypto::aws_lc_rs::default_provider()),
+        #[cfg(feature = "aws-lc")]
+        "broken" => Some(without_signatures(rustls::crypto::aws_lc_rs::default_provider())),
+        _ => None,
+    };
+    provider.map(CryptoProvider::install_default).transpose().map_err(|_other| "too late")?;
+
+    let through_hyper = connect(&Headwater::new(url, None));
     // With a user in the URL, the package uses ureq instead of hyper.
-    let through_ureq = connect(&url.replace("//", "//user@"));
-    println!("{} {through_ureq}", connect(url));
-    // This panics if the package has turned on a second provider, and none is installed.
-    #[allow(deprecated)]
-    drop(ClientConfig::builder());
+    let through_ureq = connect(&Headwater::new(&url.replace("//", "//user@"), None));
+    let state = if CryptoProvider::get_default().is_some() { "installed" } else { "free" };
+    if installed == "selected" {
+        // This panics if rustls has two providers, and none is installed.
+        #[allow(deprecated)]
+        drop(ClientConfig::builder());
+    }
+    let tls = TlsConfig::builder().disable_verification(true).build();
+    let agent = Agent::config_builder().tls_config(tls).build().into();
+    let through_agent = connect(&Headwater::new(url, None).with_agent(agent));
+    println!("{through_hyper} {through_ureq} {state} {through_agent}");
     Ok(())
 }
