@@ -7,6 +7,7 @@ use blake3::{Hash, Hasher};
 
 use super::{Call, Response, snapshot};
 use crate::failure::Failure;
+use crate::output::screen::say;
 
 /// A body whose last read fails unless it is the whole snapshot.
 pub(crate) struct SnapshotBody<'a, R> {
@@ -97,6 +98,14 @@ impl<'a> Digest<'a> {
         let mismatch = "the snapshot does not match its digest";
         let why = match self.has_only_another_type() {
             Ok(true) => return Ok(()),
+            // Programs of 0.8.0 work behind a proxy that replaces the type and hides the length.
+            Err(failure) if failure.is_refusal() && failure.code().is_none() => {
+                say(format_args!(
+                    "warning: {mismatch}, so it may be incomplete. Let your proxy pass on its \
+                     Content-Type, or requests for /info"
+                ));
+                return Ok(());
+            }
             Ok(false) => format!("{mismatch}: a proxy may have shortened or changed it"),
             Err(failure) => format!("{mismatch}, and its length is unknown: {}", failure.reason()),
         };
@@ -108,7 +117,7 @@ impl<'a> Digest<'a> {
     fn has_only_another_type(&self) -> Result<bool, Failure> {
         let Some(call) = &self.info else { return Ok(false) };
         let info = match call.send_with_retries() {
-            Err(failure) if failure.is_refusal() => return Ok(self.has_content_length),
+            Err(failure) if failure.is_refusal() && self.has_content_length => return Ok(true),
             response => response?.json()?,
         };
         let stored = &info["snapshot"];

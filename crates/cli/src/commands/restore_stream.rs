@@ -20,6 +20,7 @@ use crate::copy::differences::{Copied, Difference, Summary};
 use crate::copy::original::{Original, Position, Rules};
 use crate::copy::stream_reader::{Location, StreamReader};
 use crate::copy::stream_writer::{OFFSET_MISMATCH, PENDING_RULE, Route, StreamWriter, lacks_route};
+use crate::failure::hint::shell;
 use crate::failure::{Exit, Failure, Outcome, unless_broken_pipe};
 use crate::interrupt;
 use crate::output::screen::{Field, Screen, say};
@@ -261,9 +262,7 @@ impl Copy<'_> {
         shift: u64,
     ) -> Result<Copied<[Field; 5]>, Failure> {
         let messages = self.fill(writer, shift).map_err(|failure| match failure.code() {
-            Some(OFFSET_MISMATCH) => Failure::new(Exit::Conflict, self.what())
-                .causes(["another client has appended to it during the restore"])
-                .hint("restore under another name with --as"),
+            Some(OFFSET_MISMATCH) => self.conflict_with_writer(),
             _ => failure,
         })?;
         let mut differences = self.original.differences(self.rules, shift);
@@ -278,6 +277,19 @@ impl Copy<'_> {
             ("differences", json!(differences)),
         ];
         Ok(Copied { row: fields, differences })
+    }
+
+    /// The failure if another client has appended to the copy, which then stays as it is.
+    fn conflict_with_writer(&self) -> Failure {
+        let mut hint = "restore under another name with --as".to_owned();
+        if let Some(rule) = self.original.rule_of_copy(self.rules) {
+            let name = shell(&self.address.printable());
+            let command = format!("headwater retention-rule {name} {}", shell(rule));
+            hint = format!("{hint}. This stream lacks its retention rule, which `{command}` sets");
+        }
+        Failure::new(Exit::Conflict, self.what())
+            .causes(["another client has appended to it during the restore"])
+            .hint(hint)
     }
 
     /// The stream on the server, unless it is gone or may not be read.

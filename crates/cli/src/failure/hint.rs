@@ -226,8 +226,8 @@ pub(crate) fn for_no_response(error: &io::Error) -> String {
         io::ErrorKind::BrokenPipe
         | io::ErrorKind::ConnectionReset
         | io::ErrorKind::UnexpectedEof => {
-            "the server closed the connection during the request, for example because the \
-             body exceeds its limit"
+            "the server closed the connection during the request: it may have stopped, or the \
+             body may exceed its limit"
         }
         _ => {
             "is a server running? `headwater dev` starts one on this machine; --url or \

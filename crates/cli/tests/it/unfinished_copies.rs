@@ -142,6 +142,7 @@ fn an_append_during_a_restore_stays() {
         });
         let notes = finish(&mut saved.restore(&url, name)).fails_with(4);
         assert!(notes.contains("another client has appended"), "{notes}");
+        assert!(notes.contains(&format!("retention-rule {name} {RULE}")), "{notes}");
         assert!(server.run(&["read", name]).ok().ends_with("\"live\"]"));
     }
 }

@@ -208,6 +208,30 @@ fn behind_a_proxy_that_replaces_its_type_only_a_whole_snapshot_is_a_success() {
 }
 
 #[test]
+fn a_snapshot_that_cannot_be_checked_behind_a_proxy_gets_a_warning() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    short_streams(&server);
+    let retyping = retyping_proxy(&server, &[("content-length:", "x-length:")]);
+    let address = retyping.replace("http://", "");
+    let url = listen(move |request| {
+        if request.line.contains("/info") {
+            return answer("403 Forbidden", "", "").into();
+        }
+        forward(&address, request)
+    });
+    let out = Directory::new();
+    let export = format!("export demo/text {}", out.text());
+    for command in ["snapshot get demo/text", "tail demo/text --bootstrap", &export] {
+        let ran = run_at(&url, command);
+        assert!(ran.stderr.contains("may be incomplete"), "{command}: {ran:?}");
+        ran.ok();
+    }
+    let saved = fs::read_to_string(out.path().join("streams/text.snapshot"));
+    assert_eq!(saved.expect("the snapshot"), "the state");
+}
+
+#[test]
 fn the_offsets_of_another_server_say_nothing_about_a_length() {
     for offset in ["0000000000000000_0000000000000099", "00000000000000000099", "01JZ8Q"] {
         let url = listen(move |_| {
