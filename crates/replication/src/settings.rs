@@ -73,6 +73,11 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// False in the simulator, whose runs have to be reproducible.
+    pub(crate) fn allows_threads(&self) -> bool {
+        self.concurrency != 1
+    }
+
     /// How often the owner writes its heartbeat. Each one is billed, so a replica writes at most
     /// one in each window.
     pub fn heartbeat_interval(&self) -> Duration {

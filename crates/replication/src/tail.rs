@@ -45,8 +45,8 @@ pub(crate) fn find_end(client: &Client, log: TailLog, mode: Mode) -> Result<u64>
             let by_numbers = |client: &Client| end_without_listing(client, log.name, end);
             match client.list_or(&prefix, &key_before(log.name, end), by_numbers)? {
                 PageOr::Page(page) => return end_of_listed(client, log.name, end, page),
-                PageOr::Substitute((found, true)) => return Ok(found),
-                PageOr::Substitute((found, false)) => found,
+                PageOr::Substitute(End::Proven(found)) => return Ok(found),
+                PageOr::Substitute(End::Apparent(found)) => found,
             }
         }
         // A replica does not keep to `LOOK_AHEAD_SLOTS`.
@@ -83,8 +83,15 @@ fn end_of_listed(
     }
 }
 
-/// The end of `log` as far as GETs show it, and whether the heartbeat proves that it is the end.
-fn end_without_listing(client: &Client, log: LogName, mut end: u64) -> Result<(u64, bool)> {
+/// The end of a log as far as GETs show it.
+enum End {
+    /// The heartbeat names no later commit.
+    Proven(u64),
+    /// More slots may follow after a gap.
+    Apparent(u64),
+}
+
+fn end_without_listing(client: &Client, log: LogName, mut end: u64) -> Result<End> {
     let heartbeat = versions::heartbeat(client, log.epoch)?;
     while let Some(last) = look_ahead(client, log, end)? {
         let was_free = end;
@@ -98,7 +105,8 @@ fn end_without_listing(client: &Client, log: LogName, mut end: u64) -> Result<(u
     // A gateway's page can pass for a free slot, but not for a heartbeat. A listing would show that
     // too, but MinIO can queue it behind the abandoned one.
     let is_from_store = versions::heartbeat(client, log.epoch)?.is_some();
-    Ok((end, is_from_store && heartbeat.is_some_and(|it| it.lag.stored <= lsn)))
+    let is_proven = is_from_store && heartbeat.is_some_and(|it| it.lag.stored <= lsn);
+    Ok(if is_proven { End::Proven(end) } else { End::Apparent(end) })
 }
 
 fn first_without_frames(client: &Client, log: LogName, start: u64) -> Result<u64> {
@@ -154,7 +162,7 @@ fn look_ahead(client: &Client, log: LogName, first: u64) -> Result<Option<u64>> 
     let settings = client.settings();
     let count = (LOOK_AHEAD_FILES * settings.file_slots_max).min(LOOK_AHEAD_SLOTS);
     let slots: Vec<_> = (first..=first + count).collect();
-    let threads = if settings.concurrency == 1 { 1 } else { LOOK_AHEAD_CONCURRENCY };
+    let threads = if settings.allows_threads() { LOOK_AHEAD_CONCURRENCY } else { 1 };
     let written = parallel::map(&slots, threads, |slot| {
         // The restore reports or repairs a damaged slot.
         let found = unless_unreadable(has_frames(client, log, *slot))?;

@@ -87,7 +87,7 @@ impl Client {
         let moment = (response_time * QUICK_TIMEOUT_REQUESTS).min(self.settings.timeout);
         let moment = moment.max(QUICK_TIMEOUT_MIN);
         let awaited = AwaitedPage::default();
-        if self.settings.concurrency == 1 {
+        if !self.settings.allows_threads() {
             self.list_into(&awaited, prefix, after, moment);
             return awaited;
         }
@@ -106,7 +106,7 @@ impl Client {
     /// Begins a listing once the last slow one has its page, unless the result is dropped before.
     fn list_in_turn(&self, prefix: &str, after: &str) -> AwaitedPage {
         let awaited = AwaitedPage::default();
-        if self.settings.concurrency == 1 {
+        if !self.settings.allows_threads() {
             return awaited;
         }
         let page = Arc::downgrade(&awaited);
