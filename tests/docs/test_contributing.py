@@ -14,8 +14,8 @@ from tests.docs.terminal import BINARY, ROOT, Terminal, block, set_up
 DEBUG = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
 PROGRAMS = os.environ.get("TEST_PROGRAMS", DEBUG)
 CARGO_FLAGS = os.environ.get("TEST_CARGO_FLAGS", "--workspace --features headwater/otel")
-DEV, CHANGED, STEPS, HELP, ALL, UPDATE, SIM, MODEL, BENCH = block(
-    "CONTRIBUTING.md", "cargo run -- dev")
+QUICK, CHANGED, DEV, STEPS, HELP, ALL, UPDATE, SIM, MODEL, BENCH = block(
+    "CONTRIBUTING.md", "./test quick")
 
 
 def setUpModule():
@@ -31,7 +31,7 @@ def in_repository(command):
 
 class Contributing(Terminal):
     def test_no_block_is_forgotten(self):
-        self.assert_all_blocks_are("CONTRIBUTING.md", [DEV])
+        self.assert_all_blocks_are("CONTRIBUTING.md", [QUICK])
         for page in ("docs/benchmarks.md", "bench/README.md"):
             self.assert_all_blocks_are(page, ["bench/run"])
 
@@ -46,6 +46,7 @@ class Contributing(Terminal):
             self.assertRegex(in_repository(HELP), rf"\n  {step} ")
             self.assertRegex(in_repository(f"{ALL} --plan"), rf"(?m)^{step}\b")
         in_repository(f"{CHANGED} HEAD --plan")
+        in_repository(f"{QUICK} HEAD --plan")
 
     def test_an_update_leaves_what_is_current(self):
         golden = ROOT / "crates/core/tests/golden/v1.txt"

@@ -4,13 +4,13 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { test } from "node:test"
-import { affectedTests } from "../unit/affected.mjs"
+import { affectedTests, ownTests } from "../unit/affected.mjs"
 import { affectedSteps, changedFiles, readersOf, unknownFiles } from "./changes.mjs"
-import { STEPS } from "./steps.mjs"
+import { QUICK, STEPS, THOROUGH } from "./steps.mjs"
 
 /** The names of the steps that a file selects, each with the arguments that narrow it. */
-function selectedBy(file, readers = []) {
-  const affected = [...affectedSteps(STEPS, [file], () => readers)]
+function selectedBy(file, readers = [], steps = THOROUGH) {
+  const affected = [...affectedSteps(steps, [file], () => readers)]
   return affected.map(([{ name, narrow }, causes]) => [name, ...(narrow?.(causes) ?? [])].join(" "))
 }
 
@@ -95,6 +95,29 @@ test("a change affects the Rust tests of its crate and of those that depend on i
   assert.deepEqual(tests("crates/core/tests/it/a.rs"), ["core", "headwater tidy::"])
   assert.deepEqual(tests("module:crates/core/src/a.rs"), ["core a::", "headwater tidy::"])
   assert.equal(tests("tests/unit/run.mjs").length, crates.length)
+})
+
+test("./test quick selects only the steps of the changed part", () => {
+  const quick = (file) => selectedBy(file, [], QUICK)
+  const server = "crates/server/src/http/handlers/append.rs"
+  assert.deepEqual(quick(server), [`quick_rust ${server}`, "quick_conformance"])
+  assert.deepEqual(quick("sdk/rust/src/stream.rs"), ["quick_rust sdk/rust/src/stream.rs"])
+  assert.deepEqual(quick("sdk/typescript/src/answers/drain.ts"), ["quick_typescript answer"])
+  assert.deepEqual(quick("sdk/python/src/headwater_client/_stream.py"), ["quick_python stream"])
+  assert.deepEqual(quick("docs/page.md"), [])
+})
+
+test("./test quick filters only the slow Rust tests by the name of a changed file", () => {
+  const crates = [
+    { name: "headwater-core", folder: "crates/core" },
+    { name: "headwater-server", folder: "crates/server" },
+    { name: "headwater", folder: "crates/cli" },
+  ]
+  const tests = ownTests(crates, ["crates/core/src/a.rs", "crates/server/src/http/append.rs"])
+  assert.deepEqual(Object.fromEntries(tests), {
+    "headwater-core": [""],
+    "headwater-server": ["append"],
+  })
 })
 
 test("git gives the committed, edited, moved and new files, and the readers of a page", (t) => {

@@ -8,7 +8,7 @@ import { environment } from "./environment.mjs"
 import { execute } from "./execute.mjs"
 import { plan, schedule } from "./plan.mjs"
 import { report, statusLine } from "./report.mjs"
-import { ALL, QUICK, STEPS } from "./steps.mjs"
+import { ALL, DEFAULT, QUICK, STEPS, THOROUGH } from "./steps.mjs"
 
 /**
  * @import { Mode } from "./environment.mjs"
@@ -21,15 +21,16 @@ import { ALL, QUICK, STEPS } from "./steps.mjs"
 
 const USAGE = `usage:
   ./test                   the Rust tests and the conformance suite; needs Rust, a C compiler and Node
-  ./test changed [COMMIT]  the steps that the difference to main, or to COMMIT, affects
+  ./test quick [COMMIT]    a first verdict on the difference to main, or to COMMIT, in three minutes
+  ./test changed [COMMIT]  each step that this difference affects
   ./test NAME...           these steps or groups, and what they need
-  ./test all               all groups but \`release\`, on the release build; see docs/testing.md
+  ./test all               each test outside the group \`release\`, on the release build
 
   --release                use the release build, as \`all\` does; naming the step \`build\` does too
   --without=NAME           leave out this step or group, unless another step needs it
   --plan                   list the steps that would run
 
-Named steps and \`changed\` use the binary in HEADWATER_BINARY, or else the incremental debug build.
+Named steps, \`quick\` and \`changed\` use HEADWATER_BINARY, or else the incremental debug build.
 The times below are processor time with the release build, on a Xeon at 2 GHz.`
 
 const FLAGS = ["--release", "--plan", "--help", "-h"]
@@ -78,15 +79,16 @@ function explain([{ path, reader }, ...others]) {
 
 /**
  * Prints why each step is chosen.
+ * @param {Step[]} candidates
  * @param {string[]} bases The first of these that exists counts.
  */
-function chooseChanged(bases) {
+function chooseChanged(candidates, bases) {
   const base = bases.find(isCommit) ?? refuse(`git knows no commit ${bases.join(" or ")}`)
   const files = changedFiles(base)
-  const affected = [...affectedSteps(STEPS, files, readersOf)]
+  const affected = [...affectedSteps(candidates, files, readersOf)]
   const steps = affected.map(([step]) => step)
   const [unknown] = unknownFiles(STEPS, files)
-  if (unknown) {
+  if (unknown && candidates !== QUICK) {
     console.log(`No step names ${unknown}, so its change can affect all steps.\n`)
     return { steps: [...ALL, ...steps] }
   }
@@ -112,17 +114,18 @@ function choose(names, isRelease) {
     // This command installs only into the checkout.
     process.env.npm_config_cache = resolve(".cache/npm")
     const mode = { isRelease, isQuick: true, isIncremental: false }
-    return { steps: QUICK.flatMap(stepsNamed), mode }
+    return { steps: DEFAULT.flatMap(stepsNamed), mode }
   }
   if (first === "all") {
     const mode = { isRelease: true, isQuick: false, isIncremental: false }
     return { steps: [...ALL, ...rest.flatMap(stepsNamed)], mode }
   }
   const mode = { isRelease, isQuick: false, isIncremental: !isRelease, binary: givenBinary() }
-  if (first !== "changed") return { steps: names.flatMap(stepsNamed), mode }
-  if (rest.length > 1) refuse("`changed` takes at most one commit")
+  if (first !== "changed" && first !== "quick") return { steps: names.flatMap(stepsNamed), mode }
+  if (rest.length > 1) refuse(`\`${first}\` takes at most one commit`)
   const bases = rest.length > 0 ? rest : ["origin/main", "main"]
-  return { ...chooseChanged(bases), mode: { ...mode, isQuick: true } }
+  const choice = chooseChanged(first === "quick" ? QUICK : THOROUGH, bases)
+  return { ...choice, mode: { ...mode, isQuick: true } }
 }
 
 /**

@@ -1,4 +1,4 @@
-// The arguments with which `./test changed` runs only a part of a step.
+// The arguments with which `./test changed` and `./test quick` run only a part of a step.
 
 import { basename } from "node:path"
 
@@ -41,4 +41,14 @@ export function documentTestsOf(causes) {
     file.endsWith(".md") ? "test_examples" : basename(file, ".py"),
   )
   return modules.every((name) => name.startsWith("test_")) ? modules.map((name) => `${name}.`) : []
+}
+
+/**
+ * The beginnings of the names of a package's test files: the changed modules and folders at the top
+ * of its source, in the singular.
+ * @param {Cause[]} causes
+ */
+export function topicsOf(causes) {
+  const top = /\/src\/(?:headwater_client\/)?_*([\w-]+?)s?[./]/
+  return causes.flatMap(({ path }) => path.match(top)?.[1] ?? [])
 }

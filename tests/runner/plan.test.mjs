@@ -8,7 +8,7 @@ import { setImmediate } from "node:timers/promises"
 import { matches } from "./changes.mjs"
 import { commandsOf } from "./execute.mjs"
 import { nextJobs, plan, SLOTS, schedule, slotsOf } from "./plan.mjs"
-import { ALL, QUICK, STEPS } from "./steps.mjs"
+import { ALL, DEFAULT, STEPS, THOROUGH } from "./steps.mjs"
 
 const DEBUG = { isRelease: false, hasBinary: false }
 const RELEASE = { isRelease: true, hasBinary: false }
@@ -36,7 +36,7 @@ async function rehearse(jobs, seed, failing) {
 }
 
 test("./test installs only the conformance suite", () => {
-  assert.deepEqual(planned(QUICK, DEBUG), ["debug", "compile", "suite", "conformance", "unit"])
+  assert.deepEqual(planned(DEFAULT, DEBUG), ["debug", "compile", "suite", "conformance", "unit"])
 })
 
 test("a step installs only what it needs", () => {
@@ -111,7 +111,7 @@ test("short steps run beside a long one, but do not keep it from starting", () =
 })
 
 test("a failure stops only the steps that need the failed one", async () => {
-  const starts = await rehearse(plan(STEPS, named(...QUICK), DEBUG), 1, "suite")
+  const starts = await rehearse(plan(STEPS, named(...DEFAULT), DEBUG), 1, "suite")
   assert.deepEqual(namesOf(starts.map(({ job }) => job)), ["debug", "suite", "compile", "unit"])
 })
 
@@ -142,6 +142,7 @@ test("each step has a name of its own, valid commands, and paths that exist", ()
 
 test("the GitHub workflow has a job for each group", () => {
   const [, list] = readFileSync(".github/workflows/ci.yml", "utf8").match(/group:\n((?: +- .*\n)+)/)
-  const groups = new Set(STEPS.map(({ group }) => group).filter((name) => name !== "preparation"))
+  const groups = new Set(THOROUGH.map(({ group }) => group))
+  groups.delete("preparation")
   assert.deepEqual(list.match(/\w+/g), [...groups])
 })

@@ -1,7 +1,7 @@
 // The steps of `./test`. To add one, add a row to a group. The help, the order, `./test changed`
 // and the jobs of the GitHub workflow follow from this table.
 
-import { clientsOf, documentTestsOf, exampleTestsOf } from "./narrow.mjs"
+import { clientsOf, documentTestsOf, exampleTestsOf, topicsOf } from "./narrow.mjs"
 
 /**
  * @typedef {object} Row
@@ -50,6 +50,7 @@ const CARGO = ["target", "sdk/rust"]
 const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc'
 /** Playwright's default browser. It takes a quarter less processor time than the whole Chromium. */
 const HEADLESS_SHELL = '[ -n "$CHROMIUM" ] || export CHROMIUM=$(command -v chromium-headless-shell)'
+const RUST_TESTS = "HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE"
 const IGNORED_TESTS = "cargo test --quiet $WORKSPACE --test it -- --ignored"
 const CONFORMANCE = 'node tests/conformance/run.mjs --binary "$HEADWATER_BINARY"'
 /** `sdk_typescript` covers what these tests use of the package. */
@@ -160,6 +161,54 @@ const GROUPS = {
       run: "tests/agents/install",
       needs: ["python_package"],
       paths: [/^tests\/agents\/(install|requirements)/, "tests/python/requirements.txt"],
+    },
+  },
+
+  // Parts of the steps below, for `./test quick`.
+  quick: {
+    quick_rust: {
+      purpose: "the tests of each changed crate; of the slowest, those named after a changed file",
+      seconds: 90,
+      run: [UNOPTIMISED_TESTS, `${RUST_TESTS} --own -- "$@"`],
+      needs: ["debug"],
+      paths: ["crates/", "examples/wallet/", "sdk/rust/"],
+      narrow: (causes) => causes.map(({ path }) => path),
+      writes: ["target"],
+    },
+    quick_conformance: {
+      purpose: "the public conformance suite passes on its base URL",
+      seconds: 15,
+      run: `${CONFORMANCE} --surface base`,
+      needs: ["debug", "suite"],
+      except: [NOT_SERVER],
+      load: "quiet",
+    },
+    quick_typescript: {
+      purpose: "the TypeScript package passes the scenarios, and the tests of each changed topic",
+      seconds: 90,
+      run: [
+        "ONLY=. sdk/scenarios/test typescript",
+        "cd sdk/typescript",
+        'tests=$(for topic; do find tests -maxdepth 1 -name "$topic*.test.mjs"; done)',
+        '[ -z "$tests" ] || node --test --test-force-exit --test-reporter=dot $tests',
+      ],
+      needs: ["debug", "typescript_package"],
+      except: [PROGRAM],
+      narrow: topicsOf,
+    },
+    quick_python: {
+      purpose: "the Python package passes the scenarios, and the tests of each changed topic",
+      seconds: 60,
+      run: [
+        "ONLY=. sdk/scenarios/test python",
+        "cd sdk/python",
+        ".venv/bin/mypy --strict --cache-dir .cache src",
+        'tests=$(for topic; do find tests -maxdepth 1 -name "test_$topic*.py"; done)',
+        '[ -z "$tests" ] || .venv/bin/pytest -q -p no:cacheprovider $tests',
+      ],
+      needs: ["debug", "python_package"],
+      except: [PROGRAM],
+      narrow: topicsOf,
     },
   },
 
@@ -560,7 +609,7 @@ const GROUPS = {
     unit: {
       purpose: "the Rust tests; QUICK=1 shortens long seeded runs",
       seconds: 770,
-      run: 'HEADWATER_BINARY=$TEST_PROGRAMS/headwater node tests/unit/run.mjs $WORKSPACE -- "$@"',
+      run: `${RUST_TESTS} -- "$@"`,
       needs: ["compile"],
       paths: [
         "crates/",
@@ -1099,7 +1148,13 @@ export const STEPS = Object.entries(GROUPS).flatMap(([group, rows]) =>
 )
 
 /** What `./test` runs. These steps need only Rust, a C compiler and Node, and work on macOS. */
-export const QUICK = ["conformance", "unit"]
+export const DEFAULT = ["conformance", "unit"]
 
 /** What `./test all` runs, with the preparation that these need. */
-export const ALL = STEPS.filter(({ group }) => group !== "preparation" && group !== "release")
+export const ALL = STEPS.filter(({ group }) => !["preparation", "quick", "release"].includes(group))
+
+/** Those from which `./test quick` selects. */
+export const QUICK = STEPS.filter(({ group }) => group === "quick" || group === "preparation")
+
+/** Those from which `./test changed` selects. */
+export const THOROUGH = STEPS.filter(({ group }) => group !== "quick")

@@ -5,6 +5,8 @@ import { basename } from "node:path"
 /** The crate of the tests that run the binary `headwater` without depending on its crate. */
 const USES_BINARY = "headwater-client"
 const MODULE = "module:"
+/** The integration tests of each of these take more than a minute. */
+const SLOW = ["headwater", "headwater-server", "headwater-model", "headwater-sim"]
 
 /** The crate with this name, and the crates that depend on it. */
 function withDependents(crates, name) {
@@ -40,5 +42,16 @@ export function affectedTests(crates, changes) {
   }
   // These tests read the sources of all crates.
   add("headwater", "tidy::")
+  return filters
+}
+
+/** Like `affectedTests`, but only for the changed crates. The filters are for integration tests. */
+export function ownTests(crates, paths) {
+  const filters = new Map()
+  for (const { name, folder } of crates) {
+    const own = paths.filter((path) => path.startsWith(`${folder}/`))
+    const names = own.map((path) => (SLOW.includes(name) ? basename(path, ".rs") : ""))
+    if (names.length > 0) filters.set(name, names)
+  }
   return filters
 }

@@ -1,21 +1,22 @@
-// usage: node tests/unit/run.mjs [FLAGS OF CARGO TEST] [-- CHANGE...]
+// usage: node tests/unit/run.mjs [FLAGS OF CARGO TEST] [--own] [-- CHANGE...]
 //
 // Runs the test binaries of `cargo test`, but several at a time. Many tests wait, so that one
 // binary alone leaves the cores idle for half of its time. With changes, it runs only the tests
-// that these affect.
+// that these affect. With `--own`, it builds and runs only those of the changed crates.
 
 import { execFileSync, spawn } from "node:child_process"
 import { once } from "node:events"
 import { statSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { basename, dirname, relative } from "node:path"
-import { affectedTests } from "./affected.mjs"
+import { affectedTests, ownTests } from "./affected.mjs"
 
 // In `./test all`, other steps run beside them.
 const BINARIES_AT_ONCE = process.env.QUICK ? 3 : 2
 const THREADS_MIN = 4
 
-const words = process.argv.slice(2)
+const isOwn = process.argv.includes("--own")
+const words = process.argv.slice(2).filter((word) => word !== "--own")
 const flags = words.includes("--") ? words.slice(0, words.indexOf("--")) : words
 const changes = words.slice(flags.length + 1)
 const env = {
@@ -32,7 +33,7 @@ function cargo(...args) {
 }
 
 /** Builds the test binaries. The large integration tests come first, since they take longest. */
-function build() {
+function build(flags) {
   const messages = cargo("test", ...flags, "--no-run", "--message-format=json-render-diagnostics")
   const weight = (it) => (it.target.kind[0] === "test" ? statSync(it.executable).size : 0)
   return messages
@@ -40,23 +41,39 @@ function build() {
     .sort((a, b) => weight(b) - weight(a))
     .map(({ executable, manifest_path, target }) => {
       const cwd = dirname(manifest_path)
-      return { name: `${basename(cwd)}: ${target.name}`, program: executable, args: [], cwd }
+      const name = `${basename(cwd)}: ${target.name}`
+      return { name, program: executable, args: [], cwd, isUnit: target.kind[0] !== "test" }
     })
 }
 
-/** Keeps the jobs that the changes affect, and gives them their filters. */
-function affected(jobs) {
+function workspaceCrates() {
   const [{ packages }] = cargo("metadata", "--no-deps", "--format-version=1")
-  const crates = packages.map(({ name, manifest_path, dependencies }) => ({
+  return packages.map(({ name, manifest_path, dependencies }) => ({
     name,
     folder: relative(".", dirname(manifest_path)),
     dependencies: dependencies.map((it) => it.name),
   }))
-  const filters = affectedTests(crates, changes)
+}
+
+/** Keeps the jobs whose crates have filters, and gives them these. */
+function filtered(jobs, crates, filters) {
   return jobs.flatMap((job) => {
     const args = filters.get(crates.find((it) => it.folder === relative(".", job.cwd)).name)
     return args ? [{ ...job, args: args.includes("") ? [] : args }] : []
   })
+}
+
+function affectedJobs(crates) {
+  return filtered(build(flags), crates, affectedTests(crates, changes))
+}
+
+function ownJobs(crates) {
+  const filters = ownTests(crates, changes)
+  // With the crate of the binary, all dependencies have the same features as in the workspace.
+  const packages = ["headwater", ...filters.keys()].map((name) => `--package=${name}`)
+  const others = flags.filter((flag) => flag !== "--workspace")
+  const jobs = filtered(build([...others, ...packages]), crates, filters)
+  return jobs.map((job) => (job.isUnit ? { ...job, args: [] } : job))
 }
 
 /** Prints the output of a job when it has ended, so that it is not mixed with that of others. */
@@ -69,7 +86,8 @@ async function passes({ name, program, args, cwd }) {
   return code === 0
 }
 
-const jobs = changes.length > 0 ? affected(build()) : build()
+const select = isOwn ? ownJobs : affectedJobs
+const jobs = changes.length > 0 ? select(workspaceCrates()) : build(flags)
 if (jobs.length === 0) throw new Error("cargo has built no test binary")
 const failed = []
 const queue = jobs.values()
