@@ -168,7 +168,7 @@ const GROUPS = {
   quick: {
     quick_rust: {
       purpose: "the tests of each changed crate; of the slowest, those named after a changed file",
-      seconds: 90,
+      seconds: 60,
       run: [UNOPTIMISED_TESTS, `${RUST_TESTS} --own -- "$@"`],
       needs: ["debug"],
       paths: ["crates/", "examples/wallet/", "sdk/rust/"],
