@@ -145,9 +145,9 @@ impl Summary {
     /// Adds a stream that was copied.
     pub(crate) fn add(&mut self, stream: &StreamAddress, differences: &Differences) {
         let omitted = if self.has_times {
-            "producers and Stream-Seq"
+            "idempotency keys, producers and Stream-Seq"
         } else {
-            "producers, Stream-Seq and the times of messages"
+            "idempotency keys, producers, Stream-Seq and the times of messages"
         };
         self.notes.insert(format!("{omitted} {NEVER_COPIED}"));
         for difference in &differences.0 {

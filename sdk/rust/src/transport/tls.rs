@@ -50,6 +50,8 @@ pub(super) fn install_provider_for(config: &TlsConfig) {
 /// The provider that the application has installed, or else ring. That is not installed, so the
 /// application can still install its own.
 #[cfg(not(headwater_no_ring))]
+#[expect(clippy::allow_attributes, reason = "only newer versions of rustls warn")]
+#[allow(deprecated, reason = "ring lacks post-quantum algorithms, but programs rely on it")]
 fn find_provider() -> Option<Arc<CryptoProvider>> {
     let ring = || Some(Arc::new(tokio_rustls::rustls::crypto::ring::default_provider()));
     CryptoProvider::get_default().cloned().or_else(ring)
