@@ -55,8 +55,14 @@ class Compose(unittest.TestCase):
 
     def test_a_change_to_the_last_release_and_back_fails_no_request(self):
         with self.machine.load(URL) as report:
-            for image in ("headwater:old", "headwater"):
-                self.type(f"echo NODE_IMAGE={image} >> .env")
+            self.type("cp .env new.env")
+            old = f"NODE_IMAGE=headwater:old HEADWATER_DEFAULTS={manual.OLD_LEVEL}"
+            changes = {
+                "headwater:old": f"printf '%s\\n' {old} >> .env",
+                "headwater": "mv new.env .env",
+            }
+            for image, change in changes.items():
+                self.type(change)
                 self.type(manual.script(manual.GUIDE, "for node"))
                 images = self.type("docker compose ps --format '{{.Image}}'").split()
                 self.assertEqual(images.count(image), len(NODES))
