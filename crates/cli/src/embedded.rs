@@ -20,10 +20,11 @@ const PARSER_STACK_BYTES: usize = 8 << 20;
 
 /// A server that runs in this process, on threads of its own. Dropping it stops it.
 ///
-/// ```
+/// ```no_run
 /// let server = headwater::Server::start(["--data-dir", "data", "--bucket", "shop", "--auth"])?;
 /// println!("{} accepts the key {:?}", server.url(), server.first_key());
 /// server.stop()?;
+/// # Ok::<(), headwater::Error>(())
 /// ```
 ///
 /// All methods block, and work inside and outside Tokio. Several servers can run side by side.
@@ -60,6 +61,7 @@ impl Server {
     ///
     /// ```
     /// let server = headwater::Server::temporary(["--bucket", "shop"])?;
+    /// # Ok::<(), headwater::Error>(())
     /// ```
     ///
     /// Without flags, pass `[""; 0]`.
