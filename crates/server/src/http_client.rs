@@ -1,18 +1,11 @@
 //! The HTTP client for JWT keys, ACME and traces. It blocks, so each of these has its own thread.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use ureq::config::ConfigBuilder;
-use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsConfigBuilder};
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::typestate::AgentScope;
-
-/// The TLS settings with which each ureq agent begins. ureq is built without a provider for rustls.
-pub fn ureq_tls() -> TlsConfigBuilder {
-    TlsConfig::builder().unversioned_rustls_crypto_provider(Arc::new(ring::default_provider()))
-}
 
 /// The settings of a client whose requests end after `timeout`. It trusts the CA certificates in
 /// `roots` or, without them, those that browsers trust.
@@ -23,6 +16,6 @@ pub(crate) fn builder(
     let roots = roots.map_or(RootCerts::WebPki, |roots| {
         RootCerts::from(roots.iter().map(|root| Certificate::from_der(root).to_owned()))
     });
-    let tls = ureq_tls().root_certs(roots).build();
+    let tls = TlsConfig::builder().root_certs(roots).build();
     ureq::Agent::config_builder().timeout_global(timeout).tls_config(tls)
 }

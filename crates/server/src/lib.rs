@@ -37,6 +37,5 @@ pub use headwater_core::json::split as json_messages;
 pub use headwater_core::units;
 pub use headwater_core::wire::path::decode as decode_path;
 pub use headwater_format::disk::is_portable_forced;
-pub use http_client::ureq_tls;
 pub use memory::MemoryPlan;
 pub use run::{RunError, SteppedServer, check_settings, is_restarted, run, upgraded_from};

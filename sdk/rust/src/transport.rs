@@ -48,7 +48,7 @@ pub(crate) fn default_client(url: &str) -> Arc<dyn HttpClient> {
         uri.authority().is_some_and(|authority| authority.as_str().contains('@'))
             || ureq::Proxy::try_from_env().is_some_and(|proxy| !proxy.is_no_proxy(&uri))
     });
-    if needs_agent { Arc::new(agent::DefaultAgent::default()) } else { Arc::new(pool::Pool::new()) }
+    if needs_agent { Arc::new(AgentClient::default()) } else { Arc::new(pool::Pool::new()) }
 }
 
 /// An error with its causes. A failed TLS handshake is not worth a retry.

@@ -6,10 +6,10 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::builder::FalseyValueParser;
-use headwater_server::{text_file, ureq_tls};
+use headwater_server::text_file;
 use ureq::Agent;
 use ureq::config::{Config, RedirectAuthHeaders};
-use ureq::tls::{Certificate, ClientCert, PemItem, PrivateKey, RootCerts, parse_pem};
+use ureq::tls::{Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
 
 use crate::address::BaseUrl;
 use crate::failure::{Exit, Failure};
@@ -103,7 +103,7 @@ impl ServerArgs {
         if self.url.is_loopback() {
             config = config.proxy(None);
         }
-        let mut tls = ureq_tls().client_cert(self.client_cert()?);
+        let mut tls = TlsConfig::builder().client_cert(self.client_cert()?);
         if let Some(Authorities(trusted)) = &self.ca {
             tls = tls.root_certs(trusted.clone());
         }

@@ -1,16 +1,12 @@
 //! A `ureq::Agent` as the HTTP client. Each request in flight takes a thread of a pool.
 
-use std::future::ready;
 use std::io::{self, Read as _};
-use std::iter;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::header::CONTENT_LENGTH;
-use http::uri::Scheme;
-use http::{Request, Response, Uri};
+use http::{Request, Response};
 use tokio::sync::{mpsc, oneshot};
 use ureq::config::ConfigBuilder;
 use ureq::typestate::HttpCrateScope;
@@ -28,6 +24,12 @@ const MAX_QUEUED_CHUNKS: usize = 4;
 
 pub(crate) struct AgentClient(pub(crate) Agent);
 
+impl Default for AgentClient {
+    fn default() -> Self {
+        Self(Agent::config_builder().tls_config(tls::agent_config()).build().into())
+    }
+}
+
 impl HttpClient for AgentClient {
     fn send(&self, request: Request<Bytes>) -> ResponseFuture {
         let agent = self.0.clone();
@@ -39,29 +41,6 @@ impl HttpClient for AgentClient {
                 .await
                 .map_err(|_closed| HeadwaterError::bad_connection("the agent panicked"))?
         })
-    }
-}
-
-/// The package's own agent. Its first request sets it up, with the provider that rustls has then.
-#[derive(Default)]
-pub(super) struct DefaultAgent(OnceLock<AgentClient>);
-
-impl DefaultAgent {
-    fn client(&self) -> Result<&AgentClient> {
-        if let Some(client) = self.0.get() {
-            return Ok(client);
-        }
-        let config = Agent::config_builder().tls_config(tls::agent_config()?).build();
-        Ok(self.0.get_or_init(|| AgentClient(config.into())))
-    }
-}
-
-impl HttpClient for DefaultAgent {
-    fn send(&self, request: Request<Bytes>) -> ResponseFuture {
-        match self.client() {
-            Ok(client) => client.send(request),
-            Err(error) => Box::pin(ready(Err(error))),
-        }
     }
 }
 
@@ -110,12 +89,6 @@ fn configure<B: AsSendBody>(
         .timeout_per_write(Some(longest))
 }
 
-/// Whether the connection to `uri`, or to the agent's proxy, needs TLS.
-fn needs_tls(agent: &Agent, uri: &Uri) -> bool {
-    let proxy = agent.config().proxy().map(ureq::Proxy::uri);
-    iter::once(uri).chain(proxy).any(|uri| uri.scheme() == Some(&Scheme::HTTPS))
-}
-
 /// Sends a raw request on the caller's thread.
 pub(crate) fn run_raw(
     agent: &Agent,
@@ -125,21 +98,14 @@ pub(crate) fn run_raw(
     if agent.config().http_status_as_error() || agent.config().timeout_per_read().is_none() {
         request = configure(agent, request).build();
     }
-    let follows_redirects = agent.config().max_redirects() > 0;
     // The agent would follow with a GET, whose success would pass for that of the write.
-    if !request.method().is_safe() && follows_redirects {
+    if !request.method().is_safe() && agent.config().max_redirects() > 0 {
         request = agent.configure_request(request).max_redirects(0).build();
-    }
-    if follows_redirects || needs_tls(agent, request.uri()) {
-        tls::install_provider_for(agent.config().tls_config());
     }
     agent.run(request).map_err(ureq::Error::into_io)
 }
 
 fn run(agent: &Agent, request: Request<impl AsSendBody>) -> Result<Response<Body>> {
-    if needs_tls(agent, request.uri()) {
-        tls::install_provider_for(agent.config().tls_config());
-    }
     agent.run(configure(agent, request).max_redirects(0).build()).map_err(|error| match error {
         ureq::Error::BadUri(_) | ureq::Error::Http(_) => HeadwaterError::bad_connection(error),
         // A failed TLS handshake, for example with an untrusted certificate.

@@ -1,6 +1,5 @@
 //! The cryptography and the trusted certificates of the package's own HTTP clients.
 
-use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
 use tokio_rustls::rustls::crypto::CryptoProvider;
@@ -22,53 +21,39 @@ pub(super) fn client_config() -> Result<ClientConfig> {
 }
 
 /// The settings for ureq, which cannot combine Mozilla's roots with others.
-pub(super) fn agent_config() -> Result<TlsConfig> {
+pub(super) fn agent_config() -> TlsConfig {
     let roots = match system_roots() {
         [] => RootCerts::WebPki,
         roots => RootCerts::from(roots.iter().map(|root| Certificate::from_der(root))),
     };
-    let config = TlsConfig::builder().root_certs(roots);
-    // The cast keeps this compiling if a later ureq 3 has another version of rustls.
-    let provider: Arc<dyn Any + Send + Sync> = provider()?;
-    Ok(match provider.downcast() {
-        Ok(provider) => config.unversioned_rustls_crypto_provider(provider).build(),
-        Err(_other_version) => config.build(),
-    })
+    TlsConfig::builder().root_certs(roots).build()
 }
 
-/// Installs a provider for an application's agent that has none. The settings of a single request
-/// could name one too, but ureq would then not reuse its connection.
-pub(super) fn install_provider_for(config: &TlsConfig) {
-    let has_provider = config.unversioned_rustls_crypto_provider().is_some()
-        || CryptoProvider::get_default().is_some();
-    if !has_provider && let Some(provider) = find_provider() {
-        // This fails only if another thread was faster.
-        drop(Arc::unwrap_or_clone(provider).install_default());
-    }
-}
-
-/// The provider that the application has installed, or else ring. That is not installed, so the
-/// application can still install its own.
-#[cfg(not(headwater_no_ring))]
-#[expect(clippy::allow_attributes, reason = "only newer versions of rustls warn")]
-#[allow(deprecated, reason = "ring lacks post-quantum algorithms, but programs rely on it")]
-fn find_provider() -> Option<Arc<CryptoProvider>> {
-    let ring = || Some(Arc::new(tokio_rustls::rustls::crypto::ring::default_provider()));
-    CryptoProvider::get_default().cloned().or_else(ring)
-}
-
-/// Unless a provider is installed, rustls installs the one that its features select. It panics if
-/// they select none.
-#[cfg(headwater_no_ring)]
-#[allow(deprecated, reason = "no other function of rustls selects a provider by its features")]
-fn find_provider() -> Option<Arc<CryptoProvider>> {
-    std::panic::catch_unwind(|| ClientConfig::builder().crypto_provider().clone()).ok()
-}
-
+/// The provider that the application has installed, or else a built-in one. That is not installed,
+/// so the application can still install its own.
 fn provider() -> Result<Arc<CryptoProvider>> {
-    find_provider().ok_or_else(|| {
-        HeadwaterError::bad_connection("rustls has no provider: `headwater_no_ring` needs one")
-    })
+    let provider = CryptoProvider::get_default().cloned().or_else(|| built_in().map(Arc::new));
+    provider.ok_or_else(|| HeadwaterError::bad_connection("rustls has no crypto provider"))
+}
+
+/// ring or aws-lc, whichever the version of ureq has turned on. No `cfg` tells the features of
+/// another crate, so the modules that rustls has shadow placeholders.
+#[expect(clippy::allow_attributes, reason = "the warnings depend on the build of rustls")]
+#[allow(dead_code, unused_imports, reason = "rustls can have both modules")]
+#[allow(deprecated, reason = "ring lacks post-quantum algorithms, but programs rely on it")]
+#[allow(clippy::useless_conversion, reason = "only a placeholder returns an `Option`")]
+fn built_in() -> Option<CryptoProvider> {
+    mod placeholder {
+        pub(super) fn default_provider() -> Option<super::CryptoProvider> {
+            None
+        }
+    }
+    use {placeholder as aws_lc_rs, placeholder as ring};
+    {
+        #[expect(clippy::wildcard_imports, reason = "a missing module is no error here")]
+        use tokio_rustls::rustls::crypto::*;
+        Option::from(ring::default_provider()).or_else(|| aws_lc_rs::default_provider().into())
+    }
 }
 
 /// They are read once in a process.

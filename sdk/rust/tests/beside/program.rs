@@ -16,6 +16,12 @@ fn connect(client: &Headwater) -> String {
     }
 }
 
+/// It names no provider, and trusts any certificate.
+fn trusting_agent() -> Agent {
+    let tls = TlsConfig::builder().disable_verification(true).build();
+    Agent::config_builder().tls_config(tls).build().into()
+}
+
 /// Each handshake of this provider fails, which shows that it is used.
 #[cfg(feature = "aws-lc")]
 fn without_signatures(mut provider: CryptoProvider) -> CryptoProvider {
@@ -31,6 +37,9 @@ fn main() -> Result<(), BoxError> {
         "aws-lc" => Some(rustls::crypto::aws_lc_rs::default_provider()),
         #[cfg(feature = "aws-lc")]
         "broken" => Some(without_signatures(rustls::crypto::aws_lc_rs::default_provider())),
+        #[cfg(feature = "ring")]
+        #[allow(deprecated)]
+        "ring" => Some(rustls::crypto::ring::default_provider()),
         _ => None,
     };
     provider.map(CryptoProvider::install_default).transpose().map_err(|_other| "too late")?;
@@ -38,15 +47,15 @@ fn main() -> Result<(), BoxError> {
     let through_hyper = connect(&Headwater::new(url, None));
     // With a user in the URL, the package uses ureq instead of hyper.
     let through_ureq = connect(&Headwater::new(&url.replace("//", "//user@"), None));
+    let through_agent = connect(&Headwater::new(url, None).with_agent(trusting_agent()));
+    let own = trusting_agent().get(format!("{url}/-/version")).call();
+    let own_request = if own.is_ok() { "trusted" } else { "failed" };
     let state = if CryptoProvider::get_default().is_some() { "installed" } else { "free" };
     if installed == "selected" {
         // This panics if rustls has two providers, and none is installed.
         #[allow(deprecated)]
         drop(ClientConfig::builder());
     }
-    let tls = TlsConfig::builder().disable_verification(true).build();
-    let agent = Agent::config_builder().tls_config(tls).build().into();
-    let through_agent = connect(&Headwater::new(url, None).with_agent(agent));
-    println!("{through_hyper} {through_ureq} {state} {through_agent}");
+    println!("{through_hyper} {through_ureq} {through_agent} {own_request} {state}");
     Ok(())
 }
