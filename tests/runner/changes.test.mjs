@@ -6,7 +6,7 @@ import { dirname, join } from "node:path"
 import { test } from "node:test"
 import { affectedTests, ownTests } from "../unit/affected.mjs"
 import { affectedSteps, changedFiles, readersOf, unknownFiles } from "./changes.mjs"
-import { QUICK, STEPS, THOROUGH } from "./steps.mjs"
+import { QUICK, THOROUGH } from "./steps.mjs"
 
 /** The names of the steps that a file selects, each with the arguments that narrow it. */
 function selectedBy(file, readers = [], steps = THOROUGH) {
@@ -79,7 +79,7 @@ test("a helper of the pages' tests selects all of them", () => {
 
 test("a file is unknown if only a linter reads it", () => {
   const unknown = ["Cargo.lock", "tests/support/server.py", "new/tool.py"]
-  assert.deepEqual(unknownFiles(STEPS, [...unknown, "crates/new/src/lib.rs", "NEW.md"]), unknown)
+  assert.deepEqual(unknownFiles(THOROUGH, [...unknown, "crates/new/src/lib.rs", "NEW.md"]), unknown)
 })
 
 test("a change affects the Rust tests of its crate and of those that depend on it", () => {
@@ -104,6 +104,7 @@ test("./test quick selects only the steps of the changed part", () => {
   assert.deepEqual(quick("sdk/rust/src/stream.rs"), ["quick_rust sdk/rust/src/stream.rs"])
   assert.deepEqual(quick("sdk/typescript/src/answers/drain.ts"), ["quick_typescript answer"])
   assert.deepEqual(quick("sdk/python/src/headwater_client/_stream.py"), ["quick_python stream"])
+  assert.deepEqual(quick("Cargo.lock"), ["quick_conformance"])
   assert.deepEqual(quick("docs/page.md"), [])
 })
 

@@ -87,7 +87,7 @@ function chooseChanged(candidates, bases) {
   const files = changedFiles(base)
   const affected = [...affectedSteps(candidates, files, readersOf)]
   const steps = affected.map(([step]) => step)
-  const [unknown] = unknownFiles(STEPS, files)
+  const [unknown] = unknownFiles(THOROUGH, files)
   if (unknown && candidates !== QUICK) {
     console.log(`No step names ${unknown}, so its change can affect all steps.\n`)
     return { steps: [...ALL, ...steps] }

@@ -180,6 +180,7 @@ const GROUPS = {
       seconds: 15,
       run: `${CONFORMANCE} --surface base`,
       needs: ["debug", "suite"],
+      paths: ["Cargo.lock", "Cargo.toml"],
       except: [NOT_SERVER],
       load: "quiet",
     },
@@ -1115,7 +1116,7 @@ const GROUPS = {
       reads: ["target"],
     },
     rust_dependencies: {
-      purpose: "the Rust crates work beside the newest ureq, and with another provider for rustls",
+      purpose: "the Rust crates work beside ureq 3.5, the newest ureq and each provider for rustls",
       seconds: 500,
       run: "sdk/rust/test-dependencies",
       needs: ["debug"],
