@@ -37,7 +37,7 @@ fn provider() -> Result<Arc<CryptoProvider>> {
 }
 
 /// ring or aws-lc, whichever the version of ureq has turned on. No `cfg` tells the features of
-/// another crate, so the modules that rustls has shadow placeholders.
+/// another crate, so each name is a placeholder unless the wildcard import shadows it.
 #[expect(clippy::allow_attributes, reason = "the warnings depend on the build of rustls")]
 #[allow(dead_code, unused_imports, reason = "rustls can have both modules")]
 #[allow(deprecated, reason = "ring lacks post-quantum algorithms, but programs rely on it")]
@@ -50,7 +50,7 @@ fn built_in() -> Option<CryptoProvider> {
     }
     use {placeholder as aws_lc_rs, placeholder as ring};
     {
-        #[expect(clippy::wildcard_imports, reason = "a missing module is no error here")]
+        #[allow(clippy::wildcard_imports, reason = "a missing module is no error here")]
         use tokio_rustls::rustls::crypto::*;
         Option::from(ring::default_provider()).or_else(|| aws_lc_rs::default_provider().into())
     }

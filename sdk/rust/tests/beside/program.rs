@@ -47,15 +47,15 @@ fn main() -> Result<(), BoxError> {
     let through_hyper = connect(&Headwater::new(url, None));
     // With a user in the URL, the package uses ureq instead of hyper.
     let through_ureq = connect(&Headwater::new(&url.replace("//", "//user@"), None));
-    let through_agent = connect(&Headwater::new(url, None).with_agent(trusting_agent()));
     let own = trusting_agent().get(format!("{url}/-/version")).call();
     let own_request = if own.is_ok() { "trusted" } else { "failed" };
+    let through_agent = connect(&Headwater::new(url, None).with_agent(trusting_agent()));
     let state = if CryptoProvider::get_default().is_some() { "installed" } else { "free" };
     if installed == "selected" {
         // This panics if rustls has two providers, and none is installed.
         #[allow(deprecated)]
         drop(ClientConfig::builder());
     }
-    println!("{through_hyper} {through_ureq} {through_agent} {own_request} {state}");
+    println!("{through_hyper} {through_ureq} {own_request} {through_agent} {state}");
     Ok(())
 }
