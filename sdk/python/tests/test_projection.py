@@ -6,6 +6,7 @@ import signal
 import sqlite3
 import subprocess
 import sys
+import threading
 import time
 from contextlib import aclosing, closing, suppress
 from itertools import islice
@@ -103,6 +104,38 @@ def test_snapshots_gaps_and_bytes(server, name, bucket, route, missing):
     with pytest.raises(TypeError, match="a position is"):
         next(bucket.follow(positions={"a": 2}))
     assert route.paths.count(f"/-/read/{name}") == (1 if missing else 4)
+
+
+def fill_with_snapshots(server, name, bucket, count, size):
+    """Each stream has a snapshot of `size` bytes, and its number after it."""
+    append(server, name, {f"s{number:02}": [0, number] for number in range(count)})
+    for number in range(count):
+        bucket.stream(f"s{number:02}").publish_snapshot("2", bytes(size))
+
+
+def test_snapshots_are_read_at_the_same_time_and_come_in_order(server, name, bucket, route):
+    fill_with_snapshots(server, name, bucket, 20, 1)
+    together, send = threading.Barrier(16, timeout=GUARD_SECONDS), route.handle_request
+
+    def hold(request):
+        if request.url.path.endswith("/bootstrap") and seen == ["s00", 0]:
+            together.wait()
+        return send(request)
+
+    route.handle_request, seen = hold, []
+    for batch in bucket.follow(bootstrap=True):
+        seen += ([batch.stream_id] if batch.snapshot else []) + batch.messages
+        if seen == ["s00", 0]:
+            bucket.stream("s03").delete()
+        if seen[-1] == 19:
+            break
+    assert seen == [it for number in range(20) if number != 3 for it in (f"s{number:02}", number)]
+
+
+def test_fewer_large_snapshots_are_read_at_once(server, name, bucket, route):
+    fill_with_snapshots(server, name, bucket, 4, 6 << 20)
+    next(batch for batch in bucket.follow(bootstrap=True) if batch.stream_id == "s01")
+    assert sum(path.endswith("/bootstrap") for path in route.paths) == 3
 
 
 def test_a_long_listing_comes_in_pages_if_it_can(server, name, bucket, route):

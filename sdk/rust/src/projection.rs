@@ -4,6 +4,7 @@ mod alone;
 mod feed;
 mod group;
 mod positions;
+mod snapshots;
 mod unread;
 
 use std::collections::{HashSet, VecDeque};
@@ -17,6 +18,7 @@ use self::feed::{Feed, FeedPage};
 use self::group::GroupReader;
 pub use self::positions::Position;
 use self::positions::Positions;
+use self::snapshots::SnapshotReader;
 pub use self::unread::BucketBatch;
 use self::unread::{History, Unread};
 use crate::bucket::AsyncBucket;
@@ -108,6 +110,7 @@ impl AsyncBucket {
             waiting: VecDeque::new(),
             group: VecDeque::new(),
             group_reader: GroupReader::default(),
+            snapshot_reader: SnapshotReader::default(),
             own_read: None,
             progress: Progress::Starting,
         });
@@ -130,6 +133,7 @@ struct Follower {
     waiting: VecDeque<Unread>,
     group: VecDeque<Unread>,
     group_reader: GroupReader,
+    snapshot_reader: SnapshotReader,
     own_read: Option<OwnRead>,
     progress: Progress,
 }
@@ -176,6 +180,12 @@ impl Follower {
             return Box::pin(self.read_alone(read)).await;
         }
         if let Some(mut stream) = self.group.pop_front() {
+            if stream.needs_snapshot {
+                let read =
+                    self.snapshot_reader.read(&self.bucket, stream, &self.group, self.history);
+                self.own_read = Some(Box::pin(read).await?);
+                return Ok(None);
+            }
             let batch = stream.batch.take().map(|batch| stream.advance(batch));
             if batch.as_ref().is_none_or(|batch| !batch.up_to_date) {
                 self.own_read = Some(OwnRead::new(&self.bucket, stream, self.history)?);

@@ -13,6 +13,7 @@ const client = new Headwater(server.url, ROOT_KEY)
 const idOf = (number) => `s${String(number).padStart(4, "0")}`
 const isShared = (url) => url.pathname.startsWith("/-/read/")
 const isListing = (url) => url.pathname.endsWith("/streams")
+const isBootstrap = (url) => url.pathname.endsWith("/bootstrap")
 const isOwn = (url) => /\/s\d+/.test(url.pathname)
 const summary = (batches) =>
   batches.map(({ id, messages, deleted }) => `${id} ${deleted ? "deleted" : messages}`)
@@ -110,6 +111,40 @@ for (const options of [{ skipGaps: true }, { bootstrap: true }]) {
     await assert.rejects(all(follow()), { code: "OFFSET_TRIMMED" })
   })
 }
+
+/** Each stream has a snapshot of `size` bytes, and its number after it. */
+async function filledWithSnapshots(t, count, size) {
+  const setting = await filled(t, count, (number) => [0, number])
+  for (const number of range(count))
+    await setting.bucket.stream(idOf(number)).publishSnapshot("2", new Uint8Array(size))
+  return { ...setting, bootstraps: () => setting.urls.filter(isBootstrap).length }
+}
+
+test("snapshots are read at the same time, and come in order", async (t) => {
+  const { bucket, bootstraps, follow } = await filledWithSnapshots(t, 20, 1)
+  const route = async (url) => {
+    if (!isBootstrap(url) || url.pathname.includes(idOf(0))) return
+    await until(() => bootstraps() >= 17)
+    if (url.pathname.includes(idOf(3))) await bucket.stream(idOf(3)).delete().catch(String)
+  }
+  const seen = []
+  for await (const { id, snapshot, messages } of follow({ bootstrap: true }, { route })) {
+    if (id === idOf(1)) assert.equal(bootstraps(), 17)
+    seen.push(...(snapshot ? [id] : []), ...messages)
+    if (messages[0] === 19) break
+  }
+  const numbers = range(20).filter((number) => number !== 3)
+  assert.deepEqual(
+    seen,
+    numbers.flatMap((number) => [idOf(number), number]),
+  )
+})
+
+test("fewer large snapshots are read at once", async (t) => {
+  const { bootstraps, follow } = await filledWithSnapshots(t, 4, 6 << 20)
+  for await (const { id } of follow({ bootstrap: true })) if (id === idOf(1)) break
+  assert.equal(bootstraps(), 3)
+})
 
 const WITHOUT_ROUTE = {
   "a 404": () => new Response(null, { status: 404 }),

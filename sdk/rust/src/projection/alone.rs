@@ -1,8 +1,8 @@
 //! Reads one stream of a projection up to its end, with requests of its own.
 
+use std::collections::VecDeque;
 use std::mem;
 
-use super::positions::BEGINNING;
 use super::unread::{BucketBatch, History, Unread};
 use crate::bucket::AsyncBucket;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
@@ -16,8 +16,8 @@ pub(super) struct OwnRead {
     pub(super) unread: Unread,
     stream: AsyncStream,
     history: History,
-    needs_snapshot: bool,
     pages: Option<Items<Batch>>,
+    ahead: VecDeque<Result<BucketBatch>>,
 }
 
 impl OwnRead {
@@ -25,14 +25,32 @@ impl OwnRead {
         let entry = &unread.entry;
         let stream =
             bucket.stream(&entry.stream_id)?.with_incarnation(entry.incarnation.as_deref());
-        let needs_snapshot =
-            history.bootstrap && unread.offset == BEGINNING && entry.snapshot_offset.is_some();
-        Ok(Self { unread, stream, history, needs_snapshot, pages: None })
+        Ok(Self { unread, stream, history, pages: None, ahead: VecDeque::new() })
+    }
+
+    /// Reads the snapshot and the page after it, for `next`. Returns the size of the snapshot.
+    pub(super) async fn read_ahead(&mut self) -> usize {
+        let first = self.read().await;
+        let size = first.as_ref().ok().and_then(|it| it.snapshot.as_ref()).map_or(0, Vec::len);
+        let has_more = first.as_ref().is_ok_and(|batch| !batch.up_to_date);
+        self.ahead.push_back(first);
+        if has_more {
+            let page = self.read().await;
+            self.ahead.push_back(page);
+        }
+        size
     }
 
     pub(super) async fn next(&mut self) -> Result<BucketBatch> {
+        match self.ahead.pop_front() {
+            Some(batch) => batch,
+            None => self.read().await,
+        }
+    }
+
+    async fn read(&mut self) -> Result<BucketBatch> {
         let History { bootstrap, skip_gaps } = self.history;
-        if !mem::take(&mut self.needs_snapshot) {
+        if !mem::take(&mut self.unread.needs_snapshot) {
             let options = ReadOptions { skip_gaps: skip_gaps && !bootstrap };
             let pages = self
                 .pages

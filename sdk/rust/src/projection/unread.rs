@@ -68,11 +68,13 @@ pub(super) struct History {
     pub(super) skip_gaps: bool,
 }
 
+#[derive(Clone)]
 pub(super) struct Unread {
     pub(super) entry: StreamEntry,
     /// The application's position.
     pub(super) offset: String,
     replaced: bool,
+    pub(super) needs_snapshot: bool,
     /// Where a shared request begins. `None` if the stream needs requests of its own.
     pub(super) start: Option<String>,
     /// What the shared requests skip.
@@ -97,7 +99,7 @@ impl Unread {
             Some(gap) => (history.skip_gaps && !history.bootstrap).then(|| gap.to_offset.clone()),
             None => Some(offset.clone()),
         };
-        Some(Self { entry, offset, replaced, start, gap, batch: None })
+        Some(Self { entry, offset, replaced, needs_snapshot, start, gap, batch: None })
     }
 
     /// How much shared requests have yet to return.

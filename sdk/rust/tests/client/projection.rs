@@ -9,7 +9,7 @@ use ureq::middleware::MiddlewareNext;
 use ureq::{Agent, SendBody};
 
 use crate::server::{Server, code};
-use crate::support::{GUARD, Log};
+use crate::support::{GUARD, Log, until};
 
 const DELETIONS: BucketFollowOptions<'_> =
     BucketFollowOptions { prefix: "s", deletions: true, bootstrap: false, skip_gaps: false };
@@ -90,6 +90,56 @@ fn snapshots_and_gaps_are_the_same_without_shared_requests() -> Result<()> {
             assert_eq!(take(bucket.follow(saved, options), 3), ["s0 state", "s0 0", "s1 1 1"]);
         }
     }
+    Ok(())
+}
+
+/// Gives each of `count` streams this snapshot, and one message after it.
+fn fill_with_snapshots(server: &Server, count: usize, snapshot: &[u8]) -> Result<Bucket> {
+    let bucket = server.client().bucket("demo")?;
+    for n in 10..10 + count {
+        let stream = bucket.stream(&format!("s{n}"))?;
+        stream.create()?;
+        stream.append(json!(0))?;
+        stream.append(json!(n))?;
+        server.client().request("PUT", &format!("/demo/s{n}/snapshot/2"), &[], snapshot)?;
+    }
+    Ok(bucket)
+}
+
+#[test]
+fn snapshots_are_read_at_the_same_time_and_come_in_order() -> Result<()> {
+    let (server, log) = (Server::new(), Log::default());
+    let bucket = fill_with_snapshots(&server, 20, b"state")?;
+    let seen = log.clone();
+    let agent = log.proxy(move |line| {
+        if line.contains("/bootstrap") && !line.contains("/s10/") {
+            until(|| seen.count("/bootstrap") >= 17);
+        }
+        None
+    });
+    let options = BucketFollowOptions { bootstrap: true, ..DELETIONS };
+    let saved = [("s13".to_owned(), Position { offset: "-1".to_owned(), incarnation: None })];
+    let mut batches = server.client().with_agent(agent).bucket("demo")?.follow(saved, options);
+    assert_eq!(take(&mut batches, 2), ["s10 state", "s10 10"]);
+    bucket.stream("s13")?.delete()?;
+    assert_eq!(
+        take(&mut batches, 5),
+        ["s11 state", "s11 11", "s12 state", "s12 12", "s13 deleted"]
+    );
+    assert_eq!(log.count("/bootstrap"), 17);
+    let rest: Vec<_> =
+        (14..30).flat_map(|n| [format!("s{n} state"), format!("s{n} {n}")]).collect();
+    assert_eq!(take(batches, 32), rest);
+    Ok(())
+}
+
+#[test]
+fn fewer_large_snapshots_are_read_at_once() -> Result<()> {
+    let (server, log) = (Server::new(), Log::default());
+    fill_with_snapshots(&server, 4, &vec![b'a'; 6 << 20])?;
+    let bucket = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    take(bucket.follow([], BucketFollowOptions { bootstrap: true, ..DELETIONS }), 3);
+    assert_eq!(log.count("/bootstrap"), 3);
     Ok(())
 }
 

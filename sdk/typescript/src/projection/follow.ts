@@ -10,6 +10,7 @@ import { childController } from "../signals.js"
 import { Stream } from "../stream.js"
 import { type FeedPage, feedPages, type WireEntry } from "./feed.js"
 import { GroupReader, groups, type Unread } from "./group.js"
+import { SnapshotReader } from "./snapshots.js"
 
 /** After so many further failures of a group's request, its streams are read one by one. */
 const MAX_GROUP_RETRIES = 3
@@ -56,6 +57,7 @@ export class BucketFollower<T> {
   readonly #options: BucketFollowOptions
   readonly #positions: Positions
   readonly #groups: GroupReader
+  readonly #snapshots = new SnapshotReader()
   /** During a listing: the streams with a position that it has not shown yet. */
   #unlisted?: Set<string>
   /** The group that the server reads while the application processes the one before. */
@@ -118,15 +120,18 @@ export class BucketFollower<T> {
       const { stream_id, tail_offset, incarnation } = entry
       const { offset, replaced } = this.#positions.resume(stream_id, tail_offset, incarnation)
       if (!replaced && Number(offset ?? 0) === tail_offset) continue
-      yield { entry, offset, replaced, start: this.#sharedStart(entry, offset), batch: undefined }
+      const needsSnapshot =
+        Boolean(this.#options.bootstrap) && offset === undefined && entry.snapshot_offset !== null
+      // A shared request has no snapshots.
+      const start = needsSnapshot ? undefined : this.#sharedStart(entry, offset)
+      yield { entry, offset, replaced, needsSnapshot, start, batch: undefined }
     }
   }
 
-  /** A shared request has no snapshots, and does not show where `oldest` is. */
+  /** A shared request does not show where `oldest` is. */
   #sharedStart(entry: WireEntry, offset?: string): Unread<T>["start"] {
     const { bootstrap, skipGaps } = this.#options
-    const needsSnapshot = bootstrap && offset === undefined && entry.snapshot_offset !== null
-    if (needsSnapshot || Number.isNaN(Number(offset ?? 0))) return undefined
+    if (Number.isNaN(Number(offset ?? 0))) return undefined
     const gap = gapBetween(offset, entry.retained_offset ?? 0)
     if (!gap) return { offset: offset ?? "-1" }
     return skipGaps && !bootstrap ? { offset: gap.to, gap } : undefined
@@ -140,8 +145,15 @@ export class BucketFollower<T> {
     let retries = (await read).canRetry ? MAX_GROUP_RETRIES : 0
     const ready: BucketBatch<T>[] = []
     for (const [index, stream] of group.entries()) {
-      if (stream.batch) ready.push(this.#advance(stream, stream.batch))
-      if (stream.batch?.upToDate) continue
+      if (stream.needsSnapshot) {
+        yield ready.splice(0)
+        await this.#snapshots.read(group.slice(index), (next) => this.#follow(next))
+      }
+      const { batch } = stream
+      // Or else all snapshots of the group would stay in memory.
+      stream.batch = undefined
+      if (batch) ready.push(this.#advance(stream, batch))
+      if (batch?.upToDate) continue
       yield ready.splice(0)
       yield* this.#readAlone(stream)
       if (retries === 0) continue
@@ -152,20 +164,23 @@ export class BucketFollower<T> {
     yield ready
   }
 
-  async *#readAlone(unread: Unread<T>): AsyncGenerator<BucketBatch<T>[], void> {
-    const { stream_id: id, content_type: contentType, incarnation } = unread.entry
+  #follow({ entry, offset }: Unread<T>): AsyncIterable<Batch<T>> {
+    const { stream_id: id, content_type: contentType, incarnation } = entry
     const { signal, bootstrap, skipGaps } = this.#options
     const stream = new Stream<T>(this.#session, `${this.#path}/${id}`, { contentType })
-    const options = { offset: unread.offset, signal, bootstrap, skipGaps }
+    return stream.withIncarnation(incarnation).follow({ offset, signal, bootstrap, skipGaps })
+  }
+
+  async *#readAlone(unread: Unread<T>): AsyncGenerator<BucketBatch<T>[], void> {
     try {
-      for await (const batch of stream.withIncarnation(incarnation).follow(options)) {
+      for await (const batch of this.#follow(unread)) {
         yield [this.#advance(unread, batch)]
         if (batch.upToDate) return
       }
     } catch (error) {
       if (!hasCode(error, ...STREAM_ENDED)) throw error
       // The next changes have the new stream, if there is one.
-      yield this.#delete(id)
+      yield this.#delete(unread.entry.stream_id)
     }
   }
 

@@ -5,12 +5,13 @@ from contextlib import aclosing
 from dataclasses import dataclass
 
 from .._errors import STREAM_ENDED, ignoring
-from .._results import BucketBatch, Gap
+from .._results import Batch, BucketBatch, Gap
 from .._session import Session
 from .._stream import AsyncStream
 from .feed import Entry, FeedPage, feed_pages
 from .group import GroupReads, Unread, groups
 from .positions import Positions
+from .snapshots import SnapshotReads
 
 # Lists, because the blocking client changes the thread for each item.
 Batches = AsyncGenerator[list[BucketBatch], None]
@@ -36,6 +37,7 @@ class BucketFollower:
             raise TypeError("on_caught_up takes a function")
         # Streams that have a position, and that the current listing has not named yet.
         self._unlisted: set[str] = set()
+        self._snapshots = SnapshotReads(self.session, self._follow)
 
     async def batches(self) -> Batches:
         retries = self.session.following(self.retry_for)
@@ -70,9 +72,15 @@ class BucketFollower:
         is_read, attempts = await reads.read(group), 1
         ready: list[BucketBatch] = []
         for index, stream in enumerate(group):
-            if stream.batch:
-                ready.append(self._advance(stream, stream.batch))
-                if stream.batch.up_to_date:
+            if stream.needs_snapshot:
+                yield ready
+                ready = []
+                await self._snapshots.read(group[index:])
+            # Or else all snapshots of the group would stay in memory.
+            batch, stream.batch = stream.batch, None
+            if batch:
+                ready.append(self._advance(stream, batch))
+                if batch.up_to_date:
                     continue
             if ready:
                 yield ready
@@ -93,38 +101,40 @@ class BucketFollower:
             offset, replaced = self.positions.resume(entry["stream_id"], tail, incarnation)
             if not (offset == "-1" or offset.isdecimal()):
                 yield Unread(entry, offset, replaced)
-            elif replaced or max(int(offset), 0) != tail:
+            elif not replaced and max(int(offset), 0) == tail:
+                continue
+            elif self.bootstrap and offset == "-1" and entry.get("snapshot_offset") is not None:
+                yield Unread(entry, offset, replaced, needs_snapshot=True)
+            else:
                 yield Unread(entry, offset, replaced, *self._shared_start(entry, offset))
 
     def _shared_start(self, entry: Entry, offset: str) -> tuple[str | None, Gap | None]:
-        """A shared request has no snapshots."""
-        if self.bootstrap and offset == "-1" and entry.get("snapshot_offset") is not None:
-            return None, None
         position, retained = max(int(offset), 0), entry.get("retained_offset", 0)
         if position >= retained:
             return offset, None
         gap = Gap(f"{position:020}", f"{retained:020}")
         return (gap.to_offset, gap) if self.skip_gaps and not self.bootstrap else (None, None)
 
-    async def _read_alone(self, unread: Unread) -> Batches:
+    def _follow(self, unread: Unread, retry_for: float | None) -> AsyncGenerator[Batch, None]:
         entry, stream_id = unread.entry, unread.entry["stream_id"]
         stream = AsyncStream(self.session, f"{self.bucket}/{stream_id}", entry["content_type"])
-        batches = stream.with_incarnation(entry.get("incarnation")).follow(
+        return stream.with_incarnation(entry.get("incarnation")).follow(
             unread.offset,
             skip_gaps=self.skip_gaps,
             bootstrap=self.bootstrap,
-            retry_for=self.retry_for,
+            retry_for=retry_for,
         )
+
+    async def _read_alone(self, unread: Unread) -> Batches:
         with ignoring(*STREAM_ENDED):
-            async with aclosing(batches):
+            async with aclosing(self._follow(unread, self.retry_for)) as batches:
                 async for batch in batches:
-                    own = BucketBatch(**vars(batch), stream_id=stream_id, replaced=unread.replaced)
-                    yield [self._advance(unread, own)]
+                    yield [self._advance(unread, unread.to_bucket_batch(batch))]
                     if batch.up_to_date:
                         break
             return
         # The next changes have the new stream, if there is one.
-        yield self._delete(stream_id)
+        yield self._delete(unread.entry["stream_id"])
 
     def _advance(self, stream: Unread, batch: BucketBatch) -> BucketBatch:
         self.positions.advance(batch.stream_id, (batch.offset, batch.incarnation))

@@ -12,7 +12,7 @@ from .._http import SLOWEST_UPLOAD_BYTES, json_request
 from .._http.retries import NEVER, is_temporary
 from .._http.suspensions import Suspensions
 from .._read.shared_reads import MAX_STREAMS
-from .._results import BucketBatch, Gap
+from .._results import Batch, BucketBatch, Gap
 from .._session import Session
 from .feed import Entry
 
@@ -34,8 +34,12 @@ class Unread:
     # Where a shared request begins. None if the stream needs requests of its own.
     start: str | None = None
     gap: Gap | None = None
-    # What shared requests have returned.
+    needs_snapshot: bool = False
+    # What shared requests have returned, or the batch with the snapshot.
     batch: BucketBatch | None = None
+
+    def to_bucket_batch(self, batch: Batch) -> BucketBatch:
+        return BucketBatch(**vars(batch), stream_id=self.entry["stream_id"], replaced=self.replaced)
 
     def missing_bytes(self) -> int:
         tail: int = self.entry["tail_offset"]
