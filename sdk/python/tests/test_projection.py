@@ -132,6 +132,16 @@ def test_snapshots_are_read_at_the_same_time_and_come_in_order(server, name, buc
     assert seen == [it for number in range(20) if number != 3 for it in (f"s{number:02}", number)]
 
 
+def test_snapshots_for_discarded_positions_are_read_ahead_too(server, name, bucket, route):
+    fill_with_snapshots(server, name, bucket, 3, 1)
+    positions = {"s00": "0", "s01": "0", "s02": "0"}
+    for stream_id in positions:
+        bucket.stream(stream_id).retain("2")
+    batches = bucket.follow(positions=positions, bootstrap=True)
+    assert next(batch for batch in batches if batch.stream_id == "s01").snapshot == bytes(1)
+    assert sum(path.endswith("/bootstrap") for path in route.paths) == 3
+
+
 def test_fewer_large_snapshots_are_read_at_once(server, name, bucket, route):
     fill_with_snapshots(server, name, bucket, 4, 6 << 20)
     next(batch for batch in bucket.follow(bootstrap=True) if batch.stream_id == "s01")

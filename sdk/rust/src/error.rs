@@ -104,7 +104,7 @@ impl HeadwaterError {
         }
     }
 
-    /// The server's error code, such as `STREAM_NOT_FOUND`. An error of `head` has only a status.
+    /// The server's error code, such as `STREAM_NOT_FOUND`. A refused `head` has only a status.
     pub fn code(&self) -> Option<&str> {
         match self {
             Self::Conflict => Some(CONFLICT_CODE),

@@ -140,6 +140,15 @@ test("snapshots are read at the same time, and come in order", async (t) => {
   )
 })
 
+test("snapshots for discarded positions are read ahead too", async (t) => {
+  const { bucket, bootstraps, follow } = await filledWithSnapshots(t, 3, 1)
+  const ids = range(3).map(idOf)
+  for (const id of ids) await bucket.stream(id).retain("2")
+  const positions = Object.fromEntries(ids.map((id) => [id, "0"]))
+  for await (const { id } of follow({ bootstrap: true, positions })) if (id === idOf(1)) break
+  assert.equal(bootstraps(), 3)
+})
+
 test("fewer large snapshots are read at once", async (t) => {
   const { bootstraps, follow } = await filledWithSnapshots(t, 4, 6 << 20)
   for await (const { id } of follow({ bootstrap: true })) if (id === idOf(1)) break

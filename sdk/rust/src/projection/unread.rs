@@ -91,9 +91,9 @@ impl Unread {
         if !replaced && position == bytes_before(&entry.offset) {
             return None;
         }
-        let needs_snapshot =
-            history.bootstrap && offset == BEGINNING && entry.snapshot_offset.is_some();
         let gap = Gap::between(&offset, entry.retained_offset);
+        let lacks_history = offset == BEGINNING || gap.is_some();
+        let needs_snapshot = history.bootstrap && lacks_history && entry.snapshot_offset.is_some();
         let start = match &gap {
             _ if needs_snapshot || position.is_none() => None,
             Some(gap) => (history.skip_gaps && !history.bootstrap).then(|| gap.to_offset.clone()),

@@ -134,6 +134,22 @@ fn snapshots_are_read_at_the_same_time_and_come_in_order() -> Result<()> {
 }
 
 #[test]
+fn snapshots_for_discarded_positions_are_read_ahead_too() -> Result<()> {
+    let (server, log) = (Server::new(), Log::default());
+    let bucket = fill_with_snapshots(&server, 3, b"state")?;
+    let ids = ["s10", "s11", "s12"];
+    for id in ids {
+        bucket.stream(id)?.retain("2")?;
+    }
+    let saved = ids.map(|id| (id.to_owned(), Position { offset: "0".into(), incarnation: None }));
+    let bucket = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    let batches = bucket.follow(saved, BucketFollowOptions { bootstrap: true, ..DELETIONS });
+    assert_eq!(take(batches, 3), ["s10 state", "s10 10", "s11 state"]);
+    assert_eq!(log.count("/bootstrap"), 3);
+    Ok(())
+}
+
+#[test]
 fn fewer_large_snapshots_are_read_at_once() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
     fill_with_snapshots(&server, 4, &vec![b'a'; 6 << 20])?;

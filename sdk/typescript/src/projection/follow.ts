@@ -120,21 +120,19 @@ export class BucketFollower<T> {
       const { stream_id, tail_offset, incarnation } = entry
       const { offset, replaced } = this.#positions.resume(stream_id, tail_offset, incarnation)
       if (!replaced && Number(offset ?? 0) === tail_offset) continue
-      const needsSnapshot =
-        Boolean(this.#options.bootstrap) && offset === undefined && entry.snapshot_offset !== null
-      // A shared request has no snapshots.
-      const start = needsSnapshot ? undefined : this.#sharedStart(entry, offset)
-      yield { entry, offset, replaced, needsSnapshot, start, batch: undefined }
+      yield { entry, offset, replaced, ...this.#beginning(entry, offset), batch: undefined }
     }
   }
 
-  /** A shared request does not show where `oldest` is. */
-  #sharedStart(entry: WireEntry, offset?: string): Unread<T>["start"] {
+  /** A shared request has no snapshots, and does not show where `oldest` is. */
+  #beginning(entry: WireEntry, offset?: string): Pick<Unread<T>, "needsSnapshot" | "start"> {
     const { bootstrap, skipGaps } = this.#options
-    if (Number.isNaN(Number(offset ?? 0))) return undefined
+    if (Number.isNaN(Number(offset ?? 0))) return {}
     const gap = gapBetween(offset, entry.retained_offset ?? 0)
-    if (!gap) return { offset: offset ?? "-1" }
-    return skipGaps && !bootstrap ? { offset: gap.to, gap } : undefined
+    const lacksHistory = offset === undefined || gap
+    if (bootstrap && lacksHistory && entry.snapshot_offset !== null) return { needsSnapshot: true }
+    if (!gap) return { start: { offset: offset ?? "-1" } }
+    return skipGaps && !bootstrap ? { start: { offset: gap.to, gap } } : {}
   }
 
   /** Yields the group that was read ahead, if there is one. */

@@ -28,7 +28,7 @@ export interface Unread<T> {
   /** The application's position. */
   offset?: string
   replaced: boolean
-  needsSnapshot: boolean
+  needsSnapshot?: boolean
   /** Where a shared request begins. Absent if the stream needs requests of its own. */
   start?: { offset: string; gap?: Gap }
   /** What shared requests have returned, or the batch with the snapshot. */

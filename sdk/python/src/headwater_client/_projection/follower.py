@@ -101,19 +101,21 @@ class BucketFollower:
             offset, replaced = self.positions.resume(entry["stream_id"], tail, incarnation)
             if not (offset == "-1" or offset.isdecimal()):
                 yield Unread(entry, offset, replaced)
-            elif not replaced and max(int(offset), 0) == tail:
-                continue
-            elif self.bootstrap and offset == "-1" and entry.get("snapshot_offset") is not None:
-                yield Unread(entry, offset, replaced, needs_snapshot=True)
-            else:
-                yield Unread(entry, offset, replaced, *self._shared_start(entry, offset))
+            elif replaced or max(int(offset), 0) != tail:
+                yield self._with_beginning(Unread(entry, offset, replaced))
 
-    def _shared_start(self, entry: Entry, offset: str) -> tuple[str | None, Gap | None]:
-        position, retained = max(int(offset), 0), entry.get("retained_offset", 0)
-        if position >= retained:
-            return offset, None
-        gap = Gap(f"{position:020}", f"{retained:020}")
-        return (gap.to_offset, gap) if self.skip_gaps and not self.bootstrap else (None, None)
+    def _with_beginning(self, stream: Unread) -> Unread:
+        """A shared request has no snapshots."""
+        position, retained = max(int(stream.offset), 0), stream.entry.get("retained_offset", 0)
+        lacks_history = stream.offset == "-1" or position < retained
+        if self.bootstrap and lacks_history and stream.entry.get("snapshot_offset") is not None:
+            stream.needs_snapshot = True
+        elif position >= retained:
+            stream.start = stream.offset
+        elif self.skip_gaps and not self.bootstrap:
+            stream.gap = Gap(f"{position:020}", f"{retained:020}")
+            stream.start = stream.gap.to_offset
+        return stream
 
     def _follow(self, unread: Unread, retry_for: float | None) -> AsyncGenerator[Batch, None]:
         entry, stream_id = unread.entry, unread.entry["stream_id"]
