@@ -19,11 +19,15 @@ def links_of_alerts() -> dict[str, str | None]:
 
 
 def entries_of_alerts() -> dict[str, str | None]:
-    """The link to each entry, by the alerts that the entry lists below its heading."""
+    """The link to each entry, by the alerts that the entry lists below its heading.
+
+    A renamed entry keeps the anchor that released alerts link to.
+    """
     page = (ROOT / RUNBOOK).read_text()
     entries: dict[str, str | None] = {}
-    for heading, alerts in re.findall(r"^## (.*)\n\nAlerts?: (.*)", page, re.MULTILINE):
-        anchor = re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-")
+    entry = r'^(?:<a id="(.*)"></a>\n\n)?## (.*)\n\nAlerts?: (.*)'
+    for kept_anchor, heading, alerts in re.findall(entry, page, re.MULTILINE):
+        anchor = kept_anchor or re.sub(r"[^\w -]", "", heading).lower().replace(" ", "-")
         entries |= dict.fromkeys(re.findall(r"`(\w+)`", alerts), f"{RUNBOOK}#{anchor}")
     return entries
 
