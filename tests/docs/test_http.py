@@ -2,8 +2,8 @@
 
     HEADWATER_BINARY=target/release/headwater tests/support/run tests/docs test_http.
 
-Each language has a server of its own and runs its examples in the order of the page. TypeScript is
-run as the JavaScript that it also is.
+Each language has a server of its own and runs its examples in the order of the page, with `curl` for
+the sections that have none in that language. TypeScript is run as the JavaScript that it also is.
 """
 
 import re
@@ -94,17 +94,24 @@ class Http(Terminal):
 
     def run_code(self, language, suffix, command):
         preamble, *blocks = examples(language)
-        for code in blocks:
+        self.assertTrue(blocks)
+        for section in re.split(r"^##+ ", PAGE.read_text(), flags=re.M):
+            if not blocks:
+                break
+            if blocks[0] not in section:
+                self.run_curl(section)
+                continue
+            code = blocks.pop(0)
             with self.subTest(code):
                 (self.work / f"example.{suffix}").write_text(preamble + code)
                 self.assertTrue(shown(code), "an example shows what it prints")
                 printed = self.run_example(command, code, shown(code))
                 self.assert_shown(shown(code), printed + "\n")
+        self.assertEqual(blocks, [], "each example has run")
 
-    def test_curl(self):
-        text = PAGE.read_text()
+    def run_curl(self, text):
+        """Runs the shell examples of a text, and returns them."""
         blocks = re.findall(r"^```sh\n(.*?)^```\n\n```text\n(.*?)^```$", text, re.M | re.S)
-        self.assertEqual([code for code, _ in blocks], examples("sh"), "each has an answer")
         for code, answer in blocks:
             with self.subTest(code):
                 expected = answer.splitlines()
@@ -112,6 +119,10 @@ class Http(Terminal):
                 typed = (line.replace("curl ", "curl -sS ", 1) for line in lines)
                 printed = [self.run_example(line, code, expected) for line in typed]
                 self.assert_shown(expected, "\n".join(printed))
+        return [code for code, _ in blocks]
+
+    def test_curl(self):
+        self.assertEqual(self.run_curl(PAGE.read_text()), examples("sh"), "each has an answer")
 
     def test_typescript(self):
         (self.work / "event-source.mjs").write_text(EVENT_SOURCE)
@@ -126,10 +137,9 @@ class Http(Terminal):
         self.use_python_packages()
         self.assertEqual(self.type("python3 example.py").splitlines(), shown(code))
 
-    def test_reads_and_writes_are_shown_in_all_languages(self):
-        reads_and_writes, _ = PAGE.read_text().split("\n## Retention rules\n")
-        curl = reads_and_writes.count("```sh\n")
-        self.assertEqual((len(examples("ts")), len(examples("python"))), (curl + 1, curl + 1))
+    def test_typescript_and_python_show_the_same_sections(self):
+        for section in re.split(r"^##+ ", PAGE.read_text(), flags=re.M):
+            self.assertEqual(section.count("```ts\n"), section.count("```python\n"), section)
 
     def test_an_event_source_comes_back_after_a_refusal(self):
         preamble, *blocks = examples("ts")
