@@ -2,10 +2,18 @@
 
 /** Hooks for React. They send no request on the server, and read nothing after an unmount. */
 
-import { useEffect, useInsertionEffect, useRef, useState, useSyncExternalStore } from "react"
+import {
+  useEffect,
+  useInsertionEffect,
+  useMemo,
+  useRef,
+  useState,
+  useSyncExternalStore,
+} from "react"
 import type { ConnectionState } from "./http/connection.js"
-import type { Batch, FollowOptions } from "./read/reader.js"
+import type { FollowOptions } from "./read/reader.js"
 import type { Gap } from "./read/retention.js"
+import { CONNECTING, MessageWindow, type View } from "./read/window.js"
 import type { Session } from "./session.js"
 import type { AnyStateDefinition } from "./state/definition.js"
 import { labelOf } from "./state/label.js"
@@ -24,7 +32,7 @@ export type { LiveState, UseStreamStateOptions, UseStreamStateResult }
 /** The options of `useStream`. */
 export interface UseStreamOptions
   extends Pick<FollowOptions, "offset" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"> {
-  /** Keeps only so many of the newest messages. Default: all. */
+  /** Keeps only so many of the newest messages. `loadOlder` raises it. Default: all. */
   maxMessages?: number
 }
 
@@ -32,6 +40,18 @@ export interface UseStreamOptions
 export interface StreamState<T> {
   /** The messages that have been read, oldest first. */
   messages: T[]
+  /** On JSON streams: the record number of the first of `messages`, unless a bootstrap gave it. */
+  record?: number
+  /** Whether `loadOlder` can find messages. False on other streams than JSON, and with a `snapshot`. */
+  hasOlder?: boolean
+  /**
+   * Puts up to `count` older messages before `messages`, and raises `maxMessages` by `count`.
+   * Default: the option `last`, or 50. Concurrent calls share the first one's request.
+   * Rejects if the read fails, for example with `STREAM_REPLACED`.
+   */
+  loadOlder?: (count?: number) => Promise<void>
+  /** Drops the messages and starts again with the options, even after `gone` or `failed`. */
+  restart?: () => void
   /** The offset after `messages`, once a batch has arrived. */
   offset?: string
   /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
@@ -46,8 +66,7 @@ export interface StreamState<T> {
   error?: unknown
 }
 
-const IDLE: StreamState<never> = { messages: [], status: "idle" }
-const CONNECTING: StreamState<never> = { messages: [], status: "connecting" }
+const IDLE: View<never> = { messages: [], status: "idle", hasOlder: false }
 
 /**
  * Follows a stream while the component is mounted. The handle may be created on each render:
@@ -56,61 +75,34 @@ const CONNECTING: StreamState<never> = { messages: [], status: "connecting" }
 export function useStream<T>(
   stream: Stream<T> | null | undefined,
   options: UseStreamOptions = {},
-): StreamState<T> {
+): StreamState<T> & Required<Pick<StreamState<T>, "hasOlder" | "loadOlder" | "restart">> {
   const { offset, last, bootstrap, skipGaps, waitForCreation, maxMessages } = options
   const settings = { offset, last, bootstrap, skipGaps, waitForCreation, maxMessages }
-  const key = stream && JSON.stringify([stream.url, stream.incarnation, settings])
+  const [restarts, setRestarts] = useState(0)
+  const key = stream && JSON.stringify([stream.url, stream.incarnation, settings, restarts])
   const latest = useLatest({ stream, settings })
-  const [current, setCurrent] = useState<{ key: string; state: StreamState<T> }>()
+  const mounted = useRef<MessageWindow<T>>(undefined)
+  const [current, setCurrent] = useState<{ key: string; view: View<T> }>()
   useEffect(() => {
     const { stream, settings } = latest.current
     if (!key || !stream) return
-    const mounted = new AbortController()
-    void follow(stream, settings, mounted.signal, (state) => setCurrent({ key, state }))
+    const list = new MessageWindow(stream, settings, (view) => setCurrent({ key, view }))
+    mounted.current = list
+    void list.follow()
     return () => {
-      mounted.abort()
+      list.close()
+      mounted.current = undefined
       setCurrent(undefined)
     }
   }, [key, latest])
-  if (!key) return IDLE
-  return current?.key === key ? current.state : CONNECTING
-}
-
-async function follow<T>(
-  stream: Stream<T>,
-  { maxMessages = Infinity, ...options }: UseStreamOptions,
-  signal: AbortSignal,
-  render: (state: StreamState<T>) => void,
-) {
-  let state: StreamState<T> = CONNECTING
-  const change = (members: Partial<StreamState<T>>) => {
-    state = { ...state, ...members }
-    if (!signal.aborted) render(state)
-  }
-  const onState = (status: ConnectionState) => status === "live" || change({ status })
-  try {
-    for await (const batch of stream.follow({ ...options, signal, onState })) {
-      change(afterBatch(state, batch, maxMessages))
-    }
-  } catch (error) {
-    change({ status: state.status === "gone" ? "gone" : "failed", error })
-  }
-}
-
-function afterBatch<T>(state: StreamState<T>, batch: Batch<T>, maxMessages: number) {
-  const {
-    snapshot = state.snapshot,
-    gap = state.gap,
-    offset,
-    incarnation,
-    upToDate,
-    closed,
-  } = batch
-  const earlier = batch.snapshot ? [] : state.messages
-  const all = batch.messages.length > 0 ? earlier.concat(batch.messages) : earlier
-  const messages = all.length > maxMessages ? all.slice(all.length - maxMessages) : all
-  const status = closed ? "closed" : upToDate ? "live" : state.status
-  return { messages, offset, incarnation, snapshot, gap, status } as const
+  const [actions] = useState(() => ({
+    // As an event handler, the function gets an event.
+    loadOlder: async (count?: number) =>
+      mounted.current?.loadOlder(typeof count === "object" ? undefined : count),
+    restart: () => setRestarts((count) => count + 1),
+  }))
+  const view = !key ? IDLE : current?.key === key ? current.view : CONNECTING
+  return useMemo(() => ({ ...view, ...actions }), [view, actions])
 }
 
 /**

@@ -8,6 +8,7 @@ import { encodeSegment, parsePath } from "./path.js"
 import { incarnationOf, Pin } from "./pin.js"
 import { live } from "./read/live.js"
 import { type Batch, batches, type FollowOptions, type ReadOptions, read } from "./read/reader.js"
+import { recordIn } from "./read/records.js"
 import { hasPlaceholder } from "./read/retention.js"
 import type { Session } from "./session.js"
 import type { AnyStateDefinition } from "./state/definition.js"
@@ -57,6 +58,8 @@ export interface StreamHead {
   offset: string
   /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
   incarnation?: string
+  /** On JSON streams: the record number that the next message gets. */
+  nextRecord?: number
   /** Whether the stream refuses further messages. */
   closed: boolean
   /** The content type with which the stream was created. */
@@ -169,6 +172,7 @@ export class Stream<T = unknown> {
     return {
       offset: nextOffset(headers),
       incarnation: incarnationOf(headers),
+      nextRecord: recordIn(headers, "next"),
       closed: headers.has(STREAM_CLOSED_HEADER),
       contentType: headers.get("content-type"),
       snapshotOffset: headers.get("stream-snapshot-offset"),
@@ -257,6 +261,7 @@ export class Stream<T = unknown> {
    * @example
    * ```ts
    * for await (const { messages } of stream.read({ last: 20 })) console.log(messages)
+   * for await (const { record } of stream.read({ last: 20, before: 100 })) console.log(record)
    * ```
    */
   read(options: ReadOptions = {}): AsyncGenerator<Batch<T>, void> {

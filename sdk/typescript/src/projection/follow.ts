@@ -186,6 +186,8 @@ export class BucketFollower<T> {
 
   #advance(stream: Unread<T>, batch: Batch<T>): BucketBatch<T> {
     const { entry, replaced } = stream
+    // A shared request can stand in for a bootstrap, whose batches have no record.
+    if (this.#options.bootstrap && stream.offset === undefined) delete batch.record
     this.#positions.set(entry.stream_id, batch)
     stream.offset = batch.offset
     stream.replaced = false

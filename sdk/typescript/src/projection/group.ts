@@ -128,6 +128,7 @@ function receive<T>(stream: Unread<T>, result?: Entry): void {
   const batch = decodeEntry(codec as Codec<T>, result)
   if (!batch) return
   if (earlier) batch.messages = earlier.messages.concat(batch.messages)
+  if (earlier?.record !== undefined) batch.record = earlier.record
   if (start?.gap) batch.gap = start.gap
   stream.batch = batch
   if (!batch.upToDate) stream.start = { ...start, offset: batch.offset }

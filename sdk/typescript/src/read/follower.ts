@@ -11,6 +11,7 @@ export interface Entry {
   messages: unknown[]
   next_offset: string
   incarnation?: string
+  record_next?: number
   up_to_date?: boolean
   closed?: boolean
   encoding?: "base64"

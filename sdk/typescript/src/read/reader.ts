@@ -18,6 +18,8 @@ import { CharacterJoiner, MAX_PARTIAL_BYTES } from "./characters.js"
 import type { Entry } from "./follower.js"
 import type { LiveOptions } from "./live.js"
 import { lengthInStream, type Page, RECORDS_TYPE, readPage, requireType } from "./page.js"
+import { readBefore } from "./range.js"
+import { numbered, recordIn } from "./records.js"
 import { type Gap, gapBetween, hasPlaceholder, historyLost, retainedOffset } from "./retention.js"
 
 /** How often a reader asks for a missing stream if it has no shared connection. */
@@ -31,6 +33,11 @@ export interface Batch<T> {
   gap?: Gap
   /** The messages in the order of the stream. There can be none. */
   messages: T[]
+  /**
+   * On JSON streams: the number of the first message, counted from 0, or of the next one if the
+   * batch is empty. The batches of a bootstrap have none.
+   */
+  record?: number
   /** With the option `times`: when each message was appended, in Unix milliseconds. */
   times?: (number | null)[]
   /** Where to continue after this batch. */
@@ -47,12 +54,17 @@ export interface Batch<T> {
 export interface ReadOptions {
   /** The `offset` of an earlier batch, `oldest`, `now` or `tail-N`. Default: the beginning. */
   offset?: string
-  /** Instead of `offset`, on JSON streams: begins this many messages before the tail. */
+  /** Instead of `offset`, on JSON streams: begins this many messages before the tail or `before`. */
   last?: number
   /** Instead of `offset`, on JSON streams: begins with the first message from this time on. */
   since?: Date | number
   /** Instead of `offset`, on JSON streams: begins with this message, counted from 0. */
   record?: number
+  /**
+   * With `last` or `record`: ends before this record, or at the tail if that comes first.
+   * Fewer messages than `last` mean that the oldest kept message is reached.
+   */
+  before?: number
   /** Adds `times` to the batches of a JSON stream. Such a follower long-polls. */
   times?: boolean
   /** Begins with the snapshot if there is no `offset`, and whenever the offset was discarded. */
@@ -66,6 +78,8 @@ export interface ReadOptions {
   signal?: AbortSignal
   /** @internal Called before the first batch of each bootstrap. */
   onBootstrap?: (headers: Headers, snapshotBytes: number) => void
+  /** @internal Called with the headers of each page. */
+  onPage?: (headers: Headers) => void
   /** @internal The first bootstrap may share a request with those of other streams. */
   sharesLoad?: boolean
   /** @internal A result of `openBootstrap`, in place of the first request. It needs `bootstrap`. */
@@ -73,14 +87,17 @@ export interface ReadOptions {
 }
 
 /** The options of `Stream.follow`. */
-export interface FollowOptions extends ReadOptions, LiveOptions {
+export interface FollowOptions extends Omit<ReadOptions, "before">, LiveOptions {
   /** Waits for a stream that does not exist yet, instead of throwing `STREAM_NOT_FOUND`. */
   waitForCreation?: boolean
 }
 
 /** Reads up to the tail. */
 export async function* read<T>(endpoint: Endpoint<T>, options: ReadOptions, base: Request = {}) {
-  for await (const batch of batches(endpoint, options, { ...base, signal: options.signal })) {
+  const { before, signal } = options
+  const request = { ...base, signal }
+  if (before != null) return yield* readBefore(endpoint, before, options, request)
+  for await (const batch of batches(endpoint, options, request)) {
     yield batch
     if (batch.upToDate) return
   }
@@ -92,6 +109,7 @@ export function batches<T>(
   options: FollowOptions,
   base: Request,
 ): AsyncGenerator<Batch<T>, void> {
+  if ((options as ReadOptions).before != null) throw new TypeError("only read takes before")
   // Only JSON streams have times, and their records are values.
   if (!endpoint.codec.isText || options.times) return storedBatches(endpoint, options, base)
   const binary = { ...pinned(endpoint), codec: BYTES_CODEC }
@@ -148,7 +166,7 @@ async function* storedBatches<T>(endpoint: Endpoint<T>, options: FollowOptions, 
       const source =
         options.bootstrap && isBehind
           ? bootstrapAndPages(endpoint, { ...options, offset, opened }, request)
-          : pages(endpoint, isBehind ? { offset: "oldest" } : start, offset, request)
+          : pages(endpoint, isBehind ? { offset: "oldest" } : start, offset, request, options)
       for await (const batch of source) {
         if (batch.gap && !skipGaps) throw historyLost(batch.gap)
         offset = batch.offset
@@ -198,7 +216,7 @@ async function* bootstrapAndPages<T>(
     yield batch
     if (batch.closed) return
   }
-  yield* pages(endpoint, { offset }, offset, request)
+  yield* pages(endpoint, { offset }, offset, request, options)
 }
 
 /** Reads pages up to the tail. Then it follows on the shared connection, or else long-polls. */
@@ -207,6 +225,7 @@ async function* pages<T>(
   start: Fields | undefined,
   wanted: string | undefined,
   base: Request,
+  { onPage }: ReadOptions,
 ): AsyncGenerator<Batch<T>, void> {
   const { connection, path, codec } = endpoint
   let query = start ?? { offset: "-1" }
@@ -223,7 +242,9 @@ async function* pages<T>(
     // A route can drop that header, and only the end of a stream gives no progress.
     upToDate = headers.has(STREAM_UP_TO_DATE_HEADER) || position.offset === query.offset
     query = { offset: position.offset, cursor: headers.get(STREAM_CURSOR_HEADER) }
-    yield { ...content, ...position, upToDate, closed, ...(gap && { gap }) }
+    const record = numbered(recordIn(headers, "next"), content.messages.length)
+    onPage?.(headers)
+    yield { ...content, ...record, ...position, upToDate, closed, ...(gap && { gap }) }
     if (closed) return
     // Entries have no times, and JSON only as values.
     const fitsEntries = !content.times && (codec.isJson || !headers.has("stream-record-next"))
@@ -240,6 +261,7 @@ export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry):
   const decode = (text: unknown) => codec.decode(fromBase64(String(text)))
   return {
     messages: entry.encoding ? entry.messages.map(decode) : (entry.messages as T[]),
+    ...numbered(entry.record_next, entry.messages.length),
     offset: entry.next_offset,
     incarnation: entry.incarnation,
     upToDate: Boolean(entry.up_to_date),
@@ -259,7 +281,7 @@ async function sharedBootstrap<T>(
   if (!entry || !pin?.matches(entry.incarnation)) return undefined
   const rule = entry.retention_rule ?? "none"
   onBootstrap?.(new Headers({ "stream-snapshot-offset": "-1", "stream-retention": rule }), 0)
-  return toBatch(endpoint, entry)
+  return toBatch(endpoint, { ...entry, record_next: undefined })
 }
 
 /** One attempt. The caller has to read or cancel the response. */

@@ -1,0 +1,131 @@
+/** The list of `useStream`: it follows a stream at one end, and loads older messages at the other. */
+
+import type { ConnectionState } from "../http/connection.js"
+import type { StreamState, UseStreamOptions } from "../react.js"
+import type { Stream } from "../stream.js"
+import { wholeNumber } from "./range.js"
+import type { Batch } from "./reader.js"
+import { recordIn } from "./records.js"
+
+/** How many messages `loadOlder` loads if neither the call nor the option `last` says it. */
+const DEFAULT_COUNT = 50
+
+export type View<T> = StreamState<T> & { hasOlder: boolean }
+
+export const CONNECTING: View<never> = { messages: [], status: "connecting", hasOlder: false }
+
+export class MessageWindow<T> {
+  readonly #stream: Stream<T>
+  readonly #options: UseStreamOptions
+  readonly #render: (view: View<T>) => void
+  readonly #open = new AbortController()
+  #view: View<T> = CONNECTING
+  /** The record of each message. A gap leaves a hole, and a bootstrap has no numbers. */
+  #records: (number | undefined)[] = []
+  /** The record of the next live message. */
+  #next?: number
+  /** The stream is known to keep no record before this one. */
+  #oldest = 0
+  #maxMessages: number
+  #loading?: Promise<void>
+
+  constructor(
+    stream: Stream<T>,
+    { maxMessages = Infinity, ...options }: UseStreamOptions,
+    render: (view: View<T>) => void,
+  ) {
+    this.#stream = stream
+    this.#options = options
+    this.#maxMessages = maxMessages
+    this.#render = render
+  }
+
+  async follow(): Promise<void> {
+    const { signal } = this.#open
+    const onState = (status: ConnectionState) => status === "live" || this.#change({ status })
+    const options = { ...this.#options, signal, onState, onPage: this.#noteOldest }
+    try {
+      for await (const batch of this.#stream.follow(options)) this.#append(batch)
+    } catch (error) {
+      this.#change({ status: this.#view.status === "gone" ? "gone" : "failed", error })
+    }
+  }
+
+  close(): void {
+    this.#open.abort()
+  }
+
+  async loadOlder(count = this.#options.last || DEFAULT_COUNT): Promise<void> {
+    const wanted = wholeNumber("count", count)
+    const { hasOlder, record } = this.#view
+    if (!hasOlder || record === undefined || wanted === 0) return
+    this.#loading ??= this.#load(wanted, record).finally(() => {
+      this.#loading = undefined
+    })
+    await this.#loading
+  }
+
+  async #load(count: number, before: number): Promise<void> {
+    const { signal } = this.#open
+    const stream = this.#stream.withIncarnation(this.#view.incarnation)
+    const options = { last: count, before, skipGaps: true, signal, onPage: this.#noteOldest }
+    // The bound rises first. So if live messages push out `before`, the older ones have no room.
+    const bound = this.#maxMessages
+    this.#maxMessages += count
+    let older: T[] = []
+    try {
+      for await (const { messages, gap } of stream.read(options)) {
+        older = gap ? messages : older.concat(messages)
+      }
+    } catch (error) {
+      this.#maxMessages = bound
+      if (this.#view.messages.length > bound) this.#change({})
+      if (signal.aborted) return
+      throw error
+    }
+    if (this.#view.record !== before) return
+    const start = before - older.length
+    if (older.length < count) this.#oldest = Math.max(this.#oldest, start)
+    this.#records = recordsFrom(start, older).concat(this.#records)
+    this.#change({ messages: joined(older, this.#view.messages) })
+  }
+
+  #append(batch: Batch<T>): void {
+    const view = this.#view
+    const { snapshot = view.snapshot, gap = view.gap, offset, incarnation, record } = batch
+    const messages = joined(batch.snapshot ? [] : view.messages, batch.messages)
+    this.#records = joined(batch.snapshot ? [] : this.#records, recordsFrom(record, batch.messages))
+    this.#next = record === undefined ? undefined : record + batch.messages.length
+    const status = batch.closed ? "closed" : batch.upToDate ? "live" : view.status
+    this.#change({ messages, offset, incarnation, snapshot, gap, status })
+  }
+
+  /** Applies the bound, and renders. */
+  #change(members: Partial<StreamState<T>>): void {
+    const view = { ...this.#view, ...members }
+    const excess = view.messages.length - this.#maxMessages
+    if (excess > 0) {
+      view.messages = view.messages.slice(excess)
+      this.#records = this.#records.slice(excess)
+    }
+    view.record = view.messages.length > 0 ? this.#records[0] : this.#next
+    // A snapshot stands for the older messages.
+    view.hasOlder = !view.snapshot && view.record !== undefined && view.record > this.#oldest
+    this.#view = view
+    if (!this.#open.signal.aborted) this.#render(view)
+  }
+
+  readonly #noteOldest = (headers: Headers): void => {
+    this.#oldest = Math.max(this.#oldest, recordIn(headers, "first") ?? 0)
+  }
+}
+
+/** Keeps the identity of a list to which nothing is added. */
+function joined<V>(first: V[], second: V[]): V[] {
+  if (second.length === 0) return first
+  return first.length === 0 ? second : first.concat(second)
+}
+
+function recordsFrom(start: number | undefined, messages: unknown[]): (number | undefined)[] {
+  return messages.map((_, index) => (start === undefined ? undefined : start + index))
+}
