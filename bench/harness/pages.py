@@ -1,46 +1,47 @@
 """The two pages of results: the leading rows with their chart and the method, and the others."""
 
 from collections.abc import Iterator, Sequence
+from itertools import product
 
 from .chart import Bar, chart
 from .results import Measured, cpu_figure, middle
 from .servers import BUILD_NAMES, SERVERS
 from .table import UNITS, number, row, spread
-from .works import MEMORY, WORKS
+from .works import MEMORY, WORKS, Work
 
 #: From here on other work on the machine may have changed the figures, and causes a warning.
 OTHERS_CORES_MAX = 0.3
 
 BUSY_CLIENT = "none, its client is `bench/harness/busy_replay.py`"
-WORKS_HEADING = "| work | rounds | arguments |\n| --- | ---: | --- |"
+WORKS_HEADING = "| workload | rounds | arguments |\n| --- | ---: | --- |"
 
 LEADING = """# Benchmarks
 
-How fast is it? This page compares the throughput and latency of Headwater and its rivals, on the
-work by which you might choose a server. [More results]({details}) cover further loads and servers.
+How fast is it? This page compares Headwater's throughput and latency with those of its rivals, on
+the main workloads. [More results]({details}) cover other workloads and servers.
 Another page compares [event sourcing with PostgreSQL](reference/event-sourcing.md).
 
-The lead is the factor by which Headwater is ahead of the rival; below 1, it is behind. The spread
-names the lowest and the highest lead of the rounds. The CPU lead compares the processor time for
-the same work. `ds-rust` has neither TLS nor compression, so it runs behind nginx where the work
-needs them.
+The speed-up says how many times better Headwater's result is; below 1, the rival wins. The range
+shows the lowest and highest speed-up of all rounds, and the CPU speed-up compares the CPU time per
+operation. `ds-rust` has neither TLS nor compression, so it runs behind nginx where a workload needs
+them.
 
 {build}
 
-| work | Headwater | rival | its result | lead | spread | CPU lead | memory MB | its memory MB |
+| workload | Headwater | rival | its result | speed-up | range | CPU speed-up | memory MB | its MB |
 | --- | ---: | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
 
 REMARKS = """![The results as bars]({image})
 
-Memory is anonymous memory, so without the program's file and the kernel's page cache. Headwater
+Memory means anonymous memory, which excludes the executable and the kernel's page cache. Headwater
 keeps the newest messages in a [cache of its own](reference/memory.md#caches-and-buffers), which
 `--memory` reduces.
 
-The first replay of a recent chat is a mean over all ages up to four minutes. It comes from
-[the cache or a segment](reference/resource-use.md#replays-of-chats).
+The first replay of a chat is averaged over chats that are up to four minutes old. Headwater reads
+them from [its cache or a segment](reference/resource-use.md#replays-of-chats).
 
-The lead in appends depends on the machine, and that over `ds-rust` can vanish, so measure it on
-yours.
+Append rates depend heavily on the machine, and the advantage over `ds-rust` can vanish, so measure
+them on your own hardware.
 """
 
 METHOD = """## Method
@@ -51,27 +52,27 @@ This command builds or installs every server, measures them in turn, and writes 
 bench/run
 ```
 
-- Each round has a new server and data directory. Results are medians of the rounds, and leads are
-  medians of the ratios within a round. [Most works](../bench/README.md#works) have three rounds.
+- Each round has a new server and data directory. A result is the median of the rounds, and a
+  speed-up is the median of each round's ratio. [Most workloads](../bench/README.md#workloads) have
+  three rounds.
 - Client and servers share the machine, so compare figures within one row only.
-- The network is loopback, where smaller responses save no time. A remote reader accepts gzip, and
-  sends the `Via` of a proxy.
-- For the first replay, `ds-rust` gets each chat in one append and stays on its disk. The store of
-  `--durable-in` is MinIO on the same machine.
-- Every server has each write on disk before it answers.
+- The network is loopback, where smaller responses save no time. In the rows with gzip, the reader
+  acts as a remote client: it accepts gzip, and sends a proxy's `Via` header.
+- For the first replay, `ds-rust` gets each chat in one append, and always uses its own disk. With
+  `--durable-in`, Headwater uses MinIO on the same machine.
+- Every server has each write on disk before it responds.
 """
 
 DETAILS = """# More benchmark results
 
-This page adds loads and servers to the [benchmarks]({leading}), which describe the method.
+This page adds workloads and servers to the [benchmarks]({leading}), which describe the method.
 
-The spread names the lowest and the highest result of the rounds. The lead is the factor by which
-Headwater is ahead of the server in that row. CPU is the server's processor time for each message,
-request or delivery, or for each MB of a long stream. "Sent" is the body of one read on the network,
-while MB/s counts decompressed bytes. Memory is anonymous memory. The rows of `nginx` are a ceiling:
-it sends Headwater's finished response as a static file.
+Here, the range shows the lowest and highest result of all rounds. The speed-up compares Headwater
+with the server in that row; if Headwater has no row, its result is on the first page. CPU is the
+server's CPU time per message, request or delivery, or per MB of a long stream. "Sent" is the size
+of one read's body on the network, while MB/s counts decompressed bytes.
 
-| work | server | result | spread | lead | CPU µs | sent kB | memory MB |
+| workload | server | result | range | speed-up | CPU µs | sent kB | memory MB |
 | --- | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
 
 
@@ -96,7 +97,7 @@ def leading_chart(results: Sequence[Measured]) -> str:
         values = {name: measured.figure(name, work.figures[0]) for name in names}
         bars = [Bar(name, value, number(value)) for name, value in values.items() if value]
         if len(bars) > 1:
-            groups.append((_title(measured), bars))
+            groups.append((_title(work, work.figures[0]), bars))
     return chart(groups)
 
 
@@ -121,30 +122,33 @@ def _build(results: Sequence[Measured]) -> str:
     build = "the [profile-guided build](install.md#optimised-build)"
     count = sum(BUILD_NAMES["packages"] in measured.setup.versions for measured in results)
     if count == len(results):
-        return f"All figures are of {build}."
-    which = "Only some figures are" if count else "No figure here is"
-    return f"{which} of {build}.\nThe [runs](#method) name their builds."
+        return f"All figures come from {build}."
+    which = "Only some figures come" if count else "No figure here comes"
+    return f"{which} from {build}.\nThe [runs](#method) name their builds."
 
 
-def _title(measured: Measured) -> str:
-    work = WORKS[measured.work]
-    return f"{work.title}: {UNITS[work.figures[0]]}"
+def _title(work: Work, figure: str) -> str:
+    return f"{work.title}: {UNITS[figure]}"
 
 
 def _leading_rows(measured: Measured) -> Iterator[str]:
     work = WORKS[measured.work]
-    figure = work.figures[0]
-    for rival in work.leading_rivals:
+    for figure, rival in product(work.leading_figures, work.leading_rivals):
         leads = measured.leads(rival, figure)
+        costs = [
+            middle(measured.leads(rival, cpu_figure(work))),
+            measured.figure("headwater", MEMORY),
+            measured.figure(rival, MEMORY),
+        ]
+        is_first = figure == work.figures[0]
         yield row(
-            _title(measured),
+            _title(work, figure),
             number(measured.figure("headwater", figure)),
             rival,
             number(measured.figure(rival, figure)),
             number(middle(leads)),
             spread(leads),
-            number(middle(measured.leads(rival, cpu_figure(work)))),
-            *(number(measured.figure(name, MEMORY)) for name in ("headwater", rival)),
+            *(number(cost) if is_first else "" for cost in costs),
         )
 
 
@@ -152,19 +156,24 @@ def _published_servers(measured: Measured) -> list[str]:
     return [name for name in measured.servers if SERVERS[name].what]
 
 
-def _further_figures(measured: Measured) -> Sequence[str]:
-    """The figures of the work, without one that the first page has for all measured servers."""
+def _further_servers(measured: Measured, figure: str) -> list[str]:
+    """The servers whose result for `figure` is not on the first page."""
     work = WORKS[measured.work]
-    others = set(_published_servers(measured)) - {"headwater", *work.leading_rivals}
-    return work.figures[1:] if work.leading_rivals and not others else work.figures
+    shown = ("headwater", *work.leading_rivals) if figure in work.leading_figures else ()
+    return [name for name in _published_servers(measured) if name not in shown]
+
+
+def _further_figures(measured: Measured) -> list[str]:
+    """The figures that have a row on the second page."""
+    return [it for it in WORKS[measured.work].figures if _further_servers(measured, it)]
 
 
 def _detailed_rows(measured: Measured) -> Iterator[str]:
     work = WORKS[measured.work]
     for position, figure in enumerate(_further_figures(measured)):
         is_first = figure == work.figures[0]
-        title = UNITS[figure] if position else f"{work.title}: {UNITS[figure]}"
-        for name in _published_servers(measured):
+        title = UNITS[figure] if position else _title(work, figure)
+        for name in _further_servers(measured, figure):
             values = measured.values(name, figure)
             lead = None if name == "headwater" else middle(measured.leads(name, figure))
             costs = (cpu_figure(work), "sent_kb_per_read", MEMORY)

@@ -50,7 +50,7 @@ class Server:
 SERVERS = {
     server.name: server
     for server in [
-        Server("headwater", "the build that its run names"),
+        Server("headwater", "the build that the table above names"),
         Server("headwater-release", "the same, built with `--release` as by `cargo install`"),
         Server("headwater-before", ""),
         Server("ds-rust", f"crate `durable-streams` {DS_RUST_VERSION}, durable mode (its default)"),
@@ -60,7 +60,7 @@ SERVERS = {
             "its default level and checks no token. Processor time and memory are those of both",
         ),
         Server("redis", "the installed Redis, `appendfsync always`, no dumps or log rewrites"),
-        Server("nginx", "a ceiling, not a rival: one nginx process sends the response as a file"),
+        Server("nginx", "an upper bound: one nginx process sends Headwater's response as a file"),
     ]
 }
 

@@ -13,11 +13,12 @@ UNITS = {
     "mb_per_s": "MB/s",
     "server_cpu_us_per_op": "mean CPU µs",
     "median_cpu_us": "median CPU µs",
-    "worst_cpu_us": "CPU µs at the worst age and moment",
+    "worst_cpu_us": "CPU µs in the slowest sample",
     "p50_ms": "median ms",
+    "max_ms": "longest wait in ms",
     "p99_ms": "p99 ms",
     "publishing_p99_ms": "p99 ms",
-    "server_written_per_byte": "bytes written for each byte of its appends of 64 KiB",
+    "server_written_per_byte": "disk bytes written per byte, in appends of 64 KiB",
     "bytes_per_stream": "bytes/stream",
     "bytes_per_reader": "bytes/reader",
     "log_start_s": "seconds from the log",
@@ -27,7 +28,7 @@ UNITS = {
 
 def comparison(results: Sequence[Measured]) -> str:
     """The lead over `headwater-before`, in the result and in processor time."""
-    rows = [row("work", "lead", "spread", "CPU")]
+    rows = [row("workload", "speed-up", "range", "CPU")]
     for measured in results:
         work = WORKS[measured.work]
         leads = measured.leads("headwater-before", work.figures[0])

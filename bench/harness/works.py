@@ -36,12 +36,18 @@ class Work:
     has_tls: bool = False
     #: The first page has a row for each of these.
     leading_rivals: tuple[str, ...] = ()
+    #: The first page shows this many of the figures.
+    leading_figure_count: int = 1
     #: Unless `--rounds` is given.
     rounds: int = 3
 
     @property
     def servers(self) -> tuple[str, ...]:
         return (*BUILDS, *self.others)
+
+    @property
+    def leading_figures(self) -> tuple[str, ...]:
+        return self.figures[: self.leading_figure_count] if self.leading_rivals else ()
 
 
 RIVAL = ("ds-rust",)
@@ -92,7 +98,7 @@ def _chat(rounds: int) -> Work:
 
 
 def _busy_chat(name: str, setting: str, flags: str) -> Work:
-    title = f"First replay of a recent chat beside 300 writers{setting}"
+    title = f"First replay of a recent chat while 300 others are written{setting}"
     figures = (CPU, "median_cpu_us", "worst_cpu_us")
     # One round has 90 samples, and takes a minute or two.
     return Work(name, title, flags, figures, RIVAL, is_busy_replay=True, rounds=1)
@@ -113,7 +119,7 @@ DOCUMENT = Work(
 )
 NEWCOMER = Work(
     "newcomer",
-    "A newcomer gets a real document: bootstrap against replay",
+    "Load a real document by bootstrap (the rival replays it)",
     f"newcomer --trace {TRACE} --snapshot-before 500",
     ("p50_ms",),
     RIVAL,
@@ -137,17 +143,37 @@ WORKS = {
             takes_warm_up=True,
             leading_rivals=(*RIVAL, "redis"),
         ),
+        # Long enough to include checkpoints and compaction.
+        Work(
+            "append-sustained",
+            "The same appends for 60 s",
+            "append --connections 64 --streams 64 --size 256 --seconds 60",
+            (*RATE, "max_ms"),
+            RIVAL,
+            takes_seconds=False,
+            takes_warm_up=True,
+            leading_rivals=RIVAL,
+            leading_figure_count=2,
+        ),
         _leading(_busy_chat("busy-chat", "", "")),
         _leading(_busy_chat("busy-chat-store", ", with --durable-in", DURABLE_IN)),
         _append(
             "append-1", "Append 256 B to one stream", "--connections 64 --streams 1 --size 256"
         ),
-        _append("append-1000", "To 1,000 streams", "--connections 64 --streams 1000 --size 256"),
+        _append(
+            "append-1000",
+            "Append 256 B to 1,000 streams",
+            "--connections 64 --streams 1000 --size 256",
+        ),
         _append("append-16k", "Append 16 KiB", "--connections 64 --streams 64 --size 16KiB"),
-        _append("append-alone", "One connection", "--connections 1 --streams 1 --size 256"),
+        _append(
+            "append-alone",
+            "Append 256 B over one connection",
+            "--connections 1 --streams 1 --size 256",
+        ),
         _append(
             "append-batch",
-            "Batches of 100",
+            "Append 256 B in batches of 100",
             "--connections 64 --streams 64 --size 256 --batch 100",
             others=(PLAIN_BUILD,),
         ),
@@ -173,7 +199,7 @@ WORKS = {
         ),
         Work(
             "open-loop",
-            "5,000 appends a second, on schedule",
+            "Append at a fixed rate of 5,000 a second",
             "open-loop --rate 5000",
             ("p99_ms",),
             RIVAL,
@@ -238,7 +264,7 @@ WORKS = {
         ),
         Work(
             "restart",
-            "Start with a million streams",
+            "Start with a million new, idle streams",
             "idle --streams 1000000 --readers 0",
             ("log_start_s", "checkpoint_start_s"),
             takes_seconds=False,

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from xml.etree import ElementTree
 
 from bench.harness import busy_replay, readme
-from bench.harness.measure import turns
+from bench.harness.measure import arguments_of, turns
 from bench.harness.pages import details_page, leading_chart, leading_page, noise_warnings, with_works
 from bench.harness.results import Measured, Setup, load
 from bench.harness.servers import BUILD_NAMES, ROOT, SERVERS
@@ -93,7 +93,7 @@ class PageTest(unittest.TestCase):
     def test_the_first_page_and_its_chart_have_about_ten_rows(self):
         results = [measured(it.name, dict.fromkeys(it.servers, 777)) for it in WORKS.values()]
         rows = [line for line in first_page(*results).splitlines() if "| 777 |" in line]
-        self.assertIn(len(rows), range(8, 13))
+        self.assertIn(len(rows), range(8, 14))
         self.assertEqual(leading_chart(results).count("bold"), len(PARTS["leading"]))
 
     def test_the_second_page_has_what_the_first_lacks(self):
@@ -101,7 +101,18 @@ class PageTest(unittest.TestCase):
             result = measured(work.name, dict.fromkeys(("headwater", *work.leading_rivals), 777))
             self.assertNotEqual("| 777 |" in first_page(result), "| 777 |" in second_page(result))
         pairs = measured("pairs", {"headwater": 1, "ds-rust": 2, "redis": 3})
-        self.assertIn("| redis | 3 |", second_page(pairs))
+        self.assertIn("p99 ms | redis | 3 |  | 3 |", second_page(pairs))
+        self.assertNotIn("| headwater |", second_page(pairs))
+        self.assertNotIn("| ds-rust |", second_page(pairs))
+
+    def test_sustained_appends_show_their_rate_and_their_longest_wait(self):
+        ours = {"appends_per_s": 60, "max_ms": 50, "server_anonymous_mb": 81}
+        theirs = {"appends_per_s": 40, "max_ms": 25, "server_anonymous_mb": 2}
+        result = Measured("append-sustained", SETUP, [{"headwater": ours, "ds-rust": theirs}])
+        page = first_page(result)
+        self.assertIn("60 s: messages/s | 60 | ds-rust | 40 | 1.5 |  |  | 81 | 2 |", page)
+        self.assertIn("60 s: longest wait in ms | 50 | ds-rust | 25 | 0.5 |  |  |  |  |", page)
+        self.assertNotIn("60 s", second_page(result))
 
     def test_only_servers_with_a_result_are_described(self):
         page = first_page(measured("create", {"headwater": 1, "ds-rust": 1}))
@@ -111,9 +122,9 @@ class PageTest(unittest.TestCase):
     def test_the_page_says_whether_it_shows_the_build_of_the_packages(self):
         other = measured("create", {"headwater": 1})
         packaged = replace(other, setup=replace(SETUP, versions=BUILD_NAMES["packages"]))
-        self.assertIn("All figures are of the [profile-guided", first_page(packaged))
-        self.assertIn("Only some figures are of", first_page(packaged, other))
-        self.assertIn("No figure here is of", first_page(other))
+        self.assertIn("All figures come from the [profile-guided", first_page(packaged))
+        self.assertIn("Only some figures come from", first_page(packaged, other))
+        self.assertIn("No figure here comes from", first_page(other))
 
     def test_the_chart_has_proportional_bars(self):
         image = leading_chart([measured("create", {"headwater": 40, "ds-rust": 10, "redis": 5})])
@@ -152,6 +163,11 @@ class PlanTest(unittest.TestCase):
         first, second = turns(WORKS["create"], list(SERVERS), SimpleNamespace(rounds=2))
         self.assertEqual(sorted(first), sorted(WORKS["create"].servers))
         self.assertEqual(second, first[1:] + first[:1])
+
+    def test_sustained_appends_last_a_minute_however_long_the_other_rounds_are(self):
+        arguments = arguments_of(WORKS["append-sustained"], "ds-rust", SimpleNamespace(seconds=2))
+        self.assertEqual(arguments.count("--seconds"), 1)
+        self.assertEqual(arguments[arguments.index("--seconds") + 1], "60")
 
     def test_writers_with_a_reader_each_have_seven_rounds_by_default(self):
         rounds = turns(WORKS["pairs"], list(SERVERS), SimpleNamespace(rounds=None))
