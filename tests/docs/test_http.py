@@ -1,9 +1,8 @@
-"""The examples of docs/http.md: what `curl`, TypeScript and Python print is what the page shows.
+"""The examples of docs/http.md: what `curl` and the browser's code print is what the page shows.
 
     HEADWATER_BINARY=target/release/headwater tests/support/run tests/docs test_http.
 
-Each language has a server of its own and runs its examples in the order of the page, with `curl` for
-the sections that have none in that language. TypeScript is run as the JavaScript that it also is.
+The `curl` examples run in the order of the page. TypeScript is run as the JavaScript that it is.
 """
 
 import re
@@ -92,26 +91,10 @@ class Http(Terminal):
         process.communicate()
         return printed
 
-    def run_code(self, language, suffix, command):
-        preamble, *blocks = examples(language)
-        self.assertTrue(blocks)
-        for section in re.split(r"^##+ ", PAGE.read_text(), flags=re.M):
-            if not blocks:
-                break
-            if blocks[0] not in section:
-                self.run_curl(section)
-                continue
-            code = blocks.pop(0)
-            with self.subTest(code):
-                (self.work / f"example.{suffix}").write_text(preamble + code)
-                self.assertTrue(shown(code), "an example shows what it prints")
-                printed = self.run_example(command, code, shown(code))
-                self.assert_shown(shown(code), printed + "\n")
-        self.assertEqual(blocks, [], "each example has run")
-
-    def run_curl(self, text):
-        """Runs the shell examples of a text, and returns them."""
+    def test_curl(self):
+        text = PAGE.read_text()
         blocks = re.findall(r"^```sh\n(.*?)^```\n\n```text\n(.*?)^```$", text, re.M | re.S)
+        self.assertEqual([code for code, _ in blocks], examples("sh"), "each has an answer")
         for code, answer in blocks:
             with self.subTest(code):
                 expected = answer.splitlines()
@@ -119,17 +102,6 @@ class Http(Terminal):
                 typed = (line.replace("curl ", "curl -sS ", 1) for line in lines)
                 printed = [self.run_example(line, code, expected) for line in typed]
                 self.assert_shown(expected, "\n".join(printed))
-        return [code for code, _ in blocks]
-
-    def test_curl(self):
-        self.assertEqual(self.run_curl(PAGE.read_text()), examples("sh"), "each has an answer")
-
-    def test_typescript(self):
-        (self.work / "event-source.mjs").write_text(EVENT_SOURCE)
-        self.run_code("ts", "mjs", "node --import ./event-source.mjs example.mjs")
-
-    def test_python(self):
-        self.run_code("python", "py", "python3 -u example.py")
 
     def test_the_official_python_client(self):
         (code,) = code_blocks("docs/clients.md", "python")
@@ -137,16 +109,11 @@ class Http(Terminal):
         self.use_python_packages()
         self.assertEqual(self.type("python3 example.py").splitlines(), shown(code))
 
-    def test_typescript_and_python_show_the_same_sections(self):
-        for section in re.split(r"^##+ ", PAGE.read_text(), flags=re.M):
-            self.assertEqual(section.count("```ts\n"), section.count("```python\n"), section)
-
     def test_an_event_source_comes_back_after_a_refusal(self):
-        preamble, *blocks = examples("ts")
-        (follow,) = [code for code in blocks if "EventSource" in code]
+        (follow,) = examples("ts")
         (self.work / "event-source.mjs").write_text(EVENT_SOURCE)
         told = 'console.log("no stream yet", (await fetch(stream)).status);\n'
-        (self.work / "example.mjs").write_text(preamble + told + follow)
+        (self.work / "example.mjs").write_text(follow + told)
         browser = self.leave_open("node --import ./event-source.mjs example.mjs", "404")
         self.type("headwater create demo/orders --content-type application/json --data 1")
         self.see(browser, "[1]")

@@ -46,6 +46,15 @@ class Readme(Terminal):
         print(f"\nquick start: `dev` is ready after {1000 * (started - began):.0f} ms, the message "
               f"is there {1000 * (following - started):.0f} ms later", file=sys.stderr)
 
+    def test_the_program_with_a_package_prints_what_it_says(self):
+        (code,) = code_blocks("README.md", "js")
+        (shown,) = re.findall(r"\) // (.*)$", code, re.M)
+        (self.work / "chat.mjs").write_text(code)
+        self.use_typescript_package()
+        (start,) = block("README.md", START)
+        self.leave_open(start.replace("cargo run --profile trial --", "headwater"), "listening on")
+        self.leave_open("node chat.mjs", f"{shown}\n")
+
     def test_the_first_build_optimises_only_the_parser_of_flags(self):
         profiles = tomllib.loads((ROOT / "Cargo.toml").read_text())["profile"]
         trial, dev = profiles["trial"], profiles["dev"]

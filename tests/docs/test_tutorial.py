@@ -18,8 +18,9 @@ TUTORIAL = (ROOT / "docs/tutorial.md").read_text()
 INSTRUCTIONS = {
     r"```sh\n([^`]*)```(?:\n\n(?:[^\n]+\n\n)?```text\n([^`]*)```)?": "run_commands",
     r"Save this as `(\S+)`:\n\n```html\n(.*?)^```": "save",
-    r"In `(\S+)`, replace the line `([^`]+)` by this code:\n\n```js\n(.*?)^```": "replace_line",
+    r"In `(\S+)`, replace the line `([^`]+)` with this code:\n\n```js\n(.*?)^```": "replace_line",
     r"In `(\S+)`, add this line above `([^`]+)`:\n\n```html\n(.*?)^```": "add_line",
+    r"open <(\S+/console/\S+)>": "open_console",
     r"Open <(\S+)> in two windows": "open_url",
     r"open the file `(\S+)` itself in one window": "open_file",
     r"Reload both windows": "reload",
@@ -135,6 +136,13 @@ class Tutorial(Terminal):
     def open_url(self, url):
         for _ in self.each_window():
             self.browser.open(url)
+
+    def open_console(self, url):
+        def shows(drink):
+            return drink in self.browser.run("return document.body.innerText")
+
+        self.browser.open(url)
+        eventually("the votes in the console", PATIENCE_SECONDS, lambda: shows("coffee"))
 
     def open_file(self, file):
         self.browser.open((self.folder / file).as_uri())
