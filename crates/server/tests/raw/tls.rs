@@ -15,7 +15,6 @@ use rcgen::{
     KeyIdMethod, KeyPair, RevokedCertParams, date_time_ymd,
 };
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::version::{TLS12, TLS13};
@@ -74,10 +73,11 @@ impl Authority {
     ) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.ca()).unwrap()).unwrap();
-        let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_protocol_versions(versions)
-            .unwrap()
-            .with_root_certificates(roots);
+        let builder =
+            ClientConfig::builder_with_provider(headwater_store_client::crypto_provider())
+                .with_protocol_versions(versions)
+                .unwrap()
+                .with_root_certificates(roots);
         let mut client = match own {
             None => builder.with_no_client_auth(),
             Some(own) => {

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use headwater_store_client::ErrorKind::Refused;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
-use tokio_rustls::rustls::ServerConfig;
 
 use crate::LONG;
-use crate::mock::{Mock, file, response};
+use crate::mock::{Mock, file, response, tls_config};
 
 /// As `openssl req -x509` makes them.
 fn authority(host: &str) -> CertificateParams {
@@ -18,9 +17,8 @@ fn authority(host: &str) -> CertificateParams {
 }
 
 fn serve(certificate: &rcgen::Certificate, key: KeyPair) -> Arc<Mock> {
-    let tls = ServerConfig::builder().with_no_client_auth();
-    let tls = tls.with_single_cert(vec![certificate.der().clone()], key.into()).unwrap();
-    Mock::start(Some(Arc::new(tls)), Box::new(|_, out| write!(out, "{}", response(200, ""))))
+    let tls = tls_config(certificate, key);
+    Mock::start(Some(tls), Box::new(|_, out| write!(out, "{}", response(200, ""))))
 }
 
 fn self_signed(params: &CertificateParams) -> (Arc<Mock>, String) {

@@ -1,15 +1,14 @@
 //! Timeouts, the connection pool, TLS, and the threads that call.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Barrier};
+use std::sync::Barrier;
 use std::time::Duration;
 use std::{io, thread};
 
 use headwater_store_client::ErrorKind::{Refused, Transient};
-use tokio_rustls::rustls::ServerConfig;
 
 use crate::LONG;
-use crate::mock::{Mock, failure, file, response};
+use crate::mock::{Mock, failure, file, response, tls_config};
 
 const SHORT: Duration = Duration::from_millis(100);
 const PARTIAL: &str = "HTTP/1.1 200 \r\ncontent-length: 100000000\r\n\r\nx";
@@ -101,10 +100,9 @@ async fn async_code_may_call_and_drop_the_client() {
 fn a_private_authority_needs_the_bundle() {
     let key = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let bundle = file("bundle", &key.cert.pem());
-    let tls = ServerConfig::builder().with_no_client_auth();
-    let tls = tls.with_single_cert(vec![key.cert.into()], key.signing_key.into()).unwrap();
+    let tls = tls_config(&key.cert, key.signing_key);
     let ok = response(200, "");
-    let mock = Mock::start(Some(Arc::new(tls)), Box::new(move |_, out| write!(out, "{ok}")));
+    let mock = Mock::start(Some(tls), Box::new(move |_, out| write!(out, "{ok}")));
     assert_eq!(mock.s3().delete("k", LONG).unwrap_err().kind, Refused);
     for (scheme, name) in [("s3", "AWS_CA_BUNDLE"), ("az", "AZURE_STORAGE_CA_BUNDLE")] {
         assert_eq!(mock.connect(scheme, &[(name, &bundle)]).unwrap().delete("k", LONG), Ok(()));

@@ -126,3 +126,12 @@ pub(crate) fn file(name: &str, text: &str) -> String {
     std::fs::write(&path, text).unwrap();
     path
 }
+
+pub(crate) fn tls_config(
+    certificate: &rcgen::Certificate,
+    key: rcgen::KeyPair,
+) -> Arc<ServerConfig> {
+    let builder = ServerConfig::builder_with_provider(headwater_store_client::crypto_provider());
+    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    Arc::new(builder.with_single_cert(vec![certificate.der().clone()], key.into()).unwrap())
+}

@@ -81,7 +81,9 @@ fn the_callback_url_follows_the_public_url() {
 fn accept_tls(receiver: &Receiver, files: &Tls) -> StreamOwned<ServerConnection, TcpStream> {
     let chain = vec![CertificateDer::from_pem_file(&files.certificate).unwrap()];
     let key = PrivateKeyDer::from_pem_file(&files.key).unwrap();
-    let config = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key);
+    let builder = ServerConfig::builder_with_provider(headwater_store_client::crypto_provider());
+    let builder = builder.with_safe_default_protocol_versions().unwrap();
+    let config = builder.with_no_client_auth().with_single_cert(chain, key);
     StreamOwned::new(ServerConnection::new(Arc::new(config.unwrap())).unwrap(), receiver.accept())
 }
 
