@@ -1,9 +1,7 @@
-//! What a stream costs in memory when nothing happens to it. Alone in its process, since it counts
-//! every allocation.
+//! What a stream costs in memory when nothing happens to it. A test counts only the allocations of
+//! its own thread, since the harness and the other tests allocate at the same time.
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed")]
-
-use std::sync::Mutex;
 
 use headwater_core::codec::Encoded;
 use headwater_core::content::ContentType;
@@ -12,13 +10,6 @@ use headwater_core::ids::{
     Boundary, BucketId, NodeTime, Offset, Record, SHARD_COUNT, ShardNo, StreamId, StreamName,
 };
 use headwater_core::state::{Life, Listings, Names, ProducerStamp, State};
-use peak_alloc::PeakAlloc;
-
-#[global_allocator]
-static ALLOCATOR: PeakAlloc = PeakAlloc;
-
-/// Held by each test, so that it counts only its own allocations.
-static ALONE: Mutex<()> = Mutex::new(());
 
 /// What each shard of a node with a million streams holds.
 const STREAMS_A_SHARD: usize = 1_000_000 / SHARD_COUNT;
@@ -81,14 +72,12 @@ fn listed(mut states: Vec<State>) -> Vec<State> {
 
 /// What `make` makes, and how much memory that takes per stream.
 fn measure_memory<T>(make: impl FnOnce() -> T) -> (T, usize) {
-    let before = ALLOCATOR.current_usage();
-    let made = make();
-    (made, (ALLOCATOR.current_usage() - before) / (4 * STREAMS_A_SHARD))
+    let (made, bytes) = measure_bytes(make);
+    (made, bytes / (4 * STREAMS_A_SHARD))
 }
 
 #[test]
 fn an_idle_stream_costs_at_most_146_bytes() {
-    let _alone = ALONE.lock();
     let log = log(&shards());
     let apply = |with_listings: bool| {
         let mut states = shards();
@@ -136,22 +125,32 @@ fn with_keys(streams: u64, keys: u64) -> State {
     state
 }
 
+/// The result of `change`, and the bytes that it has allocated minus those that it has freed.
+fn measure_growth<T>(change: impl FnOnce() -> T) -> (T, i64) {
+    let mut result = None;
+    let allocations = allocation_counter::measure(|| result = Some(change()));
+    (result.unwrap(), allocations.bytes_current)
+}
+
 /// What `make` makes, and the bytes that it takes.
 fn measure_bytes<T>(make: impl FnOnce() -> T) -> (T, usize) {
-    let before = ALLOCATOR.current_usage();
-    let made = make();
-    (made, ALLOCATOR.current_usage().saturating_sub(before))
+    let (made, growth) = measure_growth(make);
+    (made, usize::try_from(growth).unwrap())
+}
+
+/// The result of `change`, and the bytes that it has freed.
+fn measure_freed<T>(change: impl FnOnce() -> T) -> (T, usize) {
+    let (result, growth) = measure_growth(change);
+    (result, usize::try_from(-growth).unwrap_or(0))
 }
 
 #[test]
 fn a_stream_with_few_keys_costs_no_more_than_in_version_0_9() {
     const STREAMS: usize = 128;
-    let _alone = ALONE.lock();
     for (keys, released_bytes) in [(1, 346), (16, 2_026), (17, 4_258), (65, 12_560), (300, 57_826)]
     {
-        // The test harness can allocate during one of the measurements.
-        let measured = (0..2).map(|_| measure_bytes(|| with_keys(STREAMS as u64, keys)).1);
-        let bytes = measured.min().unwrap() / STREAMS;
+        let (_state, of_all) = measure_bytes(|| with_keys(STREAMS as u64, keys));
+        let bytes = of_all / STREAMS;
         println!("{keys} keys: {bytes} bytes");
         assert!(bytes <= released_bytes, "{bytes} bytes for a stream with {keys} keys");
     }
@@ -160,7 +159,6 @@ fn a_stream_with_few_keys_costs_no_more_than_in_version_0_9() {
 #[test]
 fn under_the_lock_an_image_and_a_delete_hardly_touch_the_memory_of_many_keys() {
     const KEYS: usize = 30_000;
-    let _alone = ALONE.lock();
     let (mut state, of_keys) = measure_bytes(|| with_keys(1, KEYS as u64));
     assert!(of_keys < 130 * KEYS, "{of_keys} bytes");
 
@@ -169,27 +167,29 @@ fn under_the_lock_an_image_and_a_delete_hardly_touch_the_memory_of_many_keys() {
     assert!(pending.finish().len() > 36 * KEYS);
 
     let removal = Entry::Removed { id: StreamId::new(ShardNo(7), 0) };
-    let before = ALLOCATOR.current_usage();
-    let discarded = state.discard_producers_for(&removal);
-    state.apply(&removal);
-    assert!(ALLOCATOR.current_usage() + KEYS > before);
-    drop(discarded);
-    assert!(ALLOCATOR.current_usage() + of_keys < before + KEYS);
+    let (discarded, under_lock) = measure_freed(|| {
+        let discarded = state.discard_producers_for(&removal);
+        state.apply(&removal);
+        discarded
+    });
+    assert!(under_lock < KEYS, "{under_lock} bytes");
+    let ((), later) = measure_freed(|| drop(discarded));
+    assert!(of_keys < under_lock + later + KEYS, "{later} of {of_keys} bytes");
 }
 
 #[test]
 fn many_discarded_keys_are_freed_in_parts() {
     const KEYS: usize = 250_000;
-    let _alone = ALONE.lock();
     let (mut state, of_keys) = measure_bytes(|| with_keys(1, KEYS as u64));
     let removal = Entry::Removed { id: StreamId::new(ShardNo(7), 0) };
-    let before = ALLOCATOR.current_usage();
     let mut discarded = state.discard_producers_for(&removal).unwrap();
-    assert!(discarded.free_part());
-    let freed = before - ALLOCATOR.current_usage();
+    let (has_more, freed) = measure_freed(|| discarded.free_part());
+    assert!(has_more);
     assert!(freed > of_keys / 10 && freed < of_keys / 2, "{freed} of {of_keys} bytes");
 
-    assert!((0..10).any(|_| !discarded.free_part()));
-    drop(discarded);
-    assert!(ALLOCATOR.current_usage() + of_keys < before + KEYS);
+    let ((), later) = measure_freed(|| {
+        assert!((0..10).any(|_| !discarded.free_part()));
+        drop(discarded);
+    });
+    assert!(of_keys < freed + later + KEYS, "{later} of {of_keys} bytes");
 }
