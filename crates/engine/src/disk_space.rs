@@ -194,6 +194,24 @@ mod tests {
     }
 
     #[test]
+    fn deleted_data_is_freed_whichever_step_of_a_survey_or_compaction_it_interrupts() {
+        let options = Options { log_file_bytes: 128 << 10, disk_reserve: Some(0), ..options() };
+        for steps in 0..30 {
+            let node = Node::open(MemDisk::with_capacity(1 << 30), options.clone());
+            (0..40).for_each(|no| node.append(no..=no, STREAM_BYTES).unwrap());
+            // After the start, this deletion causes a survey, and the log files are compacted.
+            node.delete(0);
+            let node = node.restart();
+            (0..steps).for_each(|_| node.step());
+            (1..40).filter(|no| no % 4 != 0).for_each(|no| node.delete(no));
+            node.run(3);
+            let bytes = segment_bytes(&node);
+            let kept = 9 * STREAM_BYTES as u64..11 * STREAM_BYTES as u64;
+            assert!(kept.contains(&bytes), "{bytes} bytes after {steps} steps");
+        }
+    }
+
+    #[test]
     fn an_idle_server_frees_less_than_a_log_file_also_if_it_was_deleted_before_the_start() {
         for restarts in [false, true] {
             let options = Options { disk_reserve: Some(0), ..Options::default() };

@@ -3,7 +3,7 @@
 
 use headwater_engine::clock::{Clock as _, ManualClock};
 
-use crate::support::{Headwater, get, head, offset, post, put};
+use crate::support::{Headwater, eventually, get, head, offset, post, put};
 
 pub(crate) const SECOND: u64 = 1_000;
 pub(crate) const MINUTE: u64 = 60 * SECOND;
@@ -34,6 +34,20 @@ const JUMPS: [u64; 11] = [
 /// A clock at [`START`], on a machine that has just booted.
 pub(crate) fn manual_clock() -> ManualClock {
     ManualClock::with_uptime(START, 0)
+}
+
+/// Like [`eventually`], for compaction and purges. They pause between their steps, and on a clock
+/// that stands still a pause never ends.
+#[track_caller]
+pub(crate) fn eventually_as_time_passes(
+    clock: &ManualClock,
+    what: &str,
+    mut done: impl FnMut() -> bool,
+) {
+    eventually(what, || {
+        clock.pass(10);
+        done()
+    });
 }
 
 fn status(server: &Headwater, path: &str) -> u16 {

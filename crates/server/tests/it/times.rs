@@ -3,8 +3,8 @@
 use headwater_engine::clock::Clock as _;
 use serde_json::Value;
 
-use crate::clock::manual_clock;
-use crate::support::{Headwater, delete, eventually, get, put};
+use crate::clock::{eventually_as_time_passes, manual_clock};
+use crate::support::{Headwater, delete, get, put};
 
 fn times(server: &Headwater, target: &str) -> Vec<Value> {
     let read = get(target).header("Accept", "application/vnd.durable-stream-records+ndjson");
@@ -47,7 +47,7 @@ fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
     // A file is compacted after a checkpoint, if as many bytes were freed as a new log file has.
     server.append("/demo/waste", "text/plain", "x".repeat(100_000));
     server.send(delete("/demo/waste")).expect(204);
-    eventually("segments have replaced the log", || !log.exists());
+    eventually_as_time_passes(&clock, "segments have replaced the log", || !log.exists());
     server.restart();
     check(&server);
 }

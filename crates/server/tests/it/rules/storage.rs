@@ -4,7 +4,8 @@ use headwater_offline_commands as offline;
 
 use super::snapshots::{check_trimmed, trimmed};
 use super::{Log, RULE, set_rule};
-use crate::support::{Headwater, directory, eventually, get, put};
+use crate::clock::eventually_as_time_passes;
+use crate::support::{Headwater, directory, get, put};
 
 const MIB: u64 = 1024 * 1024;
 
@@ -24,7 +25,7 @@ fn the_disk_space_of_discarded_messages_is_freed() {
     assert!(used() > 16 * MIB);
     log.server.send(set_rule("/demo/log", "max-bytes=1KiB")).expect(204);
     log.after(0);
-    eventually("the space is freed", || used() < 4 * MIB);
+    eventually_as_time_passes(&log.clock, "the space is freed", || used() < 4 * MIB);
     log.server.restart();
     assert_eq!(log.keeps("newest").content("/demo/kept"), "k".repeat(64));
 }
