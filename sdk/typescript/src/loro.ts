@@ -167,6 +167,10 @@ function bind(doc: LoroDoc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
         findImports()
       })
     },
+    watchEdits(onEdit) {
+      const unwatch = unlessFreed(() => doc.subscribeLocalUpdates(onEdit))
+      return () => unwatch?.()
+    },
     free() {
       history.free()
       if (source !== doc) source.free()

@@ -107,33 +107,50 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
       log.signal.aborted ? !backlog.lacking(idsOfDocument(doc)).isEmpty : !backlog.isEmpty,
     flushBacklog: () => backlog.flush(),
     takeBacklog: (maxBytes) => backlog.take(maxBytes),
+    watchEdits: (onEdit) => watchUpdates(doc, onEdit),
   }
 }
 
 /** Sends this client's edits, and gives all other changes to the backlog. */
 function watch(doc: Doc, log: SharedLog<Uint8Array>, backlog: Backlog) {
+  const unwatch = watchUpdates(
+    doc,
+    (update) => log.send(update),
+    // This includes the log's own transactions: they can complete a peer's pending update.
+    (transaction) => backlog.add(idsOfTransaction(transaction)),
+  )
+  const close = () => log.close()
+  doc.on("destroy", close)
+  log.signal.addEventListener("abort", () => {
+    // A log that closes within a transaction gets no event for it.
+    backlog.add(idsOfDocument(doc))
+    unwatch()
+    doc.off("destroy", close)
+  })
+}
+
+/** Tells this client's edits from other changes, until the returned function is called. */
+function watchUpdates(
+  doc: Doc,
+  onEdit: (update: Uint8Array) => void,
+  onOther?: (transaction: Transaction) => void,
+): () => void {
   let isMerging = false
   const onUpdate = (update: Uint8Array, _origin: unknown, _doc: Doc, transaction: Transaction) => {
     const { local, beforeState, afterState } = transaction
     isMerging ||= !local
     // After a merge, each client deletes redundant formatting in a local transaction.
     const isCleanup = isMerging && beforeState.get(doc.clientID) === afterState.get(doc.clientID)
-    if (local && !isCleanup) log.send(update)
-    // This includes the log's own transactions: they can complete a peer's pending update.
-    else backlog.add(idsOfTransaction(transaction))
+    if (local && !isCleanup) onEdit(update)
+    else onOther?.(transaction)
   }
   const onIdle = () => {
     isMerging = false
   }
-  const close = () => log.close()
   doc.on("update", onUpdate)
   doc.on("afterAllTransactions", onIdle)
-  doc.on("destroy", close)
-  log.signal.addEventListener("abort", () => {
-    // A log that closes within a transaction gets no event for it.
-    backlog.add(idsOfDocument(doc))
+  return () => {
     doc.off("update", onUpdate)
     doc.off("afterAllTransactions", onIdle)
-    doc.off("destroy", close)
-  })
+  }
 }

@@ -68,6 +68,24 @@ for (const kind of [YJS, LORO, SET]) {
       }
     })
 
+    test("the first edit of a closed stream is reported, unless the application has left", async (t) => {
+      const stream = await create()
+      await stream.append(updatesOf(kind, "a"))
+      const aborted = new AbortController()
+      const open = (options) => joinLoaded(t, kind, stream, options)
+      const early = [await open(), await open(), await open({ signal: aborted.signal })]
+      await stream.close()
+      const people = [await open(), ...early]
+      await until(() => people.every(({ log }) => log.status === "closed"))
+      const codes = () => people.map(({ errors }) => errors.map(({ code }) => code).join())
+      assert.deepEqual(codes(), ["", "", "", ""])
+      people[2].log.close()
+      aborted.abort()
+      for (const letter of "bc") for (const person of people) person.type(letter)
+      for (const { log } of people) await assert.rejects(log.flush())
+      assert.deepEqual(codes(), ["STREAM_CLOSED", "STREAM_CLOSED", "", ""])
+    })
+
     test("a bad snapshot closes the log before it is live, and stays in place", async (t) => {
       const stream = await create()
       const [first, second] = updatesOf(kind, "a", "b")

@@ -24,6 +24,8 @@ export interface Binding<T> {
   takeBacklog?(maxBytes: number): T | undefined
   /** Sends edits that the state has not reported yet. Called before a close, or a hidden page. */
   commit?(): void
+  /** Reports local edits after the log has closed, until the returned function is called. */
+  watchEdits?(onEdit: () => void): () => void
   /** Called when a closed log has sent its last update. */
   free?(): void
 }

@@ -1,7 +1,7 @@
 /** Keeps a replica, such as a CRDT document, in sync through one stream with snapshots. */
 
 import type { Endpoint } from "../endpoint.js"
-import { ForeignResponse, hasCode, hasStatus } from "../errors.js"
+import { ForeignResponse, HeadwaterError, hasCode, hasStatus } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
 import { protectFromRule } from "../read/retention.js"
 import { childController, onAbort } from "../signals.js"
@@ -104,6 +104,8 @@ export class SharedLog<T> {
   #refusal?: unknown
   /** Updates that the writer did not take. */
   #dropped = 0
+  /** Set from the close of the stream until the next edit, or until the application calls `close`. */
+  #unwatchEdits?: () => void
 
   /** @internal */
   constructor(
@@ -176,6 +178,7 @@ export class SharedLog<T> {
     this.#hasEdits = true
     this.#hasEditsSinceLoad = this.#loaded
     this.offer(update)
+    this.#reportLateEdit()
     if (this.isReadOnly && this.#loaded) this.fail(this.#refusal)
   }
 
@@ -232,6 +235,7 @@ export class SharedLog<T> {
    * called if that fails. `flush` waits for it.
    */
   close(): void {
+    this.#stopWatchingEdits()
     if (!this.signal.aborted) this.#binding.commit?.()
     this.#end()
   }
@@ -297,7 +301,28 @@ export class SharedLog<T> {
       this.#snapshots.onBatch(batch)
       if (batch.upToDate) this.#setReaderStatus("live")
     }
-    this.close()
+    this.#onStreamClosed()
+  }
+
+  /** A closed stream is no error for a client that only reads it. Its next edit is one. */
+  #onStreamClosed() {
+    if (!this.signal.aborted) this.#binding.commit?.()
+    if (this.signal.aborted) return
+    this.#unwatchEdits = this.#binding.watchEdits?.(this.#reportLateEdit) ?? (() => {})
+    this.#end()
+  }
+
+  readonly #reportLateEdit = () => {
+    if (!this.#unwatchEdits) return
+    this.#stopWatchingEdits()
+    if (this.#options.signal?.aborted) return
+    const detail = "the stream is closed, so this edit and later ones are not stored"
+    this.#callOnError(new HeadwaterError(409, "STREAM_CLOSED", detail))
+  }
+
+  #stopWatchingEdits() {
+    this.#unwatchEdits?.()
+    this.#unwatchEdits = undefined
   }
 
   #createIfMissing(request: Request): Promise<void> {
