@@ -1,10 +1,10 @@
 //! HTTP/1.0 has no chunks, so a response needs `Content-Length` or content that shows its end
-//! (`protocol.md` §2.7).
+//! (`protocol.md` §2.7). So does one that a deploy cuts, since some proxies add the last chunk.
 
 use serde_json::json;
 
-use crate::compression::{decoded, long_text};
-use crate::support::{Answer, Headwater, get};
+use crate::compression::{decoded, long_text, proxied};
+use crate::support::{Answer, Headwater, PAGE, get};
 
 const FRAMES: &str = "application/vnd.headwater.frames";
 const LINES: &str = "application/x-ndjson";
@@ -45,13 +45,11 @@ fn content_that_does_not_show_its_end_has_a_length() {
     let server = server();
     for (target, accept) in [
         ("/demo/text", "*/*"),
-        ("/demo/text", FRAMES),
         ("/demo/text?offset=-1&live=long-poll", "*/*"),
         ("/demo/text?offset=tail-400000", FRAMES),
         ("/v1/stream/text", "*/*"),
         ("/demo/text/download", "*/*"),
         ("/demo/json/download", "*/*"),
-        ("/demo/json", FRAMES),
         ("/demo/json", LINES),
         ("/demo/json", RECORDS),
         ("/demo/json?times=true", RECORDS),
@@ -69,12 +67,43 @@ fn content_that_does_not_show_its_end_has_a_length() {
 }
 
 #[test]
-fn arrays_and_bootstraps_stay_compressed_and_end_without_a_reset() {
+fn arrays_frames_and_bootstraps_stay_compressed_and_end_without_a_reset() {
     let server = server();
-    for (target, accept) in
-        [("/demo/json", "*/*"), ("/demo/text/bootstrap", "*/*"), ("/demo/text/bootstrap", FRAMES)]
-    {
+    for (target, accept) in [
+        ("/demo/json", "*/*"),
+        ("/demo/json", FRAMES),
+        ("/demo/text", FRAMES),
+        ("/demo/text?offset=-1&live=long-poll", FRAMES),
+        ("/demo/text/bootstrap", "*/*"),
+        ("/demo/text/bootstrap", FRAMES),
+    ] {
         let answer = over_http_10(&server, target, accept).has(&[("content-encoding", "gzip")]);
         assert!(decoded(&answer).len() > 400_000, "{target}");
+    }
+}
+
+#[test]
+fn a_whole_read_or_download_beyond_a_page_has_a_length_unless_it_is_read_as_an_array() {
+    let server = Headwater::with(|config| config.whole_reads = true);
+    let half = "x".repeat(PAGE / 2);
+    let message = json!(half).to_string();
+    server.text_stream("/v1/stream/text", &[&half, &half, "x"]);
+    server.json_stream("/v1/stream/json", &[message.as_str(); 3]);
+    for (target, has_length) in [
+        ("text", true),
+        ("text?offset=oldest", true),
+        ("text/~/download", true),
+        ("json/~/download", true),
+        ("json", false),
+        (&format!("text?offset={:020}", PAGE / 2), false),
+        ("text?offset=-1&live=long-poll", false),
+    ] {
+        let answer = server.send(proxied(get(format!("/v1/stream/{target}")), "gzip")).expect(200);
+        if has_length {
+            assert_eq!(answer.need("content-length"), answer.body.len().to_string());
+            assert!(answer.lacks(&["content-encoding"]).body.len() > PAGE, "{target}");
+        } else {
+            answer.has(&[("content-encoding", "gzip")]);
+        }
     }
 }

@@ -58,6 +58,9 @@ fn a_whole_read_reaches_the_tail_from_memory_and_from_files_in_each_coding() {
     let line = "a line\n".repeat(PAGE / 7);
     let ends = server.text_stream(STREAM, &[line.as_str(); 10]);
     server.send(post(STREAM).header("Stream-Closed", "true")).expect(204);
+    let message = json!(line).to_string();
+    server.json_stream("/v1/stream/json", &[message.as_str(); 10]);
+    let array = json!(vec![&line; 10]).to_string();
     for _ in 0..2 {
         for coding in ["identity", "gzip", "zstd"] {
             let read = proxied(get(format!("{STREAM}?offset={}", ends[0])), coding);
@@ -66,8 +69,11 @@ fn a_whole_read_reaches_the_tail_from_memory_and_from_files_in_each_coding() {
                 ("stream-up-to-date", "true"),
                 ("stream-closed", "true"),
             ]);
+            assert!(answer.body == line.repeat(9).as_bytes(), "{coding}");
+
+            let answer = server.send(proxied(get("/v1/stream/json"), coding)).expect(200);
             assert_eq!(answer.header("content-encoding").unwrap_or("identity"), coding);
-            assert!(decoded(&answer) == line.repeat(9).as_bytes(), "{coding}");
+            assert!(decoded(&answer) == array.as_bytes(), "{coding}");
         }
         server.restart();
     }

@@ -57,14 +57,18 @@ impl ReadKind {
         }
     }
 
-    /// Whether the response needs `Content-Length`, so that its client notices if it is cut.
-    fn needs_length(self, head: &Parts, form: &Form) -> bool {
+    /// Whether the response needs `Content-Length`, so that its client notices if it is cut. Each
+    /// deploy cuts one that `exceeds_page`, and some proxies end it with a regular last chunk.
+    fn needs_length(self, head: &Parts, form: &Form, exceeds_page: bool) -> bool {
+        let may_look_complete = exceeds_page || passes_http_10(head);
         match self {
             Self::TailBytes => true,
             // Nobody parses a file while it is saved.
-            Self::Download => passes_http_10(head),
+            Self::Download => may_look_complete,
             Self::Page | Self::LongPoll | Self::Relative => {
-                !form.is_array() && passes_http_10(head)
+                // The readers of frames compare a page with its offsets.
+                let shows_cut = form.is_array() || matches!(form, Form::Frames { .. });
+                may_look_complete && !shows_cut
             }
         }
     }
@@ -119,21 +123,35 @@ pub(crate) async fn whole_reply(
     // A standby would have all of it in memory.
     engine.require_storage(|| len > SMALL_PAGE_BYTES)?;
     let page = Page { from, to: metadata.end() };
+    let exceeds_page = len > app.config.read_page_bytes;
     // Boxed, since each read of a page would have memory for it.
-    let mut reply = Box::pin(page_reply(engine, app, head, metadata, page, asked)).await?;
+    let mut reply = Box::pin(reply(engine, app, head, metadata, page, asked, exceeds_page)).await?;
     WholeRead::mark(&mut reply, &app.config, Some(len));
     Ok(reply)
 }
 
 /// The response to a catch-up read or a long-poll with data, or 304 if the client has it
 /// already.
-pub(crate) async fn page_reply(
+pub(crate) fn page_reply(
     engine: &EngineHandle,
     app: &App,
     head: &Parts,
     metadata: &StreamMetadata,
     page: Page,
     asked: ReadKind,
+) -> impl Future<Output = Result<Reply, Failure>> {
+    reply(engine, app, head, metadata, page, asked, false)
+}
+
+/// The response with the messages of `page`. Only a whole read or a download `exceeds_page`.
+async fn reply(
+    engine: &EngineHandle,
+    app: &App,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    page: Page,
+    asked: ReadKind,
+    exceeds_page: bool,
 ) -> Result<Reply, Failure> {
     let representation = if asked == ReadKind::Download {
         Representation::Array
@@ -143,7 +161,7 @@ pub(crate) async fn page_reply(
         representation(head, metadata)
     };
     let form = Form::new(metadata.is_json(), representation, page);
-    let needs_length = asked.needs_length(head, &form);
+    let needs_length = asked.needs_length(head, &form, exceeds_page);
     let (etag, fresh) =
         tagged(engine, &app.encoders, head, metadata, page, representation, needs_length);
     let mut reply = match fresh {
