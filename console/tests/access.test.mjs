@@ -75,6 +75,19 @@ test("a key is offered only what its scopes allow, and sends no refused request"
   await sees(page, "another stream, which your key or link may not read")
 })
 
+test("at the level 0.11, only a key that may also create is offered Close", async (t) => {
+  const { page, open, send } = await setUp(t, ...AUTH, "--defaults", "0.11")
+  for (const id of ["own", "shared"]) await send("PUT", `/demo/${id}`, "1")
+  const scopes = ["demo:read,append", "demo/own:create"]
+  const { token } = (await send("POST", "/-/keys", { scopes })).json()
+  await open("/demo/shared", token)
+  await shows(actions(page), "Download", "Share…", "Append")
+  await open("/demo/own")
+  await submit(page, "Close…", {}, "Close stream")
+  await shows(actions(page), "Download", "Share…")
+  assert.deepEqual((await send("GET", "/demo/own/info")).json().status, "Closed")
+})
+
 test("a shared link reads its stream in a program and in the console, until its key ends", async (t) => {
   const { page, open, send } = await setUp(t, ...AUTH, "--anonymous", "demo/public:read")
   for (const id of ["a", "public"]) await send("PUT", `/demo/${id}`, `"${id}"`)

@@ -35,6 +35,9 @@ export function parseScope(text: string): Scope {
   return { kind, bucket: pattern.slice(0, slash), id, actions }
 }
 
+/** The server marks the page if it has the level 0.11 of `--defaults`. */
+const CLOSE_NEEDS_CREATE = "closeNeedsCreate" in document.documentElement.dataset
+
 export class Permissions {
   readonly #scopes: Scope[]
 
@@ -68,6 +71,10 @@ export class Permissions {
     const names = (it: Scope) => it.kind === "stream" && it.bucket === bucket && it.id === id
     const prefixes = this.prefixes(action, bucket)
     return prefixes.some((prefix) => id.startsWith(prefix)) || this.scopes(action).some(names)
+  }
+
+  closes(name: StreamName): boolean {
+    return this.onStream("append", name) && (!CLOSE_NEEDS_CREATE || this.onStream("create", name))
   }
 
   get signsLinks(): boolean {

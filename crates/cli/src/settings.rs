@@ -394,6 +394,8 @@ impl ServeArgs {
             sse_keep_alive: self.sse_keep_alive.0,
             sse_id_last: has_level(Level::V0_9),
             refuses_partial_repetitions: has_level(Level::V0_9),
+            close_needs_create: has_level(Level::V0_11),
+            refuses_trimmed_resumes: has_level(Level::V0_11),
             producer_wait: self.producer_wait.0,
             slow_reader_timeout: self.slow_reader_timeout.0,
             response_max_duration: self.response_max_duration.0,

@@ -51,6 +51,13 @@ pub(crate) fn texts(config: &Config, by: ComparedBy) -> Vec<(&'static str, Strin
     } else {
         ("read-page-size", UPLINK, page_size.clone())
     };
+    // Likewise, an owner of 0.10.0 refuses a standby with the level 0.11.
+    let jwts = auth.map(|rules| &rules.jwt).text();
+    let jwts = if config.close_needs_create {
+        ("jwt-* or defaults", UPLINK, format!("({jwts}, 0.11)"))
+    } else {
+        ("jwt-*", UPLINK, jwts)
+    };
     // No `max-producers` has the text of the default of 0.9.0. A further name, which that version
     // ignores, tells it from a setting of that value.
     let producers_max = limits.quotas.producers_max;
@@ -59,7 +66,7 @@ pub(crate) fn texts(config: &Config, by: ComparedBy) -> Vec<(&'static str, Strin
         ("auth", UPLINK, auth.is_some().text()),
         (ROOT_KEY, UPLINK, auth.and_then(|rules| rules.root).map(|root| root.0.0).text()),
         ("anonymous", UPLINK, auth.map(|rules| rules.anonymous.to_string()).text()),
-        ("jwt-*", UPLINK, auth.map(|rules| &rules.jwt).text()),
+        jwts,
         ("conceal", UPLINK, auth.map(|rules| rules.conceal).text()),
         ("cors", UPLINK, config.cors.text()),
         ("allowed-hosts", UPLINK, config.allowed_hosts.text()),

@@ -68,6 +68,12 @@ pub struct Config {
     /// Whether an atomic request of which only a part is a repetition is refused: 409. Otherwise
     /// the new part is stored, and the log warns.
     pub refuses_partial_repetitions: bool,
+    /// Whether closing an existing stream needs `create` as well as `append`. Otherwise the log
+    /// names the credentials that lack it.
+    pub close_needs_create: bool,
+    /// Whether a download that a client resumes without `If-Range` is refused if the beginning of
+    /// its stream is discarded: 410.
+    pub refuses_trimmed_resumes: bool,
     /// How long a batch of a producer waits for the next missing one before it: 409.
     pub producer_wait: Duration,
     /// A client that reads no byte of a response for this long is disconnected.
@@ -424,6 +430,8 @@ impl Default for Config {
             sse_keep_alive: Duration::from_secs(15),
             sse_id_last: false,
             refuses_partial_repetitions: false,
+            close_needs_create: false,
+            refuses_trimmed_resumes: false,
             producer_wait: Duration::from_millis(500),
             slow_reader_timeout: Duration::from_secs(30),
             response_max_duration: Duration::from_hours(1),

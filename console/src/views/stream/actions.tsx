@@ -17,6 +17,7 @@ const LIFETIMES = { "1 hour": HOUR, "15 minutes": 15 * MINUTE, "1 day": DAY, "30
 
 export function Actions(props: StreamProps) {
   const { info, source, may } = props
+  const permissions = usePermissions()
   const title = (verb: string) => [`${verb} `, <Name text={source.name.id} />, "?"]
   const close = () => source.request("", { method: "POST", headers: { "stream-closed": true } })
   async function remove() {
@@ -26,8 +27,8 @@ export function Actions(props: StreamProps) {
   return (
     <div class="row">
       <Download {...props} />
-      {usePermissions().signsLinks && <Share {...props} />}
-      {info.status === "Open" && may("append") && (
+      {permissions.signsLinks && <Share {...props} />}
+      {info.status === "Open" && permissions.closes(source.name) && (
         <Dialog
           opener="Close…"
           title={title("Close")}

@@ -54,7 +54,7 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Examples:
   headwater dev
-  headwater dev --defaults 0.9
+  headwater dev --defaults 0.11
   headwater dev --tls
   headwater dev --static public
   headwater dev --cors '*=https://editor.example'

@@ -21,6 +21,9 @@ pub(crate) enum Level {
     #[value(name = "0.9")]
     #[display("0.9")]
     V0_9,
+    #[value(name = "0.11")]
+    #[display("0.11")]
+    V0_11,
 }
 
 struct Row {
@@ -60,8 +63,10 @@ const ROWS: [Row; 7] = [
 ];
 
 /// What clients notice of the newest level, besides its rows.
-const WITHOUT_FLAGS: &str = "refuses an atomic request of which only a part is a repetition, and \
-                             sends the id of an SSE event after its data";
+const WITHOUT_FLAGS: &str = "refuses an atomic request of which only a part is a repetition, \
+                             sends the id of an SSE event after its data, lets only credentials \
+                             with the action create close a stream, and refuses to resume a \
+                             download whose beginning is discarded";
 
 /// An eighth of the default of `--purge-within`.
 const DELETE_AFTER_MAX: Duration = Duration::from_hours(21);
@@ -75,7 +80,7 @@ pub(crate) struct Change {
 }
 
 impl Level {
-    pub(crate) const NEWEST: Self = Self::V0_9;
+    pub(crate) const NEWEST: Self = Self::V0_11;
 
     /// What this level changes in `config`. It leaves each setting that `is_given`.
     pub(crate) fn changes(self, config: &Config, is_given: impl Fn(&str) -> bool) -> Vec<Change> {

@@ -75,6 +75,8 @@ fn every_flag_reaches_its_own_setting() {
         sse_keep_alive: seconds(3),
         sse_id_last: true,
         refuses_partial_repetitions: true,
+        close_needs_create: true,
+        refuses_trimmed_resumes: true,
         producer_wait: seconds(59),
         slow_reader_timeout: seconds(4),
         response_max_duration: seconds(5),
@@ -161,7 +163,7 @@ fn every_flag_reaches_its_own_setting() {
         --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
         --max-answer-memory 26 --memory 99MiB --strict-memory --container-quota refuse \
         --webhook-loopback --webhook-timeout 29s --webhook-ca w --webhook-proxy http://p:36 \
-        --defaults 0.9 --fixed-cache --split-from s3://bucket/q \
+        --defaults 0.11 --fixed-cache --split-from s3://bucket/q \
         --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
         --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \
         --advertise-url http://n --redirect --insecure-peers --cold-standby --forward-moved \

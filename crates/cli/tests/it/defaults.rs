@@ -90,7 +90,7 @@ fn check_prints_the_warning_of_a_start_and_what_the_level_would_change() {
     let check = |text: &str| finish(&mut inside(&with_file(text), &["config", "check"])).stderr;
     let said = check(JWTS);
     assert!(said.starts_with("warning: the claims scope and scp"), "{said}");
-    assert!(said.contains("defaults = \"0.9\" is recommended"), "{said}");
+    assert!(said.contains("defaults = \"0.11\" is recommended"), "{said}");
     assert!(said.contains("would set --container-quota=refuse --jwt-scope-claim=none"), "{said}");
     assert_eq!(check(&format!("{LEVEL}{JWTS}")), "headwater.toml: no mistakes, 4 settings\n");
 }
@@ -181,4 +181,45 @@ fn a_resumed_append_of_lines_is_neither_refused_nor_counted() {
         // After a refusal, the command would send the lines one by one.
         assert!(!metrics.contains("ATOMIC_REPETITION"), "{metrics}");
     }
+}
+
+#[test]
+fn only_the_level_0_11_refuses_a_close_without_create_and_others_name_the_key_once() {
+    for (level, is_refused) in [("--defaults=0.11", true), ("--defaults=0.9", false)] {
+        let directory = Directory::new();
+        let create_key = |scope| {
+            let args =
+                ["key", "create", "--json", "--data-dir", directory.text(), "--scope", scope];
+            lines(&run(&args).ok()).remove(0)
+        };
+        let [owner, editor] = ["*:create,append", "*:append"].map(create_key);
+        let flags = ["--auth", "--bucket=demo", "--log-level=warn", level];
+        let server = Server::start(&directory, &flags);
+        let send = |key: &Value, method: &str, closes: bool| {
+            let token = key["token"].as_str().expect("a token");
+            let request = format!(
+                "{method} /demo/s HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\n\
+                 Stream-Closed: {closes}\r\nConnection: close\r\n\r\n"
+            );
+            exchange(&server, &request)[9..12].to_owned()
+        };
+        assert_eq!(send(&owner, "PUT", false), "201");
+        for _ in 0..3 {
+            assert_eq!(send(&editor, "POST", true), if is_refused { "403" } else { "204" });
+        }
+        assert_eq!(send(&owner, "POST", true), "204");
+
+        let log = server.stop().stderr;
+        let warnings: Vec<_> = log.lines().filter(|it| it.contains("closes a stream")).collect();
+        assert_eq!(warnings.len(), usize::from(!is_refused), "{log}");
+        let key_id = editor["key_id"].as_str().expect("an id");
+        assert!(warnings.iter().all(|line| line.contains(key_id)), "{log}");
+    }
+}
+
+#[test]
+fn the_level_0_11_sets_no_other_setting_than_0_9() {
+    let of = |level| of_level(JWTS, &format!("--durable-in s3://store --defaults {level}"), &[]);
+    assert_eq!(of("0.11"), of("0.9"));
+    assert_eq!(of_level("defaults = 0.11", "", &[]), of_level("defaults = '0.9'", "", &[]));
 }

@@ -22,7 +22,7 @@ use crate::wire::accept::Representation;
 use crate::wire::coding::Accepted;
 use crate::wire::etag::{self, ETag};
 use crate::wire::query::{OffsetToken, decimal};
-use crate::wire::range::{ByteRange, if_range_holds};
+use crate::wire::range::{ByteRange, if_range_holds, skips_beginning};
 use crate::wire::{list, path};
 
 mod incarnation;
@@ -490,6 +490,12 @@ impl<'a> Fields<'a> {
             Ok(range) if in_force => ByteRange::select(range, len),
             _ => ByteRange::Full,
         }
+    }
+
+    /// Whether the client has the beginning of a response, and asks for the rest without
+    /// `If-Range`. It cannot notice then that the content has changed.
+    pub fn resumes_unchecked(self) -> bool {
+        !self.map.contains_key(IF_RANGE) && self.lines(&RANGE).any(skips_beginning)
     }
 
     /// The representation of a read that `Accept` selects.

@@ -1,4 +1,5 @@
-//! Parses byte ranges for reads of snapshots (RFC 9110 §14; `protocol.md` §16.2).
+//! Parses byte ranges for downloads and reads of snapshots (RFC 9110 §14; `protocol.md` §9.6,
+//! §16.2).
 
 use crate::wire::etag::ETag;
 use crate::wire::list;
@@ -71,6 +72,15 @@ impl ByteRange {
     }
 }
 
+/// Whether a `Range` header asks only for bytes after a position above 0, as a client does that has
+/// the beginning already.
+pub(crate) fn skips_beginning(field: &str) -> bool {
+    let Some((unit, set)) = field.split_once('=') else { return false };
+    let starts = list::elements(set, b',').map(|range| position(range.split_once('-')?.0));
+    let lowest = starts.min().flatten();
+    list::trim(unit).eq_ignore_ascii_case("bytes") && lowest.is_some_and(|start| start > 0)
+}
+
 /// Whether the range applies in spite of `If-Range`, which must have the strong tag of the current
 /// representation. Dates never match, because snapshots have no modification date.
 pub fn if_range_holds(if_range: &str, etag: &ETag) -> bool {
@@ -88,6 +98,17 @@ mod tests {
     use super::ByteRange::{Full, Part, Unsatisfiable};
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn only_a_start_above_0_skips_the_beginning() {
+        for field in ["bytes=1-", "Bytes=5-9", "bytes=7-8, 3-4", "bytes=99999999999999999999-"] {
+            assert!(skips_beginning(field), "{field}");
+        }
+        for field in ["bytes=0-", "bytes=00-9", "bytes=7-,0-1", "bytes=-5", "bytes=", "a=1-", "1-"]
+        {
+            assert!(!skips_beginning(field), "{field}");
+        }
+    }
 
     #[test]
     fn ranges_follow_rfc_9110() {

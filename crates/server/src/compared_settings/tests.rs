@@ -88,6 +88,15 @@ fn a_setting_for_reads_replaces_a_text_that_older_owners_demand() {
 }
 
 #[test]
+fn the_level_0_11_replaces_a_text_that_older_owners_demand() {
+    let with_level = Config { close_needs_create: true, ..config() };
+    let mut of_uplink = lines(&with_level, ComparedBy::Uplink);
+    of_uplink.retain(|line| line.starts_with("jwt-*"));
+    assert_eq!(of_uplink, ["jwt-* or defaults = (Some(None), 0.11)"]);
+    assert_eq!(lines(&with_level, ComparedBy::Split), lines(&config(), ComparedBy::Split));
+}
+
+#[test]
 fn a_split_compares_the_released_texts() {
     let others = [
         "defaults = false",

@@ -2,6 +2,7 @@
 
 pub(super) mod admission;
 pub(super) mod browser_hint;
+mod close;
 pub(super) mod cors;
 pub(super) mod limit;
 pub(super) mod permission;
@@ -16,6 +17,7 @@ use headwater_core::state::Now;
 use headwater_engine::Engine;
 
 use self::browser_hint::BrowserReaders;
+use self::close::CloseWarnings;
 use crate::auth::{Auth, BadKeys};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
@@ -57,6 +59,7 @@ pub(crate) struct Access {
     admission: Arc<AdmissionControl>,
     refusal_delay: Arc<RefusalDelay>,
     browser_readers: Arc<BrowserReaders>,
+    close_warnings: Arc<CloseWarnings>,
     worker_metrics: Arc<WorkerMetrics>,
 }
 
@@ -87,6 +90,7 @@ impl Access {
             )),
             refusal_delay: Arc::new(refusal_delay),
             browser_readers: Arc::default(),
+            close_warnings: Arc::default(),
             worker_metrics: Arc::clone(worker_metrics),
         })
     }

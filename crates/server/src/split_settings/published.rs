@@ -16,7 +16,10 @@ use crate::hosts::Hosts;
 pub(super) const ALLOWED_HOSTS: &str = "allowed-hosts";
 pub(super) const ANONYMOUS: &str = "anonymous";
 pub(super) const AUTH: &str = "auth";
+/// A part of [`DEFAULTS`], whose own digest tells only the level 0.9 from earlier ones.
+pub(super) const CLOSE_NEEDS_CREATE: &str = "defaults of 0.11";
 pub(super) const CORS: &str = "cors";
+pub(super) const DEFAULTS: &str = "defaults";
 pub(super) const FORWARD_MOVED: &str = "forward-moved";
 pub(super) const JWT_AUDIENCE: &str = "jwt-audience";
 pub(super) const JWT_ISSUER: &str = "jwt-issuer";
@@ -47,13 +50,16 @@ impl<'a> Settings<'a> {
     }
 
     /// The names that both nodes have published, but with different values. A node that is too old
-    /// for the settings of reads is without them.
+    /// for the settings of reads, or for the level 0.11, is without them.
     pub(super) fn differences(self, other: Self) -> impl Iterator<Item = &'a str> {
         let is_known = move |name: &str| {
-            other.0.contains_key(name) || [STATE_OFFSETS, WHOLE_READS].contains(&name)
+            other.0.contains_key(name)
+                || [CLOSE_NEEDS_CREATE, STATE_OFFSETS, WHOLE_READS].contains(&name)
         };
         let names = self.0.keys().map(String::as_str);
-        names.filter(move |name| is_known(name) && self.get(name) != other.get(name))
+        names
+            .filter(move |name| is_known(name) && self.get(name) != other.get(name))
+            .map(|name| if name == CLOSE_NEEDS_CREATE { DEFAULTS } else { name })
     }
 }
 
@@ -66,6 +72,7 @@ pub(super) fn values(config: &Config) -> SettingValues {
     let mut all = vec![
         (AUTH, flag(config.auth.is_some())),
         (ALLOWED_HOSTS, texts(config.allowed_hosts.iter().flat_map(Hosts::names))),
+        (CLOSE_NEEDS_CREATE, flag(config.close_needs_create)),
         (CORS, config.cors.rules().collect()),
         (FORWARD_MOVED, flag(config.store.forward_moved)),
         (STATE_OFFSETS, flag(config.state_offsets)),

@@ -14,6 +14,7 @@ fn config(words: &str) -> Config {
             ("host", host) => config.allowed_hosts = Some(Hosts::new(Host::parse(host))),
             ("whole-reads", _) => config.whole_reads = true,
             ("state-offsets", _) => config.state_offsets = true,
+            ("level", _) => config.close_needs_create = true,
             ("forward", _) => config.store.forward_moved = true,
             (name, value) => set_access(config.auth.get_or_insert_default(), name, value),
         }
@@ -70,6 +71,7 @@ fn a_target_that_admits_more_is_reported_and_one_that_admits_less_is_noted() {
         ("scope=acme/{sub}.*:read", "scope=acme:read", "jwt-scope"),
         ("scope={org}/{sub}.*:read", "scope={org}/*:read", "jwt-scope"),
         ("scope={org}:read", "scope={org}:admin", "jwt-scope"),
+        ("auth level", "auth", "defaults"),
         ("host=a.example", "", "allowed-hosts"),
         ("cors=*=https://a.example", "cors=globex=https://a.example", "cors"),
     ] {
@@ -108,6 +110,8 @@ fn a_difference_that_opens_no_moving_bucket_is_only_noted() {
     for (source, target, setting) in [
         ("root=a", "root=b", "root-key"),
         ("conceal", "auth", "conceal"),
+        ("level", "", "defaults"),
+        ("anonymous=acme:create level", "anonymous=acme:create", "defaults"),
         ("keys=k", "keys=/etc/k", "jwt-keys"),
         ("auth", "claim=none", "jwt-keys"),
         ("auth", "anonymous=globex:read", "anonymous"),
@@ -141,6 +145,16 @@ fn the_settings_for_reads_are_noted_and_an_older_node_is_without_them() {
         assert_eq!(compare("", &older).notes(), [""; 0]);
         assert_eq!(compare(setting, &older).notes(), compare(setting, &[node("")]).notes());
     }
+}
+
+#[test]
+fn a_node_that_is_older_than_the_level_0_11_is_without_it() {
+    let mut older = [node("auth")];
+    older[0].settings.as_mut().unwrap().remove(published::CLOSE_NEEDS_CREATE);
+    assert_eq!(compare("auth", &older).notes(), [""; 0]);
+    assert_eq!(compare("auth", &older).weaknesses(), None);
+    let objection = compare("auth level forward", &older).objection().unwrap();
+    assert!(objection.contains("--defaults differs at http://new"), "{objection}");
 }
 
 #[test]

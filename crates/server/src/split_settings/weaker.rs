@@ -6,8 +6,8 @@ use headwater_core::access::{Action, Scope, ScopeTemplate, Scopes, Subject};
 use headwater_core::ids::BucketId;
 
 use super::published::{
-    ALLOWED_HOSTS, ANONYMOUS, AUTH, CORS, JWT_AUDIENCE, JWT_ISSUER, JWT_KEYS, JWT_REQUIRE,
-    JWT_SCOPE, JWT_SCOPE_CLAIM, Settings,
+    ALLOWED_HOSTS, ANONYMOUS, AUTH, CLOSE_NEEDS_CREATE, CORS, DEFAULTS, JWT_AUDIENCE, JWT_ISSUER,
+    JWT_KEYS, JWT_REQUIRE, JWT_SCOPE, JWT_SCOPE_CLAIM, Settings,
 };
 use crate::cors::{Cors, OriginDecision, Rule};
 
@@ -18,7 +18,8 @@ pub(super) fn settings(
     buckets: &BTreeSet<BucketId>,
 ) -> Vec<&'static str> {
     let sides = Sides { source, target, buckets };
-    let checks = sides.without_credential().into_iter().chain(sides.with_jwt());
+    let checks =
+        sides.without_credential().into_iter().chain(sides.with_jwt()).chain([sides.closing()]);
     checks.filter_map(|(name, is_weaker)| is_weaker.then_some(name)).collect()
 }
 
@@ -47,6 +48,15 @@ impl Sides<'_> {
             (ALLOWED_HOSTS, drops_hosts && !open.is_empty()),
             (CORS, open.iter().any(|bucket| limited_before(bucket) && !limited_after(bucket))),
         ]
+    }
+
+    /// Whether `append` alone would close a stream. That is no change if everybody has `create`.
+    fn closing(&self) -> Check {
+        let drops_rule =
+            self.source.is_set(CLOSE_NEEDS_CREATE) && !self.target.is_set(CLOSE_NEEDS_CREATE);
+        let before = anonymous(self.source);
+        let is_guarded = |bucket| !before.allow(Action::Create, Subject::Listing(bucket, ""));
+        (DEFAULTS, drops_rule && self.buckets.iter().any(is_guarded))
     }
 
     fn with_jwt(&self) -> Vec<Check> {

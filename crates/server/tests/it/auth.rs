@@ -1,6 +1,7 @@
 //! Who may do what: every route with every kind of credential, keys and links, and what becomes of
 //! live readers when a credential ends.
 
+mod close;
 mod jwt;
 mod links;
 

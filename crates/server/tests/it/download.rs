@@ -6,9 +6,10 @@ use crate::support::{Headwater, PAGE, SURFACES, get, head, percent_encode, put};
 const DISPOSITION: &str = "content-disposition";
 
 #[test]
-fn a_download_has_all_pages_on_each_surface_and_in_each_coding() {
+fn a_download_has_all_pages_and_its_length_on_each_surface() {
     let mut server = Headwater::start();
     let line = "a line\n".repeat(PAGE / 7);
+    let length = (6 * line.len()).to_string();
     for (number, (prefix, mark)) in SURFACES.iter().enumerate() {
         let ends = server.text_stream(&format!("{prefix}/{number}.log"), &[line.as_str(); 6]);
         server.restart();
@@ -19,10 +20,47 @@ fn a_download_has_all_pages_on_each_surface_and_in_each_coding() {
                 ("content-type", "text/plain"),
                 ("cache-control", "no-store"),
                 ("stream-next-offset", &ends[5]),
+                ("content-length", &length),
             ]);
-            assert_eq!(answer.header("content-encoding").unwrap_or("identity"), coding);
-            assert!(decoded(&answer) == line.repeat(6).as_bytes(), "{coding}");
+            assert!(answer.body == line.repeat(6).as_bytes(), "{coding}");
         }
+    }
+}
+
+#[test]
+fn a_download_of_one_page_is_compressed() {
+    let server = Headwater::start();
+    let text = "x".repeat(PAGE);
+    server.text_stream("/demo/s", &[&text]);
+    for coding in ["gzip", "zstd"] {
+        let answer = server.send(proxied(get("/demo/s/download"), coding));
+        assert!(decoded(&answer.has(&[("content-encoding", coding)])) == text.as_bytes());
+    }
+}
+
+#[test]
+fn only_the_level_refuses_to_resume_after_the_beginning_is_discarded() {
+    for has_level in [true, false] {
+        let server = Headwater::with(|config| config.refuses_trimmed_resumes = has_level);
+        let ends = server.text_stream("/demo/s", &["ab", "cd", "ef"]);
+        let download = |range| get("/demo/s/download").header("Range", range);
+        let first = server.send(download("bytes=3-")).expect(200);
+        assert_eq!(first.text(), "abcdef");
+
+        server.publish(&format!("/ds/demo/s/snapshot/{}", ends[0]), "a state");
+        for range in ["bytes=1-", "bytes=3-4", "bytes=4-", "bytes=99-"] {
+            let answer = server.send(download(range));
+            if has_level {
+                answer.problem(410, "OFFSET_TRIMMED").has(&[("stream-retained-offset", &ends[0])]);
+            } else {
+                assert_eq!(answer.expect(200).text(), "cdef");
+            }
+        }
+        let checked = download("bytes=3-").header("If-Range", first.need("etag"));
+        for request in [checked, download("bytes=0-"), get("/demo/s/download")] {
+            assert_eq!(server.send(request).expect(200).text(), "cdef");
+        }
+        server.send(head("/demo/s/download").header("Range", "bytes=3-")).expect(200);
     }
 }
 

@@ -82,6 +82,9 @@ async fn read(
     let headers = (!fields.is_plain())
         .then(|| AppendHeaders::read(fields, head.uri.query(), engine.salt()))
         .transpose()?;
+    if headers.as_ref().is_some_and(|headers| headers.close) {
+        app.access.check_close(head, &stream_ref.name)?;
+    }
     check_encoding(fields)?;
     let (taken, incarnation) =
         engine.take_body_of(&app.bodies, stream_ref, body, app.bodies.longest_append()).await?;

@@ -1,8 +1,10 @@
 //! `GET {stream}/download` (`protocol.md` §9.6): all retained messages as one attachment.
 
+use headwater_core::ids::Offset;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::attachment::content_disposition;
+use headwater_core::wire::headers::Fields;
 use http::request::Parts;
 use http::{Method, StatusCode, header};
 
@@ -17,9 +19,16 @@ pub(crate) async fn get(
     head: &Parts,
     stream_ref: StreamRef,
 ) -> HandlerResult {
+    // `Range` applies to GET only (RFC 9110 §14.2).
+    let needs_beginning = app.config.refuses_trimmed_resumes
+        && head.method == Method::GET
+        && Fields::of(&head.headers).resumes_unchecked();
     for _ in 0..ATTEMPTS_MAX {
         let metadata = stream_ref.check(engine.lookup_for_read(&stream_ref.name).await??)?;
         let oldest = metadata.boundary_of_retention();
+        if needs_beginning && oldest.offset > Offset::ZERO {
+            return Err(cannot_resume(&metadata));
+        }
         let answer = if head.method == Method::HEAD {
             Ok(without_body(&app.encoders, &metadata))
         } else {
@@ -40,6 +49,18 @@ pub(crate) async fn get(
         return Ok(reply);
     }
     Err(Failure::unsettled())
+}
+
+/// The client would skip as many bytes as it has, although its own may have begun at an earlier
+/// offset. The status is not 416, which clients take to mean that their file is complete.
+fn cannot_resume(metadata: &StreamMetadata) -> Failure {
+    let (mut problem, headers) = Failure::from(metadata.trimmed()).into_problem();
+    problem.detail = format!(
+        "History before {} was discarded, so a resumed download could have a hole. Download the \
+         stream again, without Range.",
+        metadata.retained
+    );
+    Failure::Problem(problem, headers)
 }
 
 /// The response to `HEAD`, with the size of the file. It reads no message, and extends no TTL.

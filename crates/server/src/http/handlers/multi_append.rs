@@ -92,7 +92,13 @@ async fn admit(
     let check = |append: &StreamAppend| {
         let stream = Subject::Stream(append.name());
         access.check(head, Action::Append, stream)?;
-        if append.may_create() { access.check(head, Action::Create, stream) } else { Ok(()) }
+        if append.may_create() {
+            access.check(head, Action::Create, stream)
+        } else if append.append().close {
+            access.check_close(head, append.name())
+        } else {
+            Ok(())
+        }
     };
     let MultiAppend { bucket, appends, is_atomic, .. } = &*request;
     let mut denied = Vec::with_capacity(appends.len());
