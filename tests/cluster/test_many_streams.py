@@ -81,7 +81,17 @@ class ManyStreams(ClusterTest):
         entries = post(standby, "/-/read/demo?live=long-poll", streams=offsets)["streams"]
         self.assertEqual([entry["messages"] for entry in entries], [[1, 2]] * 1000)
 
-    def test_a_live_read_gets_a_slow_stream_later_or_its_failure(self):
+    def test_a_standby_finds_the_last_message_of_each_stream(self):
+        owner, standby = self.pair_with_fast_failover()
+        wait_for_uplinks(standby)
+        names = [str(n) for n in range(60)]
+        post(owner, "/-/append/demo", appends=creating(names))
+        entries = post(standby, "/-/read/demo", streams=dict.fromkeys(names, "tail-1"))["streams"]
+        found = [(entry["messages"], entry["record_start"]) for entry in entries]
+        self.assertEqual(found, [([2], 1)] * 60)
+
+    def cold_stream(self):
+        """A node that cannot download its stream `cold` until the returned event is set."""
         gateway, released = self.gateway(), threading.Event()
         self.addCleanup(released.set)
         flags = ["--store-cache-size", "0", "--log-file-size", "64KiB"]
@@ -96,17 +106,34 @@ class ManyStreams(ClusterTest):
                 released.wait(GUARD_SECONDS)
 
         gateway.fault = hold_downloads
-        (entry,) = post(node, "/-/read/demo?live=long-poll", streams={"cold": "-1"})["streams"]
-        self.assertEqual((entry["status"], entry["code"]), (503, "UNAVAILABLE"))
+        return node, released
 
+    def live_entries(self, node, **streams):
         connection = node.connect()
         self.addCleanup(connection.close)
-        body = json.dumps({"streams": {"cold": "-1"}})
-        connection.request("POST", "/-/read/demo?live=sse", body)
+        connection.request("POST", "/-/read/demo?live=sse", json.dumps({"streams": streams}))
         events = connection.getresponse()
         self.addCleanup(events.close)
         pages = (json.loads(line[5:]) for line in events if line.startswith(b"data:"))
-        entries = (entry for page in pages for entry in page["streams"])
+        return (entry for page in pages for entry in page["streams"])
+
+    def test_a_slow_stream_keeps_its_tail_n_while_it_grows(self):
+        node, released = self.cold_stream()
+        entries = self.live_entries(node, cold="tail-1")
+        first = next(entries)
+        self.assertEqual((first["messages"], first["up_to_date"]), ([], False))
+        self.assertEqual(first["next_offset"], "tail-1")
+        self.assertEqual(node.ask("POST", "/demo/cold", b'"new"', JSON).status, 204)
+        released.set()
+        lengths = (len(message) for entry in entries for message in entry["messages"])
+        self.assertEqual([next(lengths), next(lengths)], [2_000_000, 3])
+
+    def test_a_live_read_gets_a_slow_stream_later_or_its_failure(self):
+        node, released = self.cold_stream()
+        (entry,) = post(node, "/-/read/demo?live=long-poll", streams={"cold": "-1"})["streams"]
+        self.assertEqual((entry["status"], entry["code"]), (503, "UNAVAILABLE"))
+
+        entries = self.live_entries(node, cold="-1")
         self.assertEqual(next(entries)["messages"], [])
         released.set()
         self.assertEqual([len(message) for message in next(entries)["messages"]], [2_000_000])

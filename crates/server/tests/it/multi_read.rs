@@ -87,6 +87,70 @@ fn each_stream_has_its_messages_or_its_own_failure() {
 }
 
 #[test]
+fn tail_n_begins_at_the_message_that_has_that_byte_of_each_stream() {
+    let server = Headwater::start();
+    for name in ["all", "last", "none", "trimmed", "two"] {
+        server.create(&format!("/demo/{name}"), JSON, "[10,20,30]");
+    }
+    server.create("/demo/empty", JSON, "");
+    server.publish("/ds/demo/trimmed/snapshot/00000000000000000003", "state");
+    server.text_stream("/demo/text", &["ab", "cde", "f"]);
+    let streams = json!({
+        "all": "tail-99999999999999999999999", "empty": "tail-1", "last": { "offset": "tail-1" },
+        "missing": "tail-1", "none": "tail-0", "text": "tail-2", "trimmed": "tail-9",
+        "two": "tail-4",
+    });
+    let expected = [
+        json!({ "messages": [10, 20, 30], "record_start": 0, "up_to_date": true }),
+        json!({ "messages": [], "next_offset": offset(0), "record_start": 0, "up_to_date": true }),
+        json!({ "messages": [30], "next_offset": offset(9), "record_start": 2, "record_next": 3 }),
+        json!({ "status": 404, "next_offset": "-1" }),
+        json!({ "messages": [], "next_offset": offset(9), "record_start": 3, "up_to_date": true }),
+        json!({ "messages": ["Y2Rl", "Zg=="], "next_offset": offset(6), "up_to_date": true }),
+        json!({ "status": 200, "messages": [20, 30], "record_start": 1 }),
+        json!({ "messages": [20, 30], "record_start": 1, "up_to_date": true }),
+    ];
+    for query in ["", "?live=long-poll"] {
+        let got = entries(&server, read(query, streams.clone()));
+        assert_eq!(got.len(), expected.len());
+        got.iter().zip(&expected).for_each(|(got, expected)| has_members(got, expected));
+    }
+}
+
+#[test]
+fn events_from_tail_n_go_on_without_a_gap_even_in_a_stream_that_is_created_later() {
+    let server = Headwater::with(no_timeouts);
+    server.create("/demo/a", JSON, "[1,2]");
+    server.create("/demo/empty", JSON, "");
+    let mut sse = follow(&server, json!({ "a": "tail-1", "empty": "tail-1", "later": "tail-1" }));
+    let first = event(&mut sse);
+    assert_eq!(statuses(&first), [200, 200, 404]);
+    assert_eq!(first[0]["messages"], json!([2]));
+    server.append("/demo/a", JSON, "[3,4]");
+    has_members(&entry(&mut sse), &json!({ "messages": [3, 4], "record_start": 2 }));
+    server.append("/demo/empty", JSON, "[5,6]");
+    has_members(&entry(&mut sse), &json!({ "messages": [5, 6], "record_start": 0 }));
+    server.create("/demo/later", JSON, "[7,8]");
+    has_members(&entry(&mut sse), &json!({ "messages": [7, 8], "record_start": 0 }));
+}
+
+#[test]
+fn long_last_messages_bound_the_response_and_those_that_wait_get_their_offset() {
+    let server = Headwater::start();
+    let mut streams = Map::new();
+    for n in 0..8 {
+        server.create(&format!("/demo/{n}"), JSON, json!([1, "x".repeat(PAGE)]).to_string());
+        streams.insert(n.to_string(), "tail-1".into());
+    }
+    let page = entries(&server, read("", streams));
+    let (sent, waiting): (Vec<_>, Vec<_>) = page.iter().partition(|it| it["up_to_date"] == true);
+    assert!((1..=3).contains(&sent.len()), "{}", sent.len());
+    for entry in waiting {
+        has_members(entry, &json!({ "messages": [], "next_offset": offset(2) }));
+    }
+}
+
+#[test]
 fn a_conditional_read_refuses_a_stream_with_a_snapshot_and_names_the_rule_of_another() {
     let server = Headwater::start();
     server.create("/demo/plain", JSON, "1");
@@ -113,6 +177,7 @@ fn a_malformed_request_is_refused_as_a_whole() {
         (r#"{"streams":{"a":"-1","a":"now"}}"#, "INVALID_REQUEST"),
         (r#"{"streams":{"a":"-1"},"live":"sse"}"#, "INVALID_REQUEST"),
         (r#"{"streams":{"a":"x"}}"#, "INVALID_OFFSET"),
+        (r#"{"streams":{"a":"tail-"}}"#, "INVALID_OFFSET"),
         (r#"{"streams":{"a/b":"-1"}}"#, "INVALID_STREAM_ID"),
     ] {
         server.send(post("/-/read/demo").json(body)).problem(400, code);

@@ -20,6 +20,7 @@ pub(crate) fn run(data: &[u8]) {
         if let Some(reads) = accepted(parse_read(&bucket, data, 0)) {
             assert!((1..=STREAMS_MAX).contains(&reads.len()));
             assert!(reads.iter().all(|read| read.name.bucket() == bucket));
+            assert!(reads.iter().all(|read| read.offset.is_offset()));
         }
         for parse in [parse_append, parse_framed_append] {
             if let Some(request) = accepted(parse(&bucket, data, 0)) {

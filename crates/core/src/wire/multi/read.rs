@@ -20,8 +20,8 @@ use crate::wire::query::{Live, parameters};
 pub struct StreamRead {
     /// The name of the stream.
     pub name: StreamName,
-    /// Where to begin.
-    pub offset: OffsetToken,
+    /// Where to begin: a value of the parameter `offset`.
+    pub offset: ReadStart,
     /// The only stream of this name that may be read.
     pub incarnation: Option<StreamId>,
     /// The refusal of the offset by an imported stream, if it has the form of other servers.
@@ -31,7 +31,8 @@ pub struct StreamRead {
 }
 
 impl StreamRead {
-    /// The position at which this read of `stream` begins.
+    /// The position at which this read of `stream` begins. It is a record only if storage has to
+    /// find the exact one: see [`Self::tail_bytes`].
     pub fn start(&self, stream: &StreamMetadata) -> Result<Start, Refusal> {
         check_incarnation(self.incarnation, stream.id)?;
         if let Some(foreign) = self.foreign_form.as_ref().filter(|_| stream.is_imported()) {
@@ -40,7 +41,18 @@ impl StreamRead {
         if self.if_no_snapshot && stream.snapshot.is_some() {
             return Err(Refusal::SnapshotPrecondition(stream.snapshot.clone()));
         }
-        stream.start(Some(&ReadStart::Offset(self.offset.clone())))
+        match self.tail_bytes() {
+            Some(count) if stream.byte_from_end(count).is_none() => Ok(Start::At(stream.retained)),
+            _ => stream.start(Some(&self.offset)),
+        }
+    }
+
+    /// The `N` of the offset `tail-N`, unless it is 0, which is the same as `now`.
+    pub fn tail_bytes(&self) -> Option<u64> {
+        match self.offset {
+            ReadStart::TailBytes(count @ 1..) => Some(count),
+            _ => None,
+        }
     }
 }
 
@@ -103,7 +115,7 @@ impl Position {
         };
         Ok(StreamRead {
             name: stream_name(bucket, local)?,
-            offset: OffsetToken::parse(offset)?,
+            offset: ReadStart::parse_offset(offset)?,
             incarnation: incarnation.map(|text| incarnation::parse(text, salt)).transpose()?,
             foreign_form: OffsetToken::check_own_form(offset).err().map(Box::new),
             if_no_snapshot: matches!(self, Self::Pinned(Pinned { if_no_snapshot: true, .. })),

@@ -107,6 +107,9 @@ pub(super) fn read(rng: &mut Rng<'_>, model: &Model, scope: &Scope, ask: Ask) ->
         let key = scope.key(rng.pick(&STREAMS));
         let word = rng.one_in(2).then(|| rng.pick(&["-1", "-1", "oldest", "now"]).to_owned());
         let at = word.unwrap_or_else(|| place(rng, model.streams.get(&key)));
+        let tail = model.streams.get(&key).map_or(0, Stream::tail);
+        let from_tail = at.parse::<u64>().ok().filter(|_| rng.one_in(3));
+        let at = from_tail.map_or(at, |position| format!("tail-{}", tail.abs_diff(position)));
         streams.insert(key.1, at.into());
     }
     Ask { body: json!({ "streams": streams }).to_string().into_bytes(), ..ask }

@@ -215,9 +215,11 @@ fn postpone_long_messages(entries: &mut [Entry<'_>], page_bytes: u64) {
 }
 
 impl Entry<'_> {
+    /// The bytes that the client lacks. With `tail-N`, its first message can begin before them.
     fn unread(&self) -> u64 {
         match &self.found {
             Found::Stream(stream, Start::At(offset)) => stream.tail.since(*offset),
+            Found::Stream(_, Start::Record(_)) => self.source.tail_bytes().unwrap_or(0),
             _ => 0,
         }
     }
@@ -300,7 +302,9 @@ impl Entry<'_> {
         let planned = match self.source.place(engine, stream, start).await {
             Ok(Some(from)) => {
                 let messages_max = (!stream.is_json()).then_some(messages_max);
-                engine.page(stream, from, share.max(1), messages_max).await.map(Some)
+                // The share of `tail-N` does not cover the beginning of its first message.
+                let lead = stream.tail.since(from.offset).saturating_sub(self.unread());
+                engine.page(stream, from, share.max(1) + lead, messages_max).await.map(Some)
             }
             other => other.map(|_beyond| None),
         };
@@ -348,7 +352,9 @@ impl Entry<'_> {
         match &self.found {
             Found::Stream(stream, start) if self.range.is_none() && self.unread() > 0 => {
                 let (stream, start) = ((**stream).clone(), start.clone());
-                self.source.stall(StalledRead { stream, start, bytes: self.share.max(1) });
+                let tail_bytes = self.source.tail_bytes();
+                let bytes = self.share.max(1);
+                self.source.stall(StalledRead { stream, start, tail_bytes, bytes });
             }
             Found::Stream(stream, _) => self.source.advance(stream, self.range.map(|it| it.to)),
             Found::Missing => {}
@@ -390,7 +396,9 @@ impl Entry<'_> {
             (Some(range), _) => range.to.offset.to_string(),
             (None, Start::Beyond(beyond)) => beyond.to_string(),
             (None, Start::At(offset)) => offset.to_string(),
-            (None, _) => stream.tail.to_string(),
+            // Storage was too slow to find the message.
+            (None, Start::Record(_)) => format!("tail-{}", self.unread()),
+            (None, Start::Now) => stream.tail.to_string(),
         };
         let incarnation = engine.incarnation(stream.id);
         let is_closed = stream.closed && is_up_to_date;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::Either;
 use headwater_core::ids::{Boundary, BucketId, Offset, Record, StreamId, StreamName};
-use headwater_core::position::OffsetToken;
+use headwater_core::position::{OffsetToken, ReadStart};
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::multi::StreamRead;
@@ -105,6 +105,11 @@ impl Source {
         self.read.if_no_snapshot
     }
 
+    /// The `N` of `tail-N`, until the offset that it stands for is known.
+    pub(super) fn tail_bytes(&self) -> Option<u64> {
+        self.read.tail_bytes()
+    }
+
     pub(super) fn is_missing(&self) -> bool {
         matches!(self.phase, Phase::Missing)
     }
@@ -144,14 +149,19 @@ impl Source {
     ) -> Found {
         self.is_due = false;
         let has_position = self.read.incarnation.is_some()
-            || matches!(self.read.offset, OffsetToken::At(_) | OffsetToken::Beyond(_));
+            || matches!(
+                self.read.offset,
+                ReadStart::Offset(OffsetToken::At(_) | OffsetToken::Beyond(_))
+            );
         let with_start = |stream| Ok((self.read.start(&stream)?, stream));
         match stream.map(|stream| stream.and_then(with_start)) {
             Some(Ok((start, stream))) => return Found::Stream(Box::new(stream), start),
             Some(Err(Refusal::StreamNotFound)) if !has_position => {
                 // All messages of the stream will be later than this request.
-                if self.read.offset == OffsetToken::Now {
-                    self.read.offset = OffsetToken::Start;
+                if let ReadStart::Offset(OffsetToken::Now) | ReadStart::TailBytes(_) =
+                    self.read.offset
+                {
+                    self.read.offset = ReadStart::Offset(OffsetToken::Start);
                 }
                 self.phase = Phase::Missing;
                 return Found::Missing;
@@ -175,7 +185,7 @@ impl Source {
         match (start, self.record) {
             (Start::Beyond(_), _) => Ok(None),
             (Start::At(offset), Some(record)) => Ok(Some(Boundary { offset: *offset, record })),
-            _ => engine.place(stream, start).await.map(Some),
+            _ => place(engine, stream, start, self.tail_bytes()).await.map(Some),
         }
     }
 
@@ -183,13 +193,18 @@ impl Source {
     pub(super) fn advance(&mut self, stream: &StreamMetadata, next: Option<Boundary>) {
         self.read.incarnation = Some(stream.id);
         // At the beginning, a snapshot can still make the client begin with that.
-        let is_at_beginning = self.read.offset == OffsetToken::Start
+        let is_at_beginning = self.read.offset == ReadStart::Offset(OffsetToken::Start)
             && next.is_some_and(|Boundary { offset, .. }| offset == Offset::ZERO);
-        if let Some(Boundary { offset, record }) = next.filter(|_| !is_at_beginning) {
-            (self.read.offset, self.record) = (OffsetToken::At(offset), Some(record));
+        if let Some(next) = next.filter(|_| !is_at_beginning) {
+            self.move_to(next);
         }
         self.is_due = next.is_some_and(|Boundary { offset, .. }| offset < stream.tail);
         self.phase = if stream.closed && !self.is_due { Phase::Ended } else { Phase::Reading };
+    }
+
+    fn move_to(&mut self, boundary: Boundary) {
+        self.read.offset = ReadStart::Offset(OffsetToken::At(boundary.offset));
+        self.record = Some(boundary.record);
     }
 
     /// Records that the client has a failure of the stream.
@@ -214,12 +229,33 @@ impl Source {
         if let Phase::Stalled(read) = &mut self.phase { read.take() } else { None }
     }
 
-    /// Takes the result of the stalled read.
-    pub(super) fn resume(&mut self, telemetry: &Telemetry, result: Result<(), Failure>) {
+    /// Takes the result of the stalled read: the boundary at which it began.
+    pub(super) fn resume(&mut self, telemetry: &Telemetry, result: Result<Boundary, Failure>) {
         match result {
             _ if !self.is_stalled() => {}
-            Ok(()) => (self.phase, self.is_due) = (Phase::Reading, true),
+            Ok(from) => {
+                // `tail-N` counts from the tail of the first lookup, and the stream may have grown.
+                if self.tail_bytes().is_some() {
+                    self.move_to(from);
+                }
+                (self.phase, self.is_due) = (Phase::Reading, true);
+            }
             Err(failure) => self.fail(telemetry, failure),
         }
     }
+}
+
+/// The message boundary at which a read begins. `tail_bytes` is that of [`Source::tail_bytes`].
+pub(super) async fn place(
+    engine: &EngineHandle,
+    stream: &StreamMetadata,
+    start: &Start,
+    tail_bytes: Option<u64>,
+) -> Result<Boundary, Failure> {
+    if let (Start::Record(_), Some(count)) = (start, tail_bytes) {
+        // Boxed, since only the first page needs the memory for it.
+        let exact = Box::pin(engine.start_before_tail(stream, count)).await?;
+        return engine.place(stream, &exact).await;
+    }
+    engine.place(stream, start).await
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, OptionFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use headwater_core::ids::{BucketId, WallTime};
+use headwater_core::ids::{Boundary, BucketId, WallTime};
 use headwater_core::refusal::Refusal;
 use http::request::Parts;
 use tokio::task::JoinSet;
@@ -36,7 +36,7 @@ pub(super) struct Watches {
     creations: Option<Creations>,
     missing: usize,
     /// The stalled reads. They are tasks, so that they end even while the client does not read.
-    stalled: JoinSet<(usize, Result<(), Failure>)>,
+    stalled: JoinSet<(usize, Result<Boundary, Failure>)>,
     /// Identifies the bucket for which the permissions were checked.
     bucket_created_at: Option<WallTime>,
     credential: Option<Box<CredentialWatch>>,

@@ -86,8 +86,10 @@ const POSITION: Schema = closed_object(
 
 pub(crate) const READS: Schema = closed_object(
     "MultiRead",
-    &[&[required("streams", Dictionary(&Either(&Text, &POSITION)))
-        .about("1 to 1000 names of streams, each with the offset at which to begin.")]],
+    &[&[required("streams", Dictionary(&Either(&Text, &POSITION))).about(
+        "1 to 1000 names of streams, each with the offset at which to begin: -1, oldest, now, \
+         a next_offset, or tail-N for the last N bytes.",
+    )]],
 );
 
 const READ_RESULT: Schema = object(
