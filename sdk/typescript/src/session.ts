@@ -4,6 +4,7 @@ import { LiveRequests } from "./http/live-requests.js"
 import { Suspensions } from "./http/suspensions.js"
 import { SharedLoads } from "./read/shared-load.js"
 import { SharedReads } from "./read/shared-read.js"
+import { SharedStarts } from "./read/shared-start.js"
 import { EditedStreams } from "./state/edited-streams.js"
 import { Unsent } from "./state/unsent.js"
 import { ProducerPool } from "./write/producer.js"
@@ -17,6 +18,7 @@ export class Session extends Connection {
   readonly suspended: Suspensions
   readonly live: LiveRequests
   readonly reads: SharedReads
+  readonly starts: SharedStarts
   readonly loads: SharedLoads
   readonly appends: SharedAppends
 
@@ -25,6 +27,7 @@ export class Session extends Connection {
     this.suspended = new Suspensions(options.multiplex === false)
     this.live = new LiveRequests(this)
     this.reads = new SharedReads(this.live, this.suspended, this.credentialVaries)
+    this.starts = new SharedStarts(this, this.suspended)
     this.loads = new SharedLoads(this, this.suspended)
     this.appends = new SharedAppends(this, this.suspended)
   }

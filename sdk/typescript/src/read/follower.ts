@@ -16,6 +16,8 @@ export interface Entry {
   closed?: boolean
   encoding?: "base64"
   retention_rule?: string
+  code?: string
+  detail?: string
 }
 
 export class Follower {

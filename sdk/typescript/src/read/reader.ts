@@ -7,7 +7,7 @@ import {
 } from "@durable-streams/client"
 import { BYTES_CODEC, formatOffset, fromBase64 } from "../codec.js"
 import { type Endpoint, nextOffset, pinned } from "../endpoint.js"
-import { hasCode, ignore, unreachable } from "../errors.js"
+import { hasCode, ignore, refusal, unreachable } from "../errors.js"
 import { type Bytes, concat, FRAMES_TYPE, Unframer } from "../frames.js"
 import type { Fields, Request } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/exchange.js"
@@ -18,6 +18,7 @@ import { CharacterJoiner, MAX_PARTIAL_BYTES } from "./characters.js"
 import type { Entry } from "./follower.js"
 import type { LiveOptions } from "./live.js"
 import { lengthInStream, type Page, RECORDS_TYPE, readPage, requireType } from "./page.js"
+import type { Position } from "./positions.js"
 import { readBefore } from "./range.js"
 import { numbered, recordIn } from "./records.js"
 import { type Gap, gapBetween, hasPlaceholder, historyLost, retainedOffset } from "./retention.js"
@@ -230,7 +231,19 @@ async function* pages<T>(
   const { connection, path, codec } = endpoint
   let query = start ?? { offset: "-1" }
   const consume = (incoming: Incoming) => readPage(incoming, codec, base, query)
-  for (let upToDate = false; ; ) {
+  const last = sharesStart(endpoint, query, base) && (await sharedStart(endpoint, base))
+  if (last) {
+    const position = { offset: last.next_offset, incarnation: last.incarnation }
+    // An entry does not name the oldest kept record, but an empty one shows that none is kept.
+    const keepsNothing = last.messages.length === 0
+    if (keepsNothing) onPage?.(new Headers({ "stream-record-first": `${last.record_next}` }))
+    yield toBatch(endpoint, last)
+    if (last.closed) return
+    const end = (yield* sharedBatches(endpoint, position, base)) ?? last
+    if (end.closed) return
+    query = { offset: end.next_offset }
+  }
+  for (let upToDate = Boolean(last); ; ) {
     const request: Request = { ...base, query: { ...base.query, ...query } }
     const page: Page<T> = await (upToDate
       ? connection.live.poll(path.encoded, request, consume)
@@ -249,12 +262,39 @@ async function* pages<T>(
     // Entries have no times, and JSON only as values.
     const fitsEntries = !content.times && (codec.isJson || !headers.has("stream-record-next"))
     if (!upToDate || !fitsEntries) continue
-    for await (const entry of connection.reads.follow(path, position, base)) {
-      query = { offset: entry.next_offset }
-      yield toBatch(endpoint, entry)
-      if (entry.closed) return
-    }
+    const end = yield* sharedBatches(endpoint, position, base)
+    if (end?.closed) return
+    if (end) query = { offset: end.next_offset }
   }
+}
+
+/** Follows on the shared connection for as long as it serves this reader. Returns the last entry. */
+async function* sharedBatches<T>(endpoint: Endpoint<T>, position: Position, request: Request) {
+  let last: Entry | undefined
+  for await (const entry of endpoint.connection.reads.follow(endpoint.path, position, request)) {
+    last = entry
+    yield toBatch(endpoint, entry)
+    if (entry.closed) break
+  }
+  return last
+}
+
+/** Whether this is a live reader of JSON that begins with the last message, and needs no times. */
+function sharesStart<T>({ codec }: Endpoint<T>, start: Fields, request: Request): boolean {
+  const { tail_records, ...others } = { ...request.query, ...start }
+  const isLive = request.retryForMs === Infinity
+  const hasOthers = Object.values(others).some((value) => value !== undefined && value !== false)
+  return isLive && codec.isJson && tail_records === 1 && !hasOthers
+}
+
+/** The entry with the last message, if a shared request has returned it. */
+async function sharedStart<T>({ connection, path }: Endpoint<T>, { pin, signal }: Request) {
+  const entry = await connection.starts.lastMessage(path, signal)
+  if (entry?.code === "STREAM_NOT_FOUND" && !pin?.incarnation) {
+    throw refusal(entry.status, entry.code, entry.detail ?? "")
+  }
+  const isComplete = entry?.status === 200 && entry.up_to_date && !entry.encoding
+  return isComplete && pin?.matches(entry.incarnation) ? entry : undefined
 }
 
 export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry): Batch<T> {
