@@ -276,5 +276,7 @@ test("the result keeps its identity until it changes, and its functions always d
   assert.equal(page.hook, hook)
   await hook.loadOlder()
   await page.shows(0, 4, false)
-  assert.equal(new Set(page.results.flatMap((each) => [each.loadOlder, each.restart])).size, 2)
+  // The StrictMode of React 18 discards the state of the first render.
+  const functions = page.results.slice(1).flatMap(({ loadOlder, restart }) => [loadOlder, restart])
+  assert.equal(new Set(functions).size, 2)
 })
