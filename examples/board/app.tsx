@@ -36,6 +36,7 @@ async function post(id: string, event: BoardEvent, { key, signal }: CommandAttem
   const response = await fetch(`/boards/${id}`, { method: "POST", body, signal })
   const { ok, status } = response
   if (!ok) throw Object.assign(new Error(await response.text()), { status })
+  return response.json()
 }
 
 function Board({ id, stream, preloaded }: Start & { stream: Stream<BoardEvent> }) {

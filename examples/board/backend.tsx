@@ -55,7 +55,7 @@ app.post("/boards/:id", bodyLimit({ maxSize: 4096 }), async (context) => {
   const { data } = Command.safeParse(await context.req.json().catch(() => undefined))
   if (!data) return context.text("The command is not valid.", 400)
   const { event, key } = data
-  await boards(context.req.param("id")).update(
+  const { offset, incarnation } = await boards(context.req.param("id")).update(
     (cards) => {
       if (event.type === "moved" && isFull(cards, event.to)) {
         throw new HTTPException(409, { message: `The column “${event.to}” is full.` })
@@ -64,7 +64,7 @@ app.post("/boards/:id", bodyLimit({ maxSize: 4096 }), async (context) => {
     },
     { key },
   )
-  return context.body(null, 204)
+  return context.json({ offset, incarnation })
 })
 
 app.use(serveStatic({ root: `${import.meta.dirname}/board` }))
