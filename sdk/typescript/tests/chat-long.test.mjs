@@ -16,7 +16,7 @@ const HALF = "x".repeat(40_000)
 
 const reference = readFileSync(new URL("../../../docs/reference/chats.md", import.meta.url), "utf8")
 const recipes = [...reference.matchAll(/^```js\n(.*?)^```$/gms)].map(([, code]) => code).join("")
-const { transportOptions, conversationUpTo, askWithFile } = await import(
+const { transportOptions, newMessages, conversationUpTo, askWithFile } = await import(
   `data:text/javascript,${encodeURIComponent(recipes)}`
 )
 
@@ -226,9 +226,9 @@ describe("the recipes for long chats", { concurrency: 4 }, () => {
 
   test("a route that loads the conversation omits what an edit removes", async (t) => {
     const route = await openEcho(t, server)
-    route.messagesOf = ({ id, last }) => conversationUpTo(route.chats, id, last)
+    route.messagesOf = ({ id, received }) => conversationUpTo(route.chats, id, received)
     const prepareSendMessagesRequest = ({ id, messages }) => ({
-      body: { id, last: messages.at(-1) },
+      body: { id, received: newMessages(messages) },
     })
     const page = await route.open({ transport: { prepareSendMessagesRequest } })
     await page.ask("1", "2", "3")
@@ -237,6 +237,22 @@ describe("the recipes for long chats", { concurrency: 4 }, () => {
     const third = "1,re 1,2,re 2,3"
     assert.deepEqual(route.prompts.slice(2), [third, third, "1,re 1,new"])
     assert.equal(await route.stored(), "1,re 1,new,re new")
+  })
+
+  test("a route that loads the conversation keeps a question that has failed", async (t) => {
+    const route = await openEcho(t, server)
+    route.messagesOf = ({ id, received }) => {
+      if (received.at(-1).parts[0].text === "2") throw new Error("The backend fails.")
+      return conversationUpTo(route.chats, id, received)
+    }
+    const prepareSendMessagesRequest = ({ id, messages }) => ({
+      body: { id, received: newMessages(messages) },
+    })
+    const page = await route.open({ transport: { prepareSendMessagesRequest } })
+    await page.ask("1", "2")
+    assert.ok(page.error)
+    await page.ask("3")
+    assert.equal(await route.stored(), "1,re 1,2,3,re 3")
   })
 
   test("a file by URL may be larger than a chat", async (t) => {
