@@ -11,7 +11,7 @@ import { startServer, until } from "../../tests/support/server.mjs"
 export { until }
 
 export const DIST = join(import.meta.dirname, "../dist")
-const LEVEL = ["--defaults", "0.9"]
+const LEVEL = ["--defaults", "0.11"]
 
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM,

@@ -19,7 +19,7 @@ process.env.HEADWATER_ROOT_KEY = randomUUID()
 export const server = await startServer(process.env.HEADWATER_BINARY, [
   "serve",
   "--defaults",
-  "0.9",
+  "0.11",
   "--auth",
   "--bucket",
   "demo",

@@ -55,7 +55,7 @@ const only = options.subscriptions || options.settings ? "base" : options.surfac
 const chosen = SURFACES.filter((s) => !only || s.name === only)
 if (chosen.length === 0) throw new Error(`--surface is one of ${SURFACES.map((s) => s.name)}`)
 
-const settings = options.settings ? ["--defaults", "0.9", "--state-offsets"] : []
+const settings = options.settings ? ["--defaults", "0.11", "--state-offsets"] : []
 const server = await openServer({ binary: options.binary, url: options.url[0], args: settings })
 const nodes = [server.url, ...options.url.slice(1)]
 let good = true

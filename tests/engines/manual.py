@@ -10,7 +10,7 @@ INSTALL = "docs/install.md"
 GUIDE = "docs/guides/three-nodes.md"
 SPLIT_GUIDE = "docs/guides/several-clusters.md"
 #: A level that the last release knows. `docs/versions.md` asks for it before a rollback.
-OLD_LEVEL = "0.7"
+OLD_LEVEL = "0.9"
 
 block = terminal.block
 operations = production.operations

@@ -10,6 +10,8 @@ use crate::output::screen::{Screen, say};
 /// Close a stream: refuse further appends, and signal the end to readers.
 ///
 /// Closing a closed stream has no effect and is no error.
+///
+/// With --auth, requires the action `append`, and `create` if the server has --defaults 0.11.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
