@@ -2,6 +2,7 @@
 //! only its harmless characters reach the header and the reader's disk.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use unicode_properties::{GeneralCategoryGroup, UnicodeGeneralCategory as _};
 
 /// The longest file name, in bytes. File systems allow 255, and browsers may add an ending.
 const FILE_NAME_BYTES_MAX: usize = 200;
@@ -26,8 +27,9 @@ fn file_name(stream: &str) -> String {
     let segment = stream.rsplit('/').next().unwrap_or_default();
     let mut name = String::new();
     for character in segment.chars() {
-        let is_harmless =
-            character.is_alphanumeric() || (!name.is_empty() && " +,-.=@".contains(character));
+        let is_mark = character.general_category_group() == GeneralCategoryGroup::Mark;
+        let may_follow = is_mark || " +,-.=@".contains(character);
+        let is_harmless = character.is_alphanumeric() || (may_follow && !name.is_empty());
         let character = if is_harmless { character } else { '_' };
         if name.len() + character.len_utf8() > FILE_NAME_BYTES_MAX {
             break;
@@ -63,6 +65,15 @@ mod tests {
     fn other_scripts_are_encoded_and_have_a_substitute() {
         let expected = "attachment; filename=\"gr__e 1\"; filename*=UTF-8''gr%C3%BC%C3%9Fe%201";
         assert_eq!(content_disposition("grüße 1"), expected);
+    }
+
+    #[test]
+    fn combining_marks_are_kept_but_format_characters_are_not() {
+        for name in ["ข้อมูล.log", "हिन्दी.txt", "cafe\u{301}", "1\u{20e3}"]
+        {
+            assert_eq!(file_name(name), name);
+        }
+        assert_eq!(file_name("\u{301}a\u{200b}\u{200d}\u{2066}"), "_a___");
     }
 
     proptest! {
