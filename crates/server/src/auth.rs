@@ -41,7 +41,7 @@ pub use headwater_engine::token::{Token, hash};
 pub use jwt::{BadKeys, ClaimCondition, JwtRules, ScopeClaim, Source};
 use jwt::{Issued, Jwt, Signer, Watcher};
 pub(crate) use key_name::KeyName;
-pub use link::{sign, sign_path};
+pub use link::{linked_stream, sign, sign_path};
 use principal::CredentialKind;
 pub(crate) use principal::Principal;
 

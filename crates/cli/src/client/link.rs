@@ -4,6 +4,8 @@ use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
 
+use headwater_core::wire::path::parse_stream;
+use headwater_server::auth::linked_stream;
 use headwater_server::decode_path;
 
 use super::Client;
@@ -84,11 +86,20 @@ impl<T: FromStr<Err = BadAddress>> FromStr for OrLink<T> {
 const BASE: &str = "/v1/stream/";
 const DS: &str = "/ds/";
 
-/// The URL without its query, and the token, if `text` is a link without other parameters.
+/// The URL of the stream, and the token, if `text` is a link without other parameters.
 pub(crate) fn split(text: &str) -> Option<(&str, &str)> {
     let (url, query) = text.trim_end().split_once('?')?;
     let token = query.strip_prefix("token=")?;
-    (token.starts_with(LINK_PREFIX) && !token.contains(['&', '#'])).then_some((url, token))
+    let is_link = token.starts_with(LINK_PREFIX) && !token.contains(['&', '#']);
+    is_link.then(|| (downloaded_stream(url, token).unwrap_or(url), token))
+}
+
+/// The URL of the stream, if `url` is that of its download. A stream can itself be named
+/// `download`, and a proxy can add a prefix, so only the name in the token can tell.
+fn downloaded_stream<'a>(url: &'a str, token: &str) -> Option<&'a str> {
+    let stream_url = url.strip_suffix("/~/download").or(url.strip_suffix("/download"))?;
+    let name = parse_stream(stream_path(stream_url)?).ok()?;
+    (name == linked_stream(token)?).then_some(stream_url)
 }
 
 /// The token of a link, if that is the value of `--auth`, with or without `Bearer`.

@@ -59,6 +59,31 @@ fn each_command_that_reads_takes_a_link_or_its_token() {
 }
 
 #[test]
+fn the_link_of_a_download_stands_for_the_stream_in_its_token() {
+    let directory = Directory::new();
+    let (server, admin) = Server::with_auth(&directory);
+    let target_directory = Directory::new();
+    let target = Server::start(&target_directory, DEMO);
+    for (name, suffix) in [
+        ("demo/100% of a", "/download?"),
+        ("demo/download", "/download?"),
+        ("/ds/demo/b", "/download?"),
+        ("/v1/stream/a/download", "/~/download?"),
+    ] {
+        let link = linked(&server, &admin, name);
+        let download = link.replace('?', suffix);
+        for (command, output) in [("read --offset=00000000000000000008", ""), ("tail -n1", "two\n")]
+        {
+            assert_eq!(run(&words(command, &link)).ok(), output, "{command} {name}");
+            assert_eq!(run(&words(command, &download)).ok(), output, "{command} {name}");
+        }
+        run(&["export", &download, Directory::new().text()]).ok();
+        target.run(&["import", &download]).ok();
+        assert_eq!(target.run(&["read", name]).ok(), "one\ntwo\n");
+    }
+}
+
+#[test]
 fn export_and_import_take_links() {
     let directory = Directory::new();
     let (server, admin) = Server::with_auth(&directory);

@@ -103,6 +103,11 @@ pub fn sign_path(token: &str, path: &str, end_seconds: u64) -> Option<String> {
     }
 }
 
+/// The stream that the token of a link names. Its signature is not verified.
+pub fn linked_stream(token: &str) -> Option<StreamName> {
+    Link::parse(token).map(|link| link.name)
+}
+
 /// The token of a link in a query.
 pub(crate) fn of_query(query: Option<&str>) -> Option<Cow<'_, str>> {
     query::first(query, PARAMETER)
