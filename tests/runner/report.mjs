@@ -22,7 +22,7 @@
 /** How our scripts and pytest, unittest and Node report a skip. */
 const SKIP = /^(\*\*\* )?SKIPPED|(^|\.\.\. )skipped .|^OK \(.*skipped=|^[#ℹ] (skipped|todo) [1-9]/
 /** The Rust tests that are ignored on systems other than Linux. Nothing can be installed for them. */
-const NEEDS_LINUX = /\.\.\. ignored, needs (\/|the address)/
+const NEEDS_LINUX = /\.\.\. ignored, needs (\/|the address|Linux)/
 /** The last line of a Rust test binary, and of the conformance suite for one surface. */
 const PASSED_TESTS = /^(?:test result: ok\.|\w+:) (\d+) passed[;,]/gm
 const FAILURE_LINES = 40

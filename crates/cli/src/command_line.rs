@@ -75,7 +75,10 @@ impl CommandLine {
             }
             Err(error) => match without_needs(&arguments, &error) {
                 Some(matches) => matches,
-                None => without_link_tokens(naming_its_variable(error, &arguments)).exit(),
+                None => {
+                    let error = naming_its_variable(error, &arguments);
+                    without_link_tokens(explaining_follow(error, &arguments)).exit()
+                }
             },
         };
         Self { arguments, matches, owner: Owner::Headwater }
@@ -213,6 +216,21 @@ fn naming_its_variable(mut error: clap::Error, arguments: &[OsString]) -> clap::
     });
     if let (Some(setting), false) = (setting, is_given) {
         let tip = format!("{} in the environment has this value", setting.variable());
+        let tip = ContextValue::StyledStrs(vec![tip.into()]);
+        let _replaced = error.insert(ContextKind::Suggested, tip);
+    }
+    error
+}
+
+/// Replaces clap's tip for `tail -f`, which is to pass `-f` as the name of a stream.
+fn explaining_follow(mut error: clap::Error, arguments: &[OsString]) -> clap::Error {
+    let Some(ContextValue::String(flag)) = error.get(ContextKind::InvalidArg) else { return error };
+    if !["-f", "-F", "--follow"].contains(&flag.as_str()) {
+        return error;
+    }
+    let matches = command().ignore_errors(true).try_get_matches_from(arguments);
+    if matches.is_ok_and(|matches| matches.subcommand_name() == Some("tail")) {
+        let tip = format!("'tail' always follows the stream, so omit '{flag}'");
         let tip = ContextValue::StyledStrs(vec![tip.into()]);
         let _replaced = error.insert(ContextKind::Suggested, tip);
     }

@@ -9,9 +9,11 @@ use std::io::{self, Cursor, IsTerminal as _, Read, Seek as _, SeekFrom};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 
+use headwater_os::stdio;
+
 pub(crate) use self::buffer::Buffer;
 pub(crate) use self::mistakes::warn_if_mistyped;
-use self::read_ahead::ReadAhead;
+pub(crate) use self::read_ahead::{InputControl, ReadAhead};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::say;
 
@@ -38,8 +40,12 @@ pub(crate) fn lines(data: Option<&str>) -> Lines<ReadAhead> {
 
 /// Starts to read `data`, or stdin if it is absent or `-`.
 pub(crate) fn buffer(data: Option<&str>) -> Buffer {
-    let has_writer = data.is_none_or(|data| data == "-") && is_stdin_piped();
-    Buffer::new(open(data), has_writer)
+    Buffer::new(open(data), has_writer(data))
+}
+
+/// Whether the input is stdin, and another program writes it.
+pub(crate) fn has_writer(data: Option<&str>) -> bool {
+    data.is_none_or(|data| data == "-") && is_stdin_piped()
 }
 
 /// Whether stdin comes from another program. Some runtimes start their children with sockets.
@@ -97,6 +103,12 @@ impl<R: Read> Lines<R> {
     }
 }
 
+impl Lines<ReadAhead> {
+    pub(crate) fn control(&self) -> InputControl {
+        self.input.control()
+    }
+}
+
 /// Appends the result of one read of up to `len_max` bytes to `buffer`. Returns 0 at the end.
 pub(crate) fn read_more(
     input: &mut impl Read,
@@ -121,7 +133,19 @@ fn open(data: Option<&str>) -> Box<dyn Read + Send> {
             if io::stdin().is_terminal() {
                 say("reading from the terminal; Ctrl-D on an empty line ends the input");
             }
-            Box::new(io::stdin())
+            Box::new(Stdin)
+        }
+    }
+}
+
+/// Stdin, on which the end of a pseudo-terminal is not an error.
+struct Stdin;
+
+impl Read for Stdin {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match io::stdin().read(buffer) {
+            Err(error) if stdio::is_end_of_stdin(&error) => Ok(0),
+            read => read,
         }
     }
 }

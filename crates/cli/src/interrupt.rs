@@ -1,25 +1,55 @@
-//! Handles the signals that end a long command: SIGINT (Ctrl-C), SIGTERM and SIGHUP.
+//! Handles what ends a long command: SIGINT (Ctrl-C), SIGTERM, SIGHUP, and a closed stdout.
 
-use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
-use std::{future, thread};
+use std::{future, process, thread};
 
+use headwater_os::stdio;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::say;
-use crate::platform::is_signal_ignored;
+use crate::platform::{child_survives_signal, is_signal_ignored};
 
 /// As in a shell, the exit code after a signal is its number plus this.
 const EXIT_CODE_BASE: i32 = 128;
 /// The time in which a command has to clean up after [`defer`].
 const CLEAN_UP_TIME_MAX: Duration = Duration::from_secs(30);
+/// A signal to a whole pipeline can end a neighbour this long before it arrives here.
+pub(crate) const SIGNAL_DELAY_MAX: Duration = Duration::from_millis(250);
 
 /// The exit code for the first signal. 0 until then.
 static EXIT_CODE: AtomicU8 = AtomicU8::new(0);
+/// The exit code for the latest signal. The signal handler itself sets it, so it is visible before
+/// the listening thread has run.
+static LATEST_EXIT_CODE: LazyLock<Arc<AtomicUsize>> = LazyLock::new(Arc::default);
 static EXIT_NOTE: Mutex<Option<String>> = Mutex::new(None);
+
+/// How a process ends after a signal that it has handled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// It exits with the signal's code.
+    ExitCode,
+    /// It raises the signal again. Only this stops the loop of a shell.
+    Signal,
+}
+
+/// Exits with 0 when the reader of stdout has gone, even if the command prints nothing more.
+pub(crate) fn exit_on_closed_stdout() {
+    thread::spawn(|| {
+        if !stdio::wait_for_closed_stdout() {
+            return;
+        }
+        // If Ctrl-C has ended the reader, this command still has to print its note.
+        thread::sleep(SIGNAL_DELAY_MAX);
+        if check_at_once().is_ok() {
+            *EXIT_NOTE.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            exit(0);
+        }
+    });
+}
 
 /// On SIGINT, prints the note of [`set_exit_note`] and exits with 130.
 pub(crate) fn exit_on_sigint() -> Outcome {
@@ -35,16 +65,47 @@ pub(crate) fn set_exit_note(note: String) {
 /// at once. The others do not, since `timeout` and a closing terminal send them twice.
 pub(crate) fn on_signal(on_first: impl Fn() + Send + Sync + 'static) -> Outcome {
     let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
-    // A handler would undo `nohup`.
-    if is_signal_ignored(SignalKind::hangup().as_raw_value()) == Some(false) {
-        kinds.push(SignalKind::hangup());
+    kinds.extend(hangup());
+    on_first_of(&kinds, Ending::ExitCode, on_first)
+}
+
+/// Like [`on_signal`], but an ignored signal stays ignored: a script starts its background jobs
+/// that way. With [`Ending::Signal`], SIGHUP is not handled.
+pub(crate) fn on_signal_unless_ignored(
+    ending: Ending,
+    on_first: impl Fn() + Send + Sync + 'static,
+) -> Outcome {
+    let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
+    kinds.retain(|kind| {
+        let number = kind.as_raw_value();
+        !is_signal_ignored(number).unwrap_or_else(|| child_survives_signal(number))
+    });
+    if ending == Ending::ExitCode {
+        kinds.extend(hangup());
     }
-    listen(&kinds, move |kind| {
+    on_first_of(&kinds, ending, on_first)
+}
+
+/// SIGHUP, unless a handler might undo `nohup`.
+fn hangup() -> Option<SignalKind> {
+    let kind = SignalKind::hangup();
+    (is_signal_ignored(kind.as_raw_value()) == Some(false)).then_some(kind)
+}
+
+fn on_first_of(
+    kinds: &[SignalKind],
+    ending: Ending,
+    on_first: impl Fn() + Send + Sync + 'static,
+) -> Outcome {
+    listen(kinds, move |kind| {
         if EXIT_CODE.load(Ordering::Relaxed) == 0 {
             EXIT_CODE.store(exit_code(kind), Ordering::Relaxed);
             on_first();
         } else if kind == SignalKind::interrupt() {
-            exit(exit_code(kind));
+            match ending {
+                Ending::ExitCode => exit(exit_code(kind)),
+                Ending::Signal => raise(exit_code(kind)),
+            }
         }
     })
 }
@@ -63,14 +124,36 @@ pub(crate) fn defer(note: &'static str) -> Outcome {
 
 /// Ends the process with the exit code for the first signal.
 pub(crate) fn exit_now() {
-    exit(EXIT_CODE.load(Ordering::Relaxed));
+    exit(first_exit_code());
+}
+
+/// Ends the process by the first signal, as if it had no handler.
+pub(crate) fn raise_again() {
+    raise(first_exit_code());
 }
 
 /// Fails if there was a signal since [`on_signal`] or [`defer`].
 pub(crate) fn check() -> Outcome {
-    match EXIT_CODE.load(Ordering::Relaxed) {
+    outcome(EXIT_CODE.load(Ordering::Relaxed))
+}
+
+/// Like [`check`], but also fails for a signal that the listening thread has not seen yet.
+pub(crate) fn check_at_once() -> Outcome {
+    outcome(first_exit_code())
+}
+
+fn outcome(exit_code: u8) -> Outcome {
+    match exit_code {
         0 => Ok(()),
         code => Err(Failure::Interrupted(code)),
+    }
+}
+
+/// 0 if there was no signal.
+fn first_exit_code() -> u8 {
+    match EXIT_CODE.load(Ordering::Relaxed) {
+        0 => u8::try_from(LATEST_EXIT_CODE.load(Ordering::Relaxed)).unwrap_or(u8::MAX),
+        code => code,
     }
 }
 
@@ -81,6 +164,9 @@ fn listen(kinds: &[SignalKind], handle: impl Fn(SignalKind) + Send + Sync + 'sta
     let handle = Arc::new(handle);
     for &kind in kinds {
         let mut signals = runtime.block_on(async { signal(kind) }).map_err(unable)?;
+        let latest = Arc::clone(&LATEST_EXIT_CODE);
+        let code = usize::from(exit_code(kind));
+        signal_hook::flag::register_usize(kind.as_raw_value(), latest, code).map_err(unable)?;
         let handle = Arc::clone(&handle);
         runtime.spawn(async move {
             while signals.recv().await.is_some() {
@@ -96,10 +182,20 @@ fn exit_code(kind: SignalKind) -> u8 {
     u8::try_from(EXIT_CODE_BASE + kind.as_raw_value()).unwrap_or(u8::MAX)
 }
 
+/// Ends the process by the signal that has this exit code.
+fn raise(code: u8) {
+    // The first process of a container is immune to its own signals.
+    if process::id() != 1 {
+        let number = i32::from(code) - EXIT_CODE_BASE;
+        drop(signal_hook::low_level::emulate_default_handler(number));
+    }
+    exit(code);
+}
+
 #[expect(clippy::exit, reason = "the main thread is blocked in a read")]
 fn exit(code: u8) {
     if let Some(note) = &*EXIT_NOTE.lock().unwrap_or_else(PoisonError::into_inner) {
         say(format_args!("\n{note}"));
     }
-    std::process::exit(i32::from(code));
+    process::exit(i32::from(code));
 }

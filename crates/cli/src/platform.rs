@@ -3,6 +3,7 @@
 //! signals.
 
 use std::net::TcpStream;
+use std::process::{Command, Stdio};
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 pub(crate) use glibc::{return_free_pages, return_large_buffers};
@@ -29,6 +30,13 @@ pub(crate) fn is_signal_ignored(number: i32) -> Option<bool> {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
     let mask = u128::from_str_radix(mask.trim(), 16).ok()?;
     Some(mask & (1 << (number - 1)) != 0)
+}
+
+/// A slower test for an ignored signal, for all systems: a child inherits that it is ignored.
+pub(crate) fn child_survives_signal(number: i32) -> bool {
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-c", &format!("kill -{number} $$")]).stdin(Stdio::null());
+    shell.output().is_ok_and(|output| output.status.success())
 }
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -100,5 +108,18 @@ mod glibc {
         {
             pause = TRIM_INTERVAL_NEAR_LIMIT;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use signal_hook::consts::{SIGKILL, SIGWINCH};
+
+    use super::*;
+
+    #[test]
+    fn a_child_survives_only_a_signal_that_is_ignored() {
+        assert!(child_survives_signal(SIGWINCH));
+        assert!(!child_survives_signal(SIGKILL));
     }
 }

@@ -5,3 +5,4 @@ pub mod heap;
 pub mod log;
 pub mod platform;
 pub mod random;
+pub mod stdio;

@@ -1,10 +1,12 @@
 //! Repeats requests that can succeed later.
 
+use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use headwater_client::Backoff;
+use http::StatusCode;
 
 use crate::failure::Failure;
 use crate::interrupt;
@@ -83,6 +85,26 @@ fn repeat<T>(
     send()
 }
 
+/// Tells the user why a request is repeated.
+#[derive(Default)]
+pub(crate) struct Notice {
+    is_reconnecting: bool,
+}
+
+impl Notice {
+    /// Reports an outage once per request. A rate limit can delay every request, so it is reported
+    /// once per command.
+    pub(crate) fn before_retry(&mut self, failure: &Failure) {
+        static RATE_LIMIT: Once = Once::new();
+        if failure.status() == Some(StatusCode::TOO_MANY_REQUESTS) {
+            RATE_LIMIT.call_once(|| say(format_args!("slowing down: {}", failure.reason())));
+        } else if !self.is_reconnecting {
+            self.is_reconnecting = true;
+            say(format_args!("reconnecting: {}", failure.reason()));
+        }
+    }
+}
+
 /// Repeats `read` while the server is unavailable, at most `retries_max` times if that is set.
 pub(crate) fn while_unavailable<T>(
     retries_max: Option<u64>,
@@ -90,6 +112,7 @@ pub(crate) fn while_unavailable<T>(
 ) -> Result<T, Failure> {
     let shortest = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
     let (mut retries, mut backoff) = (0, shortest.clone());
+    let mut notice = Notice::default();
     loop {
         interrupt::check()?;
         let begun = Instant::now();
@@ -97,9 +120,7 @@ pub(crate) fn while_unavailable<T>(
             Err(failure) if failure.is_transient() && retries_max != Some(retries) => failure,
             done => return done,
         };
-        if retries == 0 {
-            say(format_args!("reconnecting: {}", failure.reason()));
-        }
+        notice.before_retry(&failure);
         if begun.elapsed() >= LIFE_MIN {
             backoff = shortest.clone();
         }

@@ -3,6 +3,7 @@
 mod chunks;
 mod producer;
 mod retry;
+mod signals;
 
 use std::borrow::Cow;
 use std::fs::File;
@@ -11,15 +12,17 @@ use http::{Method, StatusCode};
 use serde_json::Value;
 
 use self::producer::{Producer, ProducerArgs};
+use self::signals::Job;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::multi_append::{APPENDS_MAX, AtomicAppend};
 use crate::client::server_args::ServerArgs;
 use crate::client::{Call, Client, Response, batch};
 use crate::failure::hint::{Subject, shell};
-use crate::failure::{Exit, Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome, unless_broken_pipe};
 use crate::input;
 use crate::input::{Buffer, Lines};
+use crate::interrupt;
 use crate::json;
 use crate::output::screen::{Field, Screen, say};
 
@@ -31,6 +34,11 @@ use crate::output::screen::{Field, Screen, say};
 ///
 /// With one of these flags, the command outlasts a restart of the server: it repeats a request for
 /// up to --timeout, and the server stores each byte once.
+///
+/// After Ctrl-C or SIGTERM, these flags read on for up to 10 s to store a job's last output, and
+/// --close does not close. --lines and --batch do so only if their input is a pipe, and omit an
+/// unfinished last line. A job that takes longer gets SIGPIPE. To avoid that, ignore the signals:
+/// `job | (trap '' INT TERM; exec headwater append …)`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -98,7 +106,6 @@ struct Pieces {
     ///
     /// In an outage, the command keeps up to 64 MiB before the job has to wait, and --timeout
     /// counts from the end of the input. If the server refuses for good, the job can still finish.
-    /// After SIGTERM or Ctrl-C, the command reads on for up to 10 s, and --close does not close.
     #[arg(long, conflicts_with_all = NOT_WITH_CHUNKS)]
     chunks: bool,
 
@@ -143,6 +150,14 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     if args.pieces.chunks {
         return chunks::run(args, screen);
     }
+    if args.pieces.is_split() && input::has_writer(args.data.as_deref()) {
+        return Job::outlast(screen, |job| append(args, screen, Some(job)));
+    }
+    append(args, screen, None)
+}
+
+/// Appends the input as a whole, or by lines.
+fn append(args: &Args, screen: Screen, job: Option<&Job>) -> Outcome {
     let mut appender = Appender::open(args, screen, None)?;
     let what = appender.what.clone();
     let is_json = json::is_json(&appender.content_type);
@@ -168,8 +183,12 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     }
     let mut checked = Checked::new(&what, args.keep_arrays);
     let mut warns_of_arrays = is_json && !args.keep_arrays;
-    let mut lines = input::lines(args.data.as_deref());
+    let mut lines = job.map_or_else(|| input::lines(args.data.as_deref()), Job::lines);
+    let check_finished = || job.map_or(Ok(()), Job::check_finished);
     while let Some(block) = lines.next_block()? {
+        if !block.ends_with(b"\n") {
+            check_finished().inspect_err(|_| say("the unfinished last line is not stored"))?;
+        }
         // Data from a pipe is sent up to the first invalid line.
         let Block { messages, wrong } = if is_json {
             checked.messages(&block)
@@ -197,8 +216,10 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         }
     }
     if args.close {
+        check_finished()?;
         appender.close()?;
     }
+    interrupt::check_at_once()?;
     appender.finish()
 }
 
@@ -565,7 +586,10 @@ impl<'a> Appender<'a> {
 
     fn appended(&mut self, fields: Vec<Field>) -> Outcome {
         if self.args.json {
-            return self.screen.record(&fields, true);
+            let printed = self.screen.record(&fields, true);
+            // Ctrl-C also ends the reader of stdout, but the job's last lines are still to come.
+            let is_interrupted = interrupt::check_at_once().is_err();
+            return if is_interrupted { unless_broken_pipe(printed) } else { printed };
         }
         self.last = fields;
         Ok(())

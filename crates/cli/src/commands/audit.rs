@@ -12,6 +12,7 @@ use crate::address::{StreamAddress, bucket_name};
 use crate::client::server_args::TableArgs;
 use crate::client::{Client, retry};
 use crate::failure::{Failure, Outcome};
+use crate::interrupt;
 use crate::output::screen::{Screen, cell, print};
 use crate::output::table::{Column, Kind, Table};
 use crate::source::point_in_time::time;
@@ -72,6 +73,9 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.common.server)?;
     let mut table = Table::new(COLUMNS, screen, false);
     let mut page = retry::repeatable(|| read_page(&client, args, None))?;
+    if args.follow {
+        interrupt::exit_on_closed_stdout();
+    }
     loop {
         let records = page["records"].as_array().map_or(&[][..], Vec::as_slice);
         if args.common.json {

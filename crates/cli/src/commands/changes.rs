@@ -72,6 +72,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let note = |token: &str| interrupt::set_exit_note(next_command(args, token) + " --follow");
     note(&token);
     interrupt::exit_on_sigint()?;
+    interrupt::exit_on_closed_stdout();
     loop {
         token = retry::while_unavailable(None, || feed.poll(Some(&token), true))?;
         note(&token);

@@ -32,7 +32,7 @@ use crate::units::SizeArg;
 ///
 /// JSON streams are printed from the last 10 messages on, one message per line. Other streams are
 /// printed from their end on, or from the last lines or bytes of -n or -c. Reconnects at the last
-/// offset. Ends when the stream is closed, or with Ctrl-C.
+/// offset. Ends when the stream is closed, when the reader of its output has gone, or with Ctrl-C.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, mut_args(reword))]
 pub(crate) struct Args {
@@ -89,6 +89,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(crate) fn run(mut args: Args) -> Outcome {
     let client = args.stream.client(&args.server)?;
+    interrupt::exit_on_closed_stdout();
     let chat = if args.join { Chat::open(&client, &args.stream, &args.pin)? } else { None };
     let Some(mut chat) = chat else { return start(client, args)?.run() };
     (args.stream, args.pin) = (chat.answer(&client)?.into(), Pin::default());

@@ -13,12 +13,12 @@ use crate::support::{
     DEMO, Directory, Server, bearer, eventually, finish, lines, numbered, signal, spawn,
 };
 
-const LOG: &str = "demo/log";
+pub(crate) const LOG: &str = "demo/log";
 const APPEND: &[&str] = &["append", LOG, "--chunks"];
 
 /// The command, with the test as the job that writes to it.
-struct Job {
-    append: Child,
+pub(crate) struct Job {
+    pub(crate) append: Child,
     stderr: BufReader<ChildStderr>,
 }
 
@@ -27,26 +27,26 @@ impl Job {
         Self::of(server.client(&[APPEND, flags].concat()))
     }
 
-    fn of(mut command: Command) -> Self {
+    pub(crate) fn of(mut command: Command) -> Self {
         let mut append = spawn(command.stdin(Stdio::piped()));
         let stderr = BufReader::new(append.stderr.take().expect("a pipe"));
         Self { append, stderr }
     }
 
-    fn write(&mut self, output: impl AsRef<[u8]>) {
+    pub(crate) fn write(&mut self, output: impl AsRef<[u8]>) {
         let pipe = self.append.stdin.as_mut().expect("a pipe");
         pipe.write_all(output.as_ref()).expect("the command reads");
     }
 
     #[track_caller]
-    fn await_note(&mut self, text: &str) {
+    pub(crate) fn await_note(&mut self, text: &str) {
         let mut notes = (&mut self.stderr).lines().map_while(Result::ok);
         assert!(notes.any(|note| note.contains(text)), "no note has {text}");
     }
 
     /// Ends the input. Returns the rest of stderr.
     #[track_caller]
-    fn ends_with(mut self, code: i32) -> String {
+    pub(crate) fn ends_with(mut self, code: i32) -> String {
         drop(self.append.stdin.take());
         let mut notes = String::new();
         self.stderr.read_to_string(&mut notes).expect("UTF-8");
@@ -69,26 +69,26 @@ impl Drop for Job {
     }
 }
 
-fn with_log(directory: &Directory, flags: &[&str]) -> Server {
+pub(crate) fn with_log(directory: &Directory, flags: &[&str]) -> Server {
     let server = Server::start(directory, &[DEMO, flags].concat());
     server.run(&["create", LOG, "--content-type=text/plain"]).ok();
     server
 }
 
-fn stored(server: &Server) -> Vec<u8> {
+pub(crate) fn stored(server: &Server) -> Vec<u8> {
     server.client(&["read", LOG]).output().expect("it runs").stdout
 }
 
-fn await_stored(server: &Server, content: impl AsRef<[u8]>) {
+pub(crate) fn await_stored(server: &Server, content: impl AsRef<[u8]>) {
     eventually("the output is stored", || stored(server) == content.as_ref());
 }
 
-fn is_closed(server: &Server) -> bool {
+pub(crate) fn is_closed(server: &Server) -> bool {
     server.json(&["head", LOG])["closed"] == true
 }
 
 /// The URL of a proxy. `respond` gets each request, and a function that passes it on.
-fn proxy(
+pub(crate) fn proxy(
     server: &Server,
     mut respond: impl FnMut(&Received, &dyn Fn() -> Vec<u8>) -> Vec<u8> + Send + 'static,
 ) -> String {

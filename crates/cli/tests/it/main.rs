@@ -36,6 +36,7 @@ mod offline;
 #[cfg(feature = "otel")]
 mod otel;
 mod partial_damage;
+mod pipelines;
 mod portable;
 mod restores;
 mod retention;

@@ -5,11 +5,14 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::sync::{Arc, Once};
 
 pub(crate) use headwater_testkit::eventually;
 use headwater_testkit::server::ServerProcess;
 pub(crate) use headwater_testkit::server::signal;
 use serde_json::Value;
+use signal_hook::consts::SIGINT;
+use signal_hook::flag::register_conditional_default;
 use tempfile::TempDir;
 
 /// Flags for a server with the bucket `demo`.
@@ -44,7 +47,18 @@ pub(crate) fn mock_listener() -> TcpListener {
 
 /// The binary, without anything that the environment may ask of it.
 pub(crate) fn headwater() -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
+    command_of(env!("CARGO_BIN_EXE_headwater"))
+}
+
+/// A program in the environment that [`headwater`] has.
+pub(crate) fn command_of(program: &str) -> Command {
+    // If the tests run in the background of a script, a child would inherit an ignored SIGINT.
+    // With a handler here, it gets the default.
+    static SIGINT_HANDLER: Once = Once::new();
+    SIGINT_HANDLER.call_once(|| {
+        register_conditional_default(SIGINT, Arc::new(true.into())).expect("a handler");
+    });
+    let mut command = Command::new(program);
     for (name, _) in std::env::vars_os() {
         let name_text = name.to_string_lossy();
         if ["HEADWATER_", "STREAM_", "OTEL_"].iter().any(|asks| name_text.starts_with(asks)) {

@@ -11,12 +11,13 @@ use std::time::{Duration, Instant};
 
 use http::StatusCode;
 
-use super::{Appender, Args, charset, is_utf8};
+use super::{Appender, Args, charset, is_utf8, signals};
 use crate::client::Response;
 use crate::copy::cut;
 use crate::failure::{Exit, Failure, Outcome, unless_broken_pipe};
 use crate::input::{self, Buffer};
-use crate::output::screen::{Screen, say};
+use crate::interrupt::{Ending, SIGNAL_DELAY_MAX};
+use crate::output::screen::Screen;
 use crate::text::unfinished_character_len;
 use crate::{interrupt, json};
 
@@ -27,20 +28,13 @@ const CHARACTER_BYTES_MAX: usize = 4;
 /// The shortest time between two chunks that are not full, so that small writes share a request.
 const CHUNK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// After a signal, the input is read for this long.
-const LAST_READ_TIME: Duration = Duration::from_secs(10);
-/// The further time in which the rest has to be stored.
-const LAST_APPEND_TIME: Duration = Duration::from_secs(5);
-/// A signal to the whole pipeline can end the input before it arrives here. So `--close` waits.
-const SIGNAL_DELAY_MAX: Duration = Duration::from_millis(250);
-
 pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
     let output = Arc::new(JobOutput {
         buffer: input::buffer(args.data.as_deref()),
         stored: AtomicU64::new(0),
     });
     let interrupted = Arc::clone(&output);
-    interrupt::on_signal(move || {
+    interrupt::on_signal_unless_ignored(Ending::ExitCode, move || {
         let output = Arc::clone(&interrupted);
         thread::spawn(move || output.end_after_signal());
     })?;
@@ -69,10 +63,10 @@ fn append(args: &Args, screen: Screen, output: &JobOutput) -> Outcome {
     let mut appender = sender.appender;
     if args.close {
         thread::sleep(SIGNAL_DELAY_MAX);
-        interrupt::check()?;
+        interrupt::check_at_once()?;
         unless_broken_pipe(appender.close())?;
     }
-    interrupt::check()?;
+    interrupt::check_at_once()?;
     appender.finish()
 }
 
@@ -105,11 +99,7 @@ impl JobOutput {
 
     /// Ends the process, unless the command finishes in time.
     fn end_after_signal(&self) {
-        let seconds = LAST_READ_TIME.as_secs();
-        say(format_args!("interrupted: reading the rest of the input for up to {seconds} s"));
-        thread::sleep(LAST_READ_TIME);
-        self.buffer.end();
-        thread::sleep(LAST_APPEND_TIME);
+        signals::wait_for_deadline(|| self.buffer.end());
         interrupt::set_exit_note(self.progress());
         interrupt::exit_now();
     }

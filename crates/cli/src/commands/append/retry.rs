@@ -7,9 +7,9 @@ use headwater_client::Backoff;
 
 use super::producer::Producer;
 use super::{Appender, Args};
+use crate::client::retry::Notice;
 use crate::failure::Failure;
 use crate::input::Buffer;
-use crate::output::screen::say;
 
 /// Bounds of the wait before a request is repeated.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
@@ -96,6 +96,7 @@ struct Outage<'a> {
     begun: Instant,
     timeout: Duration,
     backoff: Backoff,
+    notice: Notice,
     /// The timeout counts from the first failure, however long that attempt took.
     failed_at: Option<Instant>,
     /// The input of `--chunks`.
@@ -105,7 +106,8 @@ struct Outage<'a> {
 impl<'a> Outage<'a> {
     fn new(timeout: Duration, buffer: Option<&'a Buffer>) -> Self {
         let backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
-        Self { begun: Instant::now(), timeout, backoff, failed_at: None, buffer }
+        let notice = Notice::default();
+        Self { begun: Instant::now(), timeout, backoff, notice, failed_at: None, buffer }
     }
 
     /// Waits before the next attempt. Returns false at once if there is to be none.
@@ -118,10 +120,8 @@ impl<'a> Outage<'a> {
         if !can_pass || left.is_zero() {
             return false;
         }
-        if self.failed_at.is_none() {
-            self.failed_at = Some(Instant::now());
-            say(format_args!("reconnecting: {}", failure.reason()));
-        }
+        self.failed_at.get_or_insert_with(Instant::now);
+        self.notice.before_retry(failure);
         thread::sleep(self.backoff.next_delay().min(left));
         true
     }
