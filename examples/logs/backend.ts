@@ -60,8 +60,10 @@ app.post("/jobs", bodyLimit({ maxSize: 1000 }), async (context) => {
   if (!NAME.test(name)) return context.text("A name has up to 40 letters, digits, - and _.", 400)
   const id = `${Date.now()}-${randomBytes(4).toString("hex")}.${name}`
   const log = `logs/${logOf(context.var.user, id)}`
-  const scopes = [`${log}:read,create,append`, `${log}.alive:create`]
+  const scopes = [`${log}:create,append`, `${log}.alive:create`]
   const { token } = await headwater.keys.create({ scopes, expiresInSeconds: JOB_SECONDS })
+  // Whoever creates a stream chooses its retention rule, so the runner must not be the first.
+  await headwater.stream(`/${log}`, { contentType: "text/plain; charset=utf-8" }).create()
   return context.text(`${STREAM_URL} ${log} ${token}`)
 })
 

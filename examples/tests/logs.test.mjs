@@ -56,7 +56,8 @@ async function startService(t) {
       errors += chunk
     })
     const code = once(runner, "exit").then(([code]) => code)
-    return { input: runner.stdin, signal, code, errors: () => errors }
+    const signalRunner = (kind) => runner.kill(kind)
+    return { input: runner.stdin, signal, signalRunner, code, errors: () => errors }
   }
 
   async function outputOf(name) {
@@ -162,13 +163,66 @@ test("jobs that start or end during an outage get their exit codes", async (t) =
 
 test("a job does not pass for a success if a signal may have cut its output", async (t) => {
   const { jobs, run, outputOf } = await startService(t)
-  const job = run("build", "trap '' TERM; echo ready; read; exit 0")
+  const job = run("build", "cat <&0 & echo ready")
   await becomes(() => outputOf("build"), "ready\n")
-  job.signal("SIGTERM")
-  await until(() => job.errors().includes("interrupted"))
+  await until(() => job.signalRunner("SIGINT") && job.errors().includes("interrupted"))
   job.input.end()
-  assert.equal(await job.code, 143)
-  assert.equal((await jobs(ADA))[0].status, "exit 143")
+  assert.equal(await job.code, 129)
+  assert.equal((await jobs(ADA))[0].status, "exit 129")
+})
+
+test("a signal reaches the job once, and its output and lease go on while it cleans up", async (t) => {
+  const { server, jobs, run, outputOf } = await startService(t)
+  const logs = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY).bucket("logs")
+  const script = `exec node -e '
+    for (const kind of ["SIGINT", "SIGTERM"]) process.on(kind, () => console.log(kind))
+    process.stdin.resume().on("end", () => console.log("done"))
+    process.exitCode = 7
+    console.log("ready")'`
+  async function interrupt(name, send, kind) {
+    const job = run(name, script)
+    await becomes(() => outputOf(name), "ready\n")
+    job[send](kind)
+    await becomes(() => outputOf(name), `ready\n${kind}\n`)
+    const listed = async () => (await jobs(ADA)).find((job) => job.name === name)
+    // Only a runner that still renews its lease creates it again.
+    const lease = logs.stream(`ada.${(await listed()).id}.alive`)
+    for (let round = 0; round < 2; round++) {
+      await lease.delete()
+      await becomes(async () => (await listed()).status, "running")
+    }
+    job.input.end()
+    assert.equal(await job.code, 7)
+    assert.equal(await outputOf(name), `ready\n${kind}\ndone\n`)
+    assert.equal((await listed()).status, "exit 7")
+    assert.doesNotMatch(job.errors(), /interrupted/)
+  }
+  await Promise.all([
+    interrupt("kill", "signalRunner", "SIGTERM"),
+    interrupt("group", "signal", "SIGTERM"),
+    interrupt("ctrl-c", "signal", "SIGINT"),
+  ])
+})
+
+test("a runner cannot take its log out of the bucket's retention rule", async (t) => {
+  const { server, ask } = await startService(t)
+  const send = (token, method, path, headers) =>
+    fetch(server.url + path, { method, headers: { authorization: `Bearer ${token}`, ...headers } })
+  const root = process.env.HEADWATER_ROOT_KEY
+  await send(root, "PUT", "/-/retention-rule/logs", { "stream-retention": "max-bytes=1MiB" })
+  const started = await ask(ADA, "/jobs", { method: "POST", body: "build" })
+  const [, log, token] = (await started.text()).split(" ")
+  const unlimited = { "content-type": "text/plain; charset=utf-8", "stream-retention": "none" }
+  for (const [method, path, headers, status] of [
+    ["PUT", `/${log}`, unlimited, 409],
+    ["PUT", `/${log}/retention-rule`, unlimited, 403],
+    ["PUT", `/${log}.alive`, { ...unlimited, "stream-forked-from": `/${log}` }, 403],
+    ["DELETE", `/${log}`, {}, 403],
+  ]) {
+    assert.equal((await send(token, method, path, headers)).status, status, `${method} ${path}`)
+  }
+  const { headers } = await send(root, "HEAD", `/${log}`)
+  assert.equal(headers.get("stream-retention"), "max-bytes=1MiB")
 })
 
 test("a user reaches no job of another, whatever the input", async (t) => {
@@ -177,8 +231,9 @@ test("a user reaches no job of another, whatever the input", async (t) => {
   async function startJob(user) {
     const [, log, token] = (await (await start(user, "build")).text()).split(" ")
     const client = new Headwater(server.url, token)
-    await client.stream(`/${log}`).create({ attrs: { exit_code: "<b>" } })
-    await client.stream(`/${log}`).close("secret")
+    const stream = client.stream(`/${log}`, { contentType: "text/plain" })
+    await stream.setAttrs({ exit_code: "<b>" })
+    await stream.close("secret")
     return { path: `/${log}`, client }
   }
   const { path } = await startJob(ADAM)
