@@ -11,6 +11,7 @@
 mod key_index;
 mod keys;
 mod scope;
+mod scope_list;
 mod template;
 
 use derive_more::Display;
@@ -19,7 +20,8 @@ use crate::ids::{BucketId, StreamName, WallTime};
 pub use key_index::KeyIndex;
 pub use keys::{Key, KeyHash, KeyId};
 pub use scope::{BadScope, SCOPE_BYTES_MAX, SCOPES_MAX, Scope, Scopes};
-pub use template::{Overlap, ScopeTemplate};
+pub use scope_list::{NoScopeList, SCOPE_LIST_BYTES_MAX, ScopeList};
+pub use template::{Overlap, ScopeStreamTemplate, ScopeTemplate};
 
 /// An action that a request needs permission for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Display)]
@@ -70,6 +72,11 @@ impl Action {
         }
     }
 
+    /// Whether a scope stream can grant it.
+    pub fn can_be_listed(self) -> bool {
+        !matches!(self, Self::Subscribe | Self::Admin)
+    }
+
     /// Whether permission for this action includes `other`.
     fn includes(self, other: Self) -> bool {
         self == other || self == Self::Admin || (self, other) == (Self::Snapshot, Self::Publish)
@@ -90,7 +97,16 @@ pub enum Subject<'a> {
     Stream(&'a StreamName),
 }
 
-impl Subject<'_> {
+impl<'a> Subject<'a> {
+    /// The id of its bucket, which is empty under `/v1/stream`. `None` for the server itself.
+    pub fn bucket_str(self) -> Option<&'a str> {
+        match self {
+            Self::Node => None,
+            Self::Bucket(bucket) | Self::Listing(bucket, _) => Some(bucket.as_str()),
+            Self::Stream(name) => Some(name.bucket_str()),
+        }
+    }
+
     /// The bucket, or the bucket of the stream or listing.
     pub fn bucket(self) -> Option<BucketId> {
         let bucket = match self {

@@ -4,7 +4,7 @@
 //! | credential | how it is sent | permissions |
 //! | --- | --- | --- |
 //! | API key | `Authorization: Bearer hw_…` | its scopes |
-//! | JWT | `Authorization: Bearer …`, from a trusted issuer | by its claims and `--jwt-scope` |
+//! | JWT | `Authorization: Bearer …`, from a trusted issuer | by its claims, `--jwt-scope` and its scope streams |
 //! | root key | `Authorization: Bearer …` | everything |
 //! | signed link | `?token=hwl_…` | reading one stream, while its API key is valid and permits it |
 //! | none | | the scopes for anonymous requests |
@@ -18,15 +18,16 @@ mod key_name;
 pub(crate) mod link;
 mod parent;
 mod principal;
+mod shares;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 pub use headwater_core::access::Scopes;
 use headwater_core::access::{Action, Key, KeyHash, KeyId, Subject, is_over};
-use headwater_core::ids::{BucketId, NodeTime, WallTime};
+use headwater_core::ids::{BucketId, NodeTime, StreamName, WallTime};
 use http::header;
 use http::request::Parts;
 use parking_lot::RwLock;
@@ -34,8 +35,10 @@ use tokio::sync::watch;
 
 use api_keys::ApiKeys;
 pub(crate) use credential_watch::CredentialWatch;
-pub(crate) use denied::{Denied, ForbiddenReason, InvalidReason};
-pub use headwater_core::access::{BadScope, LABEL_BYTES_MAX, Scope, ScopeTemplate};
+pub(crate) use denied::{Denied, ForbiddenReason, InvalidReason, TokenGaps};
+pub use headwater_core::access::{
+    BadScope, LABEL_BYTES_MAX, Scope, ScopeStreamTemplate, ScopeTemplate,
+};
 use headwater_engine::token::{self, ROOT};
 pub use headwater_engine::token::{Token, hash};
 pub use jwt::{BadKeys, ClaimCondition, JwtRules, ScopeClaim, Source};
@@ -44,6 +47,7 @@ pub(crate) use key_name::KeyName;
 pub use link::{linked_stream, sign, sign_path};
 use principal::CredentialKind;
 pub(crate) use principal::Principal;
+pub(crate) use shares::{Granted, ListVersion, ScopeStream, ScopeStreams, Shares, SharesEnd};
 
 use crate::limits::RateKey;
 
@@ -235,6 +239,37 @@ impl Auth {
         }
     }
 
+    /// The templates of `--jwt-scope-stream`.
+    fn scope_stream_templates(&self) -> &[ScopeStreamTemplate] {
+        self.rules.jwt.as_ref().map_or(&[], |jwt| &jwt.scope_streams)
+    }
+
+    /// Whether `--jwt-scope-stream` is set.
+    pub(crate) fn has_scope_streams(&self) -> bool {
+        !self.scope_stream_templates().is_empty()
+    }
+
+    /// Whether some token can have this stream as a scope stream.
+    pub(crate) fn is_scope_stream(&self, name: &StreamName) -> bool {
+        self.scope_stream_templates().iter().any(|template| template.can_name(name))
+    }
+
+    /// Whether some token can have a scope stream in this bucket.
+    pub(crate) fn has_scope_streams_in(&self, bucket: &str) -> bool {
+        self.scope_stream_templates().iter().any(|template| template.can_be_in(bucket))
+    }
+
+    /// The action that a credential needs for `action` on `subject`. Whoever can change a scope
+    /// stream can grant scopes, so that needs `admin`.
+    fn needed(&self, action: Action, subject: Subject<'_>) -> Action {
+        match subject {
+            Subject::Stream(name) if action != Action::Read && self.is_scope_stream(name) => {
+                Action::Admin
+            }
+            _ => action,
+        }
+    }
+
     /// The rate limit key of a request with a valid credential.
     pub(crate) fn client(self: &Arc<Self>, head: &Parts, wall: WallTime) -> Option<RateKey> {
         let field = head.headers.get(header::AUTHORIZATION)?.to_str().ok()?;
@@ -252,7 +287,15 @@ impl Auth {
     fn anonymous(self: &Arc<Self>) -> Principal {
         let (auth, holder, kind) =
             (Arc::clone(self), Arc::clone(&self.anonymous), CredentialKind::Anonymous);
-        Principal { auth, holder, kind, link: None, made_at: None, ends_at: None }
+        Principal {
+            auth,
+            holder,
+            kind,
+            link: None,
+            made_at: None,
+            ends_at: None,
+            shares: OnceLock::new(),
+        }
     }
 
     fn principal_of(self: &Arc<Self>, token: &str, wall: WallTime) -> Result<Principal, Denied> {
@@ -270,7 +313,7 @@ impl Auth {
         };
         let (auth, ends_at) = (Arc::clone(self), holder.expires_at);
         let made_at = holder.token.as_ref().and_then(|token| token.made_at);
-        Ok(Principal { auth, holder, kind, link: None, made_at, ends_at })
+        Ok(Principal { auth, holder, kind, link: None, made_at, ends_at, shares: OnceLock::new() })
     }
 
     fn key(
@@ -292,7 +335,7 @@ impl Auth {
             return Err(INVALID);
         }
         let (auth, link) = (Arc::clone(self), Some(link.name));
-        Ok(Principal { auth, holder, kind, link, made_at, ends_at: over })
+        Ok(Principal { auth, holder, kind, link, made_at, ends_at: over, shares: OnceLock::new() })
     }
 
     /// The valid key with this id whose hash `fits`. The root keys share one id.

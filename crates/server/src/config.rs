@@ -194,6 +194,8 @@ pub struct BufferSizes {
     pub(crate) snapshot_cache_bytes: u64,
     /// Verified JWTs. 64 MiB hold about 150,000 with one scope each.
     pub(crate) token_cache_bytes: u64,
+    /// The parsed messages of scope streams. A scope takes 8 bytes besides the name of its stream.
+    pub(crate) scope_list_cache_bytes: u64,
     /// The most concurrent requests of one task to an object store.
     pub(crate) transfers: usize,
 }
@@ -209,6 +211,7 @@ impl Default for BufferSizes {
             download_cache_bytes: store.memory_cache_bytes,
             snapshot_cache_bytes: 64 << 20,
             token_cache_bytes: 64 << 20,
+            scope_list_cache_bytes: 64 << 20,
             transfers: store.concurrency,
         }
     }

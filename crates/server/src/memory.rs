@@ -202,6 +202,7 @@ impl BufferSizes {
             download_cache_bytes: self.download_cache_bytes.min(cache_bytes_max),
             snapshot_cache_bytes: self.snapshot_cache_bytes.min(cache_bytes_max),
             token_cache_bytes: self.token_cache_bytes.min(cache_bytes_max),
+            scope_list_cache_bytes: self.scope_list_cache_bytes.min(cache_bytes_max),
             transfers: self.transfers.min(count(limit, LIMIT_BYTES_A_TRANSFER).max(2)),
         }
     }
@@ -283,6 +284,7 @@ mod tests {
                 download_cache_bytes: 4 * MIB,
                 snapshot_cache_bytes: 4 * MIB,
                 token_cache_bytes: 4 * MIB,
+                scope_list_cache_bytes: 4 * MIB,
                 transfers: 4,
             },
         };

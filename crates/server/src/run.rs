@@ -169,8 +169,10 @@ pub fn check_settings(config: &Config) -> Result<(), String> {
             config.listen
         ));
     }
-    if let Some(jwt) = config.auth.as_ref().and_then(|rules| rules.jwt.as_ref()) {
-        jwt.check()?;
+    if let Some(rules) = &config.auth
+        && let Some(jwt) = &rules.jwt
+    {
+        jwt.check(&rules.anonymous)?;
     }
     config.store.check()
 }

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use headwater_server::auth::{
-    ClaimCondition, JwtRules, RootKey, Rules, ScopeClaim, ScopeTemplate, Scopes, Source,
+    ClaimCondition, JwtRules, RootKey, Rules, ScopeClaim, ScopeStreamTemplate, ScopeTemplate,
+    Scopes, Source,
 };
 use headwater_server::text_file;
 
@@ -84,8 +85,8 @@ pub(crate) struct Access {
     )]
     jwt_iat_offset: Option<DurationArg>,
 
-    /// Claim of a JWT whose words are scopes. With `none`, only --jwt-scope grants access [default:
-    /// the claims `scope` and `scp`].
+    /// Claim of a JWT whose words are scopes. With `none`, only --jwt-scope and
+    /// --jwt-scope-stream grant access [default: the claims `scope` and `scp`].
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE_CLAIM", value_name = "NAME|none",
         value_parser = ScopeClaim::parse, requires = "jwt_keys", help_heading = ACCESS,
@@ -100,6 +101,14 @@ pub(crate) struct Access {
         value_parser = ScopeTemplate::parse, requires = "jwt_keys", help_heading = ACCESS
     )]
     jwt_scope: Vec<ScopeTemplate>,
+
+    /// JSON stream whose last message gives a JWT further scopes, with its claims in braces, like
+    /// `demo/scopes.{sub}`. Repeat it, or separate several by spaces.
+    #[arg(
+        long, env = "HEADWATER_JWT_SCOPE_STREAM", value_name = "TEMPLATE", value_delimiter = ' ',
+        value_parser = ScopeStreamTemplate::parse, requires = "jwt_keys", help_heading = ACCESS
+    )]
+    jwt_scope_stream: Vec<ScopeStreamTemplate>,
 
     /// Answer 404 instead of 403 if a credential lacks permission.
     #[arg(long, env = "HEADWATER_CONCEAL", requires_if("true", "auth"), help_heading = ACCESS)]
@@ -150,6 +159,7 @@ impl Access {
                 iat_offset: self.jwt_iat_offset.map(|offset| offset.0).unwrap_or_default(),
                 scope_claim: self.jwt_scope_claim.unwrap_or_default(),
                 templates: self.jwt_scope,
+                scope_streams: self.jwt_scope_stream,
             }),
             conceal: self.conceal,
         })

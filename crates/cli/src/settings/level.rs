@@ -49,7 +49,7 @@ const ROWS: [Row; 7] = [
         key: "jwt-scope-claim",
         value: |config| {
             let jwt = config.auth.as_ref()?.jwt.as_ref()?;
-            (!jwt.templates.is_empty()).then(|| "none".to_owned())
+            jwt.has_templates().then(|| "none".to_owned())
         },
     },
     Row { since: Level::V0_7, key: "allowed-hosts", value: hosts_of_dev },

@@ -55,6 +55,7 @@ fn every_flag_reaches_its_own_setting() {
                 iat_offset: seconds(300),
                 scope_claim: ScopeClaim::None,
                 templates: vec![ScopeTemplate::parse("{org}:read,append").unwrap()],
+                scope_streams: Vec::new(),
             }),
             conceal: true,
         }),

@@ -38,14 +38,14 @@ pub(super) const BAD_PATTERN: BadScope = BadScope {
 /// Permission for some actions on all objects that a pattern matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Scope {
-    pattern: Pattern,
+    pub(super) pattern: Pattern,
     /// In the order of [`Action::ALL`].
-    actions: Vec<Action>,
+    pub(super) actions: Vec<Action>,
 }
 
 /// The objects that a scope applies to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Pattern {
+pub(super) enum Pattern {
     /// `*`
     Everything,
     /// `demo`: the bucket and its streams.

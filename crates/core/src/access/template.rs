@@ -4,6 +4,7 @@
 //! therefore determines where each value ends, and different values never share a stream.
 
 mod overlap;
+mod scope_stream;
 #[cfg(test)]
 mod tests;
 
@@ -14,6 +15,7 @@ use percent_encoding::percent_decode_str;
 use super::Action;
 use super::scope::{BAD_PATTERN, BadScope, SCOPE_BYTES_MAX, Scope, split_actions, split_star};
 pub use overlap::Overlap;
+pub use scope_stream::ScopeStreamTemplate;
 
 /// A scope whose pattern depends on the claims of a token.
 #[derive(Clone, PartialEq, Eq)]

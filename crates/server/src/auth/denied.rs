@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use headwater_core::access::NoScopeList;
+
 use super::algorithm_name::AlgorithmName;
 use super::key_name::KeyName;
 
@@ -67,10 +69,80 @@ impl InvalidReason {
 pub(crate) enum ForbiddenReason {
     /// None of its scopes does.
     Scopes,
-    /// Like [`ForbiddenReason::Scopes`], for a JWT to which some template grants nothing.
-    UnfitClaim,
+    /// Like [`ForbiddenReason::Scopes`], for a JWT that has fewer scopes than its user may expect.
+    Token(TokenGaps),
+    /// The request changes or forks a scope stream without the action `admin`.
+    ScopeStream,
+    /// A scope stream allowed the request when it began, but no longer does.
+    Removed,
     /// A scope does, but the bucket is newer than the credential.
     NewerBucket,
+}
+
+impl ForbiddenReason {
+    /// The reason for the client.
+    pub(crate) fn detail(self) -> Cow<'static, str> {
+        match self {
+            Self::Scopes => "The credential is valid, but its scopes do not allow this.".into(),
+            Self::Token(gaps) => {
+                let first = "The token is valid, but its scopes do not allow this.";
+                [first].into_iter().chain(gaps.sentences()).collect::<Vec<_>>().join(" ").into()
+            }
+            Self::ScopeStream => {
+                "--jwt-scope-stream can name this stream, so each change of it and each fork from it \
+                 needs the action admin."
+                    .into()
+            }
+            Self::Removed => "The scope stream of the token no longer allows this.".into(),
+            Self::NewerBucket => {
+                "The token or link is older than the bucket, so its scopes do not apply. Get a new \
+                 one."
+                    .into()
+            }
+        }
+    }
+}
+
+/// The sources of scopes that give a JWT nothing.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct TokenGaps {
+    /// Its claims do not fit a template of `--jwt-scope`.
+    pub(super) has_unfit_scope: bool,
+    /// Its claims do not fit a template of `--jwt-scope-stream`.
+    pub(super) has_unfit_stream: bool,
+    /// Its own claim is ignored, since it has too many scopes.
+    pub(super) has_many_scopes: bool,
+    /// What is wrong with its scope stream in the bucket of the request.
+    pub(super) scope_stream: Option<NoScopeList>,
+}
+
+impl TokenGaps {
+    fn sentences(self) -> impl Iterator<Item = &'static str> {
+        let unfit_scope = self.has_unfit_scope.then_some(
+            "A template of --jwt-scope grants it nothing: a claim is missing, empty, no string or \
+             not valid in that name, or it contains / or the character after its braces.",
+        );
+        let unfit_stream = self.has_unfit_stream.then_some(
+            "A template of --jwt-scope-stream names no stream for it: a claim is missing, empty, no \
+             string or not valid in that name, or it contains / or the character after its braces \
+             (a colon, if nothing follows).",
+        );
+        let many_scopes = self.has_many_scopes.then_some(
+            "Its claim scope or scp, or that of --jwt-scope-claim, is ignored, because it has more \
+             than 64 scopes.",
+        );
+        let scope_stream = self.scope_stream.map(|gap| match gap {
+            NoScopeList::Missing => "Its scope stream is missing or empty, so it grants nothing.",
+            NoScopeList::Malformed => {
+                "The last message of its scope stream is malformed, so it grants nothing: it must be \
+                 a JSON object with the array scopes, in a JSON stream."
+            }
+            NoScopeList::TooLong => {
+                "The last message of its scope stream is larger than 256 KiB, so it grants nothing."
+            }
+        });
+        [unfit_scope, unfit_stream, many_scopes, scope_stream].into_iter().flatten()
+    }
 }
 
 /// Why the claims of a JWT are refused.

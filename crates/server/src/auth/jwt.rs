@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
 use headwater_core::access::{KeyHash, is_over};
-use headwater_core::ids::WallTime;
+use headwater_core::ids::{StreamName, WallTime};
 use jsonwebtoken::jwk::PublicKeyUse;
 use jsonwebtoken::{Algorithm, DecodingKey, dangerous};
 use parking_lot::{Mutex, RwLock};
@@ -30,7 +30,7 @@ use self::source::{KeySet, ListedKey};
 use self::watcher::Ask;
 use super::denied::BadClaim;
 use super::key_name::KeyName;
-use super::{Credential, Denied, INVALID, InvalidReason};
+use super::{Credential, Denied, INVALID, InvalidReason, TokenGaps};
 
 pub use condition::ClaimCondition;
 pub use rules::{JwtRules, ScopeClaim};
@@ -89,8 +89,9 @@ pub(super) struct Issued {
     pub(super) subject: u64,
     /// The start of its subject, for the audit log and the access log.
     pub(super) subject_text: Option<Box<str>>,
-    /// Whether some template grants it nothing.
-    pub(super) has_unfit_claim: bool,
+    /// The streams whose last messages give it further scopes.
+    pub(super) scope_streams: Box<[StreamName]>,
+    pub(super) gaps: TokenGaps,
 }
 
 impl Jwt {
@@ -167,7 +168,7 @@ impl Jwt {
         let known = &keys[position];
         let claims: Claims =
             dangerous::insecure_decode_claims(token).map_err(|_no_object| INVALID)?;
-        let Grant { scopes, has_unfit_claim, issued_at, ends_at } =
+        let Grant { scopes, scope_streams, gaps, issued_at, ends_at } =
             claims.check(&self.rules, wall).map_err(refusal)?;
         let made_at = issued_at.map(|second| WallTime(second.0.saturating_add(999)));
         let sub = claims.get("sub");
@@ -175,8 +176,14 @@ impl Jwt {
         let sub = sub.map_or_else(|| token.to_owned(), ToString::to_string);
         let subject = blake3::hash(sub.as_bytes());
         let subject = subject.as_bytes().first_chunk().copied().map_or(0, u64::from_le_bytes);
-        let token =
-            Some(Issued { made_at, signer: known.signer, subject, subject_text, has_unfit_claim });
+        let token = Some(Issued {
+            made_at,
+            signer: known.signer,
+            subject,
+            subject_text,
+            scope_streams,
+            gaps,
+        });
         let hash = KeyHash([0; 32]);
         let expires_at = Some(ends_at);
         let holder = Credential { hash, scopes, expires_at, created_at: None, token };

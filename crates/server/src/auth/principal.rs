@@ -1,13 +1,13 @@
 //! The sender of a request, and what its credential permits.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use headwater_core::access::{Action, KeyId, Scope, Scopes, Subject};
+use headwater_core::access::{Action, KeyId, Scope, ScopeList, Scopes, Subject};
 use headwater_core::ids::{BucketId, StreamName, WallTime};
 use headwater_engine::token::ROOT;
 
-use super::{Auth, Credential, Denied, ForbiddenReason, link};
+use super::{Auth, Credential, Denied, ForbiddenReason, Shares, TokenGaps, link};
 use crate::limits::RateKey;
 
 /// The authenticated sender of a request, and when the credential expires.
@@ -22,6 +22,8 @@ pub(crate) struct Principal {
     pub(super) made_at: Option<WallTime>,
     /// When the credential expires, in wall clock time.
     pub(super) ends_at: Option<WallTime>,
+    /// The scope streams of a JWT, once the request has needed one.
+    pub(super) shares: OnceLock<Arc<Shares>>,
 }
 
 /// The kind of the credential.
@@ -33,27 +35,60 @@ pub(super) enum CredentialKind {
 }
 
 impl Principal {
-    /// Checks a permission. Whatever anonymous requests may do is permitted to all credentials.
+    /// Checks a permission. Whatever anonymous requests may do is permitted to all credentials. If
+    /// only a scope stream permits it, a long request ends when that changes.
     pub(crate) fn check(&self, action: Action, subject: Subject<'_>) -> Result<(), Denied> {
-        if self.allows(action, subject) || self.auth.anonymous.scopes.allow(action, subject) {
+        let needed = self.auth.needed(action, subject);
+        if self.has_own(needed, subject) {
             return Ok(());
         }
+        if let Some(shares) = self.shares_with(subject, |list| list.allow(needed, subject)) {
+            shares.rely_on(needed, subject);
+            return Ok(());
+        }
+        Err(self.denial(needed, subject))
+    }
+
+    /// Like [`Self::check`], for a permission that decides only what a response shows.
+    pub(crate) fn may(&self, action: Action, subject: Subject<'_>) -> bool {
+        let needed = self.auth.needed(action, subject);
+        self.has_own(needed, subject)
+            || self.shares_with(subject, |list| list.allow(needed, subject)).is_some()
+    }
+
+    /// Whether the credential has a permission without its scope streams.
+    pub(crate) fn has_own(&self, action: Action, subject: Subject<'_>) -> bool {
+        self.allows(action, subject) || self.auth.anonymous.scopes.allow(action, subject)
+    }
+
+    fn denial(&self, action: Action, subject: Subject<'_>) -> Denied {
         if self.kind == CredentialKind::Anonymous {
-            return Err(Denied::Missing);
+            return Denied::Missing;
         }
         let (own, anonymous) = (&self.holder.scopes, &self.auth.anonymous.scopes);
         let touches = |scopes: &Scopes| self.reaches(subject) && scopes.touch(subject);
-        let is_allowed = self.is_in_scope(action, subject);
-        Err(match subject.bucket() {
-            _ if !self.auth.rules.conceal || anonymous.touch(subject) => self.forbidden(is_allowed),
+        let is_allowed =
+            self.is_in_scope(action, subject) || self.any_list(|list| list.allow(action, subject));
+        let forbidden = |is_in_scope: bool| match subject {
+            Subject::Stream(name)
+                if action == Action::Admin && !is_in_scope && self.auth.is_scope_stream(name) =>
+            {
+                Denied::Forbidden(ForbiddenReason::ScopeStream)
+            }
+            _ => self.forbidden(is_in_scope, subject),
+        };
+        match subject.bucket() {
+            _ if !self.auth.rules.conceal || anonymous.touch(subject) => forbidden(is_allowed),
             // The bucket is newer than the credential, and must look like a missing one.
             Some(bucket) if is_allowed && (self.is_link() || !touches(&own.without(&bucket))) => {
                 Denied::ConcealedBucket
             }
             // Other refusals depend on the scopes alone, so they do not show what exists.
-            _ if touches(own) => self.forbidden(false),
+            _ if touches(own) || self.shares_with(subject, |it| it.touch(subject)).is_some() => {
+                forbidden(false)
+            }
             _ => Denied::Concealed,
-        })
+        }
     }
 
     /// Checks that `action` is permitted on some stream of `bucket`.
@@ -73,25 +108,88 @@ impl Principal {
             None => (own.touch_within(bucket), allows(own)),
         };
         if is_allowed || allows(anonymous) {
+            return Ok(());
+        }
+        let subject = Subject::Bucket(bucket);
+        let is_listed = |list: &ScopeList| list.allow_within(action, bucket);
+        let is_known =
+            is_known || self.shares_with(subject, |list| list.touch_within(bucket)).is_some();
+        if let Some(shares) = self.shares_with(subject, is_listed) {
+            shares.rely_within(action, bucket);
             Ok(())
         } else if self.is_anonymous() {
             Err(Denied::Missing)
         } else if self.auth.rules.conceal && !is_known && !anonymous.touch_within(bucket) {
             Err(Denied::ConcealedBucket)
         } else {
-            Err(self.forbidden(self.link.is_none() && allows(own)))
+            Err(self
+                .forbidden(self.link.is_none() && allows(own) || self.any_list(is_listed), subject))
         }
     }
 
     /// `is_in_scope` says whether the scopes alone would permit the request.
-    fn forbidden(&self, is_in_scope: bool) -> Denied {
+    fn forbidden(&self, is_in_scope: bool, subject: Subject<'_>) -> Denied {
+        let of_token = self.holder.token.as_ref().map(|token| token.gaps).unwrap_or_default();
+        let scope_stream = self.shares.get().and_then(|shares| shares.gap(subject.bucket_str()?));
+        let gaps = TokenGaps { scope_stream, ..of_token };
         Denied::Forbidden(if is_in_scope && !self.auth.rules.conceal {
             ForbiddenReason::NewerBucket
-        } else if self.holder.token.as_ref().is_some_and(|token| token.has_unfit_claim) {
-            ForbiddenReason::UnfitClaim
+        } else if gaps != TokenGaps::default() {
+            ForbiddenReason::Token(gaps)
         } else {
             ForbiddenReason::Scopes
         })
+    }
+
+    /// Whether `test` holds for the list of a scope stream that was read.
+    fn any_list(&self, test: impl Fn(&ScopeList) -> bool) -> bool {
+        self.shares.get().is_some_and(|shares| shares.any(test))
+    }
+
+    /// The shares, if `test` holds for a list, and the bucket of `subject` is not newer than the
+    /// token.
+    fn shares_with(
+        &self,
+        subject: Subject<'_>,
+        test: impl Fn(&ScopeList) -> bool,
+    ) -> Option<&Arc<Shares>> {
+        self.shares.get().filter(|shares| shares.any(test) && self.successor(subject).is_none())
+    }
+
+    /// The shares of the request, which `new` makes for its first scope stream.
+    pub(crate) fn shares_or(&self, new: impl FnOnce() -> Arc<Shares>) -> &Shares {
+        self.shares.get_or_init(new)
+    }
+
+    /// The scope streams of a JWT that were not read for this request.
+    pub(crate) fn unread_scope_streams(&self) -> impl Iterator<Item = &StreamName> {
+        let names = self.holder.token.iter().flat_map(|token| &token.scope_streams);
+        names.filter(|name| self.shares.get().is_none_or(|shares| !shares.has(name)))
+    }
+
+    /// Whether one of those is in `bucket`.
+    pub(crate) fn has_unread_lists_in(&self, bucket: &str) -> bool {
+        self.unread_scope_streams().any(|name| name.bucket_str() == bucket)
+    }
+
+    /// Whether scope streams have to be read before this permission is checked.
+    pub(crate) fn needs_lists(&self, action: Action, subject: Subject<'_>) -> bool {
+        subject.bucket_str().is_some_and(|bucket| self.has_unread_lists_in(bucket))
+            && self.auth.needed(action, subject).can_be_listed()
+            && !self.holder.scopes.allow(action, subject)
+            && !self.auth.anonymous.scopes.allow(action, subject)
+    }
+
+    /// Whether the credential has `admin` on this stream, and it is a scope stream.
+    pub(crate) fn administers_scope_stream(&self, name: &StreamName) -> bool {
+        self.auth.is_scope_stream(name) && self.has_own(Action::Admin, Subject::Stream(name))
+    }
+
+    /// Whether that may hold for some stream of `bucket`.
+    pub(crate) fn may_administer_scope_streams(&self, bucket: &BucketId) -> bool {
+        self.auth.has_scope_streams_in(bucket.as_str())
+            && self.link.is_none()
+            && self.holder.scopes.allow_within(Action::Admin, bucket)
     }
 
     fn allows(&self, action: Action, subject: Subject<'_>) -> bool {
@@ -131,6 +229,8 @@ impl Principal {
             Some(name) => vec![Scope::to_read(name.clone())],
             None => self.holder.scopes.iter().filter(is_valid).cloned().collect(),
         };
+        let shared = self.shares.get().map(|shares| shares.scopes()).unwrap_or_default();
+        scopes.extend(shared.into_iter().filter(|scope| is_valid(&scope)));
         if !self.is_anonymous() {
             scopes.extend(self.auth.anonymous.scopes.iter().cloned());
         }

@@ -141,6 +141,7 @@ fn the_rules_for_jwts_name_a_newer_setting_only_if_it_is_used() {
         iat_offset: Duration::ZERO,
         scope_claim: ScopeClaim::Standard,
         templates: Vec::new(),
+        scope_streams: Vec::new(),
     };
     let start = r#"JwtRules { keys: Url("https://x/keys"), audience: "a", issuer: Some("i")"#;
     assert_eq!(oldest.text(), format!("{start} }}"));

@@ -1,5 +1,7 @@
 //! The texts of our own types. A type with private fields has its text beside them.
 
+use std::collections::BTreeSet;
+
 use crate::auth::{JwtRules, ScopeClaim, ScopeTemplate, Source};
 use crate::compared_text::{ComparedText, joined};
 use crate::config::Allowed;
@@ -56,7 +58,9 @@ impl ComparedText for JwtRules {
             iat_offset,
             scope_claim,
             templates,
+            scope_streams,
         } = self;
+        let scope_streams: BTreeSet<_> = scope_streams.iter().map(ToString::to_string).collect();
         let members = [
             Some(format!("keys: {}", keys.text())),
             Some(match audiences.first() {
@@ -75,6 +79,7 @@ impl ComparedText for JwtRules {
                 ScopeClaim::Named(name) => Some(format!("scope_claim: Named({})", name.text())),
                 ScopeClaim::None => Some("scope_claim: None".to_owned()),
             },
+            (!scope_streams.is_empty()).then(|| format!("scope_streams: {}", scope_streams.text())),
         ];
         format!("JwtRules {{ {} }}", joined(members.into_iter().flatten()))
     }

@@ -3,12 +3,16 @@
 
 use std::sync::Arc;
 
+use headwater_core::access::{Action, Subject};
+use headwater_core::ids::StreamName;
+use http::request::Parts;
 use parking_lot::Mutex;
 
 use super::access::ClockAndBuckets;
+use super::scope_streams::ScopeStreamReader;
 use super::snapshot_cache::SnapshotCache;
 use super::sse_cache::Events;
-use super::{Access, Bodies, Budgets, Encoders, Shutdown, Telemetry};
+use super::{Access, Bodies, Budgets, Encoders, EngineHandle, Failure, Shutdown, Telemetry};
 use crate::auth::BadKeys;
 use crate::blocking::WorkerLoad;
 use crate::cluster::Occupancy;
@@ -21,6 +25,7 @@ pub(crate) struct App {
     pub(crate) bodies: Bodies,
     pub(crate) budgets: Arc<Budgets>,
     pub(crate) encoders: Encoders,
+    pub(crate) scope_streams: ScopeStreamReader,
     pub(crate) snapshots: Arc<SnapshotCache>,
     pub(crate) telemetry: Telemetry,
     pub(crate) shutdown: Arc<Shutdown>,
@@ -40,9 +45,11 @@ impl App {
     ) -> Result<Self, BadKeys> {
         let config = Arc::new(config);
         let access = Access::new(&config, shares, source, telemetry.worker())?;
+        let budgets = Arc::new(Budgets::new(&config, shares));
         Ok(Self {
             bodies: Bodies::new(&config, &access),
-            budgets: Arc::new(Budgets::new(&config, shares)),
+            scope_streams: ScopeStreamReader::new(config.buffers.scope_list_cache_bytes, &budgets),
+            budgets,
             encoders: Encoders::new(config.encoders_max),
             snapshots: SnapshotCache::new(config.buffers.snapshot_cache_bytes),
             events: Events::default(),
@@ -55,6 +62,38 @@ impl App {
         })
     }
 
+    /// Checks a permission on a stream that the request needs beyond that of its route. Reads scope
+    /// streams if it depends on them.
+    pub(crate) async fn require(
+        &self,
+        engine: &EngineHandle,
+        head: &Parts,
+        action: Action,
+        name: &StreamName,
+    ) -> Result<(), Failure> {
+        let subject = Subject::Stream(name);
+        if let Some(read) = self.scope_streams.read_for(engine, head, [(action, subject)]) {
+            read.await?;
+        }
+        self.access.check(head, action, subject)
+    }
+
+    /// Reads the scope streams that the check of a close of these streams depends on.
+    pub(crate) async fn prepare_close(
+        &self,
+        engine: &EngineHandle,
+        head: &Parts,
+        names: &[&StreamName],
+    ) -> Result<(), Failure> {
+        let permissions = names.iter().map(|name| (Action::Create, Subject::Stream(name)));
+        let Some(read) = self.scope_streams.read_for(engine, head, permissions) else {
+            return Ok(());
+        };
+        // Without the level, only a warning depends on them.
+        read.await
+            .or_else(|failure| if self.config.close_needs_create { Err(failure) } else { Ok(()) })
+    }
+
     /// The parts of another worker. Only its metrics, encoders and cached events are its own.
     pub(super) fn for_worker(&self, load: Arc<WorkerLoad>) -> Self {
         let telemetry = self.telemetry.for_worker();
@@ -64,6 +103,7 @@ impl App {
             bodies: self.bodies.for_worker(&access),
             budgets: Arc::clone(&self.budgets),
             encoders: self.encoders.for_worker(),
+            scope_streams: self.scope_streams.for_worker(),
             snapshots: Arc::clone(&self.snapshots),
             shutdown: Arc::clone(&self.shutdown),
             occupancy: Arc::clone(&self.occupancy),

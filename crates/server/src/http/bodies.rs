@@ -271,7 +271,11 @@ impl<'a> BodyChunks<'a> {
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Failure>> {
         let over = self.waiting.as_mut().and_then(|waiting| waiting.over.as_mut());
         if over.is_some_and(|over| over.as_mut().poll(cx).is_ready()) {
-            return Poll::Ready(Err(self.bodies.access.deny_ended_credential().closing()));
+            return Poll::Ready(Err(self
+                .bodies
+                .access
+                .deny_ended(self.body.principal())
+                .closing()));
         }
         if let Poll::Ready(data) = self.body.poll_next(cx) {
             if let Some(Waiting { began, .. }) = self.waiting.take() {
@@ -286,12 +290,12 @@ impl<'a> BodyChunks<'a> {
                 began: Instant::now(),
                 late: Box::pin(tokio::time::sleep(time_left)),
                 over: credential_watch.map(|mut credential_watch| {
-                    Box::pin(async move { credential_watch.over().await }) as _
+                    Box::pin(async move { credential_watch.over_before_write().await }) as _
                 }),
             }
         });
         if waiting.over.as_mut().is_some_and(|over| over.as_mut().poll(cx).is_ready()) {
-            return Poll::Ready(Err(self.bodies.access.deny_ended_credential().closing()));
+            return Poll::Ready(Err(self.bodies.access.deny_ended(principal).closing()));
         }
         ready!(waiting.late.as_mut().poll(cx));
         Poll::Ready(Err(Failure::body_timeout(self.bodies.config.body_timeout).closing()))

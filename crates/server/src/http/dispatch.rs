@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use headwater_core::ids::BucketId;
+use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, Target};
 use headwater_core::wire::problem::Effect;
 use headwater_engine::{Engine, EngineError};
@@ -13,9 +14,9 @@ use http::{HeaderValue, Method, StatusCode, Version, header};
 use http_body::Body as _;
 use tokio::time::Instant;
 
-use super::access::admission::Admitted;
+use super::access::admission::{Admission, Admitted};
 use super::access::permission::Permission;
-use super::access::rate::Identified;
+use super::access::rate::{CountsForClient, Identified, counts_for_client};
 use super::call::HandlerFuture;
 use super::handlers::{openapi, subscription};
 use super::owner::OwnerState;
@@ -27,7 +28,7 @@ use super::response::failure::explain_weak_tag;
 use super::response::respond::CLOSE;
 use super::response::spare_headers;
 use super::route::schemas::PROBLEM;
-use super::route::{Bound, Handler, Route, Serve};
+use super::route::{Bound, Handler, Route, RouteName, Serve};
 use super::router::{self, RouteNo};
 use super::telemetry::{access_log, refusal};
 use super::uplink::identity::options;
@@ -35,6 +36,7 @@ use super::{
     App, Body, Call, EngineHandle, Failure, HandlerResult, Node, OwnerHandle, Peer, Reply,
     RequestBody, respond,
 };
+use crate::auth::Principal;
 use crate::descriptors;
 use crate::metrics::LatencyClass;
 use crate::metrics::busiest::Traffic;
@@ -216,10 +218,21 @@ impl App {
             if let Some(wait) = self.check_arrival(head, &target, route, engine)? {
                 wait.await?;
             }
-            let Admitted { mut principal, permit } =
+            let admission =
                 self.access.authorize(head, &target, route.permission, route.is_live(head)).await?;
+            let Admitted { mut principal, permit } = match admission {
+                Admission::Decided(admitted) => admitted,
+                Admission::Undecided(sender) => {
+                    self.admit_by_scope_streams(head, &target, route, engine, sender).await?
+                }
+            };
             if let (Err(failure), Some(engine)) = (&mut principal, engine) {
                 engine.explain_moved_key(head, failure);
+            }
+            if let Ok(Some(sender)) = &principal
+                && self.manages_scope_streams(head, &target, route, sender)
+            {
+                head.extensions.insert(CountsForClient);
             }
             if let Some(wait) = self.count_request(head, &target, route, engine, &principal)? {
                 wait.await?;
@@ -272,6 +285,60 @@ impl App {
         Ok(engine.and_then(EngineHandle::wait_for_lease).filter(|_| !route.is_for_monitoring()))
     }
 
+    /// Reads the scope streams in the bucket of a request, and admits or denies it.
+    #[inline(never)]
+    fn admit_by_scope_streams<'a: 'b, 'b>(
+        &'a self,
+        head: &'b Parts,
+        target: &'b Target<'_>,
+        route: &'b Route,
+        engine: Option<&'b EngineHandle>,
+        sender: Arc<Principal>,
+    ) -> BoxFuture<'b, Result<Admitted<'a>, Failure>> {
+        Box::pin(async move {
+            let is_live = route.is_live(head);
+            if let Some(engine) = engine {
+                // Without a bucket in its path, the request lists the streams under `/v1/stream`.
+                let bucket = target.bucket().unwrap_or_default();
+                let _reading =
+                    self.access.request_permit(head, || self.access.tenant(bucket), is_live)?;
+                self.scope_streams.read(engine, &sender, bucket).await?;
+            }
+            self.access.decide(head, target, route.permission, is_live, sender)
+        })
+    }
+
+    /// Whether a request is on a scope stream, or forks one, with the action `admin`. Reads count
+    /// too, since a backend reads the tail before it appends. The handler of an append to many
+    /// streams decides for each of them.
+    #[inline]
+    fn manages_scope_streams(
+        &self,
+        head: &Parts,
+        target: &Target<'_>,
+        route: &Route,
+        sender: &Principal,
+    ) -> bool {
+        if !self.access.auth().is_some_and(|auth| auth.has_scope_streams()) || sender.is_operator()
+        {
+            return false;
+        }
+        let forks_one = || {
+            let fork = Fields::of(&head.headers).fork(self.config.public_url.as_deref());
+            fork.ok().flatten().is_some_and(|fork| sender.administers_scope_stream(&fork.source))
+        };
+        match target {
+            Target::Stream { name, .. } => {
+                sender.administers_scope_stream(name)
+                    || route.name == RouteName::Create && forks_one()
+            }
+            Target::BucketResource { bucket, .. } if route.name == RouteName::MultiAppend => {
+                sender.may_administer_scope_streams(bucket)
+            }
+            _ => false,
+        }
+    }
+
     /// Counts a request against the rate limits. On a standby, that may need a wait.
     #[inline]
     fn count_request<'a>(
@@ -285,6 +352,7 @@ impl App {
         let access = &self.access;
         let is_charged = || {
             route.uses_bucket_rate()
+                && !counts_for_client(head)
                 && principal.as_ref().is_ok_and(|it| access.may_use_bucket_tokens(it.as_deref()))
         };
         let bucket = || target.bucket().filter(|_| is_charged());

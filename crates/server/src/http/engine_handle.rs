@@ -54,6 +54,14 @@ impl EngineHandle {
         Self(Via::Uplink(uplink))
     }
 
+    /// A handle for calls in the background of a request. Their failures do not end its attempt.
+    pub(crate) fn independent(&self) -> Self {
+        match &self.0 {
+            Via::Local(_) => self.clone(),
+            Via::Uplink(uplink) => Self::over(uplink.independent()),
+        }
+    }
+
     /// The number that identifies the data in entity tags and incarnations.
     pub(crate) fn salt(&self) -> u64 {
         match &self.0 {

@@ -20,6 +20,7 @@ mod response;
 mod route;
 mod router;
 mod routes;
+mod scope_streams;
 mod service;
 mod shutdown;
 mod snapshot_cache;

@@ -295,13 +295,15 @@ impl Service {
         }
     }
 
-    /// Frees the events, snapshots, encoders and connections that a worker has not used recently.
+    /// Frees the events, snapshots, encoders, scope lists and connections that a worker has not used
+    /// recently.
     pub(crate) fn free_unused(&self) {
         self.standby().inspect(|standby| standby.close_idle_connections());
         self.forwarding.as_ref().inspect(|it| it.free_unused(self.app.config.idle_timeout));
         self.app.events.forget();
         self.app.snapshots.free_unused();
         self.app.encoders.free_unused();
+        self.app.scope_streams.free_unused();
     }
 
     /// Called when a worker has drained.

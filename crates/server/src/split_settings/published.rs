@@ -29,8 +29,13 @@ pub(super) const JWT_KEYS: &str = "jwt-keys";
 pub(super) const JWT_REQUIRE: &str = "jwt-require";
 pub(super) const JWT_SCOPE: &str = "jwt-scope";
 pub(super) const JWT_SCOPE_CLAIM: &str = "jwt-scope-claim";
+pub(super) const JWT_SCOPE_STREAM: &str = "jwt-scope-stream";
 const STATE_OFFSETS: &str = "state-offsets";
 const WHOLE_READS: &str = "whole-reads";
+
+/// A further value of [`JWT_SCOPE_CLAIM`] on a node with scope streams. A source of 0.10.0 does not
+/// know their setting, and finds by this value that tokens can get more scopes at the target.
+const HAS_SCOPE_STREAMS: &str = "the scope streams";
 
 /// The BLAKE3 context of digests. The hash of a root key signs links, so it is a secret too.
 const CONTEXT: &str = "headwater 2027 published setting";
@@ -43,6 +48,11 @@ impl<'a> Settings<'a> {
     pub(super) fn get(self, name: &str) -> &'a BTreeSet<String> {
         static NONE: BTreeSet<String> = BTreeSet::new();
         self.0.get(name).unwrap_or(&NONE)
+    }
+
+    /// Like [`Self::get`], without the values that are only for older versions.
+    pub(super) fn values(self, name: &str) -> impl Iterator<Item = &'a String> {
+        self.get(name).iter().filter(|value| *value != HAS_SCOPE_STREAMS)
     }
 
     pub(super) fn is_set(self, name: &str) -> bool {
@@ -58,7 +68,7 @@ impl<'a> Settings<'a> {
         };
         let names = self.0.keys().map(String::as_str);
         names
-            .filter(move |name| is_known(name) && self.get(name) != other.get(name))
+            .filter(move |name| is_known(name) && self.values(name).ne(other.values(name)))
             .map(|name| if name == CLOSE_NEEDS_CREATE { DEFAULTS } else { name })
     }
 }
@@ -98,18 +108,22 @@ fn of_auth(rules: &Rules) -> Vec<Setting> {
     all
 }
 
-fn of_jwts(rules: &JwtRules) -> [Setting; 6] {
-    let scope_claims = match &rules.scope_claim {
+fn of_jwts(rules: &JwtRules) -> [Setting; 7] {
+    let mut scope_claims = match &rules.scope_claim {
         ScopeClaim::Standard => texts(["scope", "scp"]),
         ScopeClaim::Named(name) => texts([name]),
         ScopeClaim::None => BTreeSet::new(),
     };
+    if !rules.scope_streams.is_empty() {
+        scope_claims.insert(HAS_SCOPE_STREAMS.to_owned());
+    }
     [
         (JWT_AUDIENCE, rules.audiences.clone()),
         (JWT_ISSUER, rules.issuers.clone()),
         (JWT_REQUIRE, digests(texts(&rules.conditions))),
         (JWT_SCOPE, texts(&rules.templates)),
         (JWT_SCOPE_CLAIM, scope_claims),
+        (JWT_SCOPE_STREAM, texts(&rules.scope_streams)),
         ("jwt-iat-offset", digests([rules.iat_offset])),
     ]
 }

@@ -7,7 +7,7 @@ use headwater_core::ids::BucketId;
 
 use super::published::{
     ALLOWED_HOSTS, ANONYMOUS, AUTH, CLOSE_NEEDS_CREATE, CORS, DEFAULTS, JWT_AUDIENCE, JWT_ISSUER,
-    JWT_KEYS, JWT_REQUIRE, JWT_SCOPE, JWT_SCOPE_CLAIM, Settings,
+    JWT_KEYS, JWT_REQUIRE, JWT_SCOPE, JWT_SCOPE_CLAIM, JWT_SCOPE_STREAM, Settings,
 };
 use crate::cors::{Cors, OriginDecision, Rule};
 
@@ -18,8 +18,11 @@ pub(super) fn settings(
     buckets: &BTreeSet<BucketId>,
 ) -> Vec<&'static str> {
     let sides = Sides { source, target, buckets };
-    let checks =
-        sides.without_credential().into_iter().chain(sides.with_jwt()).chain([sides.closing()]);
+    let checks = sides
+        .without_credential()
+        .into_iter()
+        .chain(sides.with_jwt())
+        .chain([sides.closing(), sides.scope_streams()]);
     checks.filter_map(|(name, is_weaker)| is_weaker.then_some(name)).collect()
 }
 
@@ -59,6 +62,12 @@ impl Sides<'_> {
         (DEFAULTS, drops_rule && self.buckets.iter().any(is_guarded))
     }
 
+    /// A further template makes ordinary streams grant scopes. A missing one lets ordinary keys
+    /// write streams that grant them again when the template returns.
+    fn scope_streams(&self) -> Check {
+        (JWT_SCOPE_STREAM, self.source.get(JWT_SCOPE_STREAM) != self.target.get(JWT_SCOPE_STREAM))
+    }
+
     fn with_jwt(&self) -> Vec<Check> {
         let Self { source, target, .. } = *self;
         let is_source_open = anonymous(source).allow(Action::Admin, Subject::Node);
@@ -69,7 +78,7 @@ impl Sides<'_> {
         if !source.is_set(JWT_KEYS) {
             return vec![(JWT_KEYS, true)];
         }
-        let adds = |name| !target.get(name).is_subset(source.get(name));
+        let adds = |name| target.values(name).any(|value| !source.get(name).contains(value));
         let adds_issuers = adds(JWT_ISSUER) || !target.is_set(JWT_ISSUER);
         vec![
             (JWT_AUDIENCE, adds(JWT_AUDIENCE)),

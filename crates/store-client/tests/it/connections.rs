@@ -1,7 +1,7 @@
 //! Timeouts, the connection pool, TLS, and the threads that call.
 
-use std::sync::atomic::Ordering;
 use std::sync::Barrier;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{io, thread};
 

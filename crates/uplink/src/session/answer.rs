@@ -56,7 +56,7 @@ impl<H: Host> Caller<H> {
         // Rare calls are boxed, since each call has the memory of the largest future.
         match call {
             Call::Append(append, conditions) => {
-                Box::pin(self.host.hold_early(&append)).await;
+                Box::pin(self.host.hold_early(&append)).await?;
                 Box::pin(self.acknowledge(self.submit(append, conditions)?)).await
             }
             Call::Lookup(lookup) => {
@@ -143,7 +143,7 @@ impl<H: Host> Caller<H> {
         if request.appends.iter().any(|it| it.name().bucket_str() != request.bucket.as_str()) {
             return Err(Fault::Declined);
         }
-        self.host.hold_early_multi(&request.appends).await;
+        self.host.hold_early_multi(&request.appends).await?;
         self.check_access()?;
         self.host.engine().check_bucket(|| Some(request.bucket.as_str()))?;
         for append in &request.appends {

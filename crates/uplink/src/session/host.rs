@@ -81,11 +81,15 @@ pub trait Host: Send + Sync + 'static {
         bytes_max: usize,
     ) -> impl Future<Output = Result<Bytes, Fault>> + Send;
 
-    /// Holds the batch of a producer for a limited time while its predecessor is missing.
-    fn hold_early(&self, append: &Append) -> impl Future<Output = ()> + Send;
+    /// Holds the batch of a producer for a limited time while its predecessor is missing. It
+    /// may decline the call instead.
+    fn hold_early(&self, append: &Append) -> impl Future<Output = Result<(), Fault>> + Send;
 
     /// Like [`Self::hold_early`], for the appends of one request.
-    fn hold_early_multi(&self, appends: &[StreamAppend]) -> impl Future<Output = ()> + Send;
+    fn hold_early_multi(
+        &self,
+        appends: &[StreamAppend],
+    ) -> impl Future<Output = Result<(), Fault>> + Send;
 
     /// Runs the wait of an append for its commit, and measures it.
     fn timed<T>(&self, wait: impl Future<Output = T> + Send) -> impl Future<Output = T> + Send;

@@ -35,7 +35,7 @@ impl ScopeTemplate {
 }
 
 /// The names of the streams that a template matches, for any values.
-struct Names {
+pub(super) struct Names {
     parts: Vec<Part>,
     is_prefix: bool,
 }
@@ -43,7 +43,7 @@ struct Names {
 const SLASH: Part = Part::Char('/');
 
 impl Names {
-    fn of(template: &ScopeTemplate) -> Self {
+    pub(super) fn of(template: &ScopeTemplate) -> Self {
         let mut parts = template.parts.clone();
         let is_bucket = !parts.contains(&SLASH);
         parts.extend(is_bucket.then_some(SLASH));
@@ -52,7 +52,7 @@ impl Names {
 
     /// Whether both have a name in common. Searches the pairs of positions that a common start of a
     /// name leads to.
-    fn intersect(&self, other: &Self) -> bool {
+    pub(super) fn intersect(&self, other: &Self) -> bool {
         let (mut open, mut seen) = (vec![(0, 0)], HashSet::new());
         while let Some((own_at, other_at)) = open.pop() {
             let (own, others) = match (self.parts.get(own_at), other.parts.get(other_at)) {

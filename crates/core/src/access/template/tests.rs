@@ -3,7 +3,7 @@ use proptest::sample::select;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::access::Subject;
+use crate::access::{Scopes, Subject};
 use crate::ids::StreamName;
 
 fn template(text: &str) -> ScopeTemplate {
@@ -190,6 +190,96 @@ proptest! {
                     prop_assert_eq!(values[0], values[1], "{} and {}", one.scope, other.scope);
                 }
             }
+        }
+    }
+}
+
+fn scope_stream(text: &str) -> ScopeStreamTemplate {
+    ScopeStreamTemplate::parse(text).unwrap()
+}
+
+#[test]
+fn a_template_of_a_scope_stream_names_one_stream() {
+    for bad in ["", "demo", "{org}", "demo/{sub}.*", "demo/{sub}:read", "demo/{a}{b}", "demo/a/{b}"]
+    {
+        assert!(ScopeStreamTemplate::parse(bad).is_err(), "{bad}");
+    }
+    for (text, value, name) in [
+        ("demo/scopes.{sub}", "auth0|1.2", Some("demo/scopes.auth0|1.2")),
+        ("demo/scopes.{sub}", "a:b", None),
+        ("demo/scopes.{sub}~", "a:b", Some("demo/scopes.a:b~")),
+        ("/scopes/{custom:id}", "*", Some("/scopes/*")),
+        ("/scopes/{sub}", "a/b", None),
+        ("{org}/scopes", "acme", Some("acme/scopes")),
+        ("demo/everybody", "", Some("demo/everybody")),
+    ] {
+        let expanded = scope_stream(text).expand(|_| Some(value));
+        assert_eq!(expanded.as_ref().map(StreamName::key), name, "{text}");
+        assert!(expanded.is_none_or(|name| scope_stream(text).can_name(&name)), "{text}");
+    }
+    for other in
+        ["demo/scopes.", "demo/scopes", "demo2/scopes.a", "demo/scopes.a:b", "/demo/scopes.a"]
+    {
+        let name = StreamName::from_stored(other).unwrap();
+        assert!(!scope_stream("demo/scopes.{sub}").can_name(&name), "{other}");
+    }
+}
+
+#[test]
+fn templates_of_scope_streams_overlap_if_they_can_name_one_stream() {
+    for (one, other, overlaps) in [
+        ("demo/scopes.{sub}", "demo/scopes.team.{org}", true),
+        ("demo/scopes.{sub}", "demo/scopes.{sub}", true),
+        ("demo/scopes.{sub}", "demo/scopes.all", true),
+        ("demo/scopes.{sub}", "{org}/scopes.{sub}", true),
+        ("demo/scopes.user.{sub}", "demo/scopes.team.{org}", false),
+        ("demo/scopes.{sub}", "demo2/scopes.{sub}", false),
+        ("{org}/scopes.{sub}", "/scopes.{sub}", false),
+    ] {
+        let [one, other] = [one, other].map(scope_stream);
+        assert_eq!([one.overlaps(&other), other.overlaps(&one)], [overlaps; 2], "{one} {other}");
+    }
+}
+
+#[test]
+fn admin_on_a_scope_stream_needs_admin_on_its_whole_bucket() {
+    for (stream, templates, anonymous, is_refused) in [
+        ("demo/scopes.{sub}", "demo/scopes.{sub}:admin", "", true),
+        ("demo/scopes.{sub}", "demo/{sub}.*:admin", "", true),
+        ("demo/scopes.{sub}", "demo/*:admin", "", true),
+        ("demo/scopes.{sub}", "{org}:admin demo/s*:admin", "", true),
+        ("demo/scopes.{sub}", "", "demo/scopes.ada:admin", true),
+        ("demo/scopes.{sub}", "demo:admin", "demo/s*:admin", true),
+        ("/scopes/{sub}", "/{sub}/*:admin", "", true),
+        ("demo/scopes.{sub}", "demo/{sub}.*:read,append,create", "demo:append", false),
+        ("demo/scopes.{sub}", "demo/users.{sub}.*:admin other/*:admin", "demo/a:admin", false),
+        ("demo/scopes.{sub}", "demo:admin demo/{sub}.*:admin", "", false),
+        ("demo/scopes.{sub}", "demo/{sub}.*:admin", "*:admin", false),
+        ("{org}/scopes.{sub}", "{org}:admin {org}/{sub}.*:admin", "", false),
+        ("/scopes/{sub}", "/*:admin", "", false),
+    ] {
+        let parsed: Vec<_> = templates.split_whitespace().map(template).collect();
+        let found = scope_stream(stream).partial_admin(&parsed, &Scopes::parse(anonymous).unwrap());
+        assert_eq!(found.is_some(), is_refused, "{stream}, {templates}, {anonymous}");
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn each_scope_stream_is_recognized_by_its_own_template_and_overlaps_with_the_others(
+        templates in prop::collection::vec(templates(), 4),
+        tokens in tokens(),
+    ) {
+        let parse = |it: &ScopeTemplate| {
+            ScopeStreamTemplate::parse(it.text.trim_end_matches(":read").trim_end_matches('*')).ok()
+        };
+        let templates: Vec<_> = templates.iter().filter_map(parse).collect();
+        for (one, token) in templates.iter().flat_map(|it| tokens.iter().map(move |token| (it, token))) {
+            let Some(name) = one.expand(|claim| Some(token.get(claim))) else { continue };
+            prop_assert!(one.can_name(&name) && one.can_be_in(name.bucket_str()));
+            prop_assert!(templates.iter().all(|other| !other.can_name(&name) || one.overlaps(other)));
         }
     }
 }

@@ -40,7 +40,10 @@ impl Verified {
     pub(super) fn new(holder: Credential, named_key: Option<usize>) -> Self {
         let scopes = holder.scopes.iter().map(|it| SCOPE_BYTES + it.to_string().len() as u64);
         let subject = holder.token.as_ref().and_then(|token| token.subject_text.as_deref());
-        let bytes = TOKEN_BYTES + scopes.sum::<u64>() + subject.map_or(0, str::len) as u64;
+        let streams = holder.token.iter().flat_map(|token| &token.scope_streams);
+        let streams = streams.map(|name| SCOPE_BYTES + name.key().len() as u64);
+        let bytes =
+            TOKEN_BYTES + scopes.chain(streams).sum::<u64>() + subject.map_or(0, str::len) as u64;
         Self { holder: Arc::new(holder), named_key, bytes }
     }
 }

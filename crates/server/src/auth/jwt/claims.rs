@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use headwater_core::access::Scopes;
-use headwater_core::ids::WallTime;
+use headwater_core::ids::{StreamName, WallTime};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::condition::ClaimCondition;
 use super::rules::{JwtRules, ScopeClaim};
-use crate::auth::denied::BadClaim;
+use crate::auth::denied::{BadClaim, TokenGaps};
 
 /// The allowed clock difference between the issuer and this server, in seconds.
 const LEEWAY_SECONDS: f64 = 30.0;
@@ -19,8 +19,8 @@ const LEEWAY_SECONDS: f64 = 30.0;
 /// What the claims of an accepted token mean for this server.
 pub(super) struct Grant {
     pub(super) scopes: Scopes,
-    /// Whether some template grants nothing.
-    pub(super) has_unfit_claim: bool,
+    pub(super) scope_streams: Box<[StreamName]>,
+    pub(super) gaps: TokenGaps,
     /// The start of the second in which it was issued.
     pub(super) issued_at: Option<WallTime>,
     pub(super) ends_at: WallTime,
@@ -66,16 +66,25 @@ impl Claims {
         }
         let issued_at = self.seconds("iat", BadClaim::IssuedAt)?;
         let issued_at = issued_at.and_then(|at| second_of_issue(at, rules.iat_offset, now_seconds));
-        let mut scopes = match self.own_scopes(&rules.scope_claim) {
+        let own = self.own_scopes(&rules.scope_claim);
+        let has_many_scopes = matches!(own, Err(BadClaim::ManyScopes));
+        let mut scopes = match own {
             // With templates, the claim may be meant for another service.
-            Err(_) if !rules.templates.is_empty() => Scopes::default(),
+            Err(_) if rules.has_templates() => Scopes::default(),
             own => own?,
         };
         let granted: Vec<_> =
             rules.templates.iter().filter_map(|it| it.expand(|name| self.text(name))).collect();
-        let has_unfit_claim = granted.len() < rules.templates.len();
+        let scope_streams: Box<[_]> =
+            rules.scope_streams.iter().filter_map(|it| it.expand(|name| self.text(name))).collect();
+        let gaps = TokenGaps {
+            has_unfit_scope: granted.len() < rules.templates.len(),
+            has_unfit_stream: scope_streams.len() < rules.scope_streams.len(),
+            has_many_scopes,
+            scope_stream: None,
+        };
         scopes.extend(granted);
-        Ok(Grant { scopes, has_unfit_claim, issued_at, ends_at })
+        Ok(Grant { scopes, scope_streams, gaps, issued_at, ends_at })
     }
 
     /// Some providers name only the application that has requested the token. That never overrides

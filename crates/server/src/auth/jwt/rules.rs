@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use headwater_core::access::{Overlap, SCOPES_MAX, ScopeTemplate};
+use headwater_core::access::{Overlap, SCOPES_MAX, ScopeStreamTemplate, ScopeTemplate, Scopes};
 
 use super::condition::ClaimCondition;
 use super::source::{Source, trusted_roots};
@@ -28,6 +28,8 @@ pub struct JwtRules {
     pub scope_claim: ScopeClaim,
     /// The scopes that each valid token gets besides its own.
     pub templates: Vec<ScopeTemplate>,
+    /// The streams whose last messages give a token further scopes.
+    pub scope_streams: Vec<ScopeStreamTemplate>,
 }
 
 /// The claim whose words are scopes.
@@ -66,17 +68,24 @@ impl JwtRules {
             iat_offset: Duration::ZERO,
             scope_claim: ScopeClaim::Standard,
             templates: Vec::new(),
+            scope_streams: Vec::new(),
         }
     }
 
+    /// Whether the settings can give scopes to a token that has none of its own.
+    pub fn has_templates(&self) -> bool {
+        !self.templates.is_empty() || !self.scope_streams.is_empty()
+    }
+
     /// Refuses settings that cannot work, or that give one user the streams of another.
-    pub(crate) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self, anonymous: &Scopes) -> Result<(), String> {
         if let Some(file) = &self.keys_ca {
             trusted_roots(file).map_err(|error| error.to_string())?;
         }
         if self.templates.len() > SCOPES_MAX {
             return Err(format!("--jwt-scope can have at most {SCOPES_MAX} templates"));
         }
+        self.check_scope_streams(anonymous)?;
         self.warn_of_scope_claim();
         for (at, one) in self.templates.iter().enumerate() {
             for other in &self.templates[at + 1..] {
@@ -99,15 +108,38 @@ impl JwtRules {
         Ok(())
     }
 
+    fn check_scope_streams(&self, anonymous: &Scopes) -> Result<(), String> {
+        if self.scope_streams.len() > SCOPES_MAX {
+            return Err(format!("--jwt-scope-stream can have at most {SCOPES_MAX} templates"));
+        }
+        for (at, one) in self.scope_streams.iter().enumerate() {
+            if let Some(other) = self.scope_streams[at + 1..].iter().find(|it| one.overlaps(it)) {
+                return Err(format!(
+                    "--jwt-scope-stream {one} and {other} can name the same stream, so that one \
+                     user would get the scopes of another: begin each with its own prefix"
+                ));
+            }
+            if let Some(scope) = one.partial_admin(&self.templates, anonymous) {
+                return Err(format!(
+                    "{scope} in --jwt-scope or --anonymous gives admin on a stream of \
+                     --jwt-scope-stream {one}, so that its holder could grant themselves the whole \
+                     bucket: name other actions than admin, or give the scope streams their own \
+                     prefix"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn warn_of_scope_claim(&self) {
         match self.scope_claim {
-            ScopeClaim::Standard if !self.templates.is_empty() => tracing::warn!(
+            ScopeClaim::Standard if self.has_templates() => tracing::warn!(
                 "the claims scope and scp of a JWT grant access in addition to --jwt-scope, so a \
                  user who can ask the identity provider for a scope such as BUCKET:read reaches \
                  the streams of other users: set --jwt-scope-claim none, or name the claim that \
                  you trust"
             ),
-            ScopeClaim::None if self.templates.is_empty() => tracing::warn!(
+            ScopeClaim::None if !self.has_templates() => tracing::warn!(
                 "JWTs grant nothing, because --jwt-scope-claim is none and --jwt-scope is not set"
             ),
             _ => {}

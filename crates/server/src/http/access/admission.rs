@@ -1,9 +1,10 @@
 //! Admission of requests: rate limits, concurrency limits, authentication and authorization.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use headwater_core::access::{Action, Subject};
-use headwater_core::ids::StreamName;
+use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::path::{self, Resource, Surface, Target};
 use headwater_core::wire::{headers, incarnation};
@@ -13,7 +14,7 @@ use http::{HeaderValue, StatusCode};
 use super::Access;
 use super::permission::Permission;
 use crate::auth::{
-    CredentialWatch, Denied, ForbiddenReason, InvalidReason, KeyName, Principal, link,
+    CredentialWatch, Denied, ForbiddenReason, InvalidReason, KeyName, Principal, SharesEnd, link,
 };
 use crate::http::Failure;
 use crate::http::response::respond::INVALID_TOKEN;
@@ -24,6 +25,13 @@ pub(crate) struct Admitted<'a> {
     pub(crate) principal: Result<Option<Arc<Principal>>, Failure>,
     /// Its permit among the concurrent requests. Live readers have permits of their own.
     pub(crate) permit: Option<RequestPermit<'a>>,
+}
+
+/// The result of the check of a credential.
+pub(crate) enum Admission<'a> {
+    Decided(Admitted<'a>),
+    /// The scopes of this JWT do not allow the request, but one of its scope streams may.
+    Undecided(Arc<Principal>),
 }
 
 /// Whether the JWK set is fetched again for a token that was signed with an unknown key.
@@ -44,7 +52,7 @@ impl Access {
         target: &Target<'_>,
         permission: Permission,
         is_live: bool,
-    ) -> Result<Admitted<'_>, Failure> {
+    ) -> Result<Admission<'_>, Failure> {
         let mut key_fetch = KeyFetch::Allowed;
         let mut admitted = self.admit(head, target, permission, is_live, &mut key_fetch);
         if let KeyFetch::Needed(name) = key_fetch
@@ -70,8 +78,63 @@ impl Access {
         permission: Permission,
         is_live: bool,
         key_fetch: &mut KeyFetch,
+    ) -> Result<Admission<'_>, Failure> {
+        let is_undecided = Cell::new(false);
+        match self.identify(head, target, permission, key_fetch, &is_undecided) {
+            Ok(Some(sender)) if is_undecided.get() => Ok(Admission::Undecided(sender)),
+            principal => self
+                .take_permit(head, target, permission, is_live, principal, key_fetch)
+                .map(Admission::Decided),
+        }
+    }
+
+    /// Decides an [`Admission::Undecided`] request, whose scope streams have been read.
+    pub(crate) fn decide(
+        &self,
+        head: &Parts,
+        target: &Target<'_>,
+        permission: Permission,
+        is_live: bool,
+        sender: Arc<Principal>,
     ) -> Result<Admitted<'_>, Failure> {
-        let principal = self.identify(head, target, permission, key_fetch);
+        let principal = match (permission, target) {
+            (Permission::Within(action), Target::BucketResource { bucket, .. }) => {
+                let check = |it: &Principal| it.check_within(action, bucket);
+                self.sender_or_link(head, sender, Subject::Bucket(bucket), check).map(Some)
+            }
+            _ => permission.check(target, head.uri.query(), |action, subject| {
+                self.sender_or_link(head, sender, subject, |it| it.check(action, subject))
+            }),
+        };
+        self.take_permit(head, target, permission, is_live, principal, &mut KeyFetch::Forbidden)
+    }
+
+    /// `sender` if it passes `check`, or else a signed link of the request that does.
+    fn sender_or_link(
+        &self,
+        head: &Parts,
+        sender: Arc<Principal>,
+        subject: Subject<'_>,
+        check: impl Fn(&Principal) -> Result<(), Denied>,
+    ) -> Result<Arc<Principal>, Failure> {
+        let Err(denied) = check(&sender) else { return Ok(sender) };
+        let check_link = |it: &Principal| if it.is_link() { check(it) } else { Err(denied) };
+        let now = self.source.now().wall;
+        let link = self.auth.as_ref().and_then(|auth| auth.admit_if(head, now, check_link).ok());
+        link.map(Arc::new).ok_or_else(|| self.deny(denied, subject))
+    }
+
+    /// Takes the permit of a request whose credential was checked.
+    #[inline]
+    fn take_permit(
+        &self,
+        head: &Parts,
+        target: &Target<'_>,
+        permission: Permission,
+        is_live: bool,
+        principal: Result<Option<Arc<Principal>>, Failure>,
+        key_fetch: &mut KeyFetch,
+    ) -> Result<Admitted<'_>, Failure> {
         let is_operator = || matches!(&principal, Ok(Some(it)) if it.is_operator());
         // A denied request is not charged to the bucket that it names.
         let bucket = permission.charged_bucket(target).filter(|_| principal.is_ok());
@@ -99,13 +162,15 @@ impl Access {
         Ok(Admitted { principal, permit: permit.filter(|_| !must_wait) })
     }
 
-    /// The principal of a request, if authentication is on.
+    /// The principal of a request, if authentication is on. It is not permitted yet if this sets
+    /// `is_undecided`.
     fn identify(
         &self,
         head: &Parts,
         target: &Target<'_>,
         permission: Permission,
         key_fetch: &mut KeyFetch,
+        is_undecided: &Cell<bool>,
     ) -> Result<Option<Arc<Principal>>, Failure> {
         let Some(auth) = &self.auth else { return Ok(None) };
         if permission == Permission::Metrics && self.config.public_metrics {
@@ -129,15 +194,17 @@ impl Access {
         if let (Permission::Within(action), Target::BucketResource { bucket, .. }) =
             (permission, target)
         {
-            let principal = auth.admit_if(head, now, |it| it.check_within(action, bucket));
+            let principal =
+                auth.admit_if(head, now, |it| precheck_within(it, action, bucket, is_undecided));
             return admitted(principal, Subject::Bucket(bucket)).map(Some);
         }
         permission.check(target, head.uri.query(), |action, subject| {
-            admitted(auth.admit(head, now, action, subject), subject)
+            let check = |it: &Principal| precheck(it, action, subject, is_undecided);
+            admitted(auth.admit_if(head, now, check), subject)
         })
     }
 
-    /// Whether the credential of a live read passes the check of its route. Nothing is counted.
+    /// Whether the credential of a live read may pass the check of its route. Nothing is counted.
     pub(crate) fn permits_live_read(
         &self,
         head: &Parts,
@@ -146,13 +213,16 @@ impl Access {
     ) -> bool {
         let Some(auth) = &self.auth else { return true };
         let now = self.source.now().wall;
+        let is_undecided = &Cell::new(false);
         if let (Permission::Within(action), Target::BucketResource { bucket, .. }) =
             (permission, target)
         {
-            return auth.admit_if(head, now, |sender| sender.check_within(action, bucket)).is_ok();
+            let check = |it: &Principal| precheck_within(it, action, bucket, is_undecided);
+            return auth.admit_if(head, now, check).is_ok();
         }
         let admit = |action, subject: Subject<'_>| {
-            auth.admit(head, now, action, subject).map_err(|denied| denied_on(denied, subject))
+            let check = |it: &Principal| precheck(it, action, subject, is_undecided);
+            auth.admit_if(head, now, check).map_err(|denied| denied_on(denied, subject))
         };
         permission.check(target, head.uri.query(), admit).is_ok()
     }
@@ -170,7 +240,8 @@ impl Access {
         denied_on(denied, subject)
     }
 
-    /// Checks a permission that the request needs beyond that of its route.
+    /// Checks a permission that the request needs beyond that of its route. Scope streams count
+    /// only if they were read for the request before.
     pub(crate) fn check(
         &self,
         head: &Parts,
@@ -186,9 +257,27 @@ impl Access {
         self.deny(Denied::Invalid(InvalidReason::Unknown), Subject::Node)
     }
 
-    /// Watches the credential of a live read, if it has one, so that the read ends with it.
+    /// The refusal of a request whose [`CredentialWatch`] is over. If its scope streams are the
+    /// reason, the token is still valid, so the status is not 401.
+    pub(crate) fn deny_ended(&self, sender: Option<&Principal>) -> Failure {
+        match sender.and_then(Principal::shares_end) {
+            None => self.deny_ended_credential(),
+            Some(SharesEnd::Removed) => self.deny_removed(),
+            Some(SharesEnd::Unreadable | SharesEnd::Moved) => Failure::unreadable_scope_stream(),
+        }
+    }
+
+    /// The refusal of what a scope stream allowed when the request began.
+    pub(crate) fn deny_removed(&self) -> Failure {
+        self.deny(Denied::Forbidden(ForbiddenReason::Removed), Subject::Node)
+    }
+
+    /// Watches the credential of a live read, if it has one, so that the read ends with it. The
+    /// request makes no more checks after this.
     pub(crate) fn credential_watch(&self, head: &Parts) -> Option<Box<CredentialWatch>> {
-        principal(head).map(|principal| Box::new(self.watch(principal)))
+        let principal = principal(head)?;
+        principal.settle();
+        Some(Box::new(self.watch(principal)))
     }
 
     pub(crate) fn watch(&self, principal: &Principal) -> CredentialWatch {
@@ -201,17 +290,46 @@ impl Access {
         head: &Parts,
         wait: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
-        let mut credential = self.credential_watch(head);
+        let Some(sender) = principal(head) else {
+            wait.await;
+            return Ok(());
+        };
+        let mut credential = self.watch(sender);
         let has_waited = tokio::select! {
             biased;
-            () = CredentialWatch::over_if_any(&mut credential) => false,
+            () = credential.over_before_write() => false,
             () = wait => true,
         };
-        if has_waited && !credential.is_some_and(|credential| credential.is_over()) {
+        let is_shared = sender.shares_end().is_none_or(|end| end == SharesEnd::Moved);
+        if has_waited && is_shared && !credential.has_expired() {
             return Ok(());
         }
-        Err(self.deny_ended_credential())
+        Err(self.deny_ended(Some(sender)))
     }
+}
+
+/// Like [`Principal::check`]. If scope streams have to decide, it succeeds and sets `is_undecided`.
+fn precheck(
+    sender: &Principal,
+    action: Action,
+    subject: Subject<'_>,
+    is_undecided: &Cell<bool>,
+) -> Result<(), Denied> {
+    let checked = sender.check(action, subject);
+    is_undecided.set(checked.is_err() && sender.needs_lists(action, subject));
+    if is_undecided.get() { Ok(()) } else { checked }
+}
+
+/// The same for [`Principal::check_within`].
+fn precheck_within(
+    sender: &Principal,
+    action: Action,
+    bucket: &BucketId,
+    is_undecided: &Cell<bool>,
+) -> Result<(), Denied> {
+    let checked = sender.check_within(action, bucket);
+    is_undecided.set(checked.is_err() && sender.has_unread_lists_in(bucket.as_str()));
+    if is_undecided.get() { Ok(()) } else { checked }
 }
 
 /// The authenticated principal of a request, if authentication is on.
@@ -233,8 +351,9 @@ pub(crate) fn with_access_of(head: &Parts, path: String) -> String {
 }
 
 /// The path of a stream for a response. `None` if the credential of the request may not read it.
+/// Scope streams count only if they were read for the request before.
 pub(crate) fn readable_path(head: &Parts, name: &StreamName) -> Option<String> {
-    let may_read = |it: &Principal| it.check(Action::Read, Subject::Stream(name)).is_ok();
+    let may_read = |it: &Principal| it.may(Action::Read, Subject::Stream(name));
     let surface = if name.bucket().is_base() { Surface::Base } else { Surface::Root };
     principal(head).is_none_or(may_read).then(|| path::encode(surface, name, &Resource::Stream))
 }
@@ -265,16 +384,5 @@ fn denied_on(denied: Denied, subject: Subject<'_>) -> Failure {
 }
 
 fn forbidden(reason: ForbiddenReason) -> Failure {
-    let detail = match reason {
-        ForbiddenReason::Scopes => "The credential is valid, but its scopes do not allow this.",
-        ForbiddenReason::UnfitClaim => {
-            "The token is valid, but its scopes do not allow this. A template of --jwt-scope \
-             grants it nothing: a claim is missing, empty, no string or not valid in that name, or \
-             it contains / or the character after its braces."
-        }
-        ForbiddenReason::NewerBucket => {
-            "The token or link is older than the bucket, so its scopes do not apply. Get a new one."
-        }
-    };
-    Failure::problem(StatusCode::FORBIDDEN, "FORBIDDEN", "Not allowed", detail)
+    Failure::problem(StatusCode::FORBIDDEN, "FORBIDDEN", "Not allowed", reason.detail())
 }

@@ -31,7 +31,7 @@ impl Access {
             return self.check(head, Action::Create, stream).map_err(with_reason);
         }
         if let Some(sender) = principal(head)
-            && sender.check(Action::Create, stream).is_err()
+            && !sender.may(Action::Create, stream)
             && self.close_warnings.is_due(Sender::of(sender), Instant::now())
         {
             tracing::warn!(

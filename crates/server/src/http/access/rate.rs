@@ -18,6 +18,15 @@ use crate::limits::{Rate, RateKey, RateKind, RateLimited, RateSubject, Refill, r
 /// The result of the authorization of a request.
 pub(crate) type Identified = Result<Option<Arc<Principal>>, Failure>;
 
+/// Marks a request that manages scope streams. It takes no token of its bucket, so that a member
+/// cannot block their own removal.
+#[derive(Clone, Copy)]
+pub(crate) struct CountsForClient;
+
+pub(crate) fn counts_for_client(head: &Parts) -> bool {
+    head.extensions.get::<CountsForClient>().is_some()
+}
+
 impl From<RateLimited> for Failure {
     fn from(RateLimited { shortage, rate, kind }: RateLimited) -> Self {
         let (limit, burst) = (u64::from(rate.per_second.get()), rate.burst);

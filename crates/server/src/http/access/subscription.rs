@@ -15,7 +15,7 @@ pub(crate) fn may_name(
     name: &SubscriptionName,
 ) -> bool {
     let Some(principal) = principal else { return true };
-    let may = |action, subject: Subject<'_>| principal.check(action, subject).is_ok();
+    let may = |action, subject: Subject<'_>| principal.has_own(action, subject);
     let definition = engine.subscriptions.with(name, |found| found.definition.clone());
     may(Action::Subscribe, Subject::Listing(name.bucket(), name.id()))
         && definition.is_ok_and(|it| subjects(name, &it.config).all(|it| may(Action::Read, it)))

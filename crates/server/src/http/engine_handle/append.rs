@@ -135,23 +135,33 @@ impl EngineHandle {
         Ok(Either::Right(pending?.wait_and_map(acknowledge)))
     }
 
-    /// Appends to many streams. `check_bucket` is called after a wait for earlier batches.
-    pub(crate) async fn multi_append(
+    /// Like [`Self::wait_for_predecessor`], for the appends of one request.
+    pub(crate) async fn wait_for_predecessors(
         &self,
         access: &Access,
         head: &Parts,
+        appends: &[StreamAppend],
+    ) -> Result<(), Failure> {
+        if let Via::Local(local) = &self.0
+            && appends.iter().any(|it| it.append().producer.is_some())
+        {
+            let held = local.held_batches.hold_appends(&local.engine, appends);
+            Box::pin(access.while_valid(head, held)).await?;
+        }
+        Ok(())
+    }
+
+    /// Appends to many streams. On the owner, it calls `check_bucket` first.
+    pub(crate) async fn multi_append(
+        &self,
         request: MultiAppend,
         sent: &[Sent],
         check_bucket: impl FnOnce() -> Result<(), Refusal>,
     ) -> Result<MultiOutcome, Failure> {
-        let Local { engine, telemetry, held_batches, .. } = match &self.0 {
+        let Local { engine, telemetry, .. } = match &self.0 {
             Via::Local(local) => &**local,
             Via::Uplink(uplink) => return Box::pin(uplink.multi_append(request)).await,
         };
-        if request.appends.iter().any(|it| it.append().producer.is_some()) {
-            let held = held_batches.hold_appends(engine, &request.appends);
-            Box::pin(access.while_valid(head, held)).await?;
-        }
         check_bucket()?;
         let submitted = Instant::now();
         let (outcome, durable) = engine.writer.submit_multi_waiting(&request).await?;

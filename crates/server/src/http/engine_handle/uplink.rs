@@ -83,6 +83,16 @@ impl UplinkRequest {
         Some(Arc::new(Self { client, cluster, version, state: Mutex::default() }))
     }
 
+    /// Another state on the same uplink, for reads that do not depend on the keys.
+    pub(super) fn independent(&self) -> Arc<Self> {
+        Arc::new(Self {
+            client: Arc::clone(&self.client),
+            cluster: Arc::clone(&self.cluster),
+            version: self.version,
+            state: Mutex::new(State { is_confirmed: true, ..State::default() }),
+        })
+    }
+
     /// The epoch of the owner.
     pub(super) fn epoch(&self) -> u64 {
         self.version.epoch

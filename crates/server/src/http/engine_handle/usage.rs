@@ -18,7 +18,7 @@ use super::uplink::UplinkRequest;
 use super::{EngineHandle, Via};
 use crate::auth::Principal;
 use crate::http::access::admission::principal;
-use crate::http::access::rate::{Identified, take_bucket_tokens};
+use crate::http::access::rate::{Identified, counts_for_client, take_bucket_tokens};
 use crate::http::{Access, Failure, Telemetry};
 use crate::limits::{RateKey, RateLimited, RateSubject, Tenant};
 
@@ -180,12 +180,13 @@ impl EngineHandle {
     }
 
     /// Takes further tokens for an admitted request on many streams of `bucket`. Returns what is
-    /// missing of them. Appends above the rate of the user take no tokens of the bucket.
+    /// missing of them. Appends above the rate of the user take no tokens of the bucket. Without a
+    /// bucket, they count for the client.
     pub(crate) async fn take_tokens(
         &self,
         access: &Access,
         head: &Parts,
-        bucket: &BucketId,
+        bucket: Option<&BucketId>,
         tokens: Tokens,
     ) -> Result<Option<RateLimited>, Failure> {
         let Some((user, _)) = access.user_rate(head, principal(head)) else {
@@ -222,7 +223,7 @@ impl EngineHandle {
         &self,
         access: &Access,
         head: &Parts,
-        bucket: &BucketId,
+        bucket: Option<&BucketId>,
         tokens: Tokens,
     ) -> Result<Option<RateLimited>, Failure> {
         if principal(head).is_some_and(|sender| self.is_exempt(access, head, sender)) {
@@ -235,7 +236,7 @@ impl EngineHandle {
         Ok(match &self.0 {
             Via::Uplink(uplink) => Box::pin(uplink.take_tokens(tokens)).await?.err(),
             Via::Local(local) => {
-                let of_bucket = || take_bucket_tokens(&local.engine, bucket.as_str(), tokens);
+                let of_bucket = || take_bucket_tokens(&local.engine, bucket?.as_str(), tokens);
                 let taken = access.may_use_bucket_tokens(principal(head)).then(of_bucket);
                 taken.flatten().or_else(of_client).and_then(Result::err)
             }
@@ -250,12 +251,35 @@ impl EngineHandle {
         head: &Parts,
         bucket: &BucketId,
     ) -> Result<(), Failure> {
-        self.take_of_bucket_or_client(access, head, bucket, Tokens::Refund(1)).await?;
+        if counts_for_client(head) {
+            return Ok(());
+        }
+        self.take_of_bucket_or_client(access, head, Some(bucket), Tokens::Refund(1)).await?;
         let principal = Ok(head.extensions.get::<Arc<Principal>>().cloned());
         match self.count_for_bucket_or_client(access, head, &principal, || None)? {
             Some(wait) => wait.await,
             None => Ok(()),
         }
+    }
+
+    /// Counts a request for its bucket after all, which was admitted as one that manages scope
+    /// streams. It keeps the token of its client only if it `also_manages` some.
+    pub(crate) async fn count_for_bucket(
+        &self,
+        access: &Access,
+        head: &Parts,
+        bucket: &BucketId,
+        also_manages: bool,
+    ) -> Result<Option<RateLimited>, Failure> {
+        if !also_manages {
+            self.take_of_bucket_or_client(access, head, None, Tokens::Refund(1)).await?;
+        }
+        if let Via::Uplink(uplink) = &self.0
+            && let Some(rate) = uplink.cluster.access.bucket(bucket.as_str()).and_then(|it| it.rate)
+        {
+            uplink.set_rate_limit(RateSubject::Bucket(bucket.clone()), rate);
+        }
+        self.take_of_bucket_or_client(access, head, Some(bucket), Tokens::Request).await
     }
 
     pub(crate) fn tenant(&self, bucket: &str) -> Tenant {

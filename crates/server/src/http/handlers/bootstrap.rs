@@ -58,6 +58,11 @@ pub(crate) async fn get(
     for _ in 0..ATTEMPTS_MAX {
         let metadata = engine.requested_stream(&stream_ref).await?;
         refuse_live(head.uri.query())?;
+        let to_append = (Action::Append, Subject::Stream(&metadata.name));
+        let permission = head.headers.contains_key(h::PRODUCER_ID).then_some(to_append);
+        if let Some(read) = app.scope_streams.read_for(engine, head, permission) {
+            read.await?;
+        }
         let expected_seq = match requested_producer(head, &metadata) {
             // Boxed, since few requests name one.
             Some(producer) => Some(Box::pin(engine.expected_seq(metadata.id, producer)).await?),
@@ -77,7 +82,7 @@ pub(crate) async fn get(
 fn requested_producer<'a>(head: &'a Parts, metadata: &StreamMetadata) -> Option<&'a str> {
     let producer = head.headers.get(h::PRODUCER_ID)?.to_str().ok()?;
     let subject = Subject::Stream(&metadata.name);
-    let is_writer = principal(head).is_none_or(|it| it.check(Action::Append, subject).is_ok());
+    let is_writer = principal(head).is_none_or(|it| it.may(Action::Append, subject));
     (is_writer && !producer.is_empty()).then_some(producer)
 }
 

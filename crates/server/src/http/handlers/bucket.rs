@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::config::Config;
 use crate::http::access::admission::readable_path;
 use crate::http::request::client::absolute;
-use crate::http::{Access, Failure, HandlerResult, OwnerHandle, Telemetry, respond};
+use crate::http::{App, Failure, HandlerResult, OwnerHandle, Telemetry, respond};
 
 pub(crate) async fn create(
     owner: &OwnerHandle,
@@ -67,11 +67,11 @@ async fn add_bytes(
 
 pub(crate) async fn delete(
     owner: &OwnerHandle,
-    access: &Access,
-    telemetry: &Telemetry,
+    app: &App,
     head: &Parts,
     bucket: BucketId,
 ) -> HandlerResult {
+    let App { access, telemetry, .. } = app;
     owner.settle_counts().await;
     // Expired streams do not keep a bucket from being deleted.
     while owner.engine.expiry.end_expired_of(&bucket)? {
@@ -88,7 +88,7 @@ pub(crate) async fn delete(
     match pending.wait_then(forget).await?.receipt()? {
         Ok(_) => Ok(respond::status(StatusCode::NO_CONTENT)),
         Err(refusal @ Refusal::BucketNotEmpty { .. }) => {
-            Err(not_empty(owner, head, &bucket, refusal).await?)
+            Err(not_empty(owner, app, head, &bucket, refusal).await?)
         }
         Err(refusal) => Err(refusal.into()),
     }
@@ -101,11 +101,14 @@ const HOLDERS_MAX: usize = 10;
 /// may read them.
 async fn not_empty(
     owner: &OwnerHandle,
+    app: &App,
     head: &Parts,
     bucket: &BucketId,
     refusal: Refusal,
 ) -> Result<Failure, Failure> {
     let found = owner.engine.holders(bucket, HOLDERS_MAX).wait().await??;
+    let holding: Vec<_> = found.soft_deleted.iter().flat_map(|(_, forks)| forks).collect();
+    app.scope_streams.read_to_show(&owner.handle, head, &holding).await?;
     let path = |name: &StreamName| readable_path(head, name);
     let streams: Vec<String> = found.listed.iter().filter_map(path).collect();
     let (mut held, mut forks) = (Vec::new(), Vec::new());

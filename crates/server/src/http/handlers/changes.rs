@@ -46,6 +46,10 @@ pub(crate) async fn get(
 ) -> HandlerResult {
     let mut query = ChangesQuery::parse(&bucket, head.uri.query())?;
     if let Selection::Streams(names) = &query.selection {
+        let permissions = names.iter().map(|name| (Action::Read, Subject::Stream(name)));
+        if let Some(read) = app.scope_streams.read_for(&owner.handle, head, permissions) {
+            read.await?;
+        }
         names
             .iter()
             .try_for_each(|name| app.access.check(head, Action::Read, Subject::Stream(name)))?;

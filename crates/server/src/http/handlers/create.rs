@@ -1,7 +1,7 @@
 //! `PUT {stream}` (`protocol.md` §5, §13): creates a stream or a fork.
 
 use bytes::Bytes;
-use headwater_core::access::{Action, Subject};
+use headwater_core::access::Action;
 use headwater_core::command::{CreateReceipt, Evidence, TypedCommand};
 use headwater_core::content::Mode;
 use headwater_core::ids::{Boundary, Offset, Record};
@@ -41,7 +41,10 @@ pub(crate) async fn create(
     let closed = fields.closed()?;
     let fork = fields.fork(app.config.public_url.as_deref())?;
     if let Some(fork) = &fork {
-        let allowed = app.access.check(head, Action::Read, Subject::Stream(&fork.source));
+        // A fork of a scope stream would keep its name from being used again after a delete.
+        let is_scope_stream = app.access.auth().is_some_and(|it| it.is_scope_stream(&fork.source));
+        let action = if is_scope_stream { Action::Admin } else { Action::Read };
+        let allowed = app.require(&owner.handle, head, action, &fork.source).await;
         allowed.map_err(|failure| match failure {
             // If the credential may not see the source, the response is the same as for a missing
             // one.

@@ -7,12 +7,13 @@ use http::request::Parts;
 use serde_json::json;
 
 use crate::http::access::admission::readable_path;
-use crate::http::{HandlerResult, OwnerHandle, StreamRef};
+use crate::http::{App, HandlerResult, OwnerHandle, StreamRef};
 
 /// A page leaves out the forks that are deleted, or that the credential may not read. It can
 /// therefore be short.
 pub(crate) async fn list(
     owner: &OwnerHandle,
+    app: &App,
     head: &Parts,
     stream_ref: StreamRef,
 ) -> HandlerResult {
@@ -23,6 +24,8 @@ pub(crate) async fn list(
     let mut forks = owner.engine.forks(stream.id, after, limit + 1).wait().await??;
     let has_more = forks.len() > limit;
     forks.truncate(limit);
+    let names: Vec<_> = forks.iter().filter_map(|fork| fork.name.as_ref()).collect();
+    app.scope_streams.read_to_show(&owner.handle, head, &names).await?;
     let entry = |fork: &Relative| {
         let path = readable_path(head, fork.name.as_ref()?)?;
         let incarnation = owner.handle.incarnation(fork.id).to_string();

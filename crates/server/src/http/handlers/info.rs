@@ -7,11 +7,18 @@ use serde_json::json;
 
 use crate::http::access::admission::{principal, readable_path};
 use crate::http::stream::metadata;
-use crate::http::{HandlerResult, OwnerHandle, StreamRef};
+use crate::http::{App, HandlerResult, OwnerHandle, StreamRef};
 
-pub(crate) async fn get(owner: &OwnerHandle, head: &Parts, stream_ref: StreamRef) -> HandlerResult {
+pub(crate) async fn get(
+    owner: &OwnerHandle,
+    app: &App,
+    head: &Parts,
+    stream_ref: StreamRef,
+) -> HandlerResult {
     let stream = owner.handle.requested_stream(&stream_ref).await?;
     let details = owner.engine.details(stream.id).wait().await??;
+    let source = details.source.as_ref().and_then(|source| source.name.as_ref());
+    app.scope_streams.read_to_show(&owner.handle, head, source.as_slice()).await?;
     let name = metadata::name_member(&stream.name.bucket());
     let mut info =
         metadata::entry(owner, principal(head), &stream, name, &owner.clock_steps().await?);

@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::auth::CredentialWatch;
 use crate::config::Config;
+use crate::http::access::admission::principal;
 use crate::http::engine_handle::watch::reached;
 use crate::http::response::signals::ConnectionSignals;
 use crate::http::stream::metadata::stream_headers;
@@ -202,7 +203,7 @@ impl<'a> LongPoll<'a> {
         let Self { engine, app, head, query, .. } = *self;
         // A standby may get a revocation together with later messages.
         if self.credential.as_ref().is_some_and(|credential| credential.is_over()) {
-            return Err(app.access.deny_ended_credential());
+            return Err(app.access.deny_ended(principal(head)));
         }
         let page =
             engine.page(metadata, from, app.config.read_page_bytes, query.max_records).await?;

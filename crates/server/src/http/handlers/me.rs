@@ -6,10 +6,13 @@ use serde_json::json;
 
 use crate::auth::{Principal, Scopes};
 use crate::http::access::admission::principal;
-use crate::http::{OwnerHandle, Reply, respond};
+use crate::http::{App, HandlerResult, OwnerHandle, respond};
 
-pub(crate) fn get(owner: &OwnerHandle, head: &Parts) -> Reply {
+pub(crate) async fn get(owner: &OwnerHandle, app: &App, head: &Parts) -> HandlerResult {
     let principal = principal(head);
+    if let Some(sender) = principal {
+        app.scope_streams.read_all(&owner.handle, sender).await?;
+    }
     let scopes =
         principal.map_or_else(|| Scopes::all().iter().cloned().collect(), Principal::scopes);
     // Anybody may have a link, and does not learn about its key.
@@ -23,5 +26,5 @@ pub(crate) fn get(owner: &OwnerHandle, head: &Parts) -> Reply {
         "expires_at_ms": principal.and_then(Principal::ends_at).map(|at| at.0),
         "scopes": scopes.iter().map(ToString::to_string).collect::<Vec<_>>(),
     });
-    respond::json(StatusCode::OK, &me)
+    Ok(respond::json(StatusCode::OK, &me))
 }

@@ -1,5 +1,7 @@
 //! `POST /-/append/{bucket}` (`protocol.md` §28.1): appends to many streams in one request.
 
+use std::collections::HashSet;
+
 use bytes::Bytes;
 use headwater_core::access::{Action, Subject};
 use headwater_core::command::{MultiReceipt, Receipt};
@@ -18,13 +20,17 @@ use http::request::Parts;
 use serde_json::{Map, Value};
 
 use super::append::is_long;
-use crate::http::access::rate::above_burst;
+use crate::http::access::admission::principal;
+use crate::http::access::rate::{above_burst, counts_for_client};
 use crate::http::bodies::BufferedBody;
 use crate::http::engine_handle::append::Sent;
 use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::blocking;
 use crate::http::response::stream_failure::{header_members, stream_failure};
-use crate::http::{Access, Body, Call, EngineHandle, Failure, HandlerResult, Telemetry, respond};
+use crate::http::{
+    Access, App, Body, Call, EngineHandle, Failure, HandlerResult, Telemetry, respond,
+};
+use crate::limits::RateLimited;
 use crate::metrics::busiest::Traffic;
 
 /// About how many bytes the result of an accepted append has.
@@ -49,9 +55,16 @@ pub(crate) async fn append(
         let received = append.append().body.size().bytes as u64;
         app.telemetry.count_part(append.name(), Traffic { requests: 1, received, sent: 0 });
     }
-    let denied = admit(engine, &app.access, &app.telemetry, head, &mut request).await?;
+    if let Some(read) = app.scope_streams.read_for(engine, head, permissions(&request)) {
+        read.await?;
+    }
+    let closes = request.appends.iter().filter(|append| append.append().close);
+    let closed: Vec<_> = closes.map(StreamAppend::name).collect();
+    app.prepare_close(engine, head, &closed).await?;
+    let mut denied = admit(engine, &app.access, &app.telemetry, head, &mut request).await?;
+    wait_for_predecessors(engine, app, head, &mut request, &mut denied).await?;
     let sent: Vec<Sent> = request.appends.iter().map(Sent::of).collect();
-    let outcome = engine.multi_append(&app.access, head, request, &sent, check_bucket).await?;
+    let outcome = engine.multi_append(request, &sent, check_bucket).await?;
     drop(share);
     match outcome {
         MultiOutcome::Refused(index, refusal) => {
@@ -78,6 +91,14 @@ async fn parse(
         return Ok(blocking(move || Ok(parse(&bucket, &body, salt))).await??);
     }
     Ok(parse(&bucket, &body, salt)?)
+}
+
+/// The permissions that [`admit`] checks, except for those of a close.
+fn permissions(request: &MultiAppend) -> impl Iterator<Item = (Action, Subject<'_>)> {
+    request.appends.iter().flat_map(|append| {
+        let actions = [Some(Action::Append), append.may_create().then_some(Action::Create)];
+        actions.into_iter().flatten().map(|action| (action, Subject::Stream(append.name())))
+    })
 }
 
 /// Checks the permissions of each append, and the rate limit of the permitted ones. Removes the
@@ -112,28 +133,125 @@ async fn admit(
             Err(failure) => Some(stream_failure(telemetry.worker(), failure)),
         });
     }
-    let permitted = denied.iter().filter(|failure| failure.is_none()).count();
-    // If not all appends fit into the rate limit, an atomic request counts as one.
-    let tokens = if *is_atomic { Tokens::AtomicAppends } else { Tokens::Appends };
-    if permitted == 0 {
+    if denied.iter().all(Option::is_some) {
         Box::pin(engine.count_as_denied(access, head, bucket)).await?;
-    } else if let Some(limited) =
-        engine.take_tokens(access, head, bucket, tokens(permitted)).await?
-    {
-        let admitted = limited.shortage.admitted;
-        if *is_atomic && permitted as u64 > u64::from(limited.rate.burst.get()) {
-            return Err(above_burst(limited));
-        }
-        if *is_atomic && let Some(append) = appends.get(admitted) {
-            return Err(of_append(limited.into(), admitted, append.name()));
-        }
-        for failure in denied.iter_mut().filter(|failure| failure.is_none()).skip(admitted) {
-            *failure = Some(stream_failure(telemetry.worker(), limited.into()));
+    } else {
+        let mut rates = Rates { engine, access, telemetry, head, request, denied: &mut denied };
+        if counts_for_client(head) {
+            Box::pin(rates.count_with_scope_streams()).await?;
+        } else {
+            rates.count(Some(bucket), |_| true).await?;
         }
     }
     let mut positions = denied.iter();
     request.appends.retain(|_| positions.next().is_some_and(Option::is_none));
     Ok(denied)
+}
+
+/// Waits for the earlier batches of producers. An append that a scope stream no longer allows is
+/// denied, and the others go on, unless the request is atomic.
+async fn wait_for_predecessors(
+    engine: &EngineHandle,
+    app: &App,
+    head: &Parts,
+    request: &mut MultiAppend,
+    denied: &mut [Option<Map<String, Value>>],
+) -> Result<(), Failure> {
+    while let Err(failure) = engine.wait_for_predecessors(&app.access, head, &request.appends).await
+    {
+        let removed: HashSet<_> = principal(head).iter().flat_map(|it| it.take_removed()).collect();
+        if request.is_atomic || removed.is_empty() {
+            return Err(failure);
+        }
+        let members = stream_failure(app.telemetry.worker(), failure);
+        let permitted = denied.iter_mut().filter(|failure| failure.is_none());
+        for (result, append) in permitted.zip(&request.appends) {
+            *result = removed.contains(append.name()).then(|| members.clone());
+        }
+        request.appends.retain(|append| !removed.contains(append.name()));
+    }
+    Ok(())
+}
+
+/// Applies the rate limits to the permitted appends of a request.
+struct Rates<'a> {
+    engine: &'a EngineHandle,
+    access: &'a Access,
+    telemetry: &'a Telemetry,
+    head: &'a Parts,
+    request: &'a MultiAppend,
+    /// The failure of each append, if it has one.
+    denied: &'a mut [Option<Map<String, Value>>],
+}
+
+impl Rates<'_> {
+    /// The request has counted for its client so far. Only its appends to scope streams do that.
+    async fn count_with_scope_streams(&mut self) -> Result<(), Failure> {
+        let Self { engine, access, head, request, .. } = *self;
+        let is_ordinary =
+            |name: &StreamName| access.auth().is_none_or(|it| !it.is_scope_stream(name));
+        let manages = self.permitted(|name| !is_ordinary(name)).next().is_some();
+        if manages {
+            self.count(None, |name| !is_ordinary(name)).await?;
+        }
+        if self.permitted(is_ordinary).next().is_none() {
+            return Ok(());
+        }
+        match engine.count_for_bucket(access, head, &request.bucket, manages).await? {
+            None => self.count(Some(&request.bucket), is_ordinary).await,
+            Some(limited) if !manages || request.is_atomic => Err(limited.into()),
+            Some(limited) => {
+                self.refuse(0, limited, is_ordinary);
+                Ok(())
+            }
+        }
+    }
+
+    /// Takes the tokens for the appends to the streams that `selects` accepts. Without a bucket,
+    /// they count for the client.
+    async fn count(
+        &mut self,
+        bucket: Option<&BucketId>,
+        selects: impl Fn(&StreamName) -> bool + Copy,
+    ) -> Result<(), Failure> {
+        let Self { engine, access, head, request, .. } = *self;
+        let count = self.permitted(selects).count();
+        // If not all appends fit into the rate limit, an atomic request counts as one.
+        let tokens = if request.is_atomic { Tokens::AtomicAppends } else { Tokens::Appends };
+        let Some(limited) = engine.take_tokens(access, head, bucket, tokens(count)).await? else {
+            return Ok(());
+        };
+        let admitted = limited.shortage.admitted;
+        if request.is_atomic && count as u64 > u64::from(limited.rate.burst.get()) {
+            return Err(above_burst(limited));
+        }
+        if request.is_atomic
+            && let Some(index) = self.permitted(selects).nth(admitted)
+        {
+            return Err(of_append(limited.into(), index, request.appends[index].name()));
+        }
+        self.refuse(admitted, limited, selects);
+        Ok(())
+    }
+
+    /// Refuses the selected appends behind the first `admitted` ones.
+    fn refuse(
+        &mut self,
+        admitted: usize,
+        limited: RateLimited,
+        selects: impl Fn(&StreamName) -> bool,
+    ) {
+        for index in self.permitted(selects).skip(admitted).collect::<Vec<_>>() {
+            self.denied[index] = Some(stream_failure(self.telemetry.worker(), limited.into()));
+        }
+    }
+
+    /// The positions of the selected appends that have no failure.
+    fn permitted(&self, selects: impl Fn(&StreamName) -> bool) -> impl Iterator<Item = usize> {
+        (0..self.denied.len()).filter(move |index| {
+            self.denied[*index].is_none() && selects(self.request.appends[*index].name())
+        })
+    }
 }
 
 /// The failure of an atomic request by its append at `index`.

@@ -53,6 +53,10 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
     let check_bucket = engine.same_bucket(&bucket);
     let reads = parse_read(&bucket, &app.bodies.take(body, BODY).await?.bytes, engine.salt())?;
     engine.bucket_must_exist(&bucket).await?;
+    let permissions = reads.iter().map(|read| (Action::Read, Subject::Stream(&read.name)));
+    if let Some(read) = app.scope_streams.read_for(engine, head, permissions) {
+        read.await?;
+    }
     check_bucket()?;
     let source = |read| {
         let mut source = Source::new(read);

@@ -1,6 +1,6 @@
 //! Sets the retention rule of a stream, or the default of a bucket (`protocol.md` §26).
 
-use headwater_core::access::{Action, Subject};
+use headwater_core::access::Action;
 use headwater_core::command::Command;
 use headwater_core::ids::BucketId;
 use headwater_core::invalid::{Invalid, code};
@@ -9,19 +9,19 @@ use headwater_core::wire::headers::{self as h, Fields};
 use http::StatusCode;
 use http::request::Parts;
 
-use crate::http::{Access, HandlerResult, OwnerHandle, Reply, StreamRef, respond};
+use crate::http::{App, HandlerResult, OwnerHandle, Reply, StreamRef, respond};
 
 /// `PUT {stream}/retention-rule`.
 pub(crate) async fn set(
     owner: &OwnerHandle,
-    access: &Access,
+    app: &App,
     head: &Parts,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     owner.handle.must_exist(&stream_ref).await?;
     let rule = requested(head)?;
     if rule.delete_after.is_some() {
-        access.check(head, Action::Delete, Subject::Stream(&stream_ref.name))?;
+        app.require(&owner.handle, head, Action::Delete, &stream_ref.name).await?;
     }
     let conditions = Fields::of(&head.headers).conditions(owner.handle.salt())?;
     let command = Command::SetRule(stream_ref.name.clone(), rule);

@@ -166,6 +166,12 @@ impl Failure {
             .retry_after(RETRY_AFTER_SECONDS)
     }
 
+    /// The permissions of a request depend on a scope stream, which cannot be read.
+    pub(crate) fn unreadable_scope_stream() -> Self {
+        let detail = "The scope stream of the token cannot be read now. Nothing was changed.";
+        Self::unavailable("The token cannot be checked", detail).with_effect(Effect::NotApplied)
+    }
+
     /// A concurrency or memory limit is reached. A later attempt may succeed.
     pub(crate) fn busy(detail: &str, limit: u64) -> Self {
         let status = StatusCode::SERVICE_UNAVAILABLE;

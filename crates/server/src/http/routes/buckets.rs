@@ -60,7 +60,7 @@ pub(super) const ROUTES: &[Route] = &[
         .response_headers("location"),
     delete("{bucket}", RouteName::DeleteBucket, Permission::Bucket(Action::Admin))
         .owner(Bucket(|owner, call, _, id| {
-            Box::pin(bucket::delete(owner, &call.app.access, &call.app.telemetry, call.head, id))
+            Box::pin(bucket::delete(owner, call.app, call.head, id))
         }))
         .audit_log(Recorded::As("delete_bucket"))
         .docs("Bucket", "Delete an empty bucket")

@@ -76,7 +76,7 @@ pub(super) const ROUTES: &[Route] = &[
         .returns(&server::FORK_HOLDS)
         .query(&[("limit", "Maximum number of streams, 1 to 1000.")]),
     get("/-/me", RouteName::Me, Permission::AnyCredential)
-        .owner(Server(|owner, call| Box::pin(ready(Ok(me::get(owner, call.head))))))
+        .owner(Server(|owner, call| Box::pin(me::get(owner, call.app, call.head))))
         .docs("Me", "What the credential of the request may do")
         .returns(&server::ME),
     get("/-/top", RouteName::Top, Permission::Node(Action::Admin))

@@ -152,7 +152,7 @@ pub(super) const ROUTES: &[Route] = &[
     retain("{stream}/retention/{offset}", "RetentionAt"),
     put("{stream}/retention-rule", RouteName::SetRule, Permission::Stream(Action::Snapshot))
         .owner(Stream(|owner, call, stream, _| {
-            Box::pin(rule::set(owner, &call.app.access, call.head, stream))
+            Box::pin(rule::set(owner, call.app, call.head, stream))
         }))
         .audit_log(Recorded::As("set_retention_rule"))
         .docs("RetentionRule", "Replace the rule by which the server discards old messages")
@@ -173,11 +173,15 @@ pub(super) const ROUTES: &[Route] = &[
         .accepts(&streams::ATTRIBUTES)
         .success(NO_CONTENT),
     get("{stream}/info", RouteName::Info, Permission::Stream(Action::Read))
-        .owner(Stream(|owner, call, stream, _| Box::pin(info::get(owner, call.head, stream))))
+        .owner(Stream(|owner, call, stream, _| {
+            Box::pin(info::get(owner, call.app, call.head, stream))
+        }))
         .docs("Info", "The metadata of a stream as JSON, with its source and live readers")
         .returns(&streams::INFO),
     get("{stream}/forks", RouteName::Forks, Permission::Stream(Action::Read))
-        .owner(Stream(|owner, call, stream, _| Box::pin(forks::list(owner, call.head, stream))))
+        .owner(Stream(|owner, call, stream, _| {
+            Box::pin(forks::list(owner, call.app, call.head, stream))
+        }))
         .docs("Forks", "List the forks of a stream")
         .returns(&streams::FORKS)
         .query(&[AFTER, LIMIT]),

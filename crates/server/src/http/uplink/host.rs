@@ -2,6 +2,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use headwater_core::command::{BodySize, Receipt};
@@ -14,7 +15,7 @@ use headwater_core::wire::path::{self, Resource, Surface};
 use headwater_engine::Engine;
 use headwater_uplink::wire::{Location, Piece, RateKey, Shortage, Tokens};
 use headwater_uplink::{Fault, Host};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::http::access::rate::take_bucket_tokens;
 use crate::http::response::blocking::{next, read};
@@ -31,6 +32,22 @@ pub(super) struct OwnerHost {
 pub(super) enum Reservation {
     Memory { _permit: Option<Permit> },
     Watches { _permit: ReaderPermit },
+}
+
+/// How long a call is held in a bucket that can have scope streams.
+const UNWATCHED_HOLD_MAX: Duration = Duration::from_millis(500);
+
+impl OwnerHost {
+    /// Runs the wait of an append for its predecessor. A call does not carry its credential, so a
+    /// removal from a scope stream cannot end it. A long wait is therefore declined: the standby
+    /// proxies the request, and this node holds it together with its credential.
+    async fn hold(&self, bucket: &str, wait: impl Future<Output = ()>) -> Result<(), Fault> {
+        if self.app.access.auth().is_some_and(|auth| auth.has_scope_streams_in(bucket)) {
+            return timeout(UNWATCHED_HOLD_MAX, wait).await.map_err(|_elapsed| Fault::Declined);
+        }
+        wait.await;
+        Ok(())
+    }
 }
 
 impl Host for OwnerHost {
@@ -114,7 +131,7 @@ impl Host for OwnerHost {
         Ok(bytes)
     }
 
-    async fn hold_early(&self, Append { name, producer, body, .. }: &Append) {
+    async fn hold_early(&self, Append { name, producer, body, .. }: &Append) -> Result<(), Fault> {
         if let Some(stamp) = producer
             && let Some(wait) = self.owner.held_batches().wait_until_due(
                 self.engine(),
@@ -123,14 +140,17 @@ impl Host for OwnerHost {
                 body.stored_bytes(),
             )
         {
-            wait.await;
+            self.hold(name.bucket_str(), wait).await?;
         }
+        Ok(())
     }
 
-    async fn hold_early_multi(&self, appends: &[StreamAppend]) {
-        if appends.iter().any(|it| it.append().producer.is_some()) {
-            self.owner.held_batches().hold_appends(self.engine(), appends).await;
+    async fn hold_early_multi(&self, appends: &[StreamAppend]) -> Result<(), Fault> {
+        if let Some(append) = appends.iter().find(|it| it.append().producer.is_some()) {
+            let wait = self.owner.held_batches().hold_appends(self.engine(), appends);
+            self.hold(append.name().bucket_str(), wait).await?;
         }
+        Ok(())
     }
 
     async fn timed<T>(&self, wait: impl Future<Output = T> + Send) -> T {

@@ -4,6 +4,7 @@
 mod algorithms;
 mod claims;
 mod rotation;
+mod scope_streams;
 mod templates;
 mod users;
 
@@ -136,6 +137,7 @@ fn jwt_rules(keys: Source) -> JwtRules {
         iat_offset: Duration::ZERO,
         scope_claim: ScopeClaim::Standard,
         templates: Vec::new(),
+        scope_streams: Vec::new(),
     }
 }
 

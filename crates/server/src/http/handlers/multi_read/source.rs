@@ -44,7 +44,7 @@ impl Reader {
         if streams > 1 {
             let (access, tokens) = (&self.app.access, Tokens::Reads(streams));
             // A standby that has lost its owner still sends the page.
-            drop(self.engine.take_tokens(access, head, &self.bucket, tokens).await);
+            drop(self.engine.take_tokens(access, head, Some(&self.bucket), tokens).await);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! What a live multi-stream read waits for: a change of one of its streams, the creation of a
 //! missing one, the end of a stalled read, or its own end.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, OptionFuture, join_all};
@@ -14,8 +15,8 @@ use tokio::time::Instant;
 
 use super::source::{Reader, Source};
 use crate::auth::CredentialWatch;
-use crate::http::Failure;
 use crate::http::engine_handle::watch::{Creations, Watch};
+use crate::http::{App, Failure};
 use crate::limits::ReaderPermit;
 
 /// What a live reader does after a wait.
@@ -116,7 +117,9 @@ impl Watches {
         let (mut changed, mut stalled, mut result) = (None, None, WaitResult::Read);
         tokio::select! {
             biased;
-            () = CredentialWatch::over_if_any(&mut self.credential) => result = WaitResult::Stop,
+            () = CredentialWatch::over_if_any(&mut self.credential) => {
+                result = self.end_removed(app, sources);
+            }
             _ = draining.wait_for(|is_draining| *is_draining || engine.has_lost_lease()) => {
                 result = WaitResult::Stop;
             }
@@ -155,9 +158,22 @@ impl Watches {
         Ok(result)
     }
 
+    /// Fails the sources that a scope stream no longer allows. The others go on, unless the
+    /// credential has ended as a whole.
+    fn end_removed(&self, app: &App, sources: &mut [Source]) -> WaitResult {
+        let Some(credential) = &self.credential else { return WaitResult::Read };
+        let removed: HashSet<_> = credential.take_removed().into_iter().collect();
+        for source in sources {
+            if !source.has_ended() && removed.contains(source.name()) {
+                source.fail(&app.telemetry, app.access.deny_removed());
+            }
+        }
+        if credential.is_over() { WaitResult::Stop } else { WaitResult::Read }
+    }
+
     /// Fails if the permissions of the request have ended: with its credential, or with its bucket.
     pub(super) fn check_access(&self, Reader { engine, app, .. }: &Reader) -> Result<(), Failure> {
-        if self.credential.as_ref().is_some_and(|credential| credential.is_over()) {
+        if self.credential.as_ref().is_some_and(|credential| credential.has_expired()) {
             return Err(app.access.deny_ended_credential());
         }
         // The streams that the drop of a split has removed are not deleted.

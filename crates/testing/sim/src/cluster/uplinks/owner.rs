@@ -93,12 +93,15 @@ impl Host for Plain {
         Ok(reader.read(start, bytes_max).map_err(EngineError::from)?)
     }
 
-    fn hold_early(&self, _: &Append) -> impl Future<Output = ()> + Send {
-        ready(())
+    fn hold_early(&self, _: &Append) -> impl Future<Output = Result<(), Fault>> + Send {
+        ready(Ok(()))
     }
 
-    fn hold_early_multi(&self, _: &[StreamAppend]) -> impl Future<Output = ()> + Send {
-        ready(())
+    fn hold_early_multi(
+        &self,
+        _: &[StreamAppend],
+    ) -> impl Future<Output = Result<(), Fault>> + Send {
+        ready(Ok(()))
     }
 
     fn timed<T>(&self, wait: impl Future<Output = T> + Send) -> impl Future<Output = T> + Send {
