@@ -1,10 +1,10 @@
-# Alerts about Headwater, for `rule_files` of Prometheus. Each says what is wrong and what to do,
-# and names its entry in the runbook. Thresholds are to be fitted to the disk and the load.
+# Prometheus alerts for Headwater, to list under `rule_files`. Each says what is wrong and what to
+# do, and names its runbook entry. Adjust the thresholds to your disk and load.
 groups:
   - name: headwater
     rules:
       - alert: HeadwaterDown
-        # `up` alone would tell of every program that Prometheus asks.
+        # `up` alone would match every target that Prometheus scrapes.
         expr: up == 0 and on (job, instance) count_over_time(headwater_build_info[1w]) > 0
         for: 1m
         labels:
@@ -13,8 +13,8 @@ groups:
           runbook: docs/runbook.md#the-server-is-down-or-keeps-restarting
           summary: "{{ $labels.instance }} cannot be scraped"
           description: >-
-            The process has ended, or /-/metrics is not let through. A process that ended with exit
-            code 6 had a failed write or sync; its log says why.
+            The process has exited, or /-/metrics is blocked. Exit code 6 means that a write or sync
+            failed. The server's log says why.
 
       - alert: HeadwaterMissing
         expr: >-
@@ -25,9 +25,10 @@ groups:
           severity: page
         annotations:
           runbook: docs/runbook.md#the-server-is-down-or-keeps-restarting
-          summary: No Headwater server is scraped
+          summary: No Headwater server is being scraped
           description: >-
-            Prometheus knows of none: look at scrape_configs, and at the key that it scrapes with.
+            Prometheus has no Headwater target. Check scrape_configs, and the key that it scrapes
+            with.
 
       - alert: HeadwaterNotWritable
         expr: headwater_disk_writable == 0
@@ -36,10 +37,10 @@ groups:
           severity: page
         annotations:
           runbook: docs/runbook.md#the-disk-is-full
-          summary: "{{ $labels.instance }} takes no new data"
+          summary: "{{ $labels.instance }} is refusing new data"
           description: >-
-            Only the reserve is left of the disk, or the log has stopped. /-/readyz tells which.
-            Delete streams, advance retention, or add disk space.
+            The disk is down to its reserve, or the write-ahead log has stopped. /-/readyz says
+            which. Delete streams, advance retention, or add disk space.
 
       - alert: HeadwaterCommitStuck
         expr: headwater_commit_age_seconds > 10
@@ -48,10 +49,10 @@ groups:
           severity: page
         annotations:
           runbook: docs/runbook.md#writes-hang
-          summary: "No write to {{ $labels.instance }} is acknowledged"
+          summary: "{{ $labels.instance }} is not acknowledging writes"
           description: >-
-            A commit does not end: the disk hangs, or with --durable-in the object store. Look at
-            the volume and the kernel's log. Writes go on by themselves when the disk answers.
+            A commit is stuck because the disk hangs, or with --durable-in the object store. Check
+            the volume and the kernel log. Writes resume automatically when the disk responds.
 
       - alert: HeadwaterDiskFullSoon
         expr: >-
@@ -62,10 +63,11 @@ groups:
           severity: page
         annotations:
           runbook: docs/runbook.md#the-disk-is-full
-          summary: "The disk of {{ $labels.instance }} is full within an hour"
+          summary: "The disk of {{ $labels.instance }} will be full within an hour"
           description: >-
-            At the rate of the last ten minutes only the reserve is left in an hour, and writes get
-            507 then. `headwater top --by received` names the streams that take most.
+            At the rate of the last ten minutes, the disk will be down to its reserve within an
+            hour, and writes will get 507. `headwater top --by received` lists the streams that
+            receive the most.
 
       - alert: HeadwaterDiskFillsUp
         expr: predict_linear(headwater_disk_free_bytes[6h], 3 * 24 * 3600) < headwater_disk_reserve_bytes
@@ -74,8 +76,8 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#the-disk-is-full
-          summary: "The disk of {{ $labels.instance }} is full within three days"
-          description: At the rate of the last six hours only the reserve is left in three days.
+          summary: "The disk of {{ $labels.instance }} will be full within three days"
+          description: At the rate of the last six hours, only the reserve will be left in three days.
 
       - alert: HeadwaterMemoryNearLimit
         expr: headwater_stream_memory_bytes >= 0.8 * headwater_stream_memory_limit_bytes
@@ -84,10 +86,10 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#memory-is-full
-          summary: "The streams of {{ $labels.instance }} take 80 % of their memory"
+          summary: "The streams of {{ $labels.instance }} use 80 % of their memory limit"
           description: >-
-            At 100 %, creates get 507 MEMORY_FULL, unless --container-quota only warns. Delete streams,
-            raise --memory or the limit of the container, or move a bucket to another cluster.
+            At 100 %, creates get 507 MEMORY_FULL, unless --container-quota only warns. Delete
+            streams, raise --memory or the container's limit, or move a bucket to another cluster.
 
       - alert: HeadwaterStreamsNearLimit
         expr: headwater_streams >= 0.8 * headwater_streams_max
@@ -96,7 +98,7 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#memory-is-full
-          summary: "{{ $labels.instance }} has 80 % of the streams that it may have"
+          summary: "{{ $labels.instance }} is at 80 % of its stream limit"
           description: At 100 %, creates get 409 STREAM_LIMIT. Delete streams, or raise --max-streams.
 
       - alert: HeadwaterDamagedData
@@ -107,10 +109,10 @@ groups:
           severity: page
         annotations:
           runbook: docs/runbook.md#data-is-damaged
-          summary: "{{ $labels.instance }} has met stored bytes that are not what was written"
+          summary: "{{ $labels.instance }} has found corrupted data"
           description: >-
             Run headwater verify on a backup, then on the directory with the server stopped, and
-            restore what it names.
+            restore the data that it reports as damaged.
 
       - alert: HeadwaterInternalErrors
         expr: increase(headwater_refusals_total{code="INTERNAL"}[15m]) > 0
@@ -118,8 +120,8 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#requests-fail-with-5xx
-          summary: "A request has met a bug of {{ $labels.instance }}"
-          description: The log has a line with the request id of the answer.
+          summary: "A request has hit a bug in {{ $labels.instance }}"
+          description: The server's log has a line with the response's request id.
 
       - alert: HeadwaterServerErrors
         expr: >-
@@ -130,8 +132,8 @@ groups:
           severity: page
         annotations:
           runbook: docs/runbook.md#requests-fail-with-5xx
-          summary: "One in a hundred answers of {{ $labels.instance }} is a 5xx"
-          description: headwater_refusals_total tells the codes, docs/errors.md what they mean.
+          summary: "Over 1 % of the responses of {{ $labels.instance }} are 5xx"
+          description: headwater_refusals_total shows the codes, and docs/errors.md explains them.
 
       - alert: HeadwaterSlowAcks
         expr: >-
@@ -142,10 +144,10 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#requests-are-slow
-          summary: "Appends to {{ $labels.instance }} wait long for the disk"
+          summary: "Appends to {{ $labels.instance }} are slow to become durable"
           description: >-
-            One in a hundred waits for a second or more until it is durable. Compare
-            headwater_fsync_duration_seconds: if the syncs are slow, it is the disk.
+            The 99th percentile of the time until an append is durable is over a second. If
+            headwater_fsync_duration_seconds is high too, the disk is the cause.
 
       - alert: HeadwaterSlowSyncs
         expr: >-
@@ -157,7 +159,7 @@ groups:
         annotations:
           runbook: docs/runbook.md#requests-are-slow
           summary: "The disk of {{ $labels.instance }} syncs slowly"
-          description: One in a hundred syncs of the log takes a quarter of a second or more.
+          description: The 99th percentile of log syncs is over 250 ms.
 
       - alert: HeadwaterPaused
         expr: increase(headwater_paused_seconds_total[15m]) > 5
@@ -165,10 +167,10 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#requests-are-slow
-          summary: "{{ $labels.instance }} stands still for seconds"
+          summary: "{{ $labels.instance }} has been stalled for several seconds"
           description: >-
-            The whole process got no processor or no memory, or the machine was stopped. Look at its
-            limits and at the host.
+            The whole process was starved of CPU or memory, or the machine was suspended. Check its
+            resource limits and the host.
 
       - alert: HeadwaterRestarts
         expr: >-
@@ -178,8 +180,8 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#the-server-is-down-or-keeps-restarting
-          summary: "{{ $labels.instance }} starts again and again"
-          description: Its log tells why it ended each time.
+          summary: "{{ $labels.instance }} keeps restarting"
+          description: Its log says why it exited each time.
 
       - alert: HeadwaterLongReplay
         expr: headwater_replay_bytes > 2 * 1024 * 1024 * 1024
@@ -188,10 +190,10 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#checkpoints-fall-behind
-          summary: "A restart of {{ $labels.instance }} would take long"
+          summary: "A restart of {{ $labels.instance }} would take a long time"
           description: >-
-            Checkpoints do not keep up, or fail: the log has a line for each attempt that waits for
-            room.
+            Checkpoints are falling behind or failing. The server logs each attempt that waits for
+            disk space.
 
       - alert: HeadwaterConnectionsNearLimit
         expr: headwater_connections > 0.9 * headwater_connections_max
@@ -200,11 +202,11 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#the-server-refuses-requests-at-a-limit
-          summary: "{{ $labels.instance }} has nearly all connections that it may have"
-          description: Raise --max-connections and the limit of descriptors (ulimit -n).
+          summary: "{{ $labels.instance }} is near its connection limit"
+          description: Raise --max-connections and the file descriptor limit (ulimit -n).
 
       - alert: HeadwaterDescriptorsNearLimit
-        # Without a free descriptor a server can perhaps not be asked any more.
+        # A server without a free file descriptor may no longer respond to scrapes.
         expr: >-
           max_over_time(process_open_fds[10m]) > 0.9 * max_over_time(process_max_fds[10m])
           and on (job, instance) count_over_time(headwater_build_info[10m])
@@ -213,8 +215,8 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#the-server-refuses-requests-at-a-limit
-          summary: "{{ $labels.instance }} has nearly all descriptors open that it may"
-          description: Raise the limit of descriptors (ulimit -n).
+          summary: "{{ $labels.instance }} is near its file descriptor limit"
+          description: Raise the file descriptor limit (ulimit -n).
 
       - alert: HeadwaterLimitsReached
         expr: sum by (instance, limit) (rate(headwater_limits_refused_total[5m])) > 1
@@ -223,8 +225,8 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#the-server-refuses-requests-at-a-limit
-          summary: "{{ $labels.instance }} refuses requests by its limit {{ $labels.limit }}"
-          description: docs/errors.md tells what the limit is about and what to do.
+          summary: "{{ $labels.instance }} is refusing requests at the limit {{ $labels.limit }}"
+          description: docs/errors.md explains the limit and what to do.
 
       - alert: HeadwaterAuthFailures
         expr: sum by (instance) (rate(headwater_auth_failures_total{reason="invalid"}[5m])) > 1
@@ -233,8 +235,8 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#clients-send-invalid-credentials
-          summary: "{{ $labels.instance }} is offered credentials that are not good"
-          description: A client has an old key, or somebody is trying keys.
+          summary: "{{ $labels.instance }} is receiving invalid credentials"
+          description: A client has an old key, or somebody is guessing keys.
 
       - alert: HeadwaterCertificateEnds
         expr: headwater_certificate_expiry_seconds - time() < 7 * 24 * 3600
@@ -243,10 +245,10 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#the-certificate-expires-soon
-          summary: "The certificate of {{ $labels.instance }} ends within a week"
+          summary: "The certificate of {{ $labels.instance }} expires within a week"
           description: >-
-            Whoever renews it has not done so. With --acme-domain it is the server, and its log says
-            why. Certificates that live for days only need another threshold.
+            The certificate has not been renewed. With --acme-domain, the server renews it, and its
+            log says why that failed. Short-lived certificates need a lower threshold.
 
       - alert: HeadwaterDeliveriesFail
         # A failed delivery is retried about once a minute, so one broken receiver is enough.
@@ -260,7 +262,7 @@ groups:
           summary: "{{ $labels.instance }} keeps failing to deliver wakes of type {{ $labels.type }}"
           description: >-
             `headwater subscription ls BUCKET` shows the failed subscriptions, and `headwater
-            subscription show` their last error. Repair the receiver, or create the wake stream.
+            subscription show` their last error. Fix the receiver, or create the wake stream.
 
       - alert: HeadwaterNoOwner
         expr: max by (job) (headwater_cluster_owner) == 0
@@ -271,8 +273,8 @@ groups:
           runbook: docs/runbook.md#the-cluster-has-no-owner
           summary: "No node of {{ $labels.job }} serves requests"
           description: >-
-            No node reaches the object store, or take-overs fail. See `headwater cluster status URL`
-            and the logs of the nodes.
+            No node can reach the object store, or failovers are failing. See `headwater cluster
+            status URL` and the logs of the nodes.
 
       - alert: HeadwaterStandbyWithoutUplink
         expr: >-
@@ -285,8 +287,8 @@ groups:
           runbook: docs/runbook.md#a-standby-has-no-uplink
           summary: "The standby {{ $labels.instance }} has no uplink to the owner"
           description: >-
-            It cannot reach the owner's --advertise-url, or the owner refuses it; its log says
-            which.
+            The standby cannot reach the owner's --advertise-url, or the owner refuses it. The
+            standby's log says which.
 
       - alert: HeadwaterStandbyCannotTakeOver
         expr: headwater_standby_blocked == 1
@@ -297,8 +299,8 @@ groups:
           runbook: docs/runbook.md#a-standby-cannot-take-over
           summary: "The standby {{ $labels.instance }} cannot take over because of its {{ $labels.reason }}"
           description: >-
-            It may still serve clients, but the cluster has lost redundancy. Its log has the error
-            of the object store, or says how much of its disk is free.
+            The standby may still serve clients, but the cluster has lost redundancy. Its log shows
+            the object store's error, or how much disk space is free.
 
       - alert: HeadwaterStandbyCold
         expr: headwater_standby_cold == 1
@@ -309,8 +311,8 @@ groups:
           runbook: docs/runbook.md#a-take-over-is-slow
           summary: "The standby {{ $labels.instance }} stays cold"
           description: >-
-            At a take-over, writers would wait until it has loaded all streams. Its log has the
-            reason, which usually is a lack of memory.
+            In a failover, writers would wait until the standby has loaded all streams. Its log
+            gives the reason, which is usually a lack of memory.
 
       - alert: HeadwaterReplicaBehind
         expr: headwater_replication_lag_seconds > 60
@@ -321,8 +323,8 @@ groups:
           runbook: docs/runbook.md#the-replica-is-behind
           summary: "The replica of {{ $labels.instance }} is more than a minute behind"
           description: >-
-            Losing the disk would lose the writes of that time. The server's log has the errors of
-            the object store.
+            Losing the disk would lose the writes that the replica lacks. The server's log shows the
+            object store's errors.
 
       - alert: HeadwaterStoreIncomplete
         expr: headwater_store_missing_objects > 0 or headwater_store_upload_blocked == 1
@@ -356,8 +358,8 @@ groups:
           runbook: docs/runbook.md#a-split-does-not-finish
           summary: "A split of {{ $labels.instance }} keeps its buckets unavailable"
           description: >-
-            The owner cannot write its decision to the prefix of the new cluster. Its log has the
-            error of the object store.
+            The owner cannot write its decision to the prefix of the new cluster. Its log shows the
+            object store's error.
 
       - alert: HeadwaterSplitNotAudited
         expr: headwater_split_phase{phase="audit"} == 1
@@ -368,8 +370,8 @@ groups:
           runbook: docs/runbook.md#a-split-does-not-finish
           summary: "The new cluster of a split of {{ $labels.instance }} has not confirmed its data"
           description: >-
-            Either no node of the new cluster runs, and the moved buckets are unavailable, or its
-            prefix lacks objects. The old cluster keeps all data meanwhile.
+            Either no node of the new cluster is running, so the moved buckets are unavailable, or
+            its prefix lacks objects. The old cluster keeps all data meanwhile.
 
       - alert: HeadwaterSplitOpen
         expr: max by (job) (max_over_time(headwater_split_phase[5m])) == 1
@@ -392,8 +394,9 @@ groups:
           runbook: docs/runbook.md#a-subscription-is-behind
           summary: "A subscription of {{ $labels.instance }} has had no ack for half an hour"
           description: >-
-            Messages are pending. `headwater subscription ls BUCKET` shows for which subscriptions.
-            Start their workers, or remove unused ones. Retention rules can discard pending messages.
+            Messages are pending. `headwater subscription ls BUCKET` shows the affected
+            subscriptions. Start their workers, or remove unused ones. Retention rules can discard
+            pending messages.
 
       - alert: HeadwaterPendingMessagesDiscarded
         expr: increase(headwater_subscription_discarded_bytes_total{cause="retention"}[15m]) > 0
@@ -401,7 +404,7 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#a-subscription-is-behind
-          summary: "{{ $labels.instance }} has discarded messages before a subscriber had them"
+          summary: "{{ $labels.instance }} has discarded messages before a subscriber acknowledged them"
           description: >-
             The server's log names the subscriptions and streams, and the next wakes report the
             gaps. With max-unacked-age, a retention rule waits for subscribers.

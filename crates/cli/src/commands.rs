@@ -64,7 +64,7 @@ pub(crate) struct Cli {
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto")]
     pub(crate) color: ColorChoice,
 
-    /// Print control characters of content and names on a terminal, instead of escapes.
+    /// Do not escape control characters in content and names when printing to a terminal.
     #[arg(long, global = true)]
     pub(crate) raw: bool,
 
@@ -133,14 +133,14 @@ pub(crate) enum Verb {
 
 const AFTER_HELP: &str = "\
 Streams are named BUCKET/STREAM, /ds/BUCKET/STREAM or /v1/stream/PATH (base protocol). Write names
-as they are: headwater percent-encodes them. --url and the other flags for the server can stand
+as they are: headwater percent-encodes them. --url and the other flags for the server can go
 before or after the command.
 
 Data goes to stdout, everything else to stderr. Terminals get aligned columns, pipes get all
 columns separated by tabs. --json prints one JSON object per line.
 
 Exit codes:
-    0  success (also if the reader of stdout went away)
+    0  success (even if the reader of stdout has exited)
     1  any other failure
     2  wrong usage or configuration
     3  not found or gone (404, 410)

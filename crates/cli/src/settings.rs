@@ -45,8 +45,8 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "HEADWATER_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Use the safer defaults of this level. Explicit settings win. `headwater config check`
-    /// lists what would change.
+    /// Use this level, a named set of safer defaults. Explicit settings take precedence. `headwater
+    /// config check` lists what would change.
     #[arg(long, env = "HEADWATER_DEFAULTS", value_name = "LEVEL")]
     pub(crate) defaults: Option<Level>,
 
@@ -59,8 +59,8 @@ pub(crate) struct ServeArgs {
     public_url: Option<String>,
 
     /// Reverse proxies: addresses or networks, comma-separated. Their Forwarded or X-Forwarded-*
-    /// headers set client address, scheme and host. Forwarded headers from other addresses are
-    /// ignored.
+    /// headers set the client's address, scheme and host. Forwarded headers from other addresses
+    /// are ignored.
     #[arg(
         long, env = "HEADWATER_TRUSTED_PROXIES", value_name = "CIDR,…", value_delimiter = ',',
         value_parser = Network::parse
@@ -71,7 +71,8 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "HEADWATER_BUCKET", value_name = "BUCKET")]
     bucket: Option<String>,
 
-    /// Run no webhook, wake, retention rule or expiry, for example to inspect a restored copy.
+    /// Pause all webhooks, wakes, retention rules and expiry, for example to inspect a restored
+    /// copy.
     #[arg(long, env = "HEADWATER_PAUSED")]
     paused: bool,
 
@@ -99,8 +100,8 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "HEADWATER_NO_CONSOLE", help_heading = WATCHING)]
     no_console: bool,
 
-    /// Number of buckets, oldest first, with separate metrics. Others share one set. 0 disables
-    /// metrics per bucket.
+    /// Number of buckets, oldest first, that get their own metrics. The others share one set. 0
+    /// disables per-bucket metrics.
     #[arg(
         long, env = "HEADWATER_METRICS_BUCKETS", value_name = "COUNT",
         default_value_t = DEFAULTS.metrics_buckets_max, help_heading = WATCHING
@@ -116,7 +117,7 @@ pub(crate) struct ServeArgs {
     #[command(flatten)]
     hosts: HostArgs,
 
-    /// Maximum wait of a long-poll (then 204).
+    /// Maximum time that a long-poll waits (then 204).
     #[arg(
         long, env = "HEADWATER_LONG_POLL_TIMEOUT", value_name = "DURATION",
         default_value_t = DurationArg(DEFAULTS.long_poll_timeout), help_heading = TIMES
@@ -137,7 +138,8 @@ pub(crate) struct ServeArgs {
     )]
     sse_keep_alive: DurationArg,
 
-    /// Maximum wait of a producer's append for the next missing one (then 409). 0s disables it.
+    /// Maximum time that a producer's out-of-order append waits for the next missing one (then
+    /// 409). 0s disables waiting.
     #[arg(
         long, env = "HEADWATER_PRODUCER_WAIT", value_name = "DURATION",
         default_value_t = DurationArg(DEFAULTS.producer_wait), help_heading = TIMES
@@ -165,22 +167,22 @@ pub(crate) struct ServeArgs {
     )]
     header_timeout: DurationArg,
 
-    /// Keep-alive timeout. Must exceed that of a reverse proxy.
+    /// Keep-alive timeout. Must exceed the reverse proxy's.
     #[arg(
         long, env = "HEADWATER_IDLE_TIMEOUT", value_name = "DURATION",
         default_value_t = DurationArg(DEFAULTS.idle_timeout), help_heading = TIMES
     )]
     idle_timeout: DurationArg,
 
-    /// Maximum stall of a request body (then 408).
+    /// Maximum time that a request body may stall (then 408).
     #[arg(
         long, env = "HEADWATER_BODY_TIMEOUT", value_name = "DURATION",
         default_value_t = DurationArg(DEFAULTS.body_timeout), help_heading = TIMES
     )]
     body_timeout: DurationArg,
 
-    /// Time after SIGTERM in which requests are still accepted, while /-/readyz reports "not ready"
-    /// to load balancers.
+    /// How long requests are still accepted after SIGTERM, while /-/readyz reports "not ready" to
+    /// load balancers.
     #[arg(
         long, env = "HEADWATER_SHUTDOWN_DELAY", value_name = "DURATION",
         default_value_t = DurationArg(DEFAULTS.shutdown_delay), help_heading = TIMES
@@ -274,8 +276,8 @@ pub(crate) struct ServeArgs {
     )]
     max_encoders: usize,
 
-    /// Compress responses also for loopback and private addresses, as behind a proxy that adds no
-    /// header. Those in --trusted-proxies always get compression.
+    /// Compress responses even for loopback and private addresses, for example behind a proxy that
+    /// adds no header. Addresses in --trusted-proxies always get compression.
     #[arg(long, env = "HEADWATER_COMPRESS_NEARBY", help_heading = LIMITS)]
     compress_nearby: bool,
 
@@ -289,12 +291,13 @@ pub(crate) struct ServeArgs {
     )]
     log_file_size: SizeArg,
 
-    /// Free disk space below which new data are refused (507) [default: the smaller of 256MiB and 5
+    /// Free disk space below which new data is refused (507) [default: the smaller of 256MiB and 5
     /// % of the disk].
     #[arg(long, env = "HEADWATER_DISK_RESERVE", value_name = "SIZE", help_heading = STORAGE)]
     disk_reserve: Option<SizeArg>,
 
-    /// Time to verify a new snapshot before a retention rule discards the messages that it covers.
+    /// Time allowed for verifying a new snapshot before a retention rule discards the messages that
+    /// it covers.
     #[arg(
         long, env = "HEADWATER_SNAPSHOT_GRACE", value_name = "DURATION",
         default_value_t = DurationArg(DEFAULTS.snapshot_grace), help_heading = STORAGE
@@ -310,7 +313,7 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "HEADWATER_REPLAY_MAX", value_name = "SIZE", help_heading = STORAGE)]
     replay_max: Option<SizeArg>,
 
-    /// Time in which deleted data is erased from all files and objects.
+    /// Deadline for erasing deleted data from all files and objects.
     #[arg(
         long, env = "HEADWATER_PURGE_WITHIN", value_name = "DURATION", value_parser = purge_time,
         default_value_t = DurationArg(DEFAULTS.purge_within), help_heading = STORAGE

@@ -12,7 +12,7 @@ use crate::units::DurationArg;
 /// How a command reads an object store.
 #[derive(Debug, clap::Args)]
 pub(crate) struct StoreArgs {
-    /// How long a failing request to an object store is repeated.
+    /// How long to retry a failing request to an object store.
     #[arg(
         long, env = "HEADWATER_STORE_TIMEOUT", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().timeout)

@@ -19,11 +19,11 @@ use crate::trace::{self, Edit, Trace};
 use crate::window::Window;
 use crate::{Common, seconds};
 
-/// Measure how many readers a second open a document (an extension of Headwater).
+/// Measure how many readers per second can open a document (an extension of Headwater).
 ///
 /// Publishes the history of a recorded editing session as a JSON snapshot, and appends its last
 /// edits. The first response is checked against the recording. Later ones are only received, so
-/// that the client is not the limit.
+/// that the client is not the bottleneck.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

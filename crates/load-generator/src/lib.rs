@@ -61,7 +61,7 @@ use self::window::Window;
 
 /// Measure a server: appends, live delivery, reads, snapshots.
 ///
-/// Works with any server of the protocol, except where a benchmark needs an extension of Headwater.
+/// Works with any Durable Streams server, except where a benchmark needs a Headwater extension.
 /// Streams are created below --url and deleted at the end. Ctrl-C ends a benchmark early and prints
 /// the results so far.
 #[derive(Debug, clap::Args)]

@@ -19,7 +19,7 @@ pub(crate) struct ReadHeaders {
     #[arg(long)]
     gzip: bool,
 
-    /// Send `Via` like a proxy, so that Headwater compresses also on loopback.
+    /// Send `Via` like a proxy, so that Headwater compresses even on loopback.
     #[arg(long, requires = "gzip")]
     proxied: bool,
 }

@@ -24,8 +24,8 @@ use crate::{Common, positive, refuse_unsupported, seconds};
 
 /// Measure appends while snapshots are published (an extension of Headwater).
 ///
-/// One connection appends messages sequentially. In every second phase, another connection
-/// publishes snapshots of another stream. The report compares both latencies.
+/// One connection appends messages sequentially. In every other phase, another connection publishes
+/// snapshots of another stream. The report compares both latencies.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

@@ -44,15 +44,16 @@ pub(crate) struct ServerArgs {
     #[arg(long, env = "STREAM_CERT_KEY", value_name = "FILE", requires = "cert")]
     cert_key: Option<PathBuf>,
 
-    /// Fail after this time without progress.
+    /// Fail if there is no progress for this long.
     #[arg(long, value_name = "DURATION", default_value_t = DurationArg(Duration::from_mins(1)))]
     pub(crate) timeout: DurationArg,
 
-    /// Fail if the response to a write is not the server's, unless an empty POST is refused.
+    /// Fail if the response to a write does not look like Headwater's, unless the server proves
+    /// itself by refusing an empty POST.
     #[arg(long, env = "STREAM_STRICT_WRITES", value_parser = FalseyValueParser::new())]
     pub(super) strict_writes: bool,
 
-    /// Do not warn if the response to a write is not the server's.
+    /// Do not warn if the response to a write does not look like Headwater's.
     #[arg(long, env = "STREAM_NO_WRITE_WARNING", value_parser = FalseyValueParser::new())]
     pub(super) no_write_warning: bool,
 }

@@ -28,25 +28,25 @@ use crate::output::screen::{Field, Screen, say};
 
 /// Append to a stream.
 ///
-/// Without --chunks, --lines or --batch, all input is one append. On a JSON stream, that is one or
-/// more JSON values, as jq prints them. Each element of an array becomes a message, unless
+/// Without --chunks, --lines or --batch, all input is one append. On a JSON stream, the input is
+/// one or more JSON values, as jq prints them. Each element of an array becomes a message, unless
 /// --keep-arrays is given.
 ///
-/// With one of these flags, the command outlasts a restart of the server: it repeats a request for
-/// up to --timeout, and the server stores each byte once.
+/// With one of these flags, the command survives a server restart: it retries a request for up to
+/// --timeout, and the server stores each byte once.
 ///
-/// After Ctrl-C or SIGTERM, these flags read on for up to 10 s to store a job's last output, and
-/// --close does not close. --lines and --batch do so only if their input is a pipe, and omit an
-/// unfinished last line. A job that takes longer gets SIGPIPE. To avoid that, ignore the signals:
-/// `job | (trap '' INT TERM; exec headwater append …)`.
+/// With these flags, the command keeps reading for up to 10 s after Ctrl-C or SIGTERM to store a
+/// job's last output, and --close then leaves the stream open. --lines and --batch keep reading
+/// only from a pipe, and drop an unfinished last line. A job that takes longer gets SIGPIPE. To
+/// avoid that, ignore the signals: `job | (trap '' INT TERM; exec headwater append …)`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
     stream: StreamAddress,
 
-    /// Data to append. Without it, or with `-`, stdin is read. Write `--` before data that looks
-    /// like a flag or names a file, to avoid a warning.
+    /// Data to append. Without it, or with `-`, stdin is read. To avoid a warning, put `--` before
+    /// data that looks like a flag or a file name.
     #[arg(value_name = "DATA", allow_hyphen_values = true)]
     data: Option<String>,
 
@@ -102,20 +102,23 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 struct Pieces {
-    /// Append the output of a job as it arrives, also without a line end; not for JSON streams.
+    /// Append the output of a job as it arrives, without waiting for the end of a line; not for
+    /// JSON streams.
     ///
-    /// In an outage, the command keeps up to 64 MiB before the job has to wait, and --timeout
-    /// counts from the end of the input. If the server refuses for good, the job can still finish.
+    /// During an outage, the command buffers up to 64 MiB before it blocks the job, and --timeout
+    /// starts only at the end of the input. If the server refuses the data permanently, the job can
+    /// still finish.
     #[arg(long, conflicts_with_all = NOT_WITH_CHUNKS)]
     chunks: bool,
 
-    /// Append each line separately, as it arrives. The line end is included, except on JSON
-    /// streams, where blank lines are skipped. At a line that is not JSON, a file is refused as a
-    /// whole, and a pipe from that line on.
+    /// Append each line separately, as it arrives. The line break is included, except on JSON
+    /// streams, where blank lines are skipped. If a line is not valid JSON, none of a file is
+    /// appended, and a pipe is appended up to that line.
     #[arg(long)]
     lines: bool,
 
-    /// Like --lines, but as batches: the server goes on after a line that it refuses.
+    /// Like --lines, but sends batches: if the server refuses a line, it continues with the next
+    /// one.
     #[arg(long)]
     batch: bool,
 }

@@ -24,11 +24,11 @@ use crate::source::point_in_time::time;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Print only records of this bucket, and of its streams, subscriptions and keys.
+    /// Print only records about this bucket and its streams, subscriptions and keys.
     #[arg(long, value_name = "BUCKET", value_parser = bucket_name, conflicts_with = "stream")]
     bucket: Option<String>,
 
-    /// Print only records of this stream, which may be deleted.
+    /// Print only records about this stream, even if it has been deleted.
     #[arg(long, value_name = "STREAM")]
     stream: Option<StreamAddress>,
 
@@ -47,7 +47,7 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Columns: time, action, outcome, target, credential, address, request_id, details
 
-Records have a digest in place of the name of a stream. It is shown as BUCKET/#DIGEST.
+Records contain a digest instead of a stream's name. It is shown as BUCKET/#DIGEST.
 
 Examples:
   headwater audit --since 1h

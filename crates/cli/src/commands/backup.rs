@@ -13,12 +13,13 @@ use crate::output::screen::{Field, Screen, printable, say};
 use crate::source::StoreArgs;
 use crate::source::point_in_time::PointInTimeArgs;
 
-/// Back up a data directory or object store, also while a server uses it.
+/// Back up a data directory or object store, even while a server uses it.
 ///
 /// The backup contains every write acknowledged before it began, and a complete prefix of each
-/// stream. It is read back and verified before it replaces the earlier one. A repeated run to the
-/// same OUT copies only new data. An interrupted run leaves the earlier backup intact. The command
-/// sends no request to the server. The backup of a replica lacks the writes that the replica lacks.
+/// stream. It is read back and verified before it replaces the earlier one. Running it again with
+/// the same OUT copies only new data. An interrupted run leaves the earlier backup intact. The
+/// command sends no request to the server. A backup of a replica lacks any writes that have not
+/// reached the replica.
 #[derive(Debug, clap::Args)]
 #[command(after_help = BACKUP_EXAMPLES, allow_missing_positional = true)]
 pub(crate) struct BackupArgs {
@@ -47,12 +48,14 @@ pub(crate) struct BackupArgs {
 
 /// Restore a data directory from a backup or an object store.
 ///
-/// Every checksum is verified. API keys revoked after the backup are valid again, so all keys of
-/// the backup are listed. After an interruption no server opens the directory, and a repeated run
-/// starts over. The new directory gets a new id. A store may be in use, and is not changed.
+/// Every checksum is verified. API keys revoked after the backup are valid again, so the command
+/// lists all keys in the backup. If the restore is interrupted, servers refuse the directory, and
+/// the next run starts over. The new directory gets a new id. A store may be in use, and is not
+/// changed.
 ///
-/// A server on the new directory sends webhooks, applies retention rules and expires streams at
-/// once. The command counts these; `headwater serve --paused` runs none of them.
+/// A server that starts on the new directory immediately sends webhooks, applies retention rules
+/// and expires streams. The command prints how many are affected. `headwater serve --paused` does
+/// none of this.
 #[derive(Debug, clap::Args)]
 #[command(after_help = RESTORE_EXAMPLES)]
 pub(crate) struct RestoreArgs {

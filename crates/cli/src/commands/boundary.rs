@@ -8,7 +8,7 @@ use crate::client::server_args::RecordArgs;
 use crate::failure::Outcome;
 use crate::output::screen::Screen;
 
-/// Show the offset of the message that has the byte at a position.
+/// Show the offset of the message that contains a given byte position.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

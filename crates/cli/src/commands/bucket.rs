@@ -32,7 +32,7 @@ pub(crate) enum Verb {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
-    /// Default retention rule of its streams, like max-age=7d; see `headwater retention-rule`.
+    /// Default retention rule for its streams, like max-age=7d; see `headwater retention-rule`.
     #[arg(long, value_name = "RULE")]
     retention: Option<String>,
 
@@ -56,7 +56,7 @@ pub(crate) struct List {
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
 
-    /// Print the bytes that each bucket holds, in place of its time and rule.
+    /// Print the bytes that each bucket holds, instead of its creation time and retention rule.
     #[arg(long)]
     bytes: bool,
 

@@ -28,7 +28,7 @@ pub(crate) struct Args {
     #[arg(value_parser = bucket_name)]
     bucket: String,
 
-    /// List the changes since this token of an earlier run, or `now` [default: list all streams].
+    /// List the changes since this token from an earlier run, or `now` [default: list all streams].
     #[arg(long, value_name = "TOKEN")]
     after: Option<String>,
 

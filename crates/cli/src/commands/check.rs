@@ -18,7 +18,7 @@ use crate::output::screen::print;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Also accept a standby that reaches an owner (any), or only such a standby.
+    /// Also accept a standby that can reach an owner (any), or accept only such a standby.
     #[arg(long, value_name = "ROLE", value_parser = ["any", "standby"])]
     role: Option<String>,
 

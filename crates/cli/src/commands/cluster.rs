@@ -22,10 +22,10 @@ pub(crate) enum Verb {
     Split(split::Args),
 }
 
-/// Show the owner of a store, its heartbeat, its lag, the restorable times, and each node.
+/// Show a store's owner, heartbeat, lag, restorable time range and nodes.
 ///
-/// Only reads the store, and sends no request to a server. The age of the heartbeat compares the
-/// clock of the owner with that of this machine.
+/// Only reads the store, and sends no request to a server. The heartbeat's age is the difference
+/// between the owner's clock and this machine's.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct StatusArgs {
@@ -33,7 +33,7 @@ pub(crate) struct StatusArgs {
     #[arg(value_name = "URL")]
     store_url: StoreUrl,
 
-    /// Age of the heartbeat from which the owner counts as unresponsive.
+    /// Treat the owner as unresponsive once its heartbeat is this old.
     #[arg(
         long, env = "HEADWATER_TAKEOVER_AFTER", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().takeover_after)

@@ -16,14 +16,15 @@ use crate::settings::{ServeArgs, level, logging};
 pub(crate) enum Verb {
     /// Print the settings that `serve` would use with these flags and this environment.
     ///
-    /// The output is a configuration file without secrets. If the server would use less than a
-    /// value, for example to fit --memory, a comment has the value in force.
+    /// The output is a configuration file without secrets. If the server would use a lower value,
+    /// for example to fit --memory, a comment shows the effective value.
     #[command(after_help = SHOW_EXAMPLES)]
     Show(Box<Show>),
     /// Check a configuration file and print every mistake with its line.
     ///
-    /// Exits with 0 without mistakes, else with 2. Prints the warnings of a start with this file
-    /// alone, and what `defaults` would change. Starts no server and reads no data.
+    /// Exits with 0 if the file has no mistakes, and otherwise with 2. Prints the warnings that a
+    /// server would log if it started with only this file, and what `defaults` would change. Starts
+    /// no server and reads no data.
     #[command(after_help = "Example:\n  headwater config check /etc/headwater/config.toml")]
     Check(Check),
     /// Print the JSON Schema of the configuration file, for editors.

@@ -22,8 +22,7 @@ use crate::settings::logging::{self, LogArgs};
 /// Run a server on this machine for development.
 ///
 /// Like `serve` with default settings and a bucket named `demo`. Writes are as durable as with
-/// `serve`. No configuration file is read. To develop on the behaviour of production, give it the
-/// same --defaults.
+/// `serve`. No configuration file is read. To match production, pass the same --defaults as there.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -35,14 +34,14 @@ pub(crate) struct Args {
     #[arg(long, env = "HEADWATER_DEV_TLS")]
     tls: bool,
     /// URL for access from elsewhere, for example through a tunnel. Allowed hosts are this machine
-    /// and the host of this URL. Pages of other hosts need a --cors rule.
+    /// and the host of this URL. Web pages on other hosts need a --cors rule.
     #[arg(long, env = "HEADWATER_PUBLIC_URL", value_name = "URL")]
     public_url: Option<String>,
-    /// Also serve the files of this folder under /-/app/, on the origin of the streams.
+    /// Also serve the files of this folder under /-/app/, on the same origin as the streams.
     #[arg(long = "static", value_name = "DIR", value_parser = folder)]
     static_dir: Option<PathBuf>,
-    /// Allow listening beyond loopback, as in a container. Whoever reaches the port may do
-    /// everything.
+    /// Allow listening beyond loopback, as in a container. Anyone who can reach the port has full
+    /// access.
     #[arg(long)]
     insecure: bool,
     #[command(flatten)]

@@ -29,8 +29,8 @@ use crate::parallel;
 
 /// Write a stream, or the streams of a bucket, to plain files.
 ///
-/// Each stream is read at its own time from a running server. `headwater backup` saves all
-/// streams at one point in time.
+/// Streams are read from a running server, not all at the same instant. `headwater backup` saves
+/// all streams at one point in time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -46,7 +46,7 @@ pub(crate) struct Args {
 
     /// Write each JSON message as an object with `record`, `time_ms` and `value`, for analysis.
     ///
-    /// Streams of other types have neither records nor times, and are written as without it.
+    /// Streams of other types have neither records nor times, and this flag does not affect them.
     #[arg(long)]
     records: bool,
 

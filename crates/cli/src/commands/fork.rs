@@ -11,7 +11,7 @@ use crate::output::screen::Screen;
 
 /// Create a stream that starts with the data of another one.
 ///
-/// The data are shared, not copied. Later appends to the source do not appear in the fork.
+/// The data is shared, not copied. Later appends to the source do not appear in the fork.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

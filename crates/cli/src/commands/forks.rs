@@ -9,7 +9,7 @@ use crate::failure::Outcome;
 use crate::output::screen::Screen;
 use crate::output::table::{Column, Kind, Table};
 
-/// List the forks of a stream, and the offsets at which they leave it.
+/// List the forks of a stream, and the offsets at which they branch off.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

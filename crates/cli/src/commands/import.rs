@@ -25,15 +25,15 @@ use crate::interrupt;
 use crate::output::screen::Screen;
 use crate::parallel::{self, Semaphore};
 
-/// Copy streams from any server of the Durable Streams protocol.
+/// Copy streams from any Durable Streams server.
 ///
 /// Copies content, content type, lifetime, snapshot and attributes, and closes the copy if the
 /// source is closed. From Headwater, also copies offsets and retention rules. Notes on stderr say
 /// how the copies differ from their sources.
 ///
-/// Each copy is read back and compared, and has to be as long as its source. A repeated run
-/// compares an existing copy with its source, and appends the rest. A stream with other content is
-/// not changed.
+/// Each copy is read back and compared, and has to be as long as its source. Running the command
+/// again compares an existing copy with its source, and appends what is missing. An existing stream
+/// with different content is not changed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -41,10 +41,10 @@ pub(crate) struct Args {
     #[arg(value_name = "SOURCE", required = true)]
     sources: Vec<SourceUrl>,
 
-    /// Name of the copy, or the bucket for all copies [default: the same name; for other servers
+    /// Name of the copy, or the bucket for all copies [default: the same name; for servers other
     /// than Headwater, the path under /v1/stream/].
     ///
-    /// In a bucket, the copy from another server has the last segment of its URL as its name.
+    /// In a bucket, a copy from another server is named after the last segment of its URL.
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<Name>,
 
@@ -52,7 +52,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
 
-    /// Value of the Authorization header for the source, which never gets that of --auth.
+    /// Value of the Authorization header for the source. The value of --auth is never sent to the
+    /// source.
     #[arg(long, env = "STREAM_SOURCE_AUTH", value_name = "VALUE", hide_env_values = true)]
     source_auth: Option<String>,
 
@@ -60,7 +61,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     source_ca: Option<Authorities>,
 
-    /// Continue copies from another server although the paths of their sources have changed.
+    /// Continue copies from another server even if their source paths have changed.
     #[arg(long)]
     source_moved: bool,
 
@@ -78,24 +79,24 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Columns: stream, bytes, appended_bytes, offsets_less, closed, and with --json differences
 
-Differences, also of export and restore-stream:
+Differences (export and restore-stream report them too):
   rule_omitted          the rule has max-unacked-age, and is not set
   rule_replaced         an existing copy had another rule
-  ages_restart          the ages of the rule count from the copy; ttl_restarts for the TTL
+  ages_restart          the rule's ages restart with the copy; ttl_restarts for the TTL
   expiry_omitted        the expiry has passed, so the copy has none
   beginning_discarded   the source had discarded messages that no snapshot covers
   offsets_new           the source is not Headwater
-  boundaries_new        text or binary messages are joined or cut, so saved offsets can get 400
+  boundaries_new        text or binary messages are joined or split, so saved offsets can get 400
   snapshot_omitted      the source is not Headwater, and a server has refused the snapshot; also
                         attributes_omitted
   not_compared          the source is not Headwater, and discarded messages were not compared
   own_rule              an existing copy keeps its own; also own_lifetime, own_snapshot, own_close
                         and own_retention
-  offsets_shifted       an older version has made or serves the copy: offsets are smaller by
+  offsets_shifted       an older version made or serves the copy: offsets are smaller by
                         offsets_less, and readers get no 410
-  old_offsets_accepted  the copy lacks Stream-Imported: offsets of the source can skip messages
+  old_offsets_accepted  the copy lacks Stream-Imported: the source's offsets can skip messages
   counted_as_appended   a restore without *:admin, or to an older server, counts for the bucket
-  line_breaks_replaced  export has written line breaks between JSON tokens as spaces
+  line_breaks_replaced  export replaced line breaks between JSON tokens with spaces
 
 Examples:
   headwater import https://old.example.com/v1/stream/chat/7 --as demo/chat-7

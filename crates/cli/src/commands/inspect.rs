@@ -35,7 +35,7 @@ pub(crate) enum Verb {
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct FileArgs {
-    /// The file, in its data directory. The URL of a store can stand for the directory.
+    /// The file, in its data directory. The URL of a store can replace the directory.
     path: PathBuf,
 
     /// Print one JSON object per line.
@@ -62,8 +62,8 @@ pub(crate) struct DirArgs {
 
 /// Export the intact data of every stream to a new directory.
 ///
-/// OUT/streams/ has a file per stream with its intact bytes from the earliest readable one on,
-/// without separators, as a read returns them. In JSON streams, a comma follows each message.
+/// OUT/streams/ has a file per stream with its intact bytes, starting at the earliest readable
+/// byte, without separators, as a read returns them. In JSON streams, a comma follows each message.
 /// OUT/index.json maps files to streams, with content type, available offsets (`ranges`) and
 /// missing ones (`gaps`).
 #[derive(Debug, clap::Args)]

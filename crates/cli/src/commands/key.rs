@@ -28,7 +28,7 @@ pub(crate) enum Verb {
     /// List the keys.
     #[command(after_help = "Example:\n  headwater key ls --json")]
     Ls(TableArgs),
-    /// Revoke a key. This also ends its signed links and live readers.
+    /// Revoke a key. This also invalidates its signed links and disconnects its live readers.
     #[command(after_help = "Example:\n  headwater key revoke 5f3c0a9be1d24c77 --yes")]
     Revoke(Revoke),
 }
@@ -47,7 +47,8 @@ pub(crate) struct Create {
     #[arg(long, value_name = "DURATION")]
     expires: Option<DurationArg>,
 
-    /// Create the key in this data directory while no server uses it, for the first key.
+    /// Create the key directly in this data directory, which no server may be using. Use this for
+    /// the first key.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
@@ -183,9 +184,9 @@ fn scope(text: &str) -> Result<Scope, String> {
 
 /// Print a signed link that grants read access to a stream and its snapshot.
 ///
-/// The link is signed locally with the API key in --auth. It has at most the rights of that key and
-/// ends with it. It is valid for the path: if the stream is deleted and created again, it reads the
-/// new one.
+/// The link is signed locally with the API key in --auth. It has at most the permissions of that
+/// key, and is valid only while the key is. It applies to the path: if the stream is deleted and
+/// created again, it reads the new one.
 #[derive(Debug, clap::Args)]
 #[command(after_help = LINK_EXAMPLES)]
 pub(crate) struct LinkArgs {

@@ -63,7 +63,7 @@ pub(crate) struct Set {
     #[arg(long, value_name = "SIZE", group = "values")]
     max_bytes: Option<OrDefault<SizeArg>>,
 
-    /// Requests per second, of all clients together. `default` also resets the burst.
+    /// Requests per second, for all clients combined. `default` also resets the burst.
     #[arg(long, value_name = "COUNT", group = "values")]
     max_request_rate: Option<OrDefault<u64>>,
 
@@ -71,7 +71,7 @@ pub(crate) struct Set {
     #[arg(long, value_name = "COUNT", group = "values")]
     max_request_burst: Option<OrDefault<u64>>,
 
-    /// Maximum live readers, on all nodes together.
+    /// Maximum live readers, across all nodes.
     #[arg(long, value_name = "COUNT", group = "values")]
     max_live_readers: Option<OrDefault<u64>>,
 

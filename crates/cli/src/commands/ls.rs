@@ -17,8 +17,8 @@ use crate::output::table::{Column, Kind, Table};
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// List the streams of this bucket, or with BUCKET/PREFIX some of them [default: list the
-    /// buckets].
+    /// List the streams of this bucket, or with BUCKET/PREFIX those with that prefix [default: list
+    /// the buckets].
     #[arg(value_name = "BUCKET", conflicts_with = "base")]
     bucket: Option<String>,
 
@@ -26,7 +26,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
 
-    /// List only streams whose name contains this text, in any case.
+    /// List only streams whose name contains this text, ignoring case.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     contains: Option<String>,
 

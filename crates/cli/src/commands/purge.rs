@@ -27,14 +27,14 @@ const FORKS_SHOWN: u32 = 20;
 
 /// Erase all deleted data now, and wait until that is done.
 ///
-/// Without this, the server erases it within --purge-within. That covers deleted and expired
-/// streams with their names and attributes, replaced snapshots and discarded messages: in the data
-/// directory, the object store and the caches. An object store keeps them for --store-delete-after,
-/// and the command waits for that. It does not reach earlier backups, the other clusters of a
-/// split, or old versions of objects in a store with versioning.
+/// Without this command, the server erases it within --purge-within. That covers deleted and
+/// expired streams with their names and attributes, replaced snapshots and discarded messages, in
+/// the data directory, the object store and the caches. An object store keeps them for
+/// --store-delete-after, and the command waits for that. A purge does not affect earlier backups,
+/// the other clusters of a split, or old versions of objects in a store with versioning.
 ///
-/// The server goes on if the command is interrupted. Requires a key with the scope `*:admin` if the
-/// server uses --auth.
+/// The purge continues if the command is interrupted. Requires a key with the scope `*:admin` if
+/// the server uses --auth.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

@@ -35,7 +35,7 @@ pub(crate) struct Args {
     #[arg(long)]
     json: bool,
 
-    /// Print an AI answer or chat of Headwater's client packages as text.
+    /// Print an AI answer or chat that Headwater's client packages wrote, as text.
     #[arg(long, conflicts_with = "json")]
     join: bool,
 

@@ -33,13 +33,13 @@ use crate::source::point_in_time::PointInTimeArgs;
 /// A missing bucket is created with its limits. Notes on stderr say how the copies differ from the
 /// originals. For a bucket, damaged streams are listed and skipped. The backup is not changed.
 ///
-/// An existing stream is continued if an earlier restore has made it from the same original, and
-/// it has only the first messages of the backup. This completes an unfinished copy, but it also
+/// If an earlier restore created a stream from the same original, and it holds only the beginning
+/// of what the backup has, the rest is appended. This completes an unfinished copy, but it also
 /// undoes a rollback to an older backup. A note names each such stream. No other existing stream
 /// gets messages. To leave all existing streams as they are, restore under a new name with --as.
 ///
-/// With the scope `*:admin`, the messages do not count as appended, and no limit of the bucket
-/// refuses them.
+/// With the scope `*:admin`, the messages do not count as appended, and the bucket's limits do not
+/// apply to them.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

@@ -12,8 +12,8 @@ use crate::output::screen::Screen;
 
 /// Set the retention rule of a stream, or the default of a bucket.
 ///
-/// The server then discards old messages by itself. A default applies to streams that are created
-/// later. For a stream, asks for confirmation if stdin is a terminal.
+/// The server then discards old messages automatically. A default applies to streams that are
+/// created later. For a stream, asks for confirmation if stdin is a terminal.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

@@ -18,12 +18,12 @@ use crate::settings::{ServeArgs, level, logging};
 /// Run the server.
 ///
 /// Prints `listening on http://ADDRESS:PORT` (`https://` with TLS) on stdout when it accepts
-/// requests. SIGTERM and SIGINT shut down after the requests in flight. SIGHUP reloads the
-/// certificate. Every acknowledged write is on disk (fdatasync) before its response.
+/// requests. SIGTERM and SIGINT shut it down once the requests in flight have finished. SIGHUP
+/// reloads the certificate. Every acknowledged write is on disk (fdatasync) before its response.
 ///
 /// With --durable-in, every acknowledged write is in the object store instead. Of several servers
-/// with the same URL, one owns the store. The others stand by: they pass requests on to the owner,
-/// and one takes over when it stops.
+/// with the same URL, one owns the store. The others stand by: they forward requests to the owner,
+/// and one of them takes over when the owner stops.
 ///
 /// Flags override environment variables, which override the configuration file. `headwater config
 /// show --origin` prints the source of each setting.

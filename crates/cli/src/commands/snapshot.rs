@@ -24,8 +24,8 @@ use crate::output::screen::{Field, Screen, pump, say};
 pub(crate) enum Verb {
     /// Publish a snapshot of the stream's state at an offset.
     ///
-    /// For /ds/BUCKET/STREAM, the data up to that offset are also discarded. If the input is empty,
-    /// the command then prints a warning.
+    /// For /ds/BUCKET/STREAM, the data up to that offset is also discarded. In that case, an empty
+    /// input causes a warning.
     #[command(after_help = "Examples:\n  \
         headwater snapshot put demo/doc doc.bin --offset 00000000000000004096\n  \
         make-state | headwater snapshot put demo/events - --record 1000 \

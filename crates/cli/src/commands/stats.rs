@@ -8,7 +8,7 @@ use crate::failure::Outcome;
 use crate::output::screen::Screen;
 use crate::output::table::{Column, Kind, Table};
 
-/// List rates, latencies and errors, one row for every 2 seconds of up to 15 minutes.
+/// List rates, latencies and errors for up to the last 15 minutes, one row per 2 seconds.
 ///
 /// Requires a key with the scope `*:admin` if the server uses --auth.
 #[derive(Debug, clap::Args)]

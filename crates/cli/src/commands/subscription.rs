@@ -30,13 +30,13 @@ pub(crate) enum Verb {
     Ls(show::List),
     Show(show::Show),
     Update(update::Args),
-    /// Stop wakes and claims. Cursors stay, and retention rules keep waiting for them.
+    /// Stop wakes and claims. Cursors are kept, and retention rules keep waiting for them.
     #[command(after_help = "Example:\n  headwater subscription pause demo/mail")]
     Pause(update::Patch),
-    /// Continue a paused subscription at its cursors.
+    /// Resume a paused subscription from its cursors.
     #[command(after_help = "Example:\n  headwater subscription resume demo/mail")]
     Resume(update::Patch),
-    /// Repeat a failed delivery now, without its delay.
+    /// Retry a failed delivery now, instead of after its delay.
     #[command(after_help = "Example:\n  headwater subscription retry demo/mail")]
     Retry(update::Patch),
     Seek(seek::Args),
@@ -46,7 +46,7 @@ pub(crate) enum Verb {
     /// Add streams to a subscription. Their cursors start at their current ends.
     #[command(after_help = "Example:\n  headwater subscription link demo/mail refunds returns")]
     Link(Links),
-    /// Remove streams from a subscription. Those that match its pattern stay.
+    /// Remove streams from a subscription. Streams that match its pattern stay linked.
     #[command(after_help = "Example:\n  headwater subscription unlink demo/mail refunds")]
     Unlink(Links),
     Claim(wake::Claim),

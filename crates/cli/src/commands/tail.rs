@@ -30,9 +30,9 @@ use crate::units::SizeArg;
 
 /// Follow a stream: print what is appended, as it is appended.
 ///
-/// JSON streams are printed from the last 10 messages on, one message per line. Other streams are
-/// printed from their end on, or from the last lines or bytes of -n or -c. Reconnects at the last
-/// offset. Ends when the stream is closed, when the reader of its output has gone, or with Ctrl-C.
+/// A JSON stream starts with its last 10 messages, one per line. Other streams start at their end,
+/// or with the last lines or bytes that -n or -c selects. Reconnects at the last offset. Ends when
+/// the stream is closed, when the output pipe is closed, or with Ctrl-C.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, mut_args(reword))]
 pub(crate) struct Args {
@@ -55,8 +55,8 @@ pub(crate) struct Args {
     #[arg(long)]
     json: bool,
 
-    /// Print an AI answer or chat of Headwater's client packages as text, from its beginning. A
-    /// chat is followed from answer to answer.
+    /// Print an AI answer or chat that Headwater's client packages wrote, as text and from its
+    /// beginning. For a chat, each new answer is followed in turn.
     #[arg(long, conflicts_with_all = ["json", "bootstrap"])]
     join: bool,
 

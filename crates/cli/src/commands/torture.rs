@@ -28,10 +28,10 @@ use crate::units::DurationArg;
 /// Test durability: kill -9 a server under load repeatedly, and check its guarantees.
 ///
 /// Starts this binary as a server on loopback with a separate data directory. Clients write, read,
-/// fork, close, delete, publish snapshots and set retention. The server is killed, also during
-/// recovery, or paused. After each restart, no acknowledged write may be lost, changed or
+/// fork, close, delete, publish snapshots and set retention. The server is paused or killed,
+/// sometimes during recovery. After each restart, no acknowledged write may be lost, changed or
 /// duplicated. Data that a reader saw must still exist. Closed, deleted and discarded data must
-/// stay so.
+/// stay that way.
 ///
 /// Other clients receive webhooks on loopback, claim pull-wakes, follow the change feed and use
 /// retention rules. No wake or change may be lost. Only acks may move a cursor. Rules must act, and
@@ -39,22 +39,22 @@ use crate::units::DurationArg;
 ///
 /// With --durable-in, clients use three nodes on an object store. Each round has one fault: the
 /// owner is killed, stopped, paused or cut off from the store, or the data directories are deleted.
-/// Eight rounds include each kind. The report has the times until a node acknowledged a write
-/// again. --soak adds slower faults, and checks that traffic between the nodes is encrypted.
+/// Eight rounds include each kind. The report shows how long writes were unavailable. --soak adds
+/// slower faults, and checks that traffic between the nodes is encrypted.
 ///
-/// With --split, each round splits the target of the round before. From the second round on, owners
-/// on both sides are killed or paused. After the purges, no side may have data of the other.
-/// The nodes have --forward-moved, and each one has a client that never changes its node.
+/// With --split, each round splits the previous round's target. From the second round on, owners on
+/// both sides are killed or paused. After the purges, neither side may hold the other's data. The
+/// nodes have --forward-moved, and each one has a client that talks only to it.
 ///
-/// Exit code 0: no violation. 1: a violation; the data are kept for analysis. 2: the run could not
+/// Exit code 0: no violation. 1: a violation; the data is kept for analysis. 2: the run could not
 /// start. 130: interrupted; the completed rounds were checked.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 #[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 pub(crate) struct Args {
-    /// Directory for the data and the server's log. Removed after a run without violations, except
-    /// for what it had before. Must not contain an earlier run [default: a new directory in the
-    /// system's temporary directory].
+    /// Directory for the data and the server's log. After a run without violations, the run's files
+    /// are removed. Must not contain an earlier run [default: a new directory in the system's
+    /// temporary directory].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 
@@ -62,11 +62,11 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", default_value_t = 60)]
     rounds: u32,
 
-    /// Begin no further round after this time.
+    /// Start no new round after this time.
     #[arg(long, value_name = "DURATION")]
     time_limit: Option<DurationArg>,
 
-    /// Pause of each client before a request, for a lighter load.
+    /// How long each client pauses before a request, for a lighter load.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     think_time: DurationArg,
 
@@ -100,15 +100,15 @@ pub(crate) struct Args {
     #[arg(long, value_name = "URL", conflicts_with = "keep_images")]
     durable_in: Option<StoreUrl>,
 
-    /// The nodes' --takeover-after. Short, so that a run has many take-overs.
+    /// The nodes' --takeover-after. Short, so that a run has many failovers.
     #[arg(
         long, value_name = "DURATION", default_value = "2s", requires = "durable_in",
         value_parser = takeover_after
     )]
     takeover_after: Duration,
 
-    /// Add cuts between the nodes and to clients, idle times, rolling restarts, rotations of the
-    /// root key, a slow store and lost commits. Fifteen rounds include each kind of fault.
+    /// Add network partitions between nodes and from clients, idle periods, rolling restarts, root
+    /// key rotations, a slow store and lost commits. Fifteen rounds include each kind of fault.
     #[arg(long, requires = "durable_in")]
     soak: bool,
 
@@ -119,7 +119,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE", requires = "soak")]
     old_binary: Option<PathBuf>,
 
-    /// Continue after a violation. Later violations can be consequences of it.
+    /// Continue after a violation. Later violations may be consequences of it.
     #[arg(long)]
     keep_going: bool,
 

@@ -10,8 +10,8 @@ use crate::output::screen::Screen;
 
 /// Show the usage of a bucket: streams, bytes, live readers and subscriptions.
 ///
-/// Appended and read bytes are totals since the creation of the bucket. Subtract two readings only
-/// if they have the same incarnation, which a restore changes.
+/// Appended and read bytes are totals since the bucket was created. Subtract two readings only if
+/// they have the same incarnation, which a restore changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

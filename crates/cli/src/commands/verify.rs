@@ -13,8 +13,8 @@ use crate::source::StoreArgs;
 /// Check a data directory, backup or object store for damage.
 ///
 /// Reads all files and changes nothing. Fails if a server uses the directory, and prevents a server
-/// from starting on it. Exits with 0 without damage, 7 with damage, and 2 if a file has an unknown
-/// format version.
+/// from starting on it. Exits with 0 if there is no damage, 7 if there is, and 2 if a file has an
+/// unknown format version.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

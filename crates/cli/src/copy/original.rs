@@ -33,7 +33,7 @@ pub(crate) struct Position {
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct Rules {
     /// Also set retention rules with max-unacked-age. They discard unacknowledged messages unless
-    /// the target has subscriptions whose cursors are before these.
+    /// the target has subscriptions whose cursors are before those messages.
     #[arg(long)]
     all_rules: bool,
 }

@@ -18,8 +18,8 @@ pub(crate) struct Access {
     #[arg(long, env = "HEADWATER_AUTH", help_heading = ACCESS)]
     auth: bool,
 
-    /// Root key with all permissions, at least 32 characters. A second line holds another one, for
-    /// a rotation. Do not set it on the command line.
+    /// Root key with all permissions, at least 32 characters. During a rotation, put a second key
+    /// on a second line. Do not set it on the command line.
     #[arg(
         long, env = "HEADWATER_ROOT_KEY", hide_env_values = true, value_name = "SECRET",
         value_parser = root_key, requires = "auth", help_heading = ACCESS
@@ -110,7 +110,7 @@ pub(crate) struct Access {
     )]
     jwt_scope_stream: Vec<ScopeStreamTemplate>,
 
-    /// Answer 404 instead of 403 if a credential lacks permission.
+    /// Respond with 404 instead of 403 if a credential lacks permission.
     #[arg(long, env = "HEADWATER_CONCEAL", requires_if("true", "auth"), help_heading = ACCESS)]
     conceal: bool,
 

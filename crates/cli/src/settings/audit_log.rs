@@ -12,19 +12,20 @@ const AUDIT_LOG: &str = "Audit log";
 /// Retention of the audit log, and its copy in a file.
 #[derive(Debug, clap::Args)]
 pub(super) struct AuditLogArgs {
-    /// Also append the records to this file, with the names of streams. `-` is stderr. Erasure does
-    /// not reach the file.
+    /// Also append the records to this file, including stream names. `-` is stderr. Purges do not
+    /// erase anything from this file.
     #[arg(long, env = "HEADWATER_AUDIT_LOG", value_name = "FILE", help_heading = AUDIT_LOG)]
     audit_log: Option<PathBuf>,
 
-    /// Discard older records.
+    /// Discard records that are older than this.
     #[arg(
         long, env = "HEADWATER_AUDIT_LOG_RETENTION", value_name = "DURATION",
         default_value_t = DurationArg(DEFAULTS.audit_log.retention), help_heading = AUDIT_LOG
     )]
     audit_log_retention: DurationArg,
 
-    /// Maximum size of the records of changes. Records of refusals get a quarter of it in addition.
+    /// Maximum total size of the records of changes. Records of refusals may take an additional
+    /// quarter of this size.
     #[arg(
         long, env = "HEADWATER_MAX_AUDIT_LOG_SIZE", value_name = "SIZE",
         default_value_t = SizeArg(DEFAULTS.audit_log.bytes_max), help_heading = AUDIT_LOG

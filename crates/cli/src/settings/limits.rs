@@ -32,23 +32,22 @@ pub(crate) struct LimitArgs {
     )]
     max_stream_readers: Option<usize>,
 
-    /// Maximum streams of all live reads of /-/read together (else 503).
+    /// Maximum total number of streams that live reads of /-/read follow (else 503).
     #[arg(
         long, env = "HEADWATER_MAX_FOLLOWED_STREAMS", value_name = "COUNT",
         default_value_t = DEFAULTS.limits.followed_streams_max, help_heading = LIMITS
     )]
     max_followed_streams: usize,
 
-    /// Maximum streams that standbys watch at the owner, counted for each of their workers (else
-    /// 503).
+    /// Maximum streams that standbys watch at the owner, counted once per worker thread (else 503).
     #[arg(
         long, env = "HEADWATER_MAX_WATCHES", value_name = "COUNT",
         default_value_t = DEFAULTS.limits.watches_max, help_heading = LIMITS
     )]
     max_watches: usize,
 
-    /// Requests per second per API key or JWT subject, or per address without either (else 429)
-    /// [default: no limit].
+    /// Requests per second per API key or JWT subject, or per address for requests with neither
+    /// (else 429) [default: no limit].
     #[arg(
         long, env = "HEADWATER_MAX_REQUEST_RATE", value_name = "COUNT", help_heading = LIMITS
     )]
@@ -61,7 +60,7 @@ pub(crate) struct LimitArgs {
     )]
     max_request_burst: Option<NonZeroU32>,
 
-    /// Requests per second per JWT subject, counted before the rate of a bucket (else 429)
+    /// Requests per second per JWT subject, checked before the bucket's rate limit (else 429)
     /// [default: no limit].
     #[arg(long, env = "HEADWATER_MAX_USER_RATE", value_name = "COUNT", help_heading = LIMITS)]
     max_user_rate: Option<NonZeroU32>,
@@ -106,7 +105,8 @@ pub(crate) struct LimitArgs {
     )]
     max_subscriptions: usize,
 
-    /// Maximum links of a bucket's subscriptions (else 409, and new streams cause no wake).
+    /// Maximum linked streams across a bucket's subscriptions (else 409, and new streams cause no
+    /// wake).
     #[arg(
         long, env = "HEADWATER_MAX_SUBSCRIPTION_LINKS", value_name = "COUNT",
         default_value_t = DEFAULTS.limits.subscriptions.links_max, help_heading = LIMITS

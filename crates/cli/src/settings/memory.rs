@@ -6,8 +6,8 @@ use crate::units::SizeArg;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MemoryArgs {
-    /// Memory limit. Caches, default budgets and streams each get a share (else 507) [default: that
-    /// of the container or systemd unit, with a larger share for streams].
+    /// Memory limit. Caches, default budgets and streams each get a share (else 507) [default: the
+    /// limit of the container or systemd unit, with a larger share for streams].
     #[arg(
         long = "memory", env = "HEADWATER_MEMORY", value_name = "SIZE", id = "memory",
         value_parser = memory_limit, help_heading = LIMITS
@@ -26,23 +26,23 @@ pub(super) struct MemoryArgs {
     pub(super) fixed_cache: bool,
 
     /// Without --memory: refuse new streams near the memory limit of the container or systemd unit
-    /// (507), or only warn. At that limit, the kernel kills the server.
+    /// (507), or only warn. The kernel kills a server that reaches that limit.
     #[arg(
         long, env = "HEADWATER_CONTAINER_QUOTA", value_name = "ACTION", default_value = "warn",
         help_heading = LIMITS
     )]
     pub(super) container_quota: ContainerQuota,
 
-    /// Memory for request bodies, except the first 4KiB of each (else 503, or 413 for a single
-    /// larger body).
+    /// Memory for request bodies, not counting the first 4KiB of each (else 503, or 413 for a
+    /// single larger body).
     #[arg(
         long, env = "HEADWATER_MAX_BODY_MEMORY", value_name = "SIZE",
         default_value_t = SizeArg(DEFAULTS.body_bytes_in_flight_max), help_heading = LIMITS
     )]
     pub(super) max_body_memory: SizeArg,
 
-    /// Memory for unread responses, except pieces up to 16KiB. Above it, new reads get 503, and
-    /// slow clients are disconnected sooner.
+    /// Memory for responses that clients have not read yet, not counting pieces of up to 16KiB.
+    /// Above this limit, new reads get 503, and slow clients are disconnected sooner.
     #[arg(
         long, env = "HEADWATER_MAX_ANSWER_MEMORY", value_name = "SIZE",
         default_value_t = SizeArg(DEFAULTS.answer_bytes_in_flight_max), help_heading = LIMITS

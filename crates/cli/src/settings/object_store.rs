@@ -17,16 +17,16 @@ pub(crate) struct ObjectStoreArgs {
     #[arg(long, env = "HEADWATER_REPLICATE", value_name = "URL", help_heading = STORE)]
     replicate: Option<StoreUrl>,
 
-    /// Acknowledge writes when this store has them. The data directory is a cache. Further servers
-    /// with the same URL stand by.
+    /// Acknowledge writes when this store has them. The data directory is a cache. Additional
+    /// servers with the same URL become standbys.
     #[arg(
         long, env = "HEADWATER_DURABLE_IN", value_name = "URL", conflicts_with = "replicate",
         help_heading = STORE
     )]
     durable_in: Option<StoreUrl>,
 
-    /// Wait for `headwater cluster split` of the cluster with this store, and pass requests on to
-    /// it meanwhile. Ignored once --durable-in has data.
+    /// Wait for `headwater cluster split` on the cluster that uses this store, and forward requests
+    /// to that cluster until then. Ignored once --durable-in has data.
     #[arg(long, env = "HEADWATER_SPLIT_FROM", value_name = "URL", help_heading = STORE)]
     split_from: Option<StoreUrl>,
 
@@ -37,30 +37,30 @@ pub(crate) struct ObjectStoreArgs {
     )]
     store_window: Option<DurationArg>,
 
-    /// Maximum wait of a request for the store, or at a standby for an owner (then 503).
+    /// Maximum time that a request waits for the store, or on a standby for an owner (then 503).
     #[arg(
         long, env = "HEADWATER_STORE_TIMEOUT", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().timeout), help_heading = STORE
     )]
     store_timeout: DurationArg,
 
-    /// Disk space for cached data of the store, with --durable-in.
+    /// Disk space for caching the store's data, with --durable-in.
     #[arg(
         long, env = "HEADWATER_STORE_CACHE_SIZE", value_name = "SIZE",
         default_value_t = SizeArg(ObjectStore::default().cache_bytes), help_heading = STORE
     )]
     store_cache_size: SizeArg,
 
-    /// How long replaced objects are kept: the time that `restore --at` can go back, and that a
-    /// backup, restore or verify may take.
+    /// How long replaced objects are kept. This limits how far `restore --at` can go back, and how
+    /// long a backup, restore or verify may take.
     #[arg(
         long, env = "HEADWATER_STORE_DELETE_AFTER", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().delete_after), help_heading = STORE
     )]
     store_delete_after: DurationArg,
 
-    /// Time without a heartbeat of the owner after which a standby takes over. The same on all
-    /// nodes.
+    /// How long the owner's heartbeat may be missing before a standby takes over. Use the same
+    /// value on all nodes.
     #[arg(
         long, env = "HEADWATER_TAKEOVER_AFTER", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().takeover_after), help_heading = STORE
@@ -72,22 +72,22 @@ pub(crate) struct ObjectStoreArgs {
     #[arg(long, env = "HEADWATER_ADVERTISE_URL", value_name = "URL", help_heading = STORE)]
     advertise_url: Option<String>,
 
-    /// As a standby, answer 307 instead of passing requests on to the owner.
+    /// As a standby, respond with 307 instead of forwarding requests to the owner.
     #[arg(long, env = "HEADWATER_REDIRECT", help_heading = STORE)]
     redirect: bool,
 
-    /// Use no TLS with other nodes at `http` URLs, for a proxy that cannot pass an upgrade. Keys
-    /// and messages are then readable on the network.
+    /// Do not use TLS with other nodes at `http` URLs, for a proxy that does not support `Upgrade`.
+    /// Keys and messages are then readable on the network.
     #[arg(long, env = "HEADWATER_INSECURE_PEERS", help_heading = STORE)]
     insecure_peers: bool,
 
-    /// As a standby, keep no metadata of streams in memory. A take-over then takes longer the more
-    /// streams there are.
+    /// As a standby, do not keep stream metadata in memory. Failover time then grows with the
+    /// number of streams.
     #[arg(long, env = "HEADWATER_COLD_STANDBY", help_heading = STORE)]
     cold_standby: bool,
 
-    /// After a split, pass requests for the buckets of another cluster on to it, instead of
-    /// answering 421.
+    /// After a split, forward requests for another cluster's buckets to that cluster, instead of
+    /// responding with 421.
     #[arg(long, env = "HEADWATER_FORWARD_MOVED", help_heading = STORE)]
     forward_moved: bool,
 }

@@ -10,7 +10,7 @@ use headwater_server::config::Tls;
 /// server renews.
 #[derive(Debug, clap::Args)]
 pub(crate) struct TlsArgs {
-    /// Certificate chain for HTTPS (PEM). Reloaded on change and at SIGHUP.
+    /// Certificate chain for HTTPS (PEM). Reloaded on change and on SIGHUP.
     #[arg(
         long, env = "HEADWATER_TLS_CERT", value_name = "FILE", requires = "tls_key",
         group = CERTIFICATE, help_heading = TLS
@@ -31,7 +31,7 @@ pub(crate) struct TlsArgs {
     )]
     tls_client_ca: Option<PathBuf>,
 
-    /// Revocation lists for client certificates, one per CA (PEM). Reloaded on change and at
+    /// Revocation lists for client certificates, one per CA (PEM). Reloaded on change and on
     /// SIGHUP.
     #[arg(
         long, env = "HEADWATER_TLS_CLIENT_CRL", value_name = "FILE", requires = "tls_client_ca",
@@ -39,8 +39,8 @@ pub(crate) struct TlsArgs {
     )]
     tls_client_crl: Option<PathBuf>,
 
-    /// Domains to get and renew a certificate for (ACME), comma-separated. The CA must reach their
-    /// port 443. Setting this accepts the CA's terms.
+    /// Domains to get and renew a certificate for (ACME), comma-separated. The CA must be able to
+    /// reach them on port 443. Setting this accepts the CA's terms.
     #[arg(
         long, env = "HEADWATER_ACME_DOMAIN", value_name = "NAME", value_parser = Domain::parse,
         value_delimiter = ',', group = CERTIFICATE, help_heading = TLS
@@ -70,7 +70,7 @@ pub(crate) struct TlsArgs {
     acme_ca: Option<PathBuf>,
 
     /// Directory for the ACME account and certificate [default: a folder next to the data
-    /// directory, with its name and `-acme`].
+    /// directory, named like it with the suffix `-acme`].
     #[arg(
         long, env = "HEADWATER_ACME_DIR", value_name = "DIR", requires = "acme_domain",
         help_heading = TLS

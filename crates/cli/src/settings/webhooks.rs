@@ -15,7 +15,7 @@ const WEBHOOKS: &str = "Webhooks";
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_field_names, reason = "each is named like its flag")]
 pub(crate) struct WebhookArgs {
-    /// Allow receivers on the server's own machine, also with http [default: true on loopback
+    /// Allow receivers on the server's own machine, even over http [default: true on loopback
     /// without --auth, --public-url and --trusted-proxies].
     #[arg(
         long, env = "HEADWATER_WEBHOOK_LOOPBACK", value_name = "true|false", num_args = 0..=1,
@@ -32,14 +32,14 @@ pub(crate) struct WebhookArgs {
     )]
     webhook_allow: Vec<Allowed>,
 
-    /// Time for a webhook request and its response.
+    /// Timeout for a webhook request and its response.
     #[arg(
         long, env = "HEADWATER_WEBHOOK_TIMEOUT", value_name = "DURATION",
         default_value_t = DurationArg(Webhooks::default().timeout), help_heading = WEBHOOKS
     )]
     webhook_timeout: DurationArg,
 
-    /// PEM file with further certificates to trust: of CAs, or self-signed ones of receivers.
+    /// PEM file with additional certificates to trust: CAs, or receivers' self-signed certificates.
     #[arg(long, env = "HEADWATER_WEBHOOK_CA", value_name = "FILE", help_heading = WEBHOOKS)]
     webhook_ca: Option<PathBuf>,
 

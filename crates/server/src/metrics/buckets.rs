@@ -128,7 +128,7 @@ impl Buckets {
             counter("headwater_bucket_appended_bytes", each(|it| &it.appended_bytes))
                 .help("Bytes of messages stored by appends, without duplicates."),
             counter("headwater_bucket_read_bytes", each(|it| &it.read_bytes))
-                .help("Bytes of messages that readers were sent, as they are stored."),
+                .help("Bytes of messages sent to readers, measured as stored."),
             gauge("headwater_bucket_live_readers", by("bucket", readers))
                 .help("Live readers, which wait for new data."),
             gauge("headwater_bucket_streams", by("bucket", streams))

@@ -13,7 +13,8 @@ const TEMPORARY_PREFIX: &str = "hw-tmp-";
 /// Producer numbers, which make retries idempotent.
 #[derive(Debug, clap::Args)]
 pub(super) struct ProducerArgs {
-    /// Producer ID. A repeated append with the same numbers is stored once.
+    /// Producer ID. An append that is retried with the same epoch and sequence number is stored
+    /// once.
     #[arg(long = "producer-id", value_name = "ID", requires = "seq")]
     id: Option<String>,
 

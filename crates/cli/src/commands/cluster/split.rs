@@ -29,12 +29,13 @@ const FAILURE_TIME_MAX: Duration = Duration::from_mins(2);
 /// Move buckets to a new cluster, with all their state.
 ///
 /// First start the new nodes with `--durable-in TARGET --split-from SOURCE` and the settings of the
-/// old ones. --url is the old cluster. Its owner copies its objects, and the new nodes take them
-/// over. Clients of the moving buckets wait for about one take-over. Afterwards each cluster drops
-/// the buckets of the other. Nodes without --forward-moved answer their requests with 421.
+/// old ones. --url is the old cluster. The old owner copies its objects, and the new nodes take
+/// over the copy. Clients of the moving buckets wait for about as long as a failover takes.
+/// Afterwards each cluster drops the other's buckets. Nodes without --forward-moved respond to
+/// requests for those with 421.
 ///
-/// The server goes on if the command is interrupted, and the command can be repeated. Requires a
-/// key with the scope `*:admin` if the server uses --auth.
+/// If the command is interrupted, the split continues, and you can run the command again. Requires
+/// a key with the scope `*:admin` if the server uses --auth.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
@@ -43,7 +44,7 @@ pub(crate) struct Args {
     #[arg(value_name = "TARGET")]
     target: StoreUrl,
 
-    /// A bucket that moves. Can be repeated.
+    /// A bucket to move. Can be repeated.
     #[arg(long, value_name = "BUCKET", required_unless_present = "cancel")]
     bucket: Vec<String>,
 
@@ -52,7 +53,7 @@ pub(crate) struct Args {
     #[arg(long)]
     duplicate_keys: bool,
 
-    /// Split although the new nodes admit requests that the old ones refuse, for example because
+    /// Split even if the new nodes admit requests that the old ones refuse, for example because
     /// they lack --auth.
     #[arg(long)]
     allow_weaker_access: bool,
@@ -61,7 +62,7 @@ pub(crate) struct Args {
     #[arg(long)]
     dry_run: bool,
 
-    /// Give up the split while it copies, and delete the copies.
+    /// Cancel the split while it is still copying, and delete the copies.
     #[arg(long, conflicts_with = "dry_run")]
     cancel: bool,
 

@@ -12,8 +12,8 @@ use crate::units::DurationArg;
 
 /// Create a subscription.
 ///
-/// Existing streams start at their current ends, later ones at their beginning. Repeating the
-/// command with the same settings has no effect and is no error.
+/// Existing streams start at their current ends, and streams created later at their beginning.
+/// Repeating the command with the same settings has no effect and is no error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 #[command(group = ArgGroup::new("links").required(true).multiple(true))]
@@ -35,7 +35,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", group = "delivery")]
     wake_stream: Option<String>,
 
-    /// Time for processing a wake, from 1s to 10m [default: 30s].
+    /// Time allowed for processing a wake, from 1s to 10m [default: 30s].
     #[arg(long, value_name = "DURATION")]
     lease: Option<DurationArg>,
 

@@ -19,7 +19,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "URL", group = "settings")]
     webhook: Option<String>,
 
-    /// Time for processing a wake, from 1s to 10m.
+    /// Time allowed for processing a wake, from 1s to 10m.
     #[arg(long, value_name = "DURATION", group = "settings")]
     lease: Option<DurationArg>,
 

@@ -15,7 +15,7 @@ use super::target::Target;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Screen, cell, print, say};
 
-/// Claim the pending streams of a subscription with a wake stream.
+/// Claim the pending streams of a pull-wake subscription.
 ///
 /// Prints the wake as JSON, which `ack` and `release` read. Exits with 4 if no stream is pending,
 /// or if another worker has the lease.
@@ -26,7 +26,7 @@ pub(crate) struct Claim {
     #[arg(long, value_name = "NAME", default_value = "headwater")]
     worker: String,
 
-    /// Print the wake on one line, also on a terminal.
+    /// Print the wake on one line, even on a terminal.
     #[arg(long)]
     json: bool,
 
@@ -44,7 +44,7 @@ pub(crate) struct Ack {
     #[arg(long, value_name = "NAME=OFFSET", value_parser = stream_and_offset)]
     offset: Vec<Cursor>,
 
-    /// Extend the lease instead of ending the wake. Only --offset moves cursors then.
+    /// Extend the lease instead of ending the wake. Cursors then move only with --offset.
     #[arg(long)]
     extend: bool,
 

@@ -50,7 +50,7 @@ fn data(owner: &OwnerHandle, config: &Config, metrics: &Metrics) -> Vec<Family> 
     families.extend(subscriptions(owner));
     families.push(
         counter("headwater_audit_log_records_dropped", by("reason", owner.audit_log().dropped()))
-            .help("Records of the audit log that were not stored, or not written to its file."),
+            .help("Audit log records that were not stored, or not written to its file."),
     );
     if let Some(buckets) = &metrics.buckets {
         families.extend(buckets.families(&owner.engine.bucket_sizes()));
@@ -96,7 +96,7 @@ fn requests(metrics: &Metrics) -> [Family; 2] {
     let kinds = LatencyClass::ALL.map(|of| (of.name(), durations(metrics, |it| it.durations(of))));
     [
         counter("headwater_http_requests", rows.collect())
-            .help("Requests answered, by route and class of the status."),
+            .help("Requests answered, by route and status class."),
         histogram("headwater_http_request_duration_seconds", by("kind", kinds)).help(
             "Time from request headers to response headers; live includes the wait for data.",
         ),
@@ -106,24 +106,24 @@ fn requests(metrics: &Metrics) -> [Family; 2] {
 fn appends(owner: &OwnerHandle, metrics: &Metrics) -> [Family; 8] {
     [
         histogram("headwater_ack_duration_seconds", one(durations(metrics, |it| &it.ack)))
-            .help("Time from the decision of an append until it is durable."),
+            .help("Time from accepting an append until it is durable."),
         counter("headwater_appended_bytes", count(metrics, |it| &it.appended_bytes))
             .help("Bytes of messages stored by appends, without duplicates."),
         counter("headwater_appended_messages", count(metrics, |it| &it.appended_messages))
             .help("Messages stored by appends, without duplicates."),
         counter("headwater_producer_duplicates", count(metrics, |it| &it.producer_duplicates))
-            .help("Repeated appends of idempotent producers, which were stored before."),
+            .help("Retried appends of idempotent producers that were already stored."),
         counter(
             "headwater_atomic_partial_repetitions",
             one(owner.engine.writer.partial_repetitions()),
         )
-        .help("Atomic requests that were stored in part, because the rest was a repetition."),
+        .help("Atomic requests that were stored in part, because the rest were duplicates."),
         counter("headwater_producer_fenced", count(metrics, |it| &it.producer_fenced))
             .help("Appends refused because a newer epoch of the producer exists."),
         counter("headwater_producer_gaps", count(metrics, |it| &it.producer_gaps))
-            .help("Appends refused because earlier ones of the producer are missing."),
+            .help("Appends refused because the producer's earlier ones are missing."),
         gauge("headwater_held_appends", one(owner.held_batches().count() as u64))
-            .help("Appends that wait for earlier ones of the producer."),
+            .help("Appends that wait for the producer's earlier ones."),
     ]
 }
 
@@ -137,12 +137,11 @@ fn refusals(metrics: &Metrics) -> [Family; 3] {
     let denials = (0..DENIALS.len()).map(|at| (DENIALS[at], metrics.sum(|it| it.denials(at))));
     [
         counter("headwater_refusals", by("code", all))
-            .help("Error responses and responses cut off, by error code (docs/errors.md)."),
+            .help("Error responses and aborted responses, by error code (docs/errors.md)."),
         counter("headwater_limits_refused", by("limit", limits))
-            .help("Refusals caused by a limit of the server, by error code."),
-        counter("headwater_auth_failures", by("reason", denials)).help(
-            "Requests refused for a credential that is missing, invalid or without the scope.",
-        ),
+            .help("Refusals caused by a server limit, by error code."),
+        counter("headwater_auth_failures", by("reason", denials))
+            .help("Requests refused for a credential that is missing, invalid or lacks the scope."),
     ]
 }
 
@@ -156,7 +155,7 @@ fn connections(app: &App) -> [Family; 14] {
         gauge("headwater_connections", one(metrics.sum(|it| it.connections.get())))
             .help("Open connections."),
         gauge("headwater_connections_max", one(app.budgets.connections_max()))
-            .help("Limit of open connections; others wait."),
+            .help("Limit on open connections; others wait."),
         gauge("headwater_connections_waiting", one(waiting))
             .help("Further connections that wait because of that limit."),
         counter("headwater_connections_accepted", count(metrics, |it| &it.accepted))
@@ -164,22 +163,21 @@ fn connections(app: &App) -> [Family; 14] {
         gauge("headwater_live_readers", by("kind", readers))
             .help("Live readers, which wait for new data."),
         counter("headwater_slow_readers_cut", count(metrics, |it| &it.slow_readers))
-            .help("Connections closed because the client read no byte for too long."),
+            .help("Connections closed because the client read nothing for too long."),
         counter("headwater_old_answers_cut", count(metrics, |it| &it.old_answers))
             .help("Connections closed because a response took too long in total."),
         gauge("headwater_body_memory_bytes", one(app.bodies.memory()))
-            .help("Memory of request bodies, of headwater_body_memory_max_bytes."),
+            .help("Memory used by request bodies, out of headwater_body_memory_max_bytes."),
         gauge("headwater_body_memory_max_bytes", one(app.config.body_bytes_in_flight_max))
-            .help("Limit of the memory for request bodies."),
-        gauge("headwater_answer_memory_bytes", one(app.budgets.response_memory().taken())).help(
-            "Memory of responses that clients have not read, of headwater_answer_memory_max_bytes.",
-        ),
+            .help("Memory limit for request bodies."),
+        gauge("headwater_answer_memory_bytes", one(app.budgets.response_memory().taken()))
+            .help("Memory used by unread responses, out of headwater_answer_memory_max_bytes."),
         gauge("headwater_answer_memory_max_bytes", one(app.config.answer_bytes_in_flight_max))
-            .help("Limit of the memory for unread responses; pieces up to 16 KiB are not counted."),
+            .help("Memory limit for unread responses; pieces up to 16 KiB are not counted."),
         gauge("headwater_draining", one(u64::from(app.shutdown.is_draining())))
             .help("1 while the server drains."),
         gauge("headwater_certificate_expiry_seconds", known(certificate.good_until()))
-            .help("Expiry of the TLS certificate, since the Unix epoch."),
+            .help("When the TLS certificate expires, in Unix time."),
         counter("headwater_certificate_orders", by("outcome", orders))
             .help("Certificates ordered by the server, by outcome."),
     ]
@@ -212,7 +210,7 @@ fn storage(owner: &OwnerHandle, metrics: &Metrics) -> [Family; 4] {
         gauge("headwater_stream_memory_bytes", one(owner.engine.usage.memory_bytes()))
             .help("Estimated memory of all streams."),
         gauge("headwater_stream_memory_limit_bytes", known(memory_max)).help(
-            "With a memory limit, the estimate from which creates are refused, unless \
+            "With a memory limit, the estimate at which creates are refused, unless \
                  --container-quota only warns.",
         ),
         counter("headwater_disk_written_bytes", by("file", written))
@@ -272,7 +270,7 @@ fn subscriptions(owner: &OwnerHandle) -> [Family; 9] {
             "Messages that were discarded before a subscription acknowledged them, by cause.",
         ),
         counter("headwater_subscription_deliveries", by("type", attempts))
-            .help("Attempts to deliver a wake, by type of the subscription."),
+            .help("Attempts to deliver a wake, by subscription type."),
         counter("headwater_subscription_delivery_failures", by("type", failures))
             .help("Attempts that failed and will be retried."),
         gauge("headwater_subscription_oldest_pending_seconds", seconds(stats.oldest_pending_ms))
@@ -309,19 +307,19 @@ fn process(config: &Config, metrics: &Metrics) -> [Family; 11] {
         counter("headwater_log_lines_dropped", one(headwater_os::log::dropped()))
             .help("Lines of the server's own log that were dropped."),
         counter("headwater_paused_seconds", seconds(metrics.paused_ms.get()))
-            .help("Time for which the whole process was paused, in pauses of at least a second."),
+            .help("Time that the whole process was paused, counting pauses of a second or more."),
         gauge("headwater_paused_mode", one(u64::from(config.paused)))
             .help("1 if the server runs with --paused."),
         counter("process_cpu_seconds", known(process.cpu_seconds)).help("CPU time used."),
         gauge("process_start_time_seconds", one(began.as_secs_f64()))
-            .help("Start of the process, since the Unix epoch."),
+            .help("When the process started, in Unix time."),
         gauge("process_resident_memory_bytes", known(process.resident_bytes))
             .help("Resident memory."),
         gauge("process_virtual_memory_bytes", known(process.virtual_bytes)).help("Virtual memory."),
         gauge("process_open_fds", known(platform::current().open_fds()))
             .help("Open file descriptors."),
         gauge("process_max_fds", known(descriptors::limit()))
-            .help("Limit of open file descriptors."),
+            .help("Limit on open file descriptors."),
         gauge("process_threads", known(process.threads)).help("Threads."),
     ]
 }

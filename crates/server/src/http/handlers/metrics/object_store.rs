@@ -68,7 +68,7 @@ pub(super) fn families(node: &Node, config: &Config, metrics: &Metrics) -> [Fami
             .help("Size of the cache on the disk."),
         gauge("headwater_cluster_owner", known(may_serve.map(u64::from)))
             .help("1 while this node may serve."),
-        gauge("headwater_cluster_epoch", known(epoch)).help("Rises by one at each take-over."),
+        gauge("headwater_cluster_epoch", known(epoch)).help("Rises by one at each failover."),
         gauge("headwater_split_phase", by("phase", phases))
             .help("1 for the phase of the open split."),
         gauge("headwater_standby_blocked", by("reason", blockers))
@@ -100,7 +100,7 @@ pub(super) fn uplinks(budgets: &Budgets, metrics: &Metrics) -> [Family; 6] {
         counter("headwater_uplink_requests", one(metrics.sum(|it| it.uplink_requests.get())))
             .help("Requests that this node has served as a standby, over an uplink."),
         counter("headwater_proxied_requests", by("reason", proxied))
-            .help("Requests that this node has passed on to the owner, by reason."),
+            .help("Requests that this node has proxied to the owner, by reason."),
     ]
 }
 
