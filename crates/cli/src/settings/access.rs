@@ -55,15 +55,15 @@ pub(crate) struct Access {
     )]
     jwt_ca: Option<PathBuf>,
 
-    /// Required claim `aud` of JWTs; without that claim, `client_id` or `azp`. Repeat it to accept
-    /// several values.
+    /// Required value of the JWT claim `aud`, or of `client_id` or `azp` if a JWT has no `aud`.
+    /// Repeat it to accept several values.
     #[arg(
         long, env = "HEADWATER_JWT_AUDIENCE", value_name = "TEXT", default_value = "headwater",
         help_heading = ACCESS
     )]
     jwt_audience: Vec<String>,
 
-    /// Required claim `iss` of JWTs. Repeat it to accept several values.
+    /// Required value of the JWT claim `iss`. Repeat it to accept several values.
     #[arg(
         long, env = "HEADWATER_JWT_ISSUER", value_name = "TEXT", requires = "jwt_keys",
         help_heading = ACCESS
@@ -78,14 +78,14 @@ pub(crate) struct Access {
     )]
     jwt_require: Vec<ClaimCondition>,
 
-    /// Time by which the identity provider dates the claim `iat` back: `5m` for Entra ID.
+    /// How far the identity provider backdates the claim `iat`: `5m` for Entra ID.
     #[arg(
         long, env = "HEADWATER_JWT_IAT_OFFSET", value_name = "DURATION", requires = "jwt_keys",
         help_heading = ACCESS
     )]
     jwt_iat_offset: Option<DurationArg>,
 
-    /// Claim of a JWT whose words are scopes. With `none`, only --jwt-scope and
+    /// JWT claim that lists scopes, separated by spaces. With `none`, only --jwt-scope and
     /// --jwt-scope-stream grant access [default: the claims `scope` and `scp`].
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE_CLAIM", value_name = "NAME|none",
@@ -94,16 +94,16 @@ pub(crate) struct Access {
     )]
     jwt_scope_claim: Option<ScopeClaim>,
 
-    /// Scope of each valid JWT, with its claims in braces, like `demo/{sub}.*:read`. Repeat it, or
-    /// separate several by spaces.
+    /// Scope granted to every valid JWT, with claim names in braces, like `demo/{sub}.*:read`.
+    /// Repeat it, or separate several by spaces.
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE", value_name = "TEMPLATE", value_delimiter = ' ',
         value_parser = ScopeTemplate::parse, requires = "jwt_keys", help_heading = ACCESS
     )]
     jwt_scope: Vec<ScopeTemplate>,
 
-    /// JSON stream whose last message gives a JWT further scopes, with its claims in braces, like
-    /// `demo/scopes.{sub}`. Repeat it, or separate several by spaces.
+    /// JSON stream whose last message grants a JWT additional scopes, with claim names in braces,
+    /// like `demo/scopes.{sub}`. Repeat it, or separate several by spaces.
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE_STREAM", value_name = "TEMPLATE", value_delimiter = ' ',
         value_parser = ScopeStreamTemplate::parse, requires = "jwt_keys", help_heading = ACCESS

@@ -90,8 +90,8 @@ pub(crate) struct LimitArgs {
     #[arg(long, env = "HEADWATER_MAX_BUCKET_SIZE", value_name = "SIZE", help_heading = LIMITS)]
     max_bucket_size: Option<SizeArg>,
 
-    /// Maximum producers or idempotency keys of the last 7 days per stream, up to 1000000 (else
-    /// 429) [default: follows the memory].
+    /// Maximum producers or idempotency keys per stream within the last 7 days, up to 1000000 (else
+    /// 429) [default: scales with memory].
     #[arg(
         long, env = "HEADWATER_MAX_PRODUCERS", value_name = "COUNT", help_heading = LIMITS,
         value_parser = clap::value_parser!(u32).range(1..=i64::from(PRODUCER_LIMIT_MAX))
