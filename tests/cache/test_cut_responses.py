@@ -26,21 +26,22 @@ READS = [
 ]
 
 
-@unittest.skipIf(missing("nginx"), "nginx is not installed")
-class CutResponses(unittest.TestCase):
+class Behind:
+    """What holds behind each proxy, for its `reads`."""
+
     def setUp(self):
-        flags = ("--whole-reads", "--read-page-size=32MiB", "--drain-timeout=1ms")
+        flags = ("--whole-reads", f"--read-page-size={self.page_size}", "--drain-timeout=1ms")
         flags += ("--shutdown-delay=0s", "--slow-reader-timeout=1h")
         self.server = self.enterContext(Server.temporary(*flags))
-        self.nginx = Nginx(str(temporary_folder(self)), self.server, "http-1.0.conf")
-        self.addCleanup(self.nginx.stop)
+        self.proxy = self.start_proxy(temporary_folder(self))
+        self.addCleanup(self.proxy.stop)
         everything = MESSAGE * MEBIBYTES
         self.server.ask("PUT", "/v1/stream/bytes", everything, TEXT)
         self.server.ask("PUT", "/demo/json", json.dumps([MESSAGE.hex()] * (MEBIBYTES // 2)), JSON)
         self.server.ask("PUT", f"/demo/json/snapshot/{0:020}", everything, TEXT)
 
     def begin(self, path, accept):
-        connection = self.nginx.connect()
+        connection = self.proxy.connect()
         self.addCleanup(connection.close)
         connection.request("GET", path, None, {"Accept": accept, "Accept-Encoding": "gzip"})
         response = connection.getresponse()
@@ -48,9 +49,9 @@ class CutResponses(unittest.TestCase):
         return response
 
     def assert_all_fail_after(self, end_server):
-        responses = [self.begin(*read) for read in READS]
+        responses = [self.begin(*read) for read in self.reads]
         end_server()
-        for read, response in zip(READS, responses, strict=True):
+        for read, response in zip(self.reads, responses, strict=True):
             with self.subTest(read):
                 self.assertRaises((http.client.IncompleteRead, ConnectionError), response.read)
 
@@ -59,6 +60,20 @@ class CutResponses(unittest.TestCase):
 
     def test_after_a_kill(self):
         self.assert_all_fail_after(self.server.kill)
+
+
+@unittest.skipIf(missing("nginx"), "nginx is not installed")
+class BehindNginx(Behind, unittest.TestCase):
+    page_size = "32MiB"
+    reads = READS
+
+    def start_proxy(self, folder):
+        return Nginx(str(folder), self.server, "http-1.0.conf")
+
+    def test_a_page_of_frames_is_compressed(self):
+        self.server.ask("PUT", "/demo/text", b"a" * 100_000, TEXT)
+        response = self.begin("/demo/text", FRAMES)
+        self.assertEqual(gzip.decompress(response.read())[4:], b"a" * 100_000)
 
     def test_a_compressed_response_that_is_not_cut_arrives_whole(self):
         response = self.begin("/v1/stream/bytes/~/bootstrap", FRAMES)

@@ -54,6 +54,30 @@ class Users(ClusterTest):
         for node in (owner, standby):
             self.expect(403, node, "GET", "/demo/ada.chat", None, intruder)
 
+    def test_a_standby_refuses_a_close_without_create_even_if_it_lacks_the_level(self):
+        shared = ("--jwt-scope", "demo/ada.chat:read,append")
+        owner, standby = self.start("--defaults=0.11", *shared)
+        close = {"Stream-Closed": "true"}
+        many = json.dumps({"appends": [{"stream": "ada.chat", "close": True}], "atomic": True})
+
+        def assert_bob_cannot_close():
+            bob = self.signed_in("bob")
+            self.expect(403, standby, "POST", "/demo/ada.chat", None, bob | close)
+            self.expect(403, standby, "POST", "/-/append/demo", many, bob)
+            self.expect(204, standby, "POST", "/demo/ada.chat", b"1", bob)
+
+        assert_bob_cannot_close()
+        self.assertEqual(proxied(standby), 0)
+
+        self.assertEqual(standby.stop(), 0)
+        standby.flags = [flag for flag in standby.flags if flag != "--defaults=0.11"]
+        standby.flags.append("--defaults=0.9")
+        standby.start()
+        wait_for_log(standby, "its settings differ: jwt-* or defaults")
+        assert_bob_cannot_close()
+        self.expect(204, standby, "POST", "/demo/ada.chat", None, self.signed_in("ada") | close)
+        self.expect(409, owner, "POST", "/demo/ada.chat", b"1", self.signed_in("bob"))
+
     def test_a_user_has_one_rate_on_all_nodes_and_leaves_the_rest_to_others(self):
         owner, standby = self.start("--max-user-rate", "2", "--access-log")
         self.limit_bucket(owner, max_request_rate=2, max_request_burst=10)

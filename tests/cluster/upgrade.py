@@ -100,6 +100,20 @@ class Upgrade(RollingTest):
         owner.start()
         wait_for_log(owner, "its settings differ: read-page-size or whole-reads")
 
+    def test_an_old_node_has_no_uplink_with_one_at_level_0_11(self):
+        owner = self.node("old", "--defaults=0.9", binary=OLD)
+        same = self.node("same", "--defaults=0.9")
+        wait_for_uplinks(same)
+        self.assertEqual(same.stop(), 0)
+        newer = self.node("newer", "--defaults=0.11")
+        wait_for_log(newer, "its settings differ: jwt-* or defaults")
+        self.expect(201, newer, "PUT", STREAM, b"a")
+        self.assertEqual(owner.stop(), 0)
+        find_owner([newer])
+        owner.start()
+        wait_for_log(owner, "its settings differ: jwt-* or defaults")
+        self.assertEqual(read_all(owner, STREAM), b"a")
+
     def test_an_old_node_passes_on_the_newer_rules_and_keeps_more_keys_than_it_takes(self):
         def send(node, *pairs):
             appends = [

@@ -1020,6 +1020,7 @@ const GROUPS = {
       run: "unittest tests/proxies",
       needs: ["debug", "editors"],
       paths: [
+        "tests/cache/test_cut_responses.py",
         "tests/editing/restart.mjs",
         "tests/proxies/",
         "tests/support/proxy.py",

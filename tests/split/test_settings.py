@@ -51,6 +51,12 @@ class Settings(SplitTest):
         self.expect(200, new, "GET", "/acme/orders")
         self.assertNotIn("is ignored", new.log())
 
+    def test_a_node_without_level_0_11_has_weaker_access(self):
+        old = self.old_node("old", "--defaults=0.11")
+        self.create(old, "/acme", "/acme/orders")
+        new = self.new_node("new", "--defaults=0.9")
+        self.split(old, "--bucket=acme", code=CONFLICT, says=f"--defaults differs at {new.url}")
+
     def test_without_forwarding_a_node_without_auth_causes_a_warning(self):
         old = self.old_node("old")
         self.create(old, "/acme", "/acme/orders")

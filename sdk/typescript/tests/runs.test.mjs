@@ -10,7 +10,8 @@ import { all, openProxy, range, setUp, until } from "./support.mjs"
 const unguarded = await setUp()
 const rootKey = randomUUID()
 process.env.HEADWATER_ROOT_KEY = rootKey
-const { server } = await setUp("--auth", "--max-append-size", "1MiB", "--sse-keep-alive", "1s")
+const limits = ["--max-append-size", "1MiB", "--sse-keep-alive", "1s"]
+const { server } = await setUp("--auth", "--defaults", "0.11", ...limits)
 // The server without --auth would refuse to restart with it.
 delete process.env.HEADWATER_ROOT_KEY
 const root = new Headwater(server.url, rootKey)
@@ -273,6 +274,15 @@ describe("runs", { concurrency: true, timeout: 180_000 }, () => {
     const found = await storeWith(await tokenOf("ada", "read")).newest("ada.1")
     assert.deepEqual(await shown(found), ["a", "b", "complete"])
     await caller.run(ada, () => store.delete("ada.1"))
+  })
+
+  test("a stop needs create, and a reader without it leaves a dead run open", async () => {
+    const { id } = await deadRun("eve.1")
+    const ofUser = storeWith(await tokenOf("eve", "read,append")).get(id)
+    await assert.rejects(ofUser.stop(), { status: 403 })
+    assert.deepEqual(await shown(ofUser), ["a", "interrupted"])
+    await storeWith(await tokenOf("eve", "read,create,append")).stop("eve.1")
+    assert.equal(await ofUser.wait(), "stopped")
   })
 
   test("a revoked key cancels a silent agent, and is reported", async () => {

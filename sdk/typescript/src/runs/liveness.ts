@@ -68,7 +68,7 @@ async function endOfDeadRun(run: Stream, offset: string, signal: AbortSignal) {
   return undefined
 }
 
-/** Returns false if the worker may live. A reader that may not append ends the run for itself. */
+/** Returns false if the worker may live. A reader that may not close ends the run for itself. */
 async function interrupt(run: Stream, offset: string, signal: AbortSignal): Promise<boolean> {
   try {
     await run.close(INTERRUPTED, { expectOffset: offset, retryForMs: 0, signal })

@@ -77,7 +77,7 @@ async def _end_of_dead_run(run: AsyncStream, previous: Batch) -> Batch:
 
 
 async def _try_interrupt(run: AsyncStream, offset: str) -> bool:
-    """Returns false if the worker may live. A reader that may not append ends only its own view."""
+    """Returns false if the worker may live. A reader that may not close ends only its own view."""
     try:
         await interrupt(run, offset, NEVER)
     except HeadwaterError as error:
