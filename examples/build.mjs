@@ -1,6 +1,6 @@
 // Bundles the pages that `headwater dev` serves into dist/pages, the chat's page into dist/chat,
 // and its backend into dist/backend.js. The board goes into dist/board and dist/board.js, and the
-// logs into dist/logs and dist/logs.js.
+// channels and the logs likewise.
 
 import { build } from "esbuild"
 
@@ -28,13 +28,24 @@ await build({
 })
 await build({
   ...options,
+  entryPoints: ["channels/index.html", "channels/page.tsx", "style.css"],
+  entryNames: "[name]",
+  outdir: "dist/channels",
+})
+await build({
+  ...options,
   entryPoints: ["logs/index.html", "logs/page.ts", "style.css", "@xterm/xterm/css/xterm.css"],
   entryNames: "[name]",
   outdir: "dist/logs",
 })
 await build({
   ...options,
-  entryPoints: { backend: "chat/backend.ts", board: "board/backend.tsx", logs: "logs/backend.ts" },
+  entryPoints: {
+    backend: "chat/backend.ts",
+    board: "board/backend.tsx",
+    channels: "channels/backend.ts",
+    logs: "logs/backend.ts",
+  },
   platform: "node",
   packages: "external",
   outdir: "dist",

@@ -13,6 +13,7 @@ from tests.docs.terminal import DEV, ROOT, Terminal, blocks, code_blocks, set_up
 
 PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events", "board")]
 LOGS = "docs/guides/logs.md"
+SHARING = "docs/guides/sharing.md"
 EXCERPTS = ("ts", "tsx", "python")
 GUIDES = "".join((ROOT / page).read_text() for page in PAGES)
 
@@ -29,7 +30,7 @@ class Guides(Terminal):
         # recipes.test.mjs and document-recipes.test.mjs in tests/editing run these.
         recipes = ["js"] * 4
         self.assertEqual(others, ["diff", "diff", *program, *recipes, *program])
-        for page, language in itertools.product([*PAGES, LOGS], EXCERPTS):
+        for page, language in itertools.product([*PAGES, LOGS, SHARING], EXCERPTS):
             for code in code_blocks(page, language):
                 comment, excerpt = code.split("\n", 1)
                 source = (ROOT / comment.split()[1]).read_text()
@@ -63,6 +64,21 @@ class Guides(Terminal):
             backend = backend.replace("hw_…", self.token(key), 1)
         self.leave_open(serve, "listening on")
         self.leave_open(backend, "running on")
+
+    def test_the_example_for_channels_shares_a_stream(self):
+        commands = list(blocks("examples/README.md"))
+        (at,) = [n for n, block in enumerate(commands) if "dist/channels.js" in block[0]]
+        (key, serve), (backend,) = commands[at - 1 : at + 1]
+        (self.work / "dist").symlink_to(ROOT / "examples/dist")
+        token = self.token(key)
+        self.leave_open(serve, "listening on")
+        self.leave_open(backend.replace("hw_…", token), "running on")
+        url = "http://127.0.0.1:3003"
+        as_ada = f"curl -sS --fail -u ada:first -H 'Origin: {url}' {url}"
+        channel = self.type(f"{as_ada}/channels -d lunch")
+        bearer = f'"Authorization: Bearer $({as_ada}/token)"'
+        read = f"curl -i -H {bearer} http://127.0.0.1:4441/team/channel.{channel}"
+        self.assertEqual(self.ask(read)[0], 200)
 
     def test_the_guide_for_logs_prints_what_it_shows(self):
         (commands,) = blocks(LOGS)

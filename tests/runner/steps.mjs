@@ -473,6 +473,7 @@ const GROUPS = {
         "node --test tests/editing/participant.test.mjs tests/editing/recipes.test.mjs",
         "node --test tests/editing/document-recipes.test.mjs",
         "node --test tests/editing/tiptap-deploys.test.mjs",
+        "node --test tests/editing/sharing.test.mjs",
         "node --test tests/editing/agent-recipes.test.mjs",
         // The official provider can go on retrying after its test, and so keep the process alive.
         "node --test --test-force-exit tests/editing/official-yjs.test.mjs",
@@ -484,6 +485,7 @@ const GROUPS = {
         "docs/guides/agent-runs.md",
         "docs/guides/tanstack-ai.md",
         "examples/ag-ui/",
+        "examples/channels/scopes.ts",
       ],
       except: [NOT_SERVER],
       reads: ["sdk/typescript"],
@@ -516,7 +518,8 @@ const GROUPS = {
       reads: ["sdk/typescript"],
     },
     examples: {
-      purpose: "the examples build, and chat, logs, EventSource and closing pages work in Chromium",
+      purpose:
+        "the examples build, and chats, logs, EventSource and closing pages work in Chromium",
       seconds: 110,
       run: [
         `[ $# -gt 0 ] || set -- $(cd examples && ls tests/*.test.mjs | grep -vE '${OTHER_EXAMPLES}')`,
@@ -538,7 +541,7 @@ const GROUPS = {
         /^sdk\/(python|typescript)\/src\//,
         "tests/docs/test_guides.py",
         /^examples\/(?!tests)/,
-        /^docs\/guides\/(ai-|board|documents|events|logs)/,
+        /^docs\/guides\/(ai-|board|documents|events|logs|sharing)/,
       ],
       except: [PROGRAM],
       reads: ["examples"],
@@ -963,7 +966,7 @@ const GROUPS = {
       run: `examples/test $(cd examples && ls tests/*.test.mjs | grep -E '${OTHER_EXAMPLES}')`,
       needs: ["debug", "typescript_package", "python_package"],
       paths: [
-        /^examples\/(?!agent|tests\/(chat|event-source|logs|page-exit))/,
+        /^examples\/(?!agent|tests\/(channels|chat|event-source|logs|page-exit))/,
         /^sdk\/typescript\/(src\/|package)/,
       ],
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],

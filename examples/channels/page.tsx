@@ -1,0 +1,152 @@
+// A team chat with private channels. All streams of the page share one connection.
+
+import { useStream } from "headwater-client/react"
+import { StrictMode, useState } from "react"
+import { createRoot } from "react-dom/client"
+import { ask, bucket, streamOf, user } from "./session"
+import { useOutbox, useStored } from "./storage"
+import type { Channel, Message, Shares } from "./team"
+
+type Report = (error: Error) => void
+
+function App() {
+  // The stream that gives the user their rights is also their list of channels.
+  const shares = useStream(bucket.stream<Shares>(`scopes.${user}`), {
+    last: 1,
+    maxMessages: 1,
+    skipGaps: true,
+    waitForCreation: true,
+  })
+  const channels = shares.messages[0]?.channels ?? []
+  const [openId, open] = useStored(sessionStorage, "open", "")
+  const channel = channels.find(({ id }) => id === openId)
+  const [error, setError] = useState("")
+  const report: Report = ({ message }) => setError(message)
+  const { unsent, send } = useOutbox(setError)
+  return (
+    <>
+      <header>
+        <h1>{`${user}’s channels`}</h1>
+        <Status {...shares} />
+      </header>
+      <p id="error" role="alert">
+        {error}
+      </p>
+      <main className="chat">
+        <nav>
+          <Entry
+            label="New channel"
+            onEnter={(name) => ask("POST", "/channels", name).then(open, report)}
+          />
+          {channels.map((each) => (
+            <Link key={each.id} {...each} isOpen={each === channel} open={open} />
+          ))}
+        </nav>
+        {channel ? (
+          <section key={channel.id}>
+            <Members {...channel} report={report} />
+            <History
+              id={channel.id}
+              unsent={unsent.filter((message) => message.channel === channel.id)}
+              report={report}
+            />
+            <Entry label="Message" onEnter={(text) => send(channel.id, text)} />
+          </section>
+        ) : (
+          <p id="hint">{openId ? "You are not in this channel." : "Open or create a channel."}</p>
+        )}
+      </main>
+    </>
+  )
+}
+
+/** Record numbers count the unread messages, so the link needs only the newest one. */
+function Link({ id, name, isOpen, open }: Channel & { isOpen: boolean; open(id: string): void }) {
+  const { record = 0, messages } = useStream(streamOf(id), { last: 1, maxMessages: 1 })
+  const total = record + messages.length
+  const [read, setRead] = useStored(localStorage, `read.${id}`, 0)
+  if (isOpen && total > read) setRead(total)
+  return (
+    <button type="button" aria-current={isOpen} onClick={() => open(id)}>
+      {total > read ? <b>{`${name} (${total - read})`}</b> : name}
+    </button>
+  )
+}
+
+function History({ id, unsent, report }: { id: string; unsent: Message[]; report: Report }) {
+  const history = useStream(streamOf(id), { last: 50, maxMessages: 500 })
+  const { messages, record = 0, hasOlder, loadOlder } = history
+  const stored = messages.map((message, index) => ({ message, number: record + index }))
+  const waiting = unsent.filter(({ id }) => !messages.some((message) => message?.id === id))
+  return (
+    <div className="scroll">
+      <div>
+        <button type="button" hidden={!hasOlder} onClick={() => loadOlder().catch(report)}>
+          Load older messages
+        </button>
+        {stored.map(({ message, number }) => (
+          <Line key={number} message={message} className="stored" />
+        ))}
+        {waiting.map((message) => (
+          <Line key={message.id} message={message} className="unsent" />
+        ))}
+        {history.status !== "live" && <Status {...history} />}
+      </div>
+    </div>
+  )
+}
+
+function Line({ message, className }: { message: Message; className: string }) {
+  // A member can append any JSON value.
+  if (typeof message?.author !== "string" || typeof message.text !== "string") return null
+  return (
+    <p className={className}>
+      <b>{message.author}</b> {message.text}
+    </p>
+  )
+}
+
+function Members({ id, name, owner, members, report }: Channel & { report: Report }) {
+  const change = (method: string, member: string) =>
+    ask(method, `/channels/${id}/members/${encodeURIComponent(member)}`).catch(report)
+  return (
+    <div className="bar">
+      <h2>{name}</h2>
+      {members.map((member) => (
+        <button
+          key={member}
+          type="button"
+          title={`Remove ${member}`}
+          disabled={user !== owner || member === owner}
+          onClick={() => change("DELETE", member)}
+        >
+          {member}
+        </button>
+      ))}
+      {user === owner && <Entry label="Add a member" onEnter={(name) => change("PUT", name)} />}
+    </div>
+  )
+}
+
+function Status({ status, restart }: { status: string; restart(): void }) {
+  if (status !== "gone" && status !== "failed") return <output>{status}</output>
+  return (
+    <button type="button" onClick={restart}>
+      Load again
+    </button>
+  )
+}
+
+function Entry({ label, onEnter }: { label: string; onEnter(text: string): void }) {
+  return (
+    <form action={(form) => void onEnter(String(form.get("text")))}>
+      <input name="text" aria-label={label} placeholder={label} autoComplete="off" required />
+    </form>
+  )
+}
+
+createRoot(document.body).render(
+  <StrictMode>
+    <App />
+  </StrictMode>,
+)

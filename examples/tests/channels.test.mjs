@@ -1,0 +1,198 @@
+import assert from "node:assert/strict"
+import { randomUUID } from "node:crypto"
+import { once } from "node:events"
+import { createServer } from "node:http"
+import { test } from "node:test"
+import { Headwater } from "headwater-client"
+import { becomes, screenshot, setUp, shows, startBackend } from "./support.mjs"
+
+const PASSWORDS = { ada: "first", bob: "second" }
+const numbers = (from, to) => Array.from({ length: to - from }, (_, index) => from + index)
+
+async function startChannels(t) {
+  let backend
+  // The server needs the address of the keys before the backend has one.
+  const provider = createServer(async (_request, response) => {
+    const keys = backend && (await fetch(`${backend.url}/jwks.json`).catch(() => undefined))
+    response.writeHead(keys ? 200 : 503).end(await keys?.text())
+  })
+  await once(provider.listen(0, "127.0.0.1"), "listening")
+  t.after(() => provider.close().closeAllConnections())
+
+  process.env.HEADWATER_ROOT_KEY = randomUUID()
+  const { server, open } = await setUp(t, [
+    ...["serve", "--auth", "--bucket", "team"],
+    ...["--jwt-keys", `http://127.0.0.1:${provider.address().port}`],
+    ...["--jwt-scope-stream", "team/scopes.{sub}", "--jwt-scope", "team/scopes.{sub}:read"],
+  ])
+  const root = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY)
+  const scopes = ["team:read,create,append,publish", "team/scopes.*:admin"]
+  const { token } = await root.keys.create({ scopes })
+  const env = { STREAM_URL: server.url, STREAM_KEY: token, USERS: "ada:first bob:second" }
+  const start = async (PORT) => {
+    backend = await startBackend(t, [process.execPath, "dist/channels.js"], { ...env, PORT })
+  }
+  await start("0")
+  const { url } = backend
+
+  const ask = (user, method, path, headers) => {
+    const authorization = `Basic ${btoa(`${user}:${PASSWORDS[user]}`)}`
+    return fetch(url + path, { method, headers: { authorization, origin: url, ...headers } })
+  }
+  /** A client with one fixed token. */
+  const clientOf = async (user) =>
+    new Headwater(server.url, await (await ask(user, "GET", "/token")).text()).bucket("team")
+
+  async function signIn(username) {
+    const page = await open("about:blank")
+    await page.context().setHTTPCredentials({ username, password: PASSWORDS[username] })
+    await page.goto(url)
+    await shows(page, "header output", "live")
+    return page
+  }
+  async function restartBackend(whileDown) {
+    backend.kill("SIGKILL")
+    await once(backend, "exit")
+    await whileDown()
+    await start(new URL(url).port)
+  }
+  return { server, bucket: root.bucket("team"), ask, clientOf, signIn, restartBackend }
+}
+
+async function enter(page, label, text) {
+  await page.getByLabel(label).fill(text)
+  await page.keyboard.press("Enter")
+  await becomes(() => page.getByLabel(label).inputValue(), "")
+}
+
+const openChannel = (page, name) => page.locator("nav button", { hasText: name }).click()
+const lastLines = async (page, count) =>
+  (await page.locator(".stored").allTextContents()).slice(-count)
+
+test("two users in private channels", async (t) => {
+  const { server, bucket, ask, clientOf, signIn, restartBackend } = await startChannels(t)
+  const [ada, bob] = [await signIn("ada"), await signIn("bob")]
+  const asBob = await clientOf("bob")
+  for (const name of ["lunch", "*"]) {
+    await enter(ada, "New channel", name)
+    await shows(ada, "h2", name)
+  }
+  const { value } = await bucket.stream("scopes.ada").read({ last: 1 }).next()
+  const [lunch, star] = value.messages[0].channels.map(({ id }) => id)
+  const stream = bucket.stream(`channel.${lunch}`)
+
+  await t.test("a new member gets the channel and its unread count, but no other", async () => {
+    await enter(ada, "Add a member", "bob")
+    await shows(bob, "nav button", "*")
+    await assert.rejects(asBob.stream(`channel.${lunch}`).head(), { status: 403 })
+    await openChannel(ada, "lunch")
+    await enter(ada, "Message", "Noon?")
+    await enter(ada, "Add a member", "bob")
+    await shows(bob, "nav button", "lunch (1)", "*")
+    await enter(ada, "Message", "Or one?")
+    await shows(bob, "nav button", "lunch (2)", "*")
+    await openChannel(bob, "lunch")
+    await enter(bob, "Message", "Noon.")
+    for (const page of [ada, bob]) {
+      await shows(page, ".stored", "ada Noon?", "ada Or one?", "bob Noon.")
+      await shows(page, "nav button", "lunch", "*")
+    }
+    await screenshot(ada, "channels")
+  })
+
+  await t.test("only the owner changes the members, and a member cannot close", async () => {
+    const members = `/channels/${lunch}/members`
+    assert.equal((await ask("bob", "DELETE", `${members}/ada`)).status, 403)
+    assert.equal((await ask("ada", "DELETE", `${members}/ada`)).status, 403)
+    assert.equal((await ask("eve", "GET", "/token")).status, 401)
+    const foreign = { origin: "http://127.0.0.1:1" }
+    assert.equal((await ask("ada", "POST", "/channels", foreign)).status, 403)
+    await enter(ada, "Add a member", "eve")
+    await shows(ada, "#error", "Nobody is called eve.")
+    await assert.rejects(asBob.stream(`channel.${lunch}`).close(), { status: 403 })
+    await assert.rejects(asBob.stream("scopes.bob").append([{ scopes: [] }]), { status: 403 })
+  })
+
+  await t.test("scrolls back to the first message, past values that are no messages", async () => {
+    await openChannel(bob, "*")
+    const filler = numbers(0, 110).map((n) => ({ id: `${n}`, author: "ada", text: `${n}` }))
+    await stream.append([null, { author: "bob", text: {} }, ...filler])
+    await shows(bob, "nav button", "lunch (112)", "*")
+    await bob.reload()
+    await shows(bob, "nav button", "lunch (112)", "*")
+    await openChannel(bob, "lunch")
+    const older = bob.getByText("Load older messages")
+    const lines = (from) => numbers(from, 110).map((n) => `ada ${n}`)
+    await shows(bob, ".stored", ...lines(60))
+    await older.click()
+    await shows(bob, ".stored", ...lines(10))
+    await older.click()
+    await shows(bob, ".stored", "ada Noon?", "ada Or one?", "bob Noon.", ...lines(0))
+    assert.ok(await older.isHidden())
+  })
+
+  await t.test("unsent messages survive a reload, and are stored once", async () => {
+    const { nextRecord } = await stream.head()
+    // The server stores the first message, but its response is lost.
+    await bob.route(/channel\./, async (route) => {
+      if (route.request().method() !== "POST") return route.fallback()
+      await route.fetch()
+      await route.abort()
+    })
+    for (const text of ["one", "two"]) await enter(bob, "Message", text)
+    await becomes(() => lastLines(bob, 1), ["bob one"])
+    await shows(bob, ".unsent", "bob two")
+    await bob.reload()
+    await shows(bob, ".unsent", "bob two")
+    await bob.unrouteAll({ behavior: "ignoreErrors" })
+    await becomes(() => lastLines(bob, 2), ["bob one", "bob two"])
+    await server.crash(async () => {
+      await enter(bob, "Message", "three")
+      await bob.reload()
+    })
+    for (const page of [ada, bob]) {
+      await becomes(() => lastLines(page, 4), ["ada 109", "bob one", "bob two", "bob three"])
+    }
+    await shows(bob, ".unsent")
+    assert.equal((await stream.head()).nextRecord, nextRecord + 3)
+  })
+
+  await t.test("a removal closes the open channel, and leaves the other one live", async () => {
+    const following = asBob.stream(`channel.${lunch}`).follow({ last: 1 })
+    await following.next()
+    const ended = assert.rejects(
+      async () => {
+        for await (const { messages } of following) assert.deepEqual(messages, [])
+      },
+      { status: 403 },
+    )
+    await ada.getByTitle("Remove bob").click()
+    await shows(bob, "#hint", "You are not in this channel.")
+    await ended
+    await assert.rejects(asBob.stream(`channel.${lunch}`).append([{}]), { status: 403 })
+    await openChannel(ada, "*")
+    await enter(ada, "Message", "Still there?")
+    await shows(bob, "nav button", "* (1)")
+
+    await ask("ada", "PUT", `/channels/${lunch}/members/bob`)
+    await becomes(() => lastLines(bob, 1), ["bob three"])
+  })
+
+  await t.test("a message that waits during a removal is reported, not sent", async () => {
+    const { nextRecord } = await stream.head()
+    await bob.route(/channel\./, (route) => route.abort())
+    await enter(bob, "Message", "late")
+    await shows(bob, ".unsent", "bob late")
+    await ask("ada", "DELETE", `/channels/${lunch}/members/bob`)
+    await bob.unrouteAll({ behavior: "ignoreErrors" })
+    await bob.getByText("“late” was not sent").waitFor()
+    assert.equal((await stream.head()).nextRecord, nextRecord)
+  })
+
+  await t.test("a restart of the backend completes a removal that a crash has cut", async () => {
+    const removed = { type: "removed", id: star, user: "bob" }
+    await restartBackend(() => bucket.stream("members").append([removed]))
+    await shows(bob, "nav button")
+    await assert.rejects(asBob.stream(`channel.${star}`).head(), { status: 403 })
+  })
+})
