@@ -21,8 +21,9 @@ use headwater_engine::Engine;
 
 use self::uplink::UplinkRequest;
 use super::held_batches::HeldBatches;
-use super::{App, Failure, Telemetry};
+use super::{Failure, Telemetry};
 use crate::blocking::WorkerLoad;
+use crate::config::Config;
 
 #[derive(Clone)]
 pub(crate) struct EngineHandle(Via);
@@ -43,9 +44,14 @@ struct Local {
 }
 
 impl EngineHandle {
-    pub(super) fn local(app: &App, engine: Arc<Engine>, held_batches: Arc<HeldBatches>) -> Self {
-        let (telemetry, load) = (app.telemetry.clone(), Arc::clone(&app.load));
-        let stream_readers_max = app.config.limits.stream_readers_max;
+    pub(super) fn local(
+        config: &Config,
+        telemetry: Telemetry,
+        load: Arc<WorkerLoad>,
+        engine: Arc<Engine>,
+        held_batches: Arc<HeldBatches>,
+    ) -> Self {
+        let stream_readers_max = config.limits.stream_readers_max;
         let local = Local { engine, held_batches, telemetry, load, stream_readers_max };
         Self(Via::Local(Arc::new(local)))
     }

@@ -65,7 +65,13 @@ impl OwnerState {
 
 impl OwnerHandle {
     pub(super) fn new(app: &App, engine: &Arc<Engine>, state: &Arc<OwnerState>) -> Self {
-        let handle = EngineHandle::local(app, Arc::clone(engine), Arc::clone(&state.held_batches));
+        let handle = EngineHandle::local(
+            &app.config,
+            app.telemetry.clone(),
+            Arc::clone(&app.load),
+            Arc::clone(engine),
+            Arc::clone(&state.held_batches),
+        );
         Self { engine: Arc::clone(engine), handle, state: Arc::clone(state) }
     }
 

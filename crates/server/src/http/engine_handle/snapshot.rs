@@ -20,8 +20,8 @@ use super::uplink::UplinkRequest;
 use super::{EngineHandle, Via};
 use crate::http::response::PIECE_BYTES_MAX;
 use crate::http::response::blocking::read;
-use crate::http::snapshot_cache::{CachedSnapshot, Key, Loaded};
-use crate::http::{App, Budgets, Failure};
+use crate::http::snapshot_cache::{CachedSnapshot, Key, Loaded, SnapshotCache};
+use crate::http::{Budgets, Failure};
 use crate::limits::Tenant;
 
 /// While a standby sends a cached snapshot, it asks the owner whether that is erased: after this
@@ -53,16 +53,17 @@ impl EngineHandle {
     /// The snapshot in `metadata`, if the cache has it already.
     pub(crate) fn loaded_snapshot(
         &self,
-        app: &App,
+        cache: &Arc<SnapshotCache>,
         metadata: &StreamMetadata,
     ) -> Option<Arc<CachedSnapshot>> {
-        app.snapshots.loaded(self.snapshot_key(metadata)?)
+        cache.loaded(self.snapshot_key(metadata)?)
     }
 
     /// The snapshot in `metadata`, from the cache. `None` if it has to be read from its file.
     pub(crate) async fn cached_snapshot(
         &self,
-        app: &App,
+        cache: &Arc<SnapshotCache>,
+        budgets: &Arc<Budgets>,
         metadata: &StreamMetadata,
     ) -> Result<Option<Arc<CachedSnapshot>>, Failure> {
         let Some(snapshot) = &metadata.snapshot else { return Ok(None) };
@@ -72,7 +73,7 @@ impl EngineHandle {
         let load = || match &self.0 {
             Via::Local(local) => {
                 let engine = Arc::clone(&local.engine);
-                let budgets = Arc::clone(&app.budgets);
+                let budgets = Arc::clone(budgets);
                 Either::Left(load_stored(engine, budgets, tenant, metadata.id, blob))
             }
             Via::Uplink(uplink) => {
@@ -80,7 +81,7 @@ impl EngineHandle {
                 Either::Right(load_from_owner(client, metadata.id, blob, snapshot.len))
             }
         };
-        app.snapshots.get(key, tenant, snapshot.len, load).await
+        cache.get(key, tenant, snapshot.len, load).await
     }
 
     /// Streams `pieces`, which are one form of `snapshot`. Breaks off when a purge has

@@ -106,7 +106,7 @@ async fn view(
     let Some(updates) = engine.open_updates(metadata, from)? else { return Ok(None) };
     let coding = app.encoders.coding(head, &candidate);
     let has_body = head.method == Method::GET;
-    let (cached, first_reader) = match engine.loaded_snapshot(app, metadata) {
+    let (cached, first_reader) = match engine.loaded_snapshot(&app.snapshots, metadata) {
         Some(cached) => (Some(cached), None),
         // Boxed, since most snapshots are cached.
         None => Box::pin(coding::load(engine, app, metadata, coding, has_body)).await?,

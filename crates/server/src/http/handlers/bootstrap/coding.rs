@@ -68,7 +68,11 @@ pub(super) async fn load(
         // The headers of a compressed response depend on whether the snapshot shrinks.
         None => has_body || coding != Coding::Identity,
     };
-    let cached = if needs_cache { engine.cached_snapshot(app, metadata).await? } else { None };
+    let cached = if needs_cache {
+        engine.cached_snapshot(&app.snapshots, &app.budgets, metadata).await?
+    } else {
+        None
+    };
     Ok((cached, first_reader))
 }
 
