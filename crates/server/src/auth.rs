@@ -4,7 +4,7 @@
 //! | credential | how it is sent | permissions |
 //! | --- | --- | --- |
 //! | API key | `Authorization: Bearer hw_…` | its scopes |
-//! | JWT | `Authorization: Bearer …`, from a trusted issuer | by its claims, `--jwt-scope` and its scope streams |
+//! | JWT | `Authorization: Bearer …`, from a trusted issuer | by its claims and the templates |
 //! | root key | `Authorization: Bearer …` | everything |
 //! | signed link | `?token=hwl_…` | reading one stream, while its API key is valid and permits it |
 //! | none | | the scopes for anonymous requests |

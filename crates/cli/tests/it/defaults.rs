@@ -28,6 +28,8 @@ fn each_row_applies_to_the_servers_that_it_suits() {
         of_level(JWTS, "--defaults 0.7 --memory 1GiB", &[]),
         json!({ "strict-memory": true, "jwt-scope-claim": "none" })
     );
+    let shares = "--auth --jwt-keys keys.json --jwt-scope-stream demo/scopes.{sub} --memory 1GiB";
+    assert_eq!(of_level(LEVEL, shares, &[])["jwt-scope-claim"], "none");
     let cluster = "--auth --jwt-keys keys.json --durable-in s3://store";
     assert_eq!(
         of_level("", cluster, &[("HEADWATER_DEFAULTS", "0.7")]),

@@ -42,8 +42,8 @@ impl Principal {
         self.shares.get()?.end()
     }
 
-    /// The streams on which the request has lost a permission since the last call. A request on many
-    /// streams calls this to go on with the others.
+    /// The streams on which the request has lost a permission since the last call. A request on
+    /// many streams calls this to go on with the others.
     pub(crate) fn take_removed(&self) -> Vec<StreamName> {
         self.shares.get().map(|shares| shares.take_removed()).unwrap_or_default()
     }
@@ -76,8 +76,8 @@ impl CredentialWatch {
         .await;
     }
 
-    /// Like [`Self::over`], for a request that has not changed anything yet. If its bucket has moved,
-    /// it goes on: the other cluster checks it again.
+    /// Like [`Self::over`], for a request that has not changed anything yet. If its bucket has
+    /// moved, it goes on: the other cluster checks it again.
     pub(crate) async fn over_before_write(&mut self) {
         self.over().await;
         if self.shares.as_ref().is_some_and(|shares| shares.end() == Some(SharesEnd::Moved)) {

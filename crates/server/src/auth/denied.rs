@@ -89,8 +89,8 @@ impl ForbiddenReason {
                 [first].into_iter().chain(gaps.sentences()).collect::<Vec<_>>().join(" ").into()
             }
             Self::ScopeStream => {
-                "--jwt-scope-stream can name this stream, so each change of it and each fork from it \
-                 needs the action admin."
+                "--jwt-scope-stream can name this stream, so each change of it and each fork from \
+                 it needs the action admin."
                     .into()
             }
             Self::Removed => "The scope stream of the token no longer allows this.".into(),
@@ -123,9 +123,9 @@ impl TokenGaps {
              not valid in that name, or it contains / or the character after its braces.",
         );
         let unfit_stream = self.has_unfit_stream.then_some(
-            "A template of --jwt-scope-stream names no stream for it: a claim is missing, empty, no \
-             string or not valid in that name, or it contains / or the character after its braces \
-             (a colon, if nothing follows).",
+            "A template of --jwt-scope-stream names no stream for it: a claim is missing, empty, \
+             no string or not valid in that name, or it contains / or the character after its \
+             braces (a colon, if nothing follows).",
         );
         let many_scopes = self.has_many_scopes.then_some(
             "Its claim scope or scp, or that of --jwt-scope-claim, is ignored, because it has more \
@@ -134,8 +134,8 @@ impl TokenGaps {
         let scope_stream = self.scope_stream.map(|gap| match gap {
             NoScopeList::Missing => "Its scope stream is missing or empty, so it grants nothing.",
             NoScopeList::Malformed => {
-                "The last message of its scope stream is malformed, so it grants nothing: it must be \
-                 a JSON object with the array scopes, in a JSON stream."
+                "The last message of its scope stream is malformed, so it grants nothing: it must \
+                 be a JSON object with the array scopes, in a JSON stream."
             }
             NoScopeList::TooLong => {
                 "The last message of its scope stream is larger than 256 KiB, so it grants nothing."

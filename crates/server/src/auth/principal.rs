@@ -174,9 +174,9 @@ impl Principal {
 
     /// Whether scope streams have to be read before this permission is checked.
     pub(crate) fn needs_lists(&self, action: Action, subject: Subject<'_>) -> bool {
-        subject.bucket_str().is_some_and(|bucket| self.has_unread_lists_in(bucket))
+        !self.holder.scopes.allow(action, subject)
+            && subject.bucket_str().is_some_and(|bucket| self.has_unread_lists_in(bucket))
             && self.auth.needed(action, subject).can_be_listed()
-            && !self.holder.scopes.allow(action, subject)
             && !self.auth.anonymous.scopes.allow(action, subject)
     }
 

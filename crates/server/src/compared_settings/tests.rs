@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::*;
-use crate::auth::{ClaimCondition, JwtRules, Rules, Scope, ScopeClaim, ScopeTemplate, Source};
+use crate::auth::{
+    ClaimCondition, JwtRules, Rules, Scope, ScopeClaim, ScopeStreamTemplate, ScopeTemplate, Source,
+};
 use crate::config::Allowed;
 use crate::cors::{Cors, Rule};
 use crate::forwarded::{Network, Proxies};
@@ -158,12 +160,16 @@ fn the_rules_for_jwts_name_a_newer_setting_only_if_it_is_used() {
         iat_offset: Duration::from_mins(5),
         scope_claim: ScopeClaim::Named("roles".into()),
         templates: vec![ScopeTemplate::parse("{org}:read").unwrap()],
+        scope_streams: ["/b/{org}", "/a/{sub}"]
+            .map(|it| ScopeStreamTemplate::parse(it).unwrap())
+            .into(),
     };
     let expected = concat!(
         r#"JwtRules { keys: File("keys.json"), audiences: {"a", "b"}, issuers: {"i", "j"}, "#,
         r#"templates: ["{org}:read"], "#,
         r#"conditions: {ClaimCondition { claim: "a", value: "b", is_negated: true }}, "#,
-        r#"iat_offset: 300s, scope_claim: Named("roles") }"#,
+        r#"iat_offset: 300s, scope_claim: Named("roles"), "#,
+        r#"scope_streams: {"/a/{sub}", "/b/{org}"} }"#,
     );
     assert_eq!(newest.text(), expected);
 }

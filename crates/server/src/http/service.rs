@@ -295,8 +295,8 @@ impl Service {
         }
     }
 
-    /// Frees the events, snapshots, encoders, scope lists and connections that a worker has not used
-    /// recently.
+    /// Frees the events, snapshots, encoders, scope lists and connections that a worker has not
+    /// used recently.
     pub(crate) fn free_unused(&self) {
         self.standby().inspect(|standby| standby.close_idle_connections());
         self.forwarding.as_ref().inspect(|it| it.free_unused(self.app.config.idle_timeout));

@@ -1,6 +1,7 @@
 use super::*;
 use crate::auth::{
-    ClaimCondition, JwtRules, RootKey, Rules, Scope, ScopeClaim, ScopeTemplate, Source,
+    ClaimCondition, JwtRules, RootKey, Rules, Scope, ScopeClaim, ScopeStreamTemplate,
+    ScopeTemplate, Source,
 };
 use crate::cors::{Cors, Rule};
 use crate::hosts::{Host, Hosts};
@@ -34,6 +35,7 @@ fn set_access(rules: &mut Rules, name: &str, value: &str) {
         "require" => jwt(rules).conditions.extend([ClaimCondition::parse(value).unwrap()]),
         "claim" => jwt(rules).scope_claim = ScopeClaim::parse(value).unwrap(),
         "scope" => jwt(rules).templates.push(ScopeTemplate::parse(value).unwrap()),
+        "stream" => jwt(rules).scope_streams.push(ScopeStreamTemplate::parse(value).unwrap()),
         _ => panic!("unknown word {name}"),
     }
 }
@@ -155,6 +157,28 @@ fn a_node_that_is_older_than_the_level_0_11_is_without_it() {
     assert_eq!(compare("auth", &older).weaknesses(), None);
     let objection = compare("auth level forward", &older).objection().unwrap();
     assert!(objection.contains("--defaults differs at http://new"), "{objection}");
+}
+
+#[test]
+fn each_difference_in_the_scope_streams_is_weaker() {
+    let all = ["", "stream=acme/a.{sub}", "stream=acme/b.{sub}", "stream=globex/a.{sub}"];
+    for (source, target) in all.into_iter().flat_map(|one| all.map(|other| (one, other))) {
+        let nodes = [node(&format!("claim=none {target}"))];
+        let comparison = compare(&format!("claim=none {source}"), &nodes);
+        assert_eq!(comparison.notes(), [""; 0]);
+        let weaker: Vec<_> = comparison.weaker.into_keys().collect();
+        assert_eq!(weaker, Vec::from_iter((source != target).then_some("jwt-scope-stream")));
+    }
+    let both = "claim=none stream=acme/a.{sub}";
+    let weaker = compare(both, &[node(&format!("{both} aud=other"))]).weaknesses().unwrap();
+    assert!(weaker.contains("--jwt-audience"), "{weaker}");
+}
+
+#[test]
+fn a_source_that_knows_no_scope_streams_sees_a_further_claim_at_a_target_with_them() {
+    let [without, with] = ["claim=none", "claim=none stream=acme/a.{sub}"]
+        .map(|words| published::values(&config(words)).remove("jwt-scope-claim").unwrap());
+    assert!(!with.is_subset(&without));
 }
 
 #[test]

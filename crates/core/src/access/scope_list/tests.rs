@@ -89,7 +89,8 @@ proptest! {
             for subject in in_bucket.into_iter().chain([Subject::Stream(&name), Subject::Node]) {
                 for action in Action::ALL {
                     let expected = valid.iter().any(|scope| scope.allows(action, subject));
-                    prop_assert_eq!(list.allow(action, subject), expected, "{} {:?}", action, subject);
+                    let is_allowed = list.allow(action, subject);
+                    prop_assert_eq!(is_allowed, expected, "{} {:?}", action, subject);
                 }
             }
         }

@@ -97,24 +97,24 @@ impl ScopeTemplate {
         self.parts.split(|part| *part == SLASH).next().unwrap_or_default()
     }
 
-    /// Whether it has the whole bucket of `other`, for the same claims. The streams under
-    /// `/v1/stream` have no bucket, so `/*` stands for it.
+    /// Whether it has the whole bucket of `other`, for the same claims: as in `demo` or `demo/*`.
     fn covers_bucket_of(&self, other: &Self) -> bool {
         let bucket = other.bucket_parts();
         // The delimiter of a claim depends on what follows it.
         let is_same = |(own, others): (&Part, &Part)| {
             own == others || own.claim().is_some_and(|name| others.claim() == Some(name))
         };
-        match &self.parts[..] {
-            [] => true,
-            [SLASH] => bucket.is_empty() && self.is_prefix,
-            parts => parts.len() == bucket.len() && parts.iter().zip(bucket).all(is_same),
-        }
+        let own = match &self.parts[..] {
+            [] => return true,
+            [own @ .., SLASH] if self.is_prefix => own,
+            own => own,
+        };
+        own.len() == bucket.len() && own.iter().zip(bucket).all(is_same)
     }
 }
 
-/// Whether some values turn `parts` into `text`. A value ends at its delimiter, so there is only one
-/// way to try.
+/// Whether some values turn `parts` into `text`. A value ends at its delimiter, so there is only
+/// one way to try.
 fn matches(parts: &[Part], text: &str) -> bool {
     let mut rest = text;
     for part in parts {

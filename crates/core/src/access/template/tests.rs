@@ -246,7 +246,7 @@ fn admin_on_a_scope_stream_needs_admin_on_its_whole_bucket() {
     for (stream, templates, anonymous, is_refused) in [
         ("demo/scopes.{sub}", "demo/scopes.{sub}:admin", "", true),
         ("demo/scopes.{sub}", "demo/{sub}.*:admin", "", true),
-        ("demo/scopes.{sub}", "demo/*:admin", "", true),
+        ("demo/scopes.{sub}", "demo/*:admin", "", false),
         ("demo/scopes.{sub}", "{org}:admin demo/s*:admin", "", true),
         ("demo/scopes.{sub}", "", "demo/scopes.ada:admin", true),
         ("demo/scopes.{sub}", "demo:admin", "demo/s*:admin", true),
@@ -276,10 +276,12 @@ proptest! {
             ScopeStreamTemplate::parse(it.text.trim_end_matches(":read").trim_end_matches('*')).ok()
         };
         let templates: Vec<_> = templates.iter().filter_map(parse).collect();
-        for (one, token) in templates.iter().flat_map(|it| tokens.iter().map(move |token| (it, token))) {
-            let Some(name) = one.expand(|claim| Some(token.get(claim))) else { continue };
-            prop_assert!(one.can_name(&name) && one.can_be_in(name.bucket_str()));
-            prop_assert!(templates.iter().all(|other| !other.can_name(&name) || one.overlaps(other)));
+        for one in &templates {
+            for name in tokens.iter().filter_map(|it| one.expand(|claim| Some(it.get(claim)))) {
+                prop_assert!(one.can_name(&name) && one.can_be_in(name.bucket_str()));
+                let mut naming = templates.iter().filter(|other| other.can_name(&name));
+                prop_assert!(naming.all(|other| one.overlaps(other)));
+            }
         }
     }
 }

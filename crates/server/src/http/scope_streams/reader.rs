@@ -2,10 +2,12 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use headwater_core::access::{NoScopeList, SCOPE_LIST_BYTES_MAX, ScopeList};
 use headwater_core::ids::{Record, StreamName};
 use headwater_core::stream::read::StreamMetadata;
+use http::StatusCode;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -15,8 +17,12 @@ use crate::http::engine_handle::lookup::{ATTEMPTS_MAX, Found};
 use crate::http::response::blocking::blocking;
 use crate::http::{Budgets, EngineHandle, Failure};
 
-/// Longer messages, in bytes, are parsed on another thread, since a worker serves other clients too.
+/// Longer messages, in bytes, are parsed on another thread, so that they delay no other client.
 const BYTES_ON_WORKER_MAX: usize = 16 * 1024;
+
+/// How long a request waits while others read the same scope stream. If these reads fail, each
+/// takes a turn of its own.
+const TURN_WAIT_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct ListReader {
     cache: Mutex<ListCache>,
@@ -36,7 +42,7 @@ impl ListReader {
         let _unused = self.cache.lock().take_unused(Instant::now());
     }
 
-    /// The durable state of a scope stream. Fails with 503, or because its bucket is not served here.
+    /// The durable state of a scope stream. Fails with 503, or because of a split.
     pub(super) async fn read(
         &self,
         engine: &EngineHandle,
@@ -117,10 +123,6 @@ impl ListReader {
     }
 }
 
-/// How long a request waits while others read the same scope stream. If these reads fail, each takes
-/// a turn of its own.
-const TURN_WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(10);
-
 /// Keeps a stream in [`ListReader::reading`] while a request reads it or waits for that.
 struct Turn<'a> {
     reader: &'a ListReader,
@@ -166,9 +168,7 @@ pub(super) fn version_of(engine: &EngineHandle, metadata: &StreamMetadata) -> Li
 /// Clients take a 403 for final, and a status such as 404 for that of the stream that they have
 /// asked for. So each failure becomes a 503.
 fn unreadable(name: &StreamName, failure: Failure) -> Failure {
-    if failure.is_of_placement()
-        || failure.summary().status == http::StatusCode::SERVICE_UNAVAILABLE
-    {
+    if failure.is_of_placement() || failure.summary().status == StatusCode::SERVICE_UNAVAILABLE {
         return failure;
     }
     if let Failure::Broken(fault) = &failure {

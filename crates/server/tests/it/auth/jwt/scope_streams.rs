@@ -6,7 +6,7 @@ mod removal;
 use std::time::Duration;
 
 use headwater_core::access::{ScopeStreamTemplate, ScopeTemplate};
-use headwater_server::auth::{JwtRules, Rules, Source};
+use headwater_server::auth::{JwtRules, Rules, Source, sign};
 use headwater_server::config::Config;
 use serde_json::{Value, json};
 use tempfile::TempPath;
@@ -261,7 +261,7 @@ fn conceal_hides_only_the_streams_that_no_list_names() {
 fn a_signed_link_works_beside_a_token_whose_list_does_not_allow_the_read() {
     let site = Site::new();
     let key = token(&site.server, &["demo:read"]);
-    let link = headwater_server::auth::sign(&key, &name("demo/a"), in_an_hour()).unwrap();
+    let link = sign(&key, &name("demo/a"), in_an_hour()).unwrap();
     site.ada(get(format!("/demo/a?token={link}"))).expect(200);
     site.ada(get(format!("/demo/b?token={link}"))).expect(403);
 }

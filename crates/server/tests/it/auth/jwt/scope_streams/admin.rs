@@ -1,10 +1,12 @@
 //! Who may change a scope stream, and for whose rate that counts.
 
-use headwater_core::access::Scopes;
+use headwater_core::access::{ScopeStreamTemplate, ScopeTemplate, Scopes};
+use headwater_server::auth::Rules;
+use headwater_server::limits::Rate;
 use serde_json::json;
 
 use super::{LIST, Site, append_many, detail, statuses};
-use crate::auth::{bearer, token};
+use crate::auth::{ROOT, bearer, token};
 use crate::subscriptions::{Subscription, pull};
 use crate::support::{Request, delete, get, head, offset, post, put};
 
@@ -63,6 +65,30 @@ fn each_change_of_a_scope_stream_and_each_fork_from_it_needs_admin() {
 }
 
 #[test]
+fn settings_with_which_a_user_could_get_the_scopes_of_others_fail_the_start() {
+    let site = Site::new();
+    let refusal = |change: fn(&mut Rules)| {
+        let mut config = site.server.config();
+        change(config.auth.as_mut().unwrap());
+        let refused = headwater_server::Server::start(config).unwrap_err();
+        assert_eq!(refused.exit_code(), 2);
+        refused.to_string()
+    };
+    let overlap = refusal(|rules| {
+        let of_teams = ScopeStreamTemplate::parse("demo/scopes.team.{org}").unwrap();
+        rules.jwt.as_mut().unwrap().scope_streams.push(of_teams);
+    });
+    assert!(overlap.contains("can name the same stream"), "{overlap}");
+    let of_users = refusal(|rules| {
+        let own = ScopeTemplate::parse("demo/{sub}.*:admin").unwrap();
+        rules.jwt.as_mut().unwrap().templates = vec![own];
+    });
+    assert!(of_users.contains("demo/{sub}.*:admin in --jwt-scope"), "{of_users}");
+    let of_all = refusal(|rules| rules.anonymous = Scopes::parse("/scopes/ada:admin").unwrap());
+    assert!(of_all.contains("/scopes/ada:admin in"), "{of_all}");
+}
+
+#[test]
 fn a_member_who_uses_up_the_rate_of_the_bucket_cannot_block_their_removal() {
     let site = Site::new();
     site.share(&["demo/a:read,append"]);
@@ -73,7 +99,7 @@ fn a_member_who_uses_up_the_rate_of_the_bucket_cannot_block_their_removal() {
     // A read of many streams takes a token for each one, even if that is a debt.
     let ids: Vec<_> = (0..200).map(|no| format!("own.ada.{no}x")).collect();
     let creates: Vec<_> = ids.iter().map(|id| put(format!("/demo/{id}")).json("0")).collect();
-    site.server.create_all(creates.into_iter().map(|it| bearer(it, crate::auth::ROOT)));
+    site.server.create_all(creates.into_iter().map(|it| bearer(it, ROOT)));
     let streams: serde_json::Map<_, _> = ids.into_iter().map(|id| (id, "-1".into())).collect();
     site.ada(post("/-/read/demo").json(json!({ "streams": streams }).to_string())).expect(200);
 
@@ -92,7 +118,7 @@ fn a_member_who_uses_up_the_rate_of_the_bucket_cannot_block_their_removal() {
 fn changes_of_scope_streams_count_for_the_rate_of_their_client() {
     let site = Site::with(|config| {
         let (per_second, burst) = (1.try_into().unwrap(), 20.try_into().unwrap());
-        config.limits.rate = Some(headwater_server::limits::Rate { per_second, burst });
+        config.limits.rate = Some(Rate { per_second, burst });
     });
     site.share(&[]);
     let backend = token(&site.server, &["demo/scopes.*:admin", "demo:append"]);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{LIST, Site, append_many, detail, statuses};
-use crate::auth::bearer;
+use crate::auth::{ROOT, bearer};
 use crate::support::{Connection, Request, Sse, delete, eventually, get, head, post, put};
 
 const BOTH: [&str; 2] = ["demo/a:read,append", "demo/b:read,append"];
@@ -100,7 +100,7 @@ fn a_permission_that_moves_to_another_list_ends_nothing() {
 fn a_removal_applies_even_if_the_scope_stream_has_its_most_readers() {
     let site = Site::with(|config| config.limits.stream_readers_max = Some(1));
     site.share(&["demo/a:read", "demo/scopes.ada:read"]);
-    let list = bearer(live("scopes.ada"), crate::auth::ROOT);
+    let list = bearer(live("scopes.ada"), ROOT);
     let _list = Sse::open_with(site.server.connect(), &list);
     let mut sse = site.follow(live("a"));
     site.share(&[]);
@@ -145,7 +145,8 @@ fn a_removal_ends_an_upload_with_403() {
 fn a_removal_ends_a_held_append_with_403() {
     let site = Site::new();
     site.share(&BOTH);
-    let early = |id| json!({ "stream": id, "messages": [2], "producer": { "id": "p", "epoch": 0, "seq": 1 } });
+    let producer = json!({ "id": "p", "epoch": 0, "seq": 1 });
+    let early = |id| json!({ "stream": id, "messages": [2], "producer": producer });
     let mut single = site.begin(post("/demo/a").json("2").producer("p", 0, 1));
     let mut many = site.begin(append_many(&json!([early("a"), early("b")])));
     site.wait_for_metric("headwater_held_appends 2");
