@@ -2,7 +2,9 @@
 //! long-poll or as server-sent events.
 
 mod page;
+mod reader;
 mod source;
+mod sources;
 mod stalled;
 mod watch;
 
@@ -22,7 +24,9 @@ use http::request::Parts;
 use tokio::time::Instant;
 
 use self::page::{Entries, Framing, MultiPage};
-use self::source::{Reader, Source};
+use self::reader::Reader;
+use self::source::Source;
+use self::sources::Sources;
 use self::watch::{WaitResult, Watches};
 use super::long_poll;
 use super::sse::{self, Piece};
@@ -65,7 +69,7 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
         }
         source
     };
-    let sources = reads.into_iter().map(source).collect();
+    let sources = Sources::new(reads.into_iter().map(source).collect());
     let mut reader =
         Reader { engine: engine.clone(), app: Arc::clone(app), bucket: bucket.clone(), sources };
     if reader.permitted() == 0 {
@@ -163,8 +167,7 @@ impl Follower {
         let page = self.page(Entries::All).await?;
         self.reader.count_streams(head, page.with_messages).await;
         // Denied streams have no permit, so they must not take memory while the client waits.
-        self.reader.sources.retain(|source| !source.has_ended());
-        self.reader.sources.shrink_to_fit();
+        self.reader.sources.remove_ended();
         let first = self.event(page).await;
         let backlog = Candidate {
             bytes: first.as_ref().map_or(0, |it| it.text.len() as u64),

@@ -3,6 +3,7 @@
 
 mod events;
 
+use std::fmt::Display;
 use std::io::Write as _;
 use std::ops::Range;
 use std::time::Duration;
@@ -10,9 +11,9 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use futures_util::StreamExt as _;
-use futures_util::future::join_all;
+use futures_util::future::{Either, join_all};
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use headwater_core::ids::{Boundary, Record};
 use headwater_core::json::without_separator;
 use headwater_core::refusal::Refusal;
@@ -21,7 +22,8 @@ use headwater_core::wire::multi::shares;
 use headwater_os::random;
 use serde_json::{Map, Value};
 
-use super::source::{Found, Reader, Source};
+use super::reader::Reader;
+use super::source::{Found, Source};
 use super::stalled::{StalledRead, cause};
 use crate::http::engine_handle::lookup::Collected;
 use crate::http::response::format::Page;
@@ -97,7 +99,11 @@ pub(super) async fn read(
     page_bytes: u64,
 ) -> Result<MultiPage, Failure> {
     let (engine, telemetry) = (&*engine, &app.telemetry);
-    let sources = sources.iter_mut().filter(|source| which != Entries::Changed || source.is_due);
+    if which != Entries::Changed {
+        sources.activate_all();
+    }
+    let sources = sources.active_mut().map(|(_, source)| source);
+    let sources = sources.filter(|source| which != Entries::Changed || source.is_due);
     // All lookups begin before the first wait, so that they wait for the same commit.
     let lookups: Vec<_> = sources.map(|source| (source.lookup(engine), source)).collect();
     let mut entries = Vec::with_capacity(lookups.len());
@@ -124,13 +130,12 @@ pub(super) async fn read(
     let messages_max = (page_bytes / BASE64_BYTES / readable.max(1)).max(1);
     let plans = entries.iter_mut().zip(shares(&unread, page_bytes));
     let plans = plans.map(|(entry, share)| entry.plan(engine, telemetry, share, messages_max));
-    side_by_side(plans.collect(), which).await;
+    side_by_side(plans, which).await;
     postpone_long_messages(&mut entries, page_bytes);
     let bytes = entries.iter().map(|entry| ENTRY_BYTES + entry.text_bytes()).sum();
     let memory = app.budgets.room_for_event(engine.tenant(bucket.as_str()), bytes).await?;
     let with_messages = entries.iter_mut().filter(|entry| entry.text_bytes() > 0);
-    side_by_side(with_messages.map(|entry| entry.collect(engine, telemetry)).collect(), which)
-        .await;
+    side_by_side(with_messages.map(|entry| entry.collect(engine, telemetry)), which).await;
     // All at once, so that the renewals share a commit.
     let with_ttl = entries.iter_mut().filter(|entry| entry.has_ttl());
     join_all(with_ttl.map(|entry| entry.renew(engine, telemetry))).await;
@@ -183,9 +188,24 @@ fn object<'a>(
 }
 
 /// Runs `all` reads, and drops those that stall. Each returns whether its entry has news.
-async fn side_by_side(all: Vec<impl Future<Output = bool>>, which: Entries) {
+fn side_by_side<F: Future<Output = bool>>(
+    mut all: impl Iterator<Item = F>,
+    which: Entries,
+) -> impl Future<Output = ()> {
+    match (all.next(), all.next()) {
+        // A live page usually has one stream, which needs no queue.
+        (Some(only), None) if which != Entries::Plain => {
+            Either::Left(tokio::time::timeout(STALL_MAX, only).map(drop))
+        }
+        (first, second) => {
+            let reads = first.into_iter().chain(second).chain(all).collect();
+            Either::Right(finish_reads(reads, which))
+        }
+    }
+}
+
+async fn finish_reads(mut reads: FuturesUnordered<impl Future<Output = bool>>, which: Entries) {
     let mut may_leave = which != Entries::Plain;
-    let mut reads: FuturesUnordered<_> = all.into_iter().collect();
     while !reads.is_empty() {
         match tokio::time::timeout(STALL_MAX, reads.next()).await {
             Ok(is_news) => may_leave |= is_news == Some(true),
@@ -199,7 +219,11 @@ async fn side_by_side(all: Vec<impl Future<Output = bool>>, which: Entries) {
 /// filled a second page, the other ones wait for the next request. A random stream is first, so
 /// that none waits for ever.
 fn postpone_long_messages(entries: &mut [Entry<'_>], page_bytes: u64) {
-    let first = usize::try_from(random::number() % entries.len().max(1) as u64).unwrap_or(0);
+    // A random number takes a system call, and most pages postpone nothing.
+    if entries.iter().map(Entry::excess).sum::<u64>() <= page_bytes {
+        return;
+    }
+    let first = usize::try_from(random::number() % entries.len() as u64).unwrap_or(0);
     let (before, from_first) = entries.split_at_mut(first);
     let mut excess = 0;
     for Entry { range, share, .. } in from_first.iter_mut().chain(before) {
@@ -222,6 +246,12 @@ impl Entry<'_> {
             Found::Stream(_, Start::Record(_)) => self.source.tail_bytes().unwrap_or(0),
             _ => 0,
         }
+    }
+
+    /// The bytes by which the planned messages exceed the share.
+    fn excess(&self) -> u64 {
+        let planned = self.range.map_or(0, |Page { from, to }| to.offset.since(from.offset));
+        planned.saturating_sub(self.share)
     }
 
     /// The length of the messages as JSON text.
@@ -392,13 +422,13 @@ impl Entry<'_> {
             Some(binary) => write_base64(binary.each(indexes), out),
             None => {}
         }
-        let next_offset = match (part, start) {
-            (Some(range), _) => range.to.offset.to_string(),
-            (None, Start::Beyond(beyond)) => beyond.to_string(),
-            (None, Start::At(offset)) => offset.to_string(),
+        let next_offset: &dyn Display = match (&part, start) {
+            (Some(range), _) => &range.to.offset,
+            (None, Start::Beyond(beyond)) => beyond,
+            (None, Start::At(offset)) => offset,
             // Storage was too slow to find the message.
-            (None, Start::Record(_)) => format!("tail-{}", self.unread()),
-            (None, Start::Now) => stream.tail.to_string(),
+            (None, Start::Record(_)) => &format!("tail-{}", self.unread()),
+            (None, Start::Now) => &stream.tail,
         };
         let incarnation = engine.incarnation(stream.id);
         let is_closed = stream.closed && is_up_to_date;

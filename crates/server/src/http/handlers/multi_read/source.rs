@@ -1,53 +1,18 @@
 //! One stream of a multi-stream read: where the client is in it, and what to read next.
 
-use std::sync::Arc;
-
 use futures_util::future::Either;
-use headwater_core::ids::{Boundary, BucketId, Offset, Record, StreamId, StreamName};
+use headwater_core::ids::{Boundary, Offset, Record, StreamId, StreamName};
 use headwater_core::position::{OffsetToken, ReadStart};
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::multi::StreamRead;
-use headwater_uplink::wire::Tokens;
-use http::request::Parts;
 use serde_json::{Map, Value};
 
 use super::stalled::StalledRead;
 use crate::http::engine_handle::lookup;
 use crate::http::engine_handle::watch::Watch;
 use crate::http::response::stream_failure::stream_failure;
-use crate::http::{App, EngineHandle, Failure, Telemetry};
-use crate::metrics::busiest::Traffic;
-
-/// The streams of a response, and what reads them.
-pub(super) struct Reader {
-    pub(super) engine: EngineHandle,
-    pub(super) app: Arc<App>,
-    pub(super) bucket: BucketId,
-    pub(super) sources: Vec<Source>,
-}
-
-impl Reader {
-    /// The number of streams that were not denied. Only valid before the first page.
-    pub(super) fn permitted(&self) -> usize {
-        self.sources.iter().filter(|source| source.is_new()).count()
-    }
-
-    /// Counts each stream among the busiest ones, and the `streams` with messages in the rate
-    /// limit. Later requests wait for missing tokens.
-    pub(super) async fn count_streams(&self, head: &Parts, streams: usize) {
-        for source in &self.sources {
-            self.app
-                .telemetry
-                .count_part(source.name(), Traffic { requests: 1, ..Traffic::default() });
-        }
-        if streams > 1 {
-            let (access, tokens) = (&self.app.access, Tokens::Reads(streams));
-            // A standby that has lost its owner still sends the page.
-            drop(self.engine.take_tokens(access, head, Some(&self.bucket), tokens).await);
-        }
-    }
-}
+use crate::http::{EngineHandle, Failure, Telemetry};
 
 /// The state of one stream during a response.
 pub(super) struct Source {

@@ -13,10 +13,12 @@ use http::request::Parts;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::source::{Reader, Source};
+use super::reader::Reader;
+use super::source::Source;
+use super::sources::Sources;
 use crate::auth::CredentialWatch;
 use crate::http::engine_handle::watch::{Creations, Watch};
-use crate::http::{App, Failure};
+use crate::http::{App, EngineHandle, Failure};
 use crate::limits::ReaderPermit;
 
 /// What a live reader does after a wait.
@@ -71,7 +73,7 @@ impl Watches {
     /// since it may have changed before its registration. Begins the stalled reads.
     pub(super) async fn update(&mut self, Reader { engine, app, sources, .. }: &mut Reader) {
         let mut registrations = Vec::new();
-        for (index, source) in sources.iter_mut().enumerate() {
+        for (index, source) in sources.active_mut() {
             if let Some(read) = source.take_stalled() {
                 let (engine, budgets) = (engine.clone(), Arc::clone(&app.budgets));
                 self.stalled.spawn(async move { (index, read.finish(&engine, &budgets).await) });
@@ -86,7 +88,7 @@ impl Watches {
             }
         }
         for (index, registration) in join_all(registrations).await {
-            let source = &mut sources[index];
+            let source = sources.activate(index);
             match registration {
                 Ok(watch) => {
                     self.changes.push(next_change(source.watch.insert(watch), index));
@@ -95,6 +97,13 @@ impl Watches {
                 Err(failure) => source.fail(&app.telemetry, failure),
             }
         }
+        if self.missing > 0 || sources.active().iter().any(Source::is_missing) {
+            self.watch_missing(engine, sources);
+        }
+        sources.settle();
+    }
+
+    fn watch_missing(&mut self, engine: &EngineHandle, sources: &mut Sources) {
         let missing = sources.iter().filter(|source| source.is_missing()).count();
         if missing != self.missing {
             make_missing_due(sources);
@@ -112,13 +121,13 @@ impl Watches {
         deadline: Instant,
     ) -> Result<WaitResult, Failure> {
         let mut draining = app.shutdown.live_reads_end();
-        let is_due = sources.iter().any(|source| source.is_due);
+        let is_due = sources.has_due();
         let created = OptionFuture::from(self.creations.as_mut().map(|it| it.next()));
         let (mut changed, mut stalled, mut result) = (None, None, WaitResult::Read);
         tokio::select! {
             biased;
             () = CredentialWatch::over_if_any(&mut self.credential) => {
-                result = self.end_removed(app, sources);
+                result = self.end_removed(app, sources.activate_all());
             }
             _ = draining.wait_for(|is_draining| *is_draining || engine.has_lost_lease()) => {
                 result = WaitResult::Stop;
@@ -134,7 +143,7 @@ impl Watches {
             () = std::future::ready(()), if is_due => {}
             // This finds streams whose expiry could not be logged because the disk is full.
             () = tokio::time::sleep_until(deadline) => {
-                for source in sources.iter_mut() {
+                for source in sources.activate_all() {
                     source.is_due = !source.has_ended();
                 }
             }
@@ -146,13 +155,14 @@ impl Watches {
         engine.confirm_lease().await?;
         while let Some(ended) = stalled.take().or_else(|| self.stalled.try_join_next()) {
             let (index, result) = ended?;
-            sources[index].resume(&app.telemetry, result);
+            sources.activate(index).resume(&app.telemetry, result);
         }
         while let Some(index) = changed.take().or_else(|| self.changes.next().now_or_never()?) {
             // Registered again before the lookup, so that no change is missed.
-            if let Some(watch) = &sources[index].watch {
+            let source = sources.activate(index);
+            if let Some(watch) = &source.watch {
                 self.changes.push(next_change(watch, index));
-                sources[index].is_due = true;
+                source.is_due = true;
             }
         }
         Ok(result)
@@ -189,8 +199,8 @@ fn next_change(watch: &Watch, index: usize) -> BoxFuture<'static, usize> {
     watch.changed().map(move |()| index).boxed()
 }
 
-fn make_missing_due(sources: &mut [Source]) {
-    for source in sources {
+fn make_missing_due(sources: &mut Sources) {
+    for source in sources.activate_all() {
         source.is_due |= source.is_missing();
     }
 }

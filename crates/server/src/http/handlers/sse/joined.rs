@@ -7,6 +7,9 @@ pub(crate) const JOINED_BYTES_MAX: usize = 32 * 1024;
 /// What a line end adds to the data of an event: `data:` and a space.
 const LINE_END_BYTES: usize = 6;
 
+/// [`data_len_max`] is at most this many times the length of the message.
+pub(crate) const DATA_GROWTH_MAX: usize = 1 + LINE_END_BYTES;
+
 /// The most bytes that a message of text or JSON takes in the data of an event.
 pub(crate) fn data_len_max(message: &[u8]) -> usize {
     let (line_ends, all_bits) = message.iter().fold((0, 0), |(line_ends, all_bits), byte| {

@@ -7,7 +7,9 @@ use headwater_core::wire::sse;
 
 use super::{Entries, Entry, object};
 use crate::http::EngineHandle;
-use crate::http::handlers::sse::joined::{JOINED_BYTES_MAX, count_fitting, data_len_max};
+use crate::http::handlers::sse::joined::{
+    DATA_GROWTH_MAX, JOINED_BYTES_MAX, count_fitting, data_len_max,
+};
 
 /// The most bytes of the entries in an event. The rest is for its name and the object around them.
 const ENTRIES_BYTES_MAX: usize = JOINED_BYTES_MAX - 64;
@@ -23,11 +25,13 @@ pub(super) fn write(
     which: Entries,
     whole: &[u8],
 ) -> Bytes {
-    let mut out = BytesMut::with_capacity(whole.len());
-    if data_len_max(whole) <= ENTRIES_BYTES_MAX {
+    let surely_fits = whole.len() <= ENTRIES_BYTES_MAX / DATA_GROWTH_MAX;
+    if surely_fits || data_len_max(whole) <= ENTRIES_BYTES_MAX {
+        let mut out = BytesMut::new();
         sse::streams(&mut out, whole);
         return out.freeze();
     }
+    let mut out = BytesMut::with_capacity(whole.len());
     let mut unsent: Vec<Unsent<'_>> =
         entries.iter().map(|entry| Unsent::new(engine, entry)).collect();
     let mut event = Event::default();
