@@ -194,3 +194,12 @@ test("a bootstrap has no record, and a projection's batch has that of its first 
     if (count === 16) break
   }
 })
+
+test("a batch that is passed as the options continues after that batch", async () => {
+  const { stream, other } = await filled(3)
+  const [batch] = await all(stream.read())
+  await other.append([small(3), small(4)])
+  const { messages: _, ...position } = batch
+  assert.deepEqual(await numbers(stream.read(batch)), [3, 4])
+  assert.deepEqual(await numbers(stream.read(position)), [3, 4])
+})

@@ -190,7 +190,13 @@ async function* storedBatches<T>(endpoint: Endpoint<T>, options: FollowOptions, 
 
 /** The parameters of the first page. The server refuses more than one. */
 function startOf({ offset, last, since, record }: ReadOptions): Fields | undefined {
-  const start = { offset, tail_records: last, since: since && Math.floor(Number(since)), record }
+  const start = {
+    offset,
+    tail_records: last,
+    since: since && Math.floor(Number(since)),
+    // Programs pass a batch as the options. It has both, and the read continues after it.
+    record: offset == null ? record : undefined,
+  }
   return Object.values(start).some((value) => value !== undefined) ? start : undefined
 }
 
