@@ -5,6 +5,7 @@ import { parseJson } from "../codec.js"
 import { ForeignResponse, refusal, unreachable } from "../errors.js"
 import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
+import { mayBeBackend } from "../runtime.js"
 import { errorCodeIn, isPage, isProblem, warnOfLostWrites } from "./foreign.js"
 import { type Form, headFits, isAnsweredLikeGet, needsNoJson, showsNoEffect } from "./forms.js"
 import { isExempt, probeConfirms, type Sent } from "./probe.js"
@@ -48,8 +49,7 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
   const transfer = new Transfer(init.signal, options)
   const { cancel, timed } = transfer
 
-  // With their cache, browsers make a second reader of the same URL wait for the first.
-  const uncached: Init = { cache: "no-store", ...init, signal: transfer.signal }
+  const uncached: Init = { cache: cacheMode(init.method), ...init, signal: transfer.signal }
   const redirects = new Redirects(fetch, url, uncached)
   const send = () => redirects.send()
   const uploadMs = (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS
@@ -83,6 +83,14 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     cancel()
     throw redirects.explain(error)
   }
+}
+
+/**
+ * With its cache, a browser makes a second reader of the same URL wait for the first, and Next.js
+ * caches even a POST. A browser caches no write, but `no-store` makes it repeat each preflight.
+ */
+function cacheMode(method = "GET"): RequestCache {
+  return /^(GET|HEAD)$/i.test(method) || mayBeBackend() ? "no-store" : "default"
 }
 
 /** Throws if a success is foreign, and warns if it leaves a write in doubt (docs/clients.md). */

@@ -53,7 +53,7 @@ async function send(method: string, { fetch, url, init, timeoutMs }: Sent) {
   })
   const controller = childController(init.signal)
   const { signal } = controller
-  const request = { ...init, method, headers, signal, body: undefined }
+  const request: Init = { ...init, cache: "no-store", method, headers, signal, body: undefined }
   const timer = setTimeout(() => controller.abort(), timeoutMs)
   try {
     const answer = await unlessAborted(new Redirects(fetch, url, request).send(), signal)
