@@ -6,7 +6,7 @@ import { useStream } from "headwater-client/react"
 import { createElement, StrictMode } from "react"
 import { connect, gate, pass } from "./hook-support.mjs"
 import { recreate } from "./state-support.mjs"
-import { all, newPath, range, setUp, until } from "./support.mjs"
+import { all, newPath, openProxy, range, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
 const { flushSync } = await import("react-dom")
@@ -68,6 +68,22 @@ async function intercepted(count, options) {
   await other.append(range(count))
   return { stream, other, network }
 }
+
+test("a sidebar of sixty hooks opens with two requests, and each knows its record", async (t) => {
+  const proxy = await openProxy(t, server)
+  const paths = range(60).map(() => newPath())
+  const streams = await Promise.all(paths.map((path) => client.stream(path).create()))
+  await Promise.all(streams.map((stream, number) => stream.append(range(number + 1))))
+  await discardBefore(streams[59], 60)
+  const pages = paths.map((path) => mount(t, proxy.client.stream(path), { last: 1 }))
+  for (const number of range(59)) await pages[number].shows(number, number + 1, number > 0)
+  await pages[59].shows(60, 60, false)
+  await streams[7].append([8])
+  await pages[7].shows(7, 9, true)
+  assert.equal(proxy.requests.length, 2)
+  await pages[7].hook.loadOlder(3)
+  await pages[7].shows(4, 9, true)
+})
 
 test("older and live messages join, through a crash and after a close", async (t) => {
   const stream = await filled(10)

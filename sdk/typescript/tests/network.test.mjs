@@ -92,20 +92,47 @@ test("retries end after retryForMs, or when Retry-After is beyond it", async (t)
   await server.crash(() => assert.rejects(stream.head(), { status: 0, code: "UNREACHABLE" }))
 })
 
-test("a reader in a hidden tab holds no connection, and still gets messages", async (t) => {
-  const { proxy, stream, direct } = await proxied(t)
-  globalThis.document = new EventTarget()
-  t.after(() => delete globalThis.document)
-  const read = messagesOf(stream.follow())
-  const liveReads = () => proxy.requests.filter(({ url }) => url.includes("live="))
-  await until(() => liveReads().length > 0)
-  document.hidden = true
-  document.dispatchEvent(new Event("visibilitychange"))
-  await until(() => liveReads().at(-1).socket.destroyed)
-  const { length } = liveReads()
-  await direct.close(1)
-  assert.deepEqual(await read, [1])
-  assert.equal(liveReads().length, length)
+/** tests/runtimes has the tabs that get a lock. */
+const WITHOUT_LOCK = {
+  "has no secure context": undefined,
+  "is refused a lock": { request: () => Promise.reject(new DOMException("", "SecurityError")) },
+  "finds all locks taken": { request: async (_name, _options, use) => use(null) },
+}
+
+for (const [name, locks] of Object.entries(WITHOUT_LOCK)) {
+  test(`a hidden tab that ${name} holds no connection, and still gets messages`, async (t) => {
+    const { proxy, stream, direct } = await proxied(t)
+    const original = Object.getOwnPropertyDescriptor(globalThis, "navigator")
+    Object.defineProperty(globalThis, "navigator", { value: { locks }, configurable: true })
+    globalThis.document = new EventTarget()
+    t.after(() => {
+      delete globalThis.document
+      delete globalThis.navigator
+      if (original) Object.defineProperty(globalThis, "navigator", original)
+    })
+    const read = messagesOf(stream.follow())
+    const liveReads = () => proxy.requests.filter(({ url }) => url.includes("live="))
+    await until(() => liveReads().length > 0)
+    document.hidden = true
+    document.dispatchEvent(new Event("visibilitychange"))
+    await until(() => liveReads().at(-1).socket.destroyed)
+    const { length } = liveReads()
+    await direct.close(1)
+    assert.deepEqual(await read, [1])
+    assert.equal(liveReads().length, length)
+  })
+}
+
+test("in a backend, no request may come from a framework's cache", async (t) => {
+  const modes = new Set()
+  const observed = (url, init) => {
+    modes.add(`${init.method ?? "GET"} ${init.cache}`)
+    return fetch(url, init)
+  }
+  const { stream } = await proxied(t, { fetch: observed })
+  await stream.append([1])
+  await messagesOf(stream.read())
+  assert.deepEqual([...modes], ["POST no-store", "GET no-store"])
 })
 
 // The guides name these faults. If one of these tests fails after an upgrade, correct the guides.

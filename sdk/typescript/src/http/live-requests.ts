@@ -2,9 +2,10 @@
 
 import { createParser } from "eventsource-parser"
 import { ForeignResponse, hasCode, isTimeout, unreachable } from "../errors.js"
-import { childController, sleep, throwIfAborted } from "../signals.js"
+import { sleep, throwIfAborted } from "../signals.js"
 import type { Connection, Consumer, Request } from "./connection.js"
 import { type Incoming, readJson } from "./exchange.js"
+import { holdConnection } from "./hidden-tabs.js"
 import { Backoff } from "./retry.js"
 import { Suspensions } from "./suspensions.js"
 
@@ -14,21 +15,24 @@ const FIRST_EVENT_MS = 5000
 const FIRST_RESPONSE_MS = 1000
 /** A response that ends sooner is opened again only after a delay. */
 const SHORT_RESPONSE_MS = 1000
-const HIDDEN_TAB_POLL_MS = 1000
+/** Chromium runs the timers of a hidden tab once a second, so a whole second would become two. */
+const HIDDEN_TAB_POLL_MS = 900
 
 export class LiveRequests {
   readonly #connection: Connection
   readonly #withoutEvents = new Suspensions()
+  /** When a hidden tab has last polled. */
+  #polledAt = 0
 
   constructor(connection: Connection) {
     this.#connection = connection
   }
 
-  /** Long-polls. A hidden tab polls instead, to free one of the browser's six connections. */
+  /** Long-polls. A hidden tab polls instead if it may not keep a connection. */
   async poll<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
     const connection = this.#connection
-    const visible = whileVisible(request.signal)
-    const plain = { ...request, signal: visible.signal }
+    const held = await this.#hold(request)
+    const plain = { ...request, signal: held.signal }
     const waiting = {
       ...plain,
       query: { ...request.query, live: "long-poll" },
@@ -40,11 +44,13 @@ export class LiveRequests {
         connection.attempt(path, isRetry ? plain : waiting, consume),
       )
     } catch (error) {
-      if (!visible.signal.aborted) throw error
+      if (!held.signal.aborted) throw error
     } finally {
-      visible.abort()
+      held.abort()
     }
-    await sleep(HIDDEN_TAB_POLL_MS, request.signal)
+    const elapsedMs = (performance.now() - this.#polledAt) % HIDDEN_TAB_POLL_MS
+    await sleep(HIDDEN_TAB_POLL_MS - elapsedMs, request.signal)
+    this.#polledAt = performance.now()
     return connection.open(path, request, consume)
   }
 
@@ -57,7 +63,8 @@ export class LiveRequests {
     for (let isPolling = false; ; ) {
       const request = current()
       const canStream = this.#connection.hasStreamingFetch !== false
-      if (!canStream || isHidden() || this.#withoutEvents.has(path)) {
+      const held = canStream && !this.#withoutEvents.has(path) && (await this.#hold(request))
+      if (!held || held.signal.aborted) {
         yield await (isPolling
           ? this.poll(path, request, readJson<T>)
           : this.#connection.open(path, request, readJson<T>))
@@ -65,25 +72,32 @@ export class LiveRequests {
         continue
       }
       const start = performance.now()
-      yield* this.#events<T>(path, request)
+      yield* this.#events<T>(path, request, held)
       isPolling = false
       if (performance.now() - start > SHORT_RESPONSE_MS) backoff.reset()
       else await sleep(backoff.next(), request.signal)
     }
   }
 
+  #hold({ signal }: Request): Promise<AbortController> {
+    return holdConnection(new URL(this.#connection.url).origin, signal)
+  }
+
   /** Ends with its response, or when SSE is not possible. */
-  async *#events<T>(path: string, request: Request): AsyncGenerator<T, void> {
-    const visible = whileVisible(request.signal)
+  async *#events<T>(
+    path: string,
+    request: Request,
+    held: AbortController,
+  ): AsyncGenerator<T, void> {
     const streaming: Request = {
       ...request,
       query: { ...request.query, live: "sse" },
-      signal: visible.signal,
+      signal: held.signal,
       firstChunkMs: this.#connection.hasStreamingFetch ? FIRST_EVENT_MS : FIRST_RESPONSE_MS,
       onRetry: (error) => {
         if (!isTimeout(error)) return request.onRetry?.(error)
         this.#withoutEvents.add(path)
-        visible.abort()
+        held.abort()
       },
     }
     try {
@@ -92,21 +106,11 @@ export class LiveRequests {
       yield* rest
     } catch (error) {
       throwIfAborted(request.signal)
-      if (!visible.signal.aborted && !hasCode(error, "UNREACHABLE")) throw error
+      if (!held.signal.aborted && !hasCode(error, "UNREACHABLE")) throw error
     } finally {
-      visible.abort()
+      held.abort()
     }
   }
-}
-
-const isHidden = () => Boolean(globalThis.document?.hidden)
-
-function whileVisible(signal?: AbortSignal): AbortController {
-  const visible = childController(signal)
-  const check = () => isHidden() && visible.abort()
-  globalThis.document?.addEventListener("visibilitychange", check, { signal: visible.signal })
-  check()
-  return visible
 }
 
 async function firstEvent<T>({ headers, chunks, cancel }: Incoming) {
