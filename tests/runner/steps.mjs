@@ -451,7 +451,7 @@ const GROUPS = {
     },
     runtimes: {
       purpose: "the TypeScript package works on each runtime that its README names",
-      seconds: 36,
+      seconds: 70,
       run: ["scripts/setup-tests.sh runtimes", "tests/runtimes/run"],
       needs: ["debug", "typescript_package"],
       paths: [
