@@ -68,6 +68,7 @@ impl Unfinished {
                 error.kind == Kind::Full || error.lacks_descriptors() || error.is_missing_file();
             if passes { error } else { health.stop(error) }
         })?;
+        self.handle.check_path(&self.path())?;
         let Self { header, handle, .. } = self;
         Ok(LogFile { no: header.no, handle, size: header.size })
     }

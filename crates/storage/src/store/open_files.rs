@@ -3,6 +3,9 @@
 //!
 //! Files that are being written stay open. So do removed files that are still being read. They
 //! count too, so others are closed instead.
+//!
+//! The open log files also show whether a copy has taken the path of the data directory. No file
+//! is created there, because the operator will remove the copy.
 
 use std::collections::HashMap;
 use std::io;
@@ -11,13 +14,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use headwater_format::disk::{Disk, DiskFile};
-use headwater_format::error::{Loss, has_too_many_files as is_too_many};
+use headwater_format::error::{Error, Loss, has_too_many_files as is_too_many};
+use headwater_format::log_file;
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 
 /// A disk with a limit on the number of open files.
 pub(crate) struct OpenFiles {
     disk: Arc<dyn Disk>,
     shared: Arc<Shared>,
+    /// The log files that were created here, until they are finished or removed.
+    log_files: Mutex<Vec<Weak<File>>>,
 }
 
 struct Shared {
@@ -54,6 +60,7 @@ impl OpenFiles {
         Self {
             disk,
             shared: Arc::new(Shared { files_max, open, openings, held: Mutex::default() }),
+            log_files: Mutex::default(),
         }
     }
 
@@ -63,7 +70,7 @@ impl OpenFiles {
         path: &str,
         is_new: bool,
         open: impl Fn() -> io::Result<Arc<dyn DiskFile>>,
-    ) -> io::Result<Arc<dyn DiskFile>> {
+    ) -> io::Result<Arc<File>> {
         let no = self.shared.openings.fetch_add(1, Ordering::Relaxed);
         let file = Arc::new(File {
             no,
@@ -82,6 +89,21 @@ impl OpenFiles {
         Ok(file)
     }
 
+    /// Fails if a log file that still gets writes is not the file at its path.
+    fn check_log_files(&self) -> Result<(), Error> {
+        let files: Vec<_> = {
+            let mut files = self.log_files.lock();
+            files.retain(|file| file.upgrade().is_some_and(|file| file.is_written_by_name()));
+            files.iter().filter_map(Weak::upgrade).collect()
+        };
+        // Another thread may finish and remove a file during its check.
+        let check = |file: &Arc<File>| match file.check_path(&file.path) {
+            Err(error) if file.is_written_by_name() => Err(error),
+            _ => Ok(()),
+        };
+        files.iter().try_for_each(check)
+    }
+
     /// Keeps all uses of `path` open, because the file is about to be removed.
     fn keep_open(&self, path: &str) -> io::Result<()> {
         for file in self.shared.held().iter().filter(|file| file.path == path) {
@@ -97,11 +119,20 @@ impl OpenFiles {
 
 impl Disk for OpenFiles {
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.hold(path, true, || self.disk.create(path))
+        let file = self.hold(path, true, || self.disk.create(path))?;
+        // A check before the creation could miss a copy that arrives in between.
+        if let Err(lost) = self.check_log_files() {
+            drop(self.disk.remove(path));
+            return Err(io::Error::new(io::ErrorKind::NotFound, lost));
+        }
+        if path.split('/').next() == Some(log_file::DIR) {
+            self.log_files.lock().push(Arc::downgrade(&file));
+        }
+        Ok(file)
     }
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.hold(path, false, || self.disk.open(path))
+        Ok(self.hold(path, false, || self.disk.open(path))?)
     }
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
@@ -187,6 +218,10 @@ impl File {
     /// Whether it is open, but can be closed.
     fn is_idle(&self) -> bool {
         self.handle.try_read().is_some_and(|handle| handle.is_some() && self.may_close())
+    }
+
+    fn is_written_by_name(&self) -> bool {
+        self.is_unfinished.load(Ordering::Acquire) && !self.is_nameless.load(Ordering::Acquire)
     }
 
     fn may_close(&self) -> bool {

@@ -41,6 +41,26 @@ impl Site {
         }
     }
 
+    /// Writes until the next log file is allocated, and returns the path of the current one.
+    fn write_until_next_file(&mut self) -> String {
+        let newest = self.log_files().pop();
+        while self.log_files().pop() == newest {
+            self.write(1);
+        }
+        newest.unwrap()
+    }
+
+    /// Writes without a check of the files, until the store refuses.
+    fn write_until_refused(&mut self) {
+        for _ in 0..40 {
+            if let Err(error) = self.store.reserve(2_000, Use::Normal) {
+                return assert!(error.is_missing_file(), "{error}");
+            }
+            self.write(1);
+        }
+        panic!("the log has gone on in the copy");
+    }
+
     fn shell(&self, script: &str) {
         let status = Command::new("sh").args(["-ec", script]).current_dir(&self.folder).status();
         assert!(status.unwrap().success(), "{script}");
@@ -117,10 +137,7 @@ fn links_and_copies_of_complete_files_stop_no_write() {
 #[test]
 fn a_copy_of_the_next_log_file_is_noticed_before_it_gets_a_frame() {
     let mut site = Site::new();
-    let count = site.log_files().len();
-    while site.log_files().len() == count {
-        site.write(1);
-    }
+    site.write_until_next_file();
     let next = site.log_files().pop().unwrap();
     site.shell(&format!("mv data/{next} old; cp old data/{next}"));
     site.assert_refuses(&next);
@@ -129,10 +146,35 @@ fn a_copy_of_the_next_log_file_is_noticed_before_it_gets_a_frame() {
 #[test]
 fn a_copy_is_noticed_although_the_log_has_left_that_file_before_the_check() {
     let mut site = Site::new();
-    site.shell("mv data/log old; cp -a old data/log");
-    site.write(40);
+    let current = site.write_until_next_file();
+    site.shell(&format!("mv data/{current} old; cp old data/{current}"));
+    site.write_until_refused();
     site.assert_refuses("move the original back");
-    site.shell("mv old/* data/log");
+    site.shell(&format!("mv old data/{current}"));
+    site.assert_keeps_writes();
+}
+
+#[test]
+fn the_log_does_not_go_on_in_a_copy_before_the_check() {
+    // The copy arrives at each position in a log file.
+    for count in (0..15).step_by(2) {
+        let mut site = Site::new();
+        site.write(count);
+        site.shell("mv data old; cp -a old data");
+        site.write_until_refused();
+        site.assert_refuses("move the original back");
+        site.shell("rm -r data; mv old data");
+        site.assert_keeps_writes();
+    }
+}
+
+#[test]
+fn no_snapshot_or_checkpoint_is_created_in_a_copy_before_the_check() {
+    let site = Site::new();
+    site.shell("mv data old; cp -a old data");
+    assert!(site.store.blobs().create(BlobId(1)).err().unwrap().is_missing_file());
+    assert!(site.store.begin_checkpoint().err().unwrap().is_missing_file());
+    site.shell("diff -r old data; rm -r data; mv old data");
     site.assert_keeps_writes();
 }
 
@@ -148,10 +190,10 @@ fn a_file_that_is_copied_while_it_is_written_is_not_used() {
 }
 
 #[test]
-fn no_file_is_used_that_was_written_to_a_copy_of_the_directory() {
+fn no_checkpoint_is_completed_in_a_copy_of_the_directory() {
     let site = Site::new();
-    site.shell("mv data old; cp -a old data");
     let checkpoint = site.store.begin_checkpoint().unwrap();
+    site.shell("mv data old; cp -a old data");
     assert!(site.store.finish_checkpoint(checkpoint).unwrap_err().is_missing_file());
     site.shell("rm -r data; mv old data");
     site.assert_keeps_writes();
