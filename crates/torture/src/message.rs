@@ -134,11 +134,6 @@ fn fill(out: &mut Vec<u8>, check: u64, len: u64) {
     }
 }
 
-/// The beginning of a response, for error messages.
-pub fn excerpt_long(bytes: &[u8]) -> String {
-    bytes[..bytes.len().min(400)].escape_ascii().to_string()
-}
-
 /// A few bytes, for error messages.
 pub fn excerpt(bytes: &[u8]) -> String {
     bytes[..bytes.len().min(60)].escape_ascii().to_string()
