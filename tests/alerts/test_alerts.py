@@ -117,6 +117,17 @@ class Alerts(unittest.TestCase):
             series = {**SERVERS, f"{name}{A}}}": "0x40 1x400"}
             self.assertEqual(self.fires(series, 11), {("HeadwaterDamagedData", "a:4437")})
 
+    def test_one_refused_key_fires_and_one_refusal_by_another_limit_does_not(self):
+        def refused_once(limit):
+            name = f'headwater_limits_refused_total{{limit="{limit}",{A}}}'
+            return {**SERVERS, name: "0x40 1x400"}
+
+        for minutes in (21, 65):
+            self.assertEqual(self.fires(refused_once("PRODUCER_LIMIT"), minutes),
+                             {("HeadwaterLimitsReached", "a:4437")})
+        self.assertEqual(self.fires(refused_once("PRODUCER_LIMIT"), 75), set())
+        self.assertEqual(self.fires(refused_once("BODY_TOO_LARGE"), 21), set())
+
     def test_a_receiver_keeps_failing(self):
         failures = f'headwater_subscription_delivery_failures_total{{type="webhook",{A}}}'
         # At the longest delay, a retry fails every 72 seconds.

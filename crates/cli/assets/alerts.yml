@@ -219,7 +219,11 @@ groups:
           description: Raise the file descriptor limit (ulimit -n).
 
       - alert: HeadwaterLimitsReached
-        expr: sum by (instance, limit) (rate(headwater_limits_refused_total[5m])) > 1
+        # A refused idempotency key cannot be retried for hours, so one is enough.
+        expr: >-
+          sum by (instance, limit) (rate(headwater_limits_refused_total[5m])) > 1
+          or sum by (instance, limit)
+          (increase(headwater_limits_refused_total{limit="PRODUCER_LIMIT"}[1h])) > 0
         for: 10m
         labels:
           severity: ticket

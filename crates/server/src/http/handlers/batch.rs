@@ -95,6 +95,11 @@ pub(crate) async fn append(
     {
         return Err(refusal.clone().into());
     }
+    // The response has the status 200, so nothing else counts a batch that has reached a limit.
+    let mut refusals = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
+    if let Some(refusal) = refusals.find(|refusal| limit_name(refusal).is_some()) {
+        app.telemetry.worker().refused(refusal.code().code, true);
+    }
     let last = outcomes.iter().flatten().next_back();
     let (tag, tail) =
         (last.map(|last| last.tag), last.map_or(metadata.tail, |last| last.next_offset));

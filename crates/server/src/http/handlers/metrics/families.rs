@@ -60,11 +60,12 @@ fn data(owner: &OwnerHandle, config: &Config, metrics: &Metrics) -> Vec<Family> 
 }
 
 /// Error codes that alerts look for.
-const ALERTED: [(&str, Refused); 5] = [
+const ALERTED: [(&str, Refused); 6] = [
     ("DATA_DAMAGED", Refused { times: 0, is_limit: false }),
     ("DISK_FULL", Refused { times: 0, is_limit: true }),
     ("INTERNAL", Refused { times: 0, is_limit: false }),
     ("OVERLOADED", Refused { times: 0, is_limit: true }),
+    ("PRODUCER_LIMIT", Refused { times: 0, is_limit: true }),
     ("UNAVAILABLE", Refused { times: 0, is_limit: false }),
 ];
 
