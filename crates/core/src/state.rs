@@ -23,6 +23,7 @@ mod names;
 pub(crate) mod producers;
 mod slab;
 mod stream;
+mod stream_memory;
 mod streams;
 
 pub use crate::values::{
@@ -37,6 +38,7 @@ pub use names::{Listings, Names};
 pub use producers::{DiscardedProducers, ProducerState};
 pub use stream::Stream;
 pub(crate) use stream::{Extra, Rare};
+pub use stream_memory::StreamMemory;
 use streams::Streams;
 
 /// The state of one shard.

@@ -59,6 +59,8 @@ pub struct Now {
     pub refuses_partial_repetitions: bool,
     /// With this many producers that are not temporary, a stream takes no further one.
     pub producer_limit: u32,
+    /// Whether a lack of memory has lowered that limit.
+    pub is_producer_limit_lowered: bool,
 }
 
 impl Now {
@@ -71,6 +73,7 @@ impl Now {
             is_memory_full: false,
             refuses_partial_repetitions: false,
             producer_limit: PRODUCER_LIMIT_LOW,
+            is_producer_limit_lowered: false,
         }
     }
 }

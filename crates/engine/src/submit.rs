@@ -9,7 +9,6 @@ mod logged_streams;
 mod memory;
 mod multi;
 mod refused_keys;
-mod reserved_segment;
 mod split;
 
 use std::collections::VecDeque;
@@ -31,7 +30,7 @@ use smallvec::{SmallVec, smallvec};
 
 use self::audit_log::RecordedWrite;
 pub use self::audit_log::Recording;
-use self::logged_streams::LoggedStreams;
+pub use self::logged_streams::LoggedStreams;
 use self::memory::Forgetting;
 pub use self::multi::MultiOutcome;
 use super::clock::NodeClock;
@@ -91,7 +90,6 @@ pub struct Writer {
     /// Locked before any shard.
     idle_producers: Mutex<Forgetting>,
     refused_keys: Mutex<LoggedStreams>,
-    reserved_segments: Mutex<LoggedStreams>,
     /// Until this node time, in milliseconds, background writes are paused.
     rests_until: AtomicU64,
     disk_pressure: AtomicBool,
@@ -125,7 +123,6 @@ impl Writer {
             removals: Mutex::default(),
             idle_producers: Mutex::default(),
             refused_keys: Mutex::default(),
-            reserved_segments: Mutex::default(),
             rests_until: AtomicU64::new(0),
             disk_pressure: AtomicBool::new(false),
             refuses_partial_repetitions: AtomicBool::new(false),
@@ -255,7 +252,6 @@ impl Writer {
                     };
                     let durable = self.log.durable(lsn);
                     drop((until_counted, locked));
-                    self.report_reserved_segments(&group);
                     return Ok(PendingOutcome::new(Outcome::Accepted(receipt), durable));
                 }
             }

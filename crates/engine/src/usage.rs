@@ -5,9 +5,11 @@
 //! in each shard would take up to 256 times the memory, and a pointer to the counters would cost
 //! each idle stream 8 bytes.
 
+mod key_memory;
 mod other_memory;
 mod quota;
 mod reads;
+mod stream_memory;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -15,16 +17,18 @@ use std::sync::{Arc, OnceLock};
 use headwater_core::entry::{Effects, Entry};
 use headwater_core::ids::{BucketId, StreamId};
 use headwater_core::limits::{BucketLimits, Limit};
-use headwater_core::state::{DiscardedProducers, State, Stream};
+use headwater_core::state::{DiscardedProducers, State, Stream, StreamMemory};
 use headwater_core::stream::usage::{InheritedBytes, Sharing};
 use headwater_os::heap;
 use parking_lot::Mutex;
 
+pub use self::key_memory::MEMORY_WARNING_PERCENT;
 pub use self::other_memory::OtherMemory;
 use self::quota::CurrentMemoryQuota;
 pub(crate) use self::quota::MemoryUse;
 pub use self::quota::{MemoryQuota, Quotas};
 use self::reads::UnloggedReads;
+use self::stream_memory::CountedMemory;
 use super::clock::NodeClock;
 use super::counters::{BucketCounters, CountersTable};
 use super::shard::Shard;
@@ -42,10 +46,12 @@ pub struct Usage {
     snapshots: Mutex<()>,
     /// The streams of the whole server.
     streams: AtomicU64,
-    /// See [`Self::memory_bytes`].
-    memory: AtomicU64,
+    /// See [`Self::memory`].
+    memory: CountedMemory,
     /// See [`Self::begin_freeing`]. Otherwise zero.
     freeing_from: AtomicU64,
+    /// The same for [`MemoryUse::ManyKeys`], in bytes of [`StreamMemory::extra_keys`].
+    freeing_keys_from: AtomicU64,
     /// What streams have left since the last step of the maintenance thread, which drops all of it.
     discarded_producers: Mutex<Vec<DiscardedProducers>>,
     /// The memory of the state besides streams.
@@ -60,17 +66,13 @@ pub struct Usage {
 #[derive(Default)]
 struct Stored {
     bytes: u64,
-    memory: u64,
+    memory: StreamMemory,
     sharing: Option<Sharing>,
 }
 
 impl Stored {
     fn of(stream: &Stream) -> Self {
-        Self {
-            bytes: stream.kept_bytes(),
-            memory: stream.memory_bytes(),
-            sharing: stream.sharing(),
-        }
+        Self { bytes: stream.kept_bytes(), memory: stream.memory(), sharing: stream.sharing() }
     }
 }
 
@@ -89,6 +91,7 @@ impl Usage {
             streams,
             memory,
             freeing_from: AtomicU64::new(0),
+            freeing_keys_from: AtomicU64::new(0),
             discarded_producers: Mutex::default(),
             other_memory: OtherMemory::default(),
             has_byte_limit,
@@ -114,7 +117,13 @@ impl Usage {
 
     /// About how many bytes of memory the streams take, without those of the audit log.
     pub fn memory_bytes(&self) -> u64 {
-        self.memory.load(Ordering::Relaxed)
+        self.memory().total
+    }
+
+    /// [`Self::memory_bytes`] with its parts.
+    #[inline]
+    pub fn memory(&self) -> StreamMemory {
+        self.memory.get()
     }
 
     /// Whether any bucket has a rate limit.
@@ -137,9 +146,11 @@ impl Usage {
 
     /// Adds the streams of a recovered shard, after the buckets of all shards.
     pub(super) fn restore_streams(&self, state: &State) {
-        let mut memory = 0;
+        let mut memory = StreamMemory::default();
         let add = |stream: &&Stream| {
-            memory += if stream.name.is_internal() { 0 } else { stream.memory_bytes() };
+            if !stream.name.is_internal() {
+                memory = memory + stream.memory();
+            }
             if let Some(sharing) = stream.sharing() {
                 self.inherited.lock().recover(&sharing);
             }
@@ -157,7 +168,7 @@ impl Usage {
                 counters.add(stored, appended);
             }
         }
-        self.memory.fetch_add(memory, Ordering::Relaxed);
+        self.memory.add(memory);
         self.streams.fetch_add(state.stream_count() as u64, Ordering::Relaxed);
     }
 
@@ -167,9 +178,9 @@ impl Usage {
     }
 
     /// Sets what a standby has counted, in place of [`Self::restore_streams`].
-    pub(super) fn adopt(&self, streams: u64, memory_bytes: u64, inherited: InheritedBytes) {
+    pub(super) fn adopt(&self, streams: u64, memory: StreamMemory, inherited: InheritedBytes) {
         self.streams.store(streams, Ordering::Relaxed);
-        self.memory.store(memory_bytes, Ordering::Relaxed);
+        self.memory.add(memory - self.memory());
         *self.inherited.lock() = inherited;
     }
 
@@ -225,10 +236,10 @@ impl Usage {
     }
 
     fn apply_enlarging(&self, state: &mut State, entry: &Entry, id: StreamId) -> Effects {
-        let before = state.stream(id).map_or(0, Stream::memory_bytes);
+        let before = state.stream(id).map(Stream::memory).unwrap_or_default();
         let effects = state.apply(entry);
-        let after = state.stream(id).map_or(0, Stream::memory_bytes);
-        self.memory.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+        let after = state.stream(id).map(Stream::memory).unwrap_or_default();
+        self.memory.add(after - before);
         effects
     }
 
@@ -254,7 +265,7 @@ impl Usage {
         let streams = u64::from(after.is_some()).wrapping_sub(before.is_some().into());
         self.streams.fetch_add(streams, Ordering::Relaxed);
         let (before, after) = (before.unwrap_or_default(), after.unwrap_or_default());
-        self.memory.fetch_add(after.memory.wrapping_sub(before.memory), Ordering::Relaxed);
+        self.memory.add(after.memory - before.memory);
         let Some(counters) = self.of_stream(shard, id) else { return };
         let mut change = after.bytes.wrapping_sub(before.bytes);
         // The bucket's counter changes in one step and under this lock, so that no quota is checked

@@ -99,7 +99,13 @@ impl fmt::Display for Refusal {
                 "The producer's next sequence number is {expected}, got {received}. Send the \
                  missing batches first."
             ),
-            Self::ProducerLimit { limit } => write!(
+            Self::ProducerLimit { limit, lowered_at: Some(keys) } => write!(
+                f,
+                "The server is short of memory, and has lowered the limit of producers or \
+                 idempotency keys to {limit}. The stream has {keys}, and none of them has been \
+                 idle for seven days. Reuse a Producer-Id, wait, or raise --memory of the server."
+            ),
+            Self::ProducerLimit { limit, lowered_at: None } => write!(
                 f,
                 "The stream has reached its limit of {limit} producers or idempotency keys, and \
                  none of them has been idle for seven days. Reuse a Producer-Id, wait, or raise \

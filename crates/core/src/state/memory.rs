@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::stream::Rare;
-use super::{State, Stream};
+use super::{State, Stream, StreamMemory};
 use crate::entry::Entry;
 use crate::values::Properties;
 
@@ -18,19 +18,21 @@ const USUAL_CONTENT_BYTES: usize = 40;
 const OWN_CONTENT_BYTES: usize = 64;
 
 impl Stream {
-    /// About how many bytes of memory it takes.
-    pub fn memory_bytes(&self) -> u64 {
+    /// About how much memory it takes.
+    pub fn memory(&self) -> StreamMemory {
         let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let content = Some(self.content.as_str().len()).filter(|len| *len > USUAL_CONTENT_BYTES);
         let content = content.map_or(0, |len| OWN_CONTENT_BYTES + len);
         let extra = self.extra.as_ref().map_or(0, |extra| {
             EXTRA_BYTES
                 + len(&extra.attributes)
-                + extra.producers.memory_bytes()
                 + self.history().map_or(0, |_| HISTORY_BYTES)
                 + self.rare().map_or(0, Rare::memory_bytes)
         });
-        (STREAM_BYTES + self.name.key().len() + content + extra) as u64
+        let own = (STREAM_BYTES + self.name.key().len() + content + extra) as u64;
+        let producers = self.extra.as_ref().map(|extra| extra.producers.memory());
+        StreamMemory { total: own, without_temporary: own, extra_keys: 0 }
+            + producers.unwrap_or_default()
     }
 }
 

@@ -10,6 +10,7 @@ use smallvec::SmallVec;
 
 pub(crate) use self::table::SharedProducers;
 use self::table::{Buffer, Table};
+use super::StreamMemory;
 use crate::ids::{NodeTime, Record, RecordRange};
 
 /// The beginning of the id of a temporary producer, which may be forgotten after any idle time.
@@ -110,10 +111,28 @@ pub(crate) struct Many {
     /// With those that are omitted.
     temporary: usize,
     id_bytes: usize,
+    /// The part of `id_bytes` that belongs to keys.
+    key_id_bytes: usize,
     /// What `table` has for [`LAST_FORGOTTEN`]. Each new producer of a full stream needs it.
     last_forgotten: Option<ProducerState>,
     /// How many producers a [partial copy](Producers::partial_copy) only counts.
     omitted: usize,
+}
+
+/// A number of producers, and the length of all their ids.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+struct Amount {
+    count: usize,
+    id_bytes: usize,
+}
+
+/// The expired keys that a stream may forget.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ExpiredKeys {
+    /// Their number.
+    pub count: usize,
+    /// The memory that forgetting them would free.
+    pub bytes: u64,
 }
 
 pub(crate) fn is_temporary(id: &str) -> bool {
@@ -143,12 +162,45 @@ impl Producers {
         self.len() - self.temporary_count()
     }
 
-    /// About how many bytes of memory they take.
-    pub(crate) fn memory_bytes(&self) -> usize {
+    /// About how much memory they take.
+    pub(crate) fn memory(&self) -> StreamMemory {
         match self {
-            Self::Few(few) => few.iter().map(|(id, _)| FEW_BYTES + id.len()).sum(),
-            Self::Many(many) => many.memory_bytes(),
+            Self::Few(few) => {
+                let mut memory = StreamMemory::default();
+                for (id, _) in few {
+                    let bytes = (FEW_BYTES + id.len()) as u64;
+                    memory.total += bytes;
+                    memory.without_temporary += if is_temporary(id) { 0 } else { bytes };
+                }
+                memory
+            }
+            Self::Many(many) => {
+                let total = Amount { count: many.table.len(), id_bytes: many.id_bytes };
+                let total = total.memory_bytes();
+                let keys = Amount { count: self.key_count(), id_bytes: many.key_id_bytes };
+                // Rounding can make a part look larger than the whole.
+                let without_temporary = keys.memory_bytes().min(total);
+                let kept = keys.at_most(REPLACED_FROM).memory_bytes();
+                let extra_keys = without_temporary.saturating_sub(kept);
+                StreamMemory { total, without_temporary, extra_keys }
+            }
         }
+    }
+
+    /// The expired keys beyond [`REPLACED_FROM`]. See [`Table::expired_keys`] for `chunks_max`.
+    pub(crate) fn expired_keys(&self, now: NodeTime, chunks_max: usize) -> ExpiredKeys {
+        let (Self::Many(many), Some(until)) = (self, expired_until(now)) else {
+            return ExpiredKeys::default();
+        };
+        let keys = Amount { count: self.key_count(), id_bytes: many.key_id_bytes };
+        let surplus = keys.count.saturating_sub(REPLACED_FROM);
+        let expired = many.table.expired_keys(until, chunks_max).at_most(surplus);
+        let left = Amount {
+            count: keys.count - expired.count,
+            id_bytes: keys.id_bytes.saturating_sub(expired.id_bytes),
+        };
+        let bytes = keys.memory_bytes().saturating_sub(left.memory_bytes());
+        ExpiredKeys { count: expired.count, bytes }
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<&ProducerState> {
@@ -196,8 +248,7 @@ impl Producers {
 
     /// The other producers that have expired, from the one that is idle longest on.
     pub(crate) fn expired(&self, now: NodeTime) -> impl Iterator<Item = Idle> {
-        let until = now.0.checked_sub(PRODUCER_IDLE_MS).map(NodeTime);
-        until.into_iter().flat_map(|until| self.idle(Kind::Key, until))
+        expired_until(now).into_iter().flat_map(|until| self.idle(Kind::Key, until))
     }
 
     fn idle(&self, kind: Kind, until: NodeTime) -> impl Iterator<Item = Idle> {
@@ -331,6 +382,11 @@ impl Kind {
     }
 }
 
+/// Keys whose last write is at this time or earlier have expired.
+fn expired_until(now: NodeTime) -> Option<NodeTime> {
+    now.0.checked_sub(PRODUCER_IDLE_MS).map(NodeTime)
+}
+
 fn is_real_temporary(id: &str) -> bool {
     Kind::of(id) == Some(Kind::Temporary)
 }
@@ -341,19 +397,31 @@ fn has_room(few: &[(Arc<str>, ProducerState)], id: &str) -> bool {
     id == LAST_FORGOTTEN || few.iter().filter(|(id, _)| **id != *LAST_FORGOTTEN).count() < FEW_MAX
 }
 
-impl Many {
-    fn memory_bytes(&self) -> usize {
-        let count = self.table.len();
-        let in_table = count * MANY_BYTES + self.id_bytes;
+impl Amount {
+    /// The memory of a table with only these producers.
+    fn memory_bytes(self) -> u64 {
+        let Self { count, id_bytes } = self;
+        let in_table = count * MANY_BYTES + id_bytes;
         if count <= IMAGE_COUNTED_FROM {
-            return in_table;
+            return in_table as u64;
         }
-        in_table + (count - IMAGE_COUNTED_FROM) * (IMAGE_BYTES + self.id_bytes / count)
+        (in_table + (count - IMAGE_COUNTED_FROM) * (IMAGE_BYTES + id_bytes / count)) as u64
     }
 
+    /// Up to `count` of them, with ids of their average length.
+    fn at_most(self, count: usize) -> Self {
+        if self.count <= count {
+            return self;
+        }
+        Self { count, id_bytes: self.id_bytes * count / self.count }
+    }
+}
+
+impl Many {
     fn insert(&mut self, id: &str, state: ProducerState) {
         if self.table.insert(id, state).is_none() {
             self.id_bytes += id.len();
+            self.key_id_bytes += if is_temporary(id) { 0 } else { id.len() };
             self.temporary += usize::from(is_real_temporary(id));
         }
         if id == LAST_FORGOTTEN {
@@ -364,6 +432,7 @@ impl Many {
     fn remove(&mut self, id: &str) -> Option<ProducerState> {
         let state = self.table.remove(id)?;
         self.id_bytes -= id.len();
+        self.key_id_bytes -= if is_temporary(id) { 0 } else { id.len() };
         self.temporary -= usize::from(is_real_temporary(id));
         if id == LAST_FORGOTTEN {
             self.last_forgotten = None;
@@ -488,6 +557,32 @@ mod tests {
             assert_eq!(without.forgotten_until(), None);
             assert_eq!(without.len(), count);
         }
+    }
+
+    #[test]
+    fn the_memory_of_keys_is_independent_of_temporary_producers() {
+        let state = |at| ProducerState { epoch: 0, seq: 0, at: NodeTime(at), last: NO_BATCH };
+        let mut producers = Producers::default();
+        let key = |number: usize| Arc::<str>::from(format!("{number:036}"));
+        for (count, extra_bytes) in [(3, 0), (REPLACED_FROM, 0), (REPLACED_FROM + 5, 5 * 236)] {
+            for number in producers.len()..count {
+                producers.insert(&key(number), state(if number < 3 { 8 } else { 9 }));
+            }
+            let alone = producers.memory();
+            assert_eq!(alone.total, alone.without_temporary);
+            assert_eq!(alone.extra_keys, extra_bytes);
+
+            let mut mixed = producers.clone();
+            mixed.insert(&"hw-tmp-a".into(), state(0));
+            mixed.note_forgotten(NodeTime(0));
+            assert!(mixed.memory().total > alone.total);
+            assert_eq!(StreamMemory { total: alone.total, ..mixed.memory() }, alone);
+            let count = if extra_bytes > 0 { 3 } else { 0 };
+            let expired = ExpiredKeys { count, bytes: 236 * count as u64 };
+            assert_eq!(mixed.expired_keys(NOW, usize::MAX), expired);
+        }
+        let all_expired = producers.expired_keys(NOW.plus(1), usize::MAX);
+        assert_eq!(all_expired, ExpiredKeys { count: 5, bytes: 5 * 236 });
     }
 
     #[test]

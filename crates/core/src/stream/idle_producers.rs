@@ -6,6 +6,7 @@ use smallvec::SmallVec;
 use crate::decision::{Decision, Logged, Receipt, Undecided};
 use crate::entry::{Effects, Entry};
 use crate::ids::{NodeTime, StreamId};
+pub use crate::state::producers::ExpiredKeys;
 use crate::state::producers::{Idle, REPLACED_FROM};
 use crate::state::{Now, State, Stream, View};
 use crate::stream::producer::{self, TEMPORARY_IDLE_MS, is_idle_for};
@@ -39,6 +40,13 @@ impl Stream {
             Forgettable::Expired => producers.key_count(),
         };
         Some(IdleProducers { count, since })
+    }
+
+    /// What forgetting all of [`Forgettable::Expired`] would free. The time for this grows with
+    /// `samples`, each of which has up to 64 keys. With more keys, the result is an estimate.
+    pub fn expired_keys(&self, now: Now, samples: usize) -> ExpiredKeys {
+        let of_extra = self.extra.as_ref().map(|it| it.producers.expired_keys(now.node, samples));
+        of_extra.unwrap_or_default()
     }
 
     /// The producer that has closed the stream stays, so that it can repeat its request.

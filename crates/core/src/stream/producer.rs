@@ -90,7 +90,9 @@ fn room_for(stream: &Stream, id: &str, now: Now) -> Result<Option<Arc<str>>, Ref
     let limit = now.producer_limit as usize;
     let count = producers.len();
     if count >= limit && !is_temporary(id) && producers.key_count() >= limit {
-        let expired = producers.expired(now.node).next().ok_or(Refusal::ProducerLimit { limit })?;
+        let lowered_at = now.is_producer_limit_lowered.then(|| producers.key_count());
+        let refusal = Refusal::ProducerLimit { limit, lowered_at };
+        let expired = producers.expired(now.node).next().ok_or(refusal)?;
         return Ok(Some(expired.id));
     }
     if count >= REPLACED_FROM

@@ -10,7 +10,7 @@ const STREAMS_A_PERIOD: usize = 10;
 
 /// What the log has said in the current period.
 #[derive(Default)]
-pub(super) struct LoggedStreams {
+pub struct LoggedStreams {
     /// Hashes, because a purge must leave no name in memory.
     streams: Vec<u64>,
     period_end: NodeTime,
@@ -18,7 +18,7 @@ pub(super) struct LoggedStreams {
 
 impl LoggedStreams {
     /// Whether this stream gets a line.
-    pub(super) fn is_due(&mut self, name: &StreamName, now: NodeTime) -> bool {
+    pub fn is_due(&mut self, name: &StreamName, now: NodeTime) -> bool {
         if now >= self.period_end {
             self.streams.clear();
             self.period_end = now.plus(PERIOD_MS);

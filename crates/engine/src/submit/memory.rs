@@ -1,6 +1,9 @@
 //! Frees memory for a write that the quota has refused, by forgetting expired keys, and then idle
 //! temporary producers. The bucket with the most of them loses its producers first.
 //!
+//! An expired key is the place of its stream's next key. So keys are forgotten only for a write
+//! that this can admit, and the maintenance thread only finishes what a write has begun.
+//!
 //! An index of idle producers would cost each finished chat memory on every server. Instead, a
 //! server whose memory is full scans its streams, and keeps the result for further writes. Expired
 //! keys are only in the few streams with many producers, which each shard knows.
@@ -12,7 +15,7 @@ use headwater_core::command::{Command, Decision};
 use headwater_core::ids::{BucketId, NodeTime, StreamId};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Now, Stream};
-use headwater_core::stream::idle_producers::Forgettable;
+use headwater_core::stream::idle_producers::{ExpiredKeys, Forgettable};
 use headwater_storage::Use;
 
 use super::Writer;
@@ -39,13 +42,21 @@ const CANDIDATES_KEPT_MS: u64 = 60_000;
 const STREAMS_A_MS_OF_PAUSE: u64 = 100;
 const PAUSE_MS_MIN: u64 = 1_000;
 
+/// A scan counts expired keys in about this many samples, which takes a few milliseconds.
+const SAMPLES_A_SCAN: usize = 4_096;
+
 /// The producers that can be forgotten next.
 #[derive(Default)]
 pub(super) struct Forgetting {
     expired: Candidates,
     temporary: Candidates,
-    /// What the last step has freed too little for.
+    /// What is left of the keys that the last scan has counted.
+    expired_keys: ExpiredKeys,
+    next_count: NodeTime,
+    /// What the last step at full memory has freed too little for.
     unfinished: Option<MemoryUse>,
+    /// The same for [`MemoryUse::ManyKeys`].
+    unfinished_for_keys: Option<MemoryUse>,
 }
 
 /// The streams that may forget producers of one kind.
@@ -81,54 +92,94 @@ impl Writer {
         if !self.usage.lacks_memory(wanted) {
             return true;
         }
-        let bytes = self.usage.memory_bytes();
-        // The maintenance thread goes on by itself for `ManyKeys`.
-        if !self.forget_producers(&mut forgetting, wanted) && wanted != MemoryUse::ManyKeys {
-            if forgetting.unfinished.is_none() {
-                self.usage.begin_freeing(bytes);
-            }
-            forgetting.unfinished = Some(wanted);
+        let before = self.usage.memory();
+        if !self.begin_to_forget(&mut forgetting, wanted)
+            && forgetting.unfinished(wanted).replace(wanted).is_none()
+        {
+            self.usage.begin_freeing(wanted, before);
         }
         !self.usage.lacks_memory(wanted)
     }
 
     /// Whether `refusal` is that of a key which the stream would take if more memory were free.
     pub(super) fn is_key_refused_for_memory(&self, refusal: &Refusal) -> bool {
-        let Refusal::ProducerLimit { limit } = *refusal else { return false };
-        self.usage.is_lowered_producer_limit(limit)
+        let Refusal::ProducerLimit { lowered_at: Some(keys), .. } = *refusal else { return false };
+        keys < self.usage.full_producer_limit() as usize
     }
 
-    /// Continues after a write that needed more than one step. Otherwise forgets expired keys while
-    /// streams lack the memory for new ones. Returns false if there was nothing to do.
+    /// Continues after a write that needed more than one step. Returns false if there is none.
     pub(crate) fn continue_to_free_memory(&self) -> bool {
         let Some(mut forgetting) = self.idle_producers.try_lock() else { return false };
-        if let Some(wanted) = forgetting.unfinished {
-            if self.forget_producers(&mut forgetting, wanted) {
-                forgetting.unfinished = None;
-                self.usage.end_freeing();
-            }
-            return true;
+        let Some(wanted) = forgetting.unfinished.or(forgetting.unfinished_for_keys) else {
+            return false;
+        };
+        let mut left = PRODUCERS_A_STEP;
+        if self.forget_both_kinds(&mut forgetting, wanted, &mut left) {
+            *forgetting.unfinished(wanted) = None;
+            self.usage.end_freeing(wanted);
         }
-        self.usage.lacks_memory(MemoryUse::ManyKeys)
-            && !self.clock.now().is_paused
-            && !self.forget_producers(&mut forgetting, MemoryUse::ManyKeys)
+        true
     }
 
-    /// Does one step. Returns false if a further one may free more for `wanted`.
-    fn forget_producers(&self, forgetting: &mut Forgetting, wanted: MemoryUse) -> bool {
-        let mut forgotten = 0;
-        while !self.usage.has_spare_memory(wanted) {
-            if forgotten >= PRODUCERS_A_STEP {
+    /// Does the step of a write. Returns false if a further one may free more for `wanted`.
+    fn begin_to_forget(&self, forgetting: &mut Forgetting, wanted: MemoryUse) -> bool {
+        let mut left = PRODUCERS_A_STEP;
+        forgetting.count_expired_keys(&self.shards, self.clock.now());
+        if !self.can_keys_admit(forgetting, wanted, left) {
+            if !self.forget(forgetting, Forgettable::Temporary, wanted, &mut left) {
                 return false;
             }
-            let next = forgetting.next(&self.shards, wanted, self.clock.now());
-            let Some((id, which)) = next else { break };
+            if !self.can_keys_admit(forgetting, wanted, left) {
+                return true;
+            }
+        }
+        self.forget_both_kinds(forgetting, wanted, &mut left)
+    }
+
+    /// Whether forgetting expired keys would admit a write whose step has `left` producers to go.
+    /// At full memory, a whole step is enough for that: see [`crate::Usage::begin_freeing`].
+    fn can_keys_admit(&self, forgetting: &Forgetting, wanted: MemoryUse, left: usize) -> bool {
+        let ExpiredKeys { count, bytes } = forgetting.expired_keys;
+        bytes >= self.usage.excess(wanted) || (wanted != MemoryUse::ManyKeys && count >= left)
+    }
+
+    /// Like [`Self::forget`], for expired keys and then for temporary producers.
+    fn forget_both_kinds(
+        &self,
+        forgetting: &mut Forgetting,
+        wanted: MemoryUse,
+        left: &mut usize,
+    ) -> bool {
+        self.forget(forgetting, Forgettable::Expired, wanted, left)
+            && self.forget(forgetting, Forgettable::Temporary, wanted, left)
+    }
+
+    /// Forgets about `left` producers at most. Returns false if more of them may help `wanted`.
+    fn forget(
+        &self,
+        forgetting: &mut Forgetting,
+        which: Forgettable,
+        wanted: MemoryUse,
+        left: &mut usize,
+    ) -> bool {
+        if which == Forgettable::Temporary && wanted == MemoryUse::ManyKeys {
+            return true;
+        }
+        while !self.usage.has_spare_memory(wanted) {
+            if *left == 0 {
+                return false;
+            }
+            let candidates = forgetting.candidates(which);
+            let Some(id) = candidates.first(&self.shards, which, self.clock.now()) else { break };
             // If the log takes no entries, the write is refused as without idle producers.
             let Ok(count) = self.forget_producers_of(id, which) else { break };
             if count < PRODUCERS_A_GROUP {
-                forgetting.candidates(which).streams.pop_front();
+                candidates.streams.pop_front();
             }
-            forgotten += count.max(1);
+            if which == Forgettable::Expired {
+                forgetting.note_forgotten_keys(count);
+            }
+            *left = left.saturating_sub(count.max(1));
         }
         true
     }
@@ -147,18 +198,36 @@ impl Writer {
 }
 
 impl Forgetting {
-    /// The stream that forgets producers next. Temporary ones stay until the memory is full.
-    fn next(
-        &mut self,
-        shards: &Shards,
-        wanted: MemoryUse,
-        now: Now,
-    ) -> Option<(StreamId, Forgettable)> {
-        let mut first = |which| Some((self.candidates(which).first(shards, which, now)?, which));
-        match first(Forgettable::Expired) {
-            None if wanted != MemoryUse::ManyKeys => first(Forgettable::Temporary),
-            expired => expired,
+    fn unfinished(&mut self, wanted: MemoryUse) -> &mut Option<MemoryUse> {
+        match wanted {
+            MemoryUse::Create | MemoryUse::Enlarge => &mut self.unfinished,
+            MemoryUse::ManyKeys => &mut self.unfinished_for_keys,
         }
+    }
+
+    /// Scans for expired keys and counts them, unless that was done a moment ago.
+    fn count_expired_keys(&mut self, shards: &Shards, now: Now) {
+        if now.node < self.next_count {
+            return;
+        }
+        self.next_count = now.node.plus(PAUSE_MS_MIN);
+        self.expired.scan(shards, Forgettable::Expired, now);
+        self.expired_keys = ExpiredKeys::default();
+        let samples = SAMPLES_A_SCAN.div_ceil(self.expired.streams.len().max(1));
+        for id in &self.expired.streams {
+            let locked = shards.lock(&[id.shard()]);
+            let stream = locked.get(id.shard()).and_then(|state| state.stream(*id));
+            let keys = stream.map(|it| it.expired_keys(now, samples)).unwrap_or_default();
+            self.expired_keys.count += keys.count;
+            self.expired_keys.bytes += keys.bytes;
+        }
+    }
+
+    fn note_forgotten_keys(&mut self, forgotten: usize) {
+        let ExpiredKeys { count, bytes } = &mut self.expired_keys;
+        let bytes_a_key = bytes.div_ceil((*count).max(1) as u64);
+        *bytes = bytes.saturating_sub(bytes_a_key * forgotten as u64);
+        *count = count.saturating_sub(forgotten);
     }
 
     fn candidates(&mut self, which: Forgettable) -> &mut Candidates {
@@ -173,14 +242,18 @@ impl Candidates {
     fn first(&mut self, shards: &Shards, which: Forgettable, now: Now) -> Option<StreamId> {
         let is_outdated = self.scanned_at.plus(CANDIDATES_KEPT_MS) <= now.node;
         if (self.streams.is_empty() || is_outdated) && self.next_scan <= now.node {
-            self.streams = scan(shards, which, now);
-            self.scanned_at = now.node;
-            if self.streams.len() < CANDIDATES_MAX {
-                let pause_ms = PAUSE_MS_MIN + shards.stream_count() / STREAMS_A_MS_OF_PAUSE;
-                self.next_scan = now.node.plus(pause_ms);
-            }
+            self.scan(shards, which, now);
         }
         self.streams.front().copied()
+    }
+
+    fn scan(&mut self, shards: &Shards, which: Forgettable, now: Now) {
+        self.streams = scan(shards, which, now);
+        self.scanned_at = now.node;
+        if self.streams.len() < CANDIDATES_MAX {
+            let pause_ms = PAUSE_MS_MIN + shards.stream_count() / STREAMS_A_MS_OF_PAUSE;
+            self.next_scan = now.node.plus(pause_ms);
+        }
     }
 }
 

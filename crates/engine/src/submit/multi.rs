@@ -186,9 +186,6 @@ impl Writer {
         if !removable.is_empty() {
             self.remove_soft_deleted(removable);
         }
-        if let Ok(MultiDecision::Write(group, _)) = &submitted {
-            self.report_reserved_segments(group);
-        }
         for (index, refusal) in submitted.iter().flat_map(refusals) {
             self.report_if_key_refused(appends[index].name(), refusal);
         }

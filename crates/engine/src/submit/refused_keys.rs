@@ -10,12 +10,13 @@ impl Writer {
     /// Logs `refusal` if it is for the limit of producers. No shard may be locked.
     #[cold]
     pub(super) fn report_if_key_refused(&self, name: &StreamName, refusal: &Refusal) {
-        let Refusal::ProducerLimit { limit } = *refusal else { return };
+        let Refusal::ProducerLimit { limit, lowered_at } = *refusal else { return };
         if !self.refused_keys.lock().is_due(name, self.clock.now().node) {
             return;
         }
-        let remedy = if self.usage.is_lowered_producer_limit(limit) {
-            "the streams use half of their memory; raise --memory, or set --max-producers"
+        let remedy = if lowered_at.is_some() {
+            "the streams take 80 % of their memory, or keys take half of it; raise --memory, or set \
+             --max-producers"
         } else {
             "set a higher --max-producers, or let the writers reuse their Producer-Id"
         };

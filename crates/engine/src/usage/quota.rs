@@ -8,11 +8,12 @@ use headwater_core::ids::BucketId;
 use headwater_core::limits::{EffectiveLimit, Limit, OVERFILL_FACTOR, SnapshotGrowth};
 use headwater_core::multi_append::Growth;
 use headwater_core::refusal::Refusal;
-use headwater_core::state::{Bucket, Now, State};
+use headwater_core::state::{Bucket, Now, State, StreamMemory};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::values::{PRODUCER_LIMIT_LOW, default_producer_limit};
 use parking_lot::MutexGuard;
 
+use super::key_memory::excess_for_keys;
 use super::{OtherMemory, Usage};
 use crate::BucketCounters;
 use crate::shards::Locked;
@@ -192,45 +193,49 @@ impl Usage {
     #[inline]
     pub(crate) fn now_for_appends(&self) -> Now {
         let is_memory_full = self.refuse_memory(MemoryUse::Enlarge).is_some();
-        Now { is_memory_full, producer_limit: self.producer_limit(), ..self.clock.now() }
+        let is_producer_limit_lowered = self.lacks_memory_for_keys();
+        let producer_limit =
+            if is_producer_limit_lowered { PRODUCER_LIMIT_LOW } else { self.full_producer_limit() };
+        Now { is_memory_full, producer_limit, is_producer_limit_lowered, ..self.clock.now() }
+    }
+
+    /// The most keys of a stream while the server has memory for them.
+    #[inline]
+    pub(crate) fn full_producer_limit(&self) -> u32 {
+        let memory_limit = || self.memory_quota.get().map(|quota| quota.limit);
+        self.quotas().producers_max.unwrap_or_else(|| default_producer_limit(memory_limit()))
     }
 
     /// A quota that is not enforced counts too, since its limit is known.
     #[inline]
-    fn producer_limit(&self) -> u32 {
-        if let Some(given) = self.quotas().producers_max {
-            return given;
-        }
-        match self.memory_quota.get() {
-            Some(quota) if self.has_reached(&quota, MemoryUse::ManyKeys) => PRODUCER_LIMIT_LOW,
-            quota => default_producer_limit(quota.map(|quota| quota.limit)),
-        }
-    }
-
-    /// Whether streams could have more than `limit` producers if more memory were free.
-    pub(crate) fn is_lowered_producer_limit(&self, limit: usize) -> bool {
-        let memory_limit = self.memory_quota.get().map(|quota| quota.limit);
+    fn lacks_memory_for_keys(&self) -> bool {
         self.quotas().producers_max.is_none()
-            && limit < default_producer_limit(memory_limit) as usize
+            && self.excess(MemoryUse::ManyKeys) > 0
+            && self.memory().extra_keys >= self.freeing_keys_from.load(Ordering::Relaxed)
+            && self.full_producer_limit() > PRODUCER_LIMIT_LOW
     }
 
     /// Whether a write that needs memory for `wanted` would be refused for lack of it.
     pub(crate) fn lacks_memory(&self, wanted: MemoryUse) -> bool {
         match wanted {
             MemoryUse::Create | MemoryUse::Enlarge => self.refuse_memory(wanted).is_some(),
-            MemoryUse::ManyKeys => self.is_lowered_producer_limit(self.producer_limit() as usize),
+            MemoryUse::ManyKeys => self.lacks_memory_for_keys(),
         }
     }
 
     /// Until [`Self::end_freeing`], writes may take the memory that has been freed since the
-    /// streams took `bytes`. They need not wait until all of the excess is free.
-    pub(crate) fn begin_freeing(&self, bytes: u64) {
-        self.freeing_from.store(bytes, Ordering::Relaxed);
+    /// streams took `before`. They need not wait until all of the excess is free.
+    pub(crate) fn begin_freeing(&self, wanted: MemoryUse, before: StreamMemory) {
+        if wanted == MemoryUse::ManyKeys {
+            self.freeing_keys_from.store(before.extra_keys, Ordering::Relaxed);
+        } else {
+            self.freeing_from.store(before.total, Ordering::Relaxed);
+        }
     }
 
     /// See [`Self::begin_freeing`].
-    pub(crate) fn end_freeing(&self) {
-        self.freeing_from.store(0, Ordering::Relaxed);
+    pub(crate) fn end_freeing(&self, wanted: MemoryUse) {
+        self.begin_freeing(wanted, StreamMemory::default());
     }
 
     /// The refusal of a group that enlarges the state, if the memory is full.
@@ -252,7 +257,7 @@ impl Usage {
     #[inline]
     pub(crate) fn refuse_memory(&self, wanted: MemoryUse) -> Option<Refusal> {
         let quota = self.memory_quota.get().filter(|quota| quota.is_enforced)?;
-        let is_full = self.has_reached(&quota, wanted)
+        let is_full = self.excess_of(self.memory(), &quota, wanted) > 0
             && self.memory_bytes() >= self.freeing_from.load(Ordering::Relaxed);
         is_full.then_some(Refusal::MemoryFull { limit: quota.limit })
     }
@@ -267,9 +272,19 @@ impl Usage {
         Some(self.left_for_streams(&self.memory_quota.get()?, MemoryUse::Create))
     }
 
+    /// How many bytes have to be freed before the quota allows `wanted`. Zero if it does.
     #[inline]
-    fn has_reached(&self, quota: &MemoryQuota, wanted: MemoryUse) -> bool {
-        self.memory_bytes() >= self.left_for_streams(quota, wanted)
+    pub(crate) fn excess(&self, wanted: MemoryUse) -> u64 {
+        self.memory_quota.get().map_or(0, |quota| self.excess_of(self.memory(), &quota, wanted))
+    }
+
+    #[inline]
+    fn excess_of(&self, memory: StreamMemory, quota: &MemoryQuota, wanted: MemoryUse) -> u64 {
+        let limit = self.left_for_streams(quota, wanted);
+        match wanted {
+            MemoryUse::Create | MemoryUse::Enlarge => (memory.total + 1).saturating_sub(limit),
+            MemoryUse::ManyKeys => excess_for_keys(memory, limit),
+        }
     }
 
     #[inline]
@@ -277,17 +292,18 @@ impl Usage {
         let taken =
             if quota.covers_all_state { self.other_memory.bytes(self.bucket_count()) } else { 0 };
         match wanted {
-            MemoryUse::Create => quota.create_max.saturating_sub(taken),
+            MemoryUse::Create | MemoryUse::ManyKeys => quota.create_max.saturating_sub(taken),
             MemoryUse::Enlarge => quota.enlarge_max.saturating_sub(taken),
-            MemoryUse::ManyKeys => quota.create_max.saturating_sub(taken) / 2,
         }
     }
 
     /// Whether the quota allows `wanted` for several writes.
     pub(crate) fn has_spare_memory(&self, wanted: MemoryUse) -> bool {
         self.memory_quota.get().is_none_or(|quota| {
-            let max = self.left_for_streams(&quota, wanted);
-            self.memory_bytes() < max - (max / SPARE_DIVISOR).min(SPARE_BYTES_MAX)
+            let bytes =
+                (self.left_for_streams(&quota, wanted) / SPARE_DIVISOR).min(SPARE_BYTES_MAX);
+            let spare = StreamMemory { total: bytes, without_temporary: bytes, extra_keys: bytes };
+            self.excess_of(self.memory() + spare, &quota, wanted) == 0
         })
     }
 

@@ -4,6 +4,7 @@ pub(super) mod access_log;
 #[cfg_attr(not(feature = "otel"), path = "telemetry/otel/none.rs")]
 pub(super) mod otel;
 pub(super) mod refusal;
+mod reserved_segment;
 
 use std::sync::Arc;
 
@@ -11,6 +12,8 @@ use headwater_core::command::{BodySize, Receipt};
 use headwater_core::ids::StreamName;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::path::{self, Resource, Surface};
+use headwater_engine::LoggedStreams;
+use parking_lot::Mutex;
 
 use self::otel::Traces;
 use crate::metrics::busiest::Traffic;
@@ -22,15 +25,17 @@ pub(crate) struct Telemetry {
     metrics: Arc<Metrics>,
     worker: Arc<WorkerMetrics>,
     traces: Traces,
+    /// Shared by all workers.
+    reserved_segments: Arc<Mutex<LoggedStreams>>,
 }
 
 impl Telemetry {
     pub(crate) fn new(metrics: Arc<Metrics>, traces: Traces) -> Self {
-        Self { worker: metrics.for_worker(), metrics, traces }
+        Self { worker: metrics.for_worker(), metrics, traces, reserved_segments: Arc::default() }
     }
 
     pub(super) fn for_worker(&self) -> Self {
-        Self::new(Arc::clone(&self.metrics), self.traces.clone())
+        Self { worker: self.metrics.for_worker(), ..self.clone() }
     }
 
     /// The metrics of all workers, and of the process.

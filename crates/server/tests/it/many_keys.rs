@@ -29,16 +29,46 @@ fn key(number: usize) -> String {
 /// Creates a stream, and sends it keys up to the first refusal, which is returned.
 fn fill(server: &Headwater, stream: &str) -> Value {
     server.send(put(format!("/demo/{stream}")).json("[]")).expect(201);
-    let append = |number: usize| {
-        let producer = json!({ "id": key(number), "epoch": 0, "seq": 0 });
+    send(server, stream, (0..30_000).map(key)).unwrap()
+}
+
+/// Sends an append for each id, up to the first request with a refusal, which is returned.
+fn send(server: &Headwater, stream: &str, ids: impl Iterator<Item = String>) -> Option<Value> {
+    let append = |id| {
+        let producer = json!({ "id": id, "epoch": 0, "seq": 0 });
         json!({ "stream": stream, "messages": [1], "producer": producer })
     };
-    let refusal_of = |first: usize| {
-        let request = appends((first..first + 500).map(append).collect::<Vec<_>>());
+    let mut all = ids.map(append).peekable();
+    while all.peek().is_some() {
+        let request = appends(all.by_ref().take(500).collect::<Vec<_>>());
         let answer = server.send(request).expect(200).value();
-        answer["results"].as_array().unwrap().iter().find(|result| result["status"] != 200).cloned()
-    };
-    (0..30_000).step_by(500).find_map(refusal_of).unwrap()
+        let mut results = answer["results"].as_array().unwrap().iter();
+        if let Some(refusal) = results.find(|result| result["status"] != 200) {
+            return Some(refusal.clone());
+        }
+    }
+    None
+}
+
+/// Creates a stream with this many keys.
+fn create(server: &Headwater, stream: &str, keys: usize) {
+    server.send(put(format!("/demo/{stream}")).json("[]")).expect(201);
+    assert_eq!(send(server, stream, (0..keys).map(key)), None);
+}
+
+/// Creates streams with attributes until all streams take `share` of their memory.
+fn fill_memory(server: &Headwater, share: f64) {
+    let settings = json!({ "attrs": { "title": "x".repeat(4_000) } });
+    let limit = measured(server, "headwater_stream_memory_limit_bytes").unwrap();
+    loop {
+        let bytes = memory(server);
+        if bytes >= share * limit {
+            return;
+        }
+        let count = if share * limit - bytes > 1e6 { 200 } else { 10 };
+        let create = |number| json!({ "stream": format!("{bytes}-{number}"), "create": settings });
+        server.send(appends((0..count).map(create).collect::<Vec<_>>())).expect(200);
+    }
 }
 
 fn count(server: &Headwater, stream: &str) -> u64 {
@@ -59,33 +89,87 @@ fn the_keys_of_one_stream_leave_room_for_other_buckets_on_a_small_server() {
 }
 
 #[test]
-fn keys_follow_the_memory_up_to_half_of_it_and_get_that_of_expired_ones() {
+fn keys_grow_up_to_80_percent_of_the_memory_and_get_that_of_expired_ones() {
     let (server, clock) = server(110, None);
-    assert_eq!(fill(&server, "burst")["status"], 429);
+    let at_limit = fill(&server, "burst");
+    assert!(!at_limit["detail"].as_str().unwrap().contains("memory"), "{at_limit}");
     assert_eq!(count(&server, "burst"), 100_000 * 110 / 1024);
 
-    // Streams with attributes leave a little less of the half than 10,000 keys take.
-    let half = measured(&server, "headwater_stream_memory_limit_bytes").unwrap() / 2.0;
     clock.pass(WEEK - MINUTE);
-    let title = "x".repeat(4_000);
-    let mut chats = 0;
-    let settings = json!({ "attrs": { "title": title } });
-    let create = |number| json!({ "stream": format!("chat{number}"), "create": settings });
-    while memory(&server) < half - 4_500_000.0 {
-        server.send(appends((chats..chats + 20).map(create).collect::<Vec<_>>())).expect(200);
-        chats += 20;
-    }
-    assert_eq!(fill(&server, "shop")["status"], 429);
-    assert_eq!(count(&server, "shop"), 10_000);
-    let single = || post("/demo/shop").producer("single", 0, 0).json("1");
-    assert_eq!(server.send(single()).problem(429, "PRODUCER_LIMIT").value()["limit"], 10_000);
+    create(&server, "shop", 10_000);
+    fill_memory(&server, 0.79);
+    let new_key = |id: &str| post("/demo/shop").producer(id, 0, 0).json("1");
+    server.send(new_key("below")).expect(200);
+    fill_memory(&server, 0.8);
+    let refused = server.send(new_key("single")).problem(429, "PRODUCER_LIMIT").value();
+    assert_eq!(refused["limit"], 10_000);
+    let detail = refused["detail"].as_str().unwrap();
+    assert!(detail.contains("short of memory") && detail.contains("has 10001"), "{detail}");
     server.send(put("/other/new")).expect(201);
 
     clock.pass(MINUTE);
     let batch = post("/demo/shop/append-batch").producer("batch", 0, 0).json("\0\0\0\u{1}1");
     assert_eq!(server.send(batch).value()[0]["status"], 204);
-    server.send(single()).expect(200);
+    server.send(new_key("single")).expect(200);
     assert!((10_000..10_742).contains(&count(&server, "burst")));
+}
+
+#[test]
+fn expired_keys_that_cannot_admit_a_write_stay_for_the_next_keys_of_their_stream() {
+    let (server, clock) = server(110, None);
+    create(&server, "steady", 10_500);
+    clock.pass(WEEK);
+    create(&server, "shop", 10_000);
+    fill_memory(&server, 0.85);
+
+    clock.pass(MINUTE);
+    assert_eq!(send(&server, "shop", [key(10_000)].into_iter()).unwrap()["status"], 429);
+    assert_eq!(send(&server, "steady", (10_500..21_000).map(key)), None);
+    assert_eq!(count(&server, "steady"), 10_500);
+}
+
+#[test]
+fn a_key_does_not_wait_until_many_expired_ones_are_forgotten() {
+    let (mut server, clock) = server(256, None);
+    create(&server, "burst", 16_000);
+    clock.pass(WEEK);
+    create(&server, "shop", 10_000);
+    server.restart_with(|config| config.memory_limit = Some(110 * MIB));
+    // About 3,500 keys take the 3 % above the mark.
+    fill_memory(&server, 0.83);
+
+    server.send(post("/demo/shop").producer("first", 0, 0).json("1")).expect(200);
+    let limit = measured(&server, "headwater_stream_memory_limit_bytes").unwrap();
+    eventually("the rest is freed", || memory(&server) < 0.8 * limit);
+    assert!((11_000..14_000).contains(&count(&server, "burst")));
+}
+
+#[test]
+fn temporary_producers_do_not_lower_the_limit() {
+    let (server, clock) = server(110, None);
+    create(&server, "shop", 10_000);
+    fill_memory(&server, 0.78);
+    create(&server, "pages", 0);
+    assert_eq!(send(&server, "pages", (0..5_000).map(|n| format!("hw-tmp-{n:0240}"))), None);
+    let limit = measured(&server, "headwater_stream_memory_limit_bytes").unwrap();
+    assert!(memory(&server) > 0.81 * limit);
+
+    clock.pass(2 * MINUTE);
+    assert_eq!(send(&server, "shop", (10_000..10_500).map(key)), None);
+    assert_eq!(count(&server, "pages"), 5_000);
+}
+
+#[test]
+fn the_metric_of_the_alert_starts_at_zero_and_counts_a_refused_key_on_each_route() {
+    let (server, _clock) = server(64, Some(1));
+    let refused = || measured(&server, r#"headwater_limits_refused_total{limit="PRODUCER_LIMIT"}"#);
+    create(&server, "shop", 1);
+    assert_eq!(refused(), Some(0.0));
+    server.send(post("/demo/shop").producer("new", 0, 0).json("1")).expect(429);
+    let batch = post("/demo/shop/append-batch").producer("new", 0, 0).json("\0\0\0\u{1}1");
+    assert_eq!(server.send(batch).value()[0]["status"], 429);
+    assert!(send(&server, "shop", [key(1)].into_iter()).is_some());
+    assert_eq!(refused(), Some(3.0));
 }
 
 #[test]

@@ -53,7 +53,10 @@ struct Kind {
     /// Mixed cases with the fences of splits.
     #[arg(long, conflicts_with_all = ["mixed", "usage"])]
     split: bool,
-    /// Random requests in a case [default: 40, or 100 with --mixed, --usage and --split].
+    /// Check the limit of idempotency keys while the free memory changes.
+    #[arg(long, conflicts_with_all = ["mixed", "usage", "split"])]
+    keys: bool,
+    /// Random requests in a case [default: 40, or 100 with one of the flags above].
     #[arg(long)]
     steps: Option<u64>,
 }
@@ -68,6 +71,7 @@ impl Kind {
             (self.mixed, Workload::Mixed),
             (self.usage, Workload::Usage),
             (self.split, Workload::Split),
+            (self.keys, Workload::Keys),
         ];
         flags.into_iter().find_map(|(is_set, workload)| is_set.then_some(workload))
     }

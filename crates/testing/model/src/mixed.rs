@@ -16,6 +16,7 @@ use crate::rng::Rng;
 
 mod case;
 mod host;
+mod keys;
 mod progress;
 mod split;
 mod usage;
@@ -32,6 +33,8 @@ pub enum Workload {
     Usage,
     /// Like `Mixed`, with the fences of splits, and a move of the bucket at the end.
     Split,
+    /// New and repeated keys on a stream with about 10,000, while the free memory changes.
+    Keys,
 }
 
 /// The result of [`run`].
@@ -76,9 +79,13 @@ fn run_case(
     skip: &BTreeSet<u64>,
 ) -> Result<Case, Failure> {
     let rng = |step| Rng::of(plan.seed, number, step);
-    let mut case = Case::begin(&mut rng(u64::MAX), plan.fault);
+    let mut case = Case::begin(&mut rng(u64::MAX), workload, plan.fault);
     let mut steps = (0..plan.steps).filter(|step| !skip.contains(step));
-    let step = if workload == Workload::Usage { usage::step } else { step };
+    let step = match workload {
+        Workload::Mixed | Workload::Split => step,
+        Workload::Usage => usage::step,
+        Workload::Keys => keys::step,
+    };
     let result = steps.try_for_each(|number| {
         let rng = &mut rng(number);
         step(&mut case, rng)?;

@@ -2,8 +2,9 @@
 //!
 //! Streams get thousands of keys, days pass, and the engine crashes and starts with another quota,
 //! like a successor with less memory. A stream may refuse a key only at the limit that `limits.md`
-//! states. It may forget one only after seven days, the oldest first, and never below 10,000. An
-//! expired key above that number must make room, for keys of other streams and for new streams.
+//! states. It may forget one only after seven days, the oldest first, and never below 10,000.
+//! Expired keys above that number must make room for a write if they are enough for it, and must
+//! stay otherwise. A further stream has temporary producers, which must not lower the limit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,22 +19,27 @@ use headwater_core::state::{ProducerStamp, Stream};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::create::Create;
+use headwater_core::stream::producer::TEMPORARY_IDLE_MS;
 use headwater_engine::clock::ManualClock;
 use headwater_engine::{Engine, MemoryQuota, MultiOutcome, Outcome, Quotas};
 use headwater_storage::MemDisk;
 use headwater_testkit::Rng;
 
 use crate::clock::EPOCH_MS;
-use crate::oracle::{Check, Violation, violation};
+use crate::oracle::{Check, Violation, check_memory, violation};
 use crate::page_loads::{failed, name, open};
 
 /// The rare events that a few seeds must reach.
-pub const EVENTS: [&str; 7] = [
+pub const EVENTS: [&str; 11] = [
     "expired keys freed for a new stream",
     "expired keys freed for keys",
     "expired keys freed in the background",
-    "key refused at half of the memory",
+    "expired keys stay, being too few",
+    "key accepted above 80 % with temporary producers",
+    "key accepted above half of the memory",
+    "key refused at 80 % of the memory",
     "key refused at the limit",
+    "key refused when keys take half",
     "key replaced",
     "start with more keys than fit",
 ];
@@ -51,9 +57,17 @@ const STEP_MS: u64 = 2_000;
 /// A stream takes this many keys at any time, and keeps them at any age.
 const KEYS_MIN: usize = 10_000;
 
-/// The memory limit of the server, and the keys that the rule gives a stream for it.
-const MEMORY_LIMIT: u64 = 128 << 20;
-const KEYS_OF_MEMORY_LIMIT: usize = 12_500;
+/// The number of the stream with temporary producers, and of the one that is created and deleted.
+const PAGES: usize = STREAMS;
+const FURTHER: usize = STREAMS + 1;
+
+/// The memory of a key, and what each one beyond this number adds for the image of its shard.
+const KEY_BYTES: u64 = 212;
+const IMAGE_BYTES: u64 = 36;
+const IMAGE_COUNTED_FROM: usize = 20_000;
+
+/// More than the memory of [`PAGES`] without its producers, which the model leaves out.
+const STREAM_BYTES_MAX: u64 = 1_000;
 
 /// More than the memory that the keys of one request take.
 const REQUEST_BYTES_MAX: u64 = 300 * KEYS_A_REQUEST as u64;
@@ -66,7 +80,25 @@ type Keys = BTreeSet<(NodeTime, Arc<str>)>;
 struct Settings {
     /// From here on, creates are refused.
     quota_bytes: u64,
+    /// The memory limit of the server.
+    memory_mib: usize,
     max_producers: Option<u32>,
+}
+
+/// By how many bytes the memory is beyond each mark. Zero if it has not reached that one.
+#[derive(Clone, Copy, Debug)]
+struct Need {
+    /// Keys beyond [`KEYS_MIN`] take half of the quota.
+    at_half: u64,
+    /// All but temporary producers take 80 % of it.
+    at_80_percent: u64,
+    at_full: u64,
+}
+
+impl Need {
+    fn for_keys(self) -> u64 {
+        self.at_half.max(self.at_80_percent)
+    }
 }
 
 struct World {
@@ -76,6 +108,10 @@ struct World {
     engine: Arc<Engine>,
     settings: Settings,
     streams: [Keys; STREAMS],
+    /// The number of temporary producers.
+    pages: usize,
+    /// Whether a write has forgotten producers, so that the maintenance may go on with that.
+    has_begun_freeing: bool,
     events: BTreeSet<&'static str>,
 }
 
@@ -85,12 +121,16 @@ struct World {
 /// The first violated guarantee.
 pub fn run(seed: u64) -> Result<BTreeSet<&'static str>, Violation> {
     let mut world = World::new(seed)?;
+    if seed % 4 == 3 {
+        world.flood()?;
+    }
     for _ in 0..STEPS {
         world.clock.pass(STEP_MS);
         let stream = world.rng.index(STREAMS);
         match world.rng.below(100) {
             0..50 => world.burst(stream)?,
-            50..60 => world.retry(stream)?,
+            50..55 => world.retry(stream)?,
+            55..60 => world.load_pages()?,
             60..70 => world.clock.pass(world.rng.below(6 * DAY_MS)),
             70..83 => world.create_further_stream()?,
             83..92 => world.maintain()?,
@@ -99,7 +139,8 @@ pub fn run(seed: u64) -> Result<BTreeSet<&'static str>, Violation> {
     }
     // A week later, a successor finds its memory full.
     world.clock.pass(KEY_LIFETIME_MS);
-    world.restart(Some(Settings { quota_bytes: world.memory(), max_producers: None }))?;
+    let quota_bytes = world.memory();
+    world.restart(Some(Settings { quota_bytes, memory_mib: 128, max_producers: None }))?;
     world.create_further_stream()?;
     world.compare_keys()?;
     Ok(world.events)
@@ -109,14 +150,15 @@ impl Settings {
     /// Room for fewer keys than the streams have, for a few more, or for all.
     fn draw(rng: &mut Rng) -> Self {
         Self {
-            quota_bytes: *rng.pick(&[4_400_000, 9_400_000, 9_400_000, 100_000_000]),
+            quota_bytes: *rng.pick(&[4_400_000, 5_600_000, 5_600_000, 7_000_000, 100_000_000]),
+            memory_mib: 128,
             max_producers: rng.one_in(4).then_some(11_500),
         }
     }
 
     fn quotas(self) -> Quotas {
         let memory = MemoryQuota {
-            limit: MEMORY_LIMIT,
+            limit: (self.memory_mib as u64) << 20,
             create_max: self.quota_bytes,
             enlarge_max: self.quota_bytes,
             covers_all_state: false,
@@ -126,13 +168,12 @@ impl Settings {
     }
 
     fn keys_max(self) -> usize {
-        self.max_producers.map_or(KEYS_OF_MEMORY_LIMIT, |max| max as usize)
+        self.max_producers.map_or(100_000 * self.memory_mib / 1024, |max| max as usize)
     }
+}
 
-    /// From this memory on, no stream grows beyond [`KEYS_MIN`].
-    fn growth_ends_at(self) -> u64 {
-        if self.max_producers.is_some() { self.quota_bytes } else { self.quota_bytes / 2 }
-    }
+fn bytes_of_keys(count: usize) -> u64 {
+    count as u64 * KEY_BYTES + count.saturating_sub(IMAGE_COUNTED_FROM) as u64 * IMAGE_BYTES
 }
 
 impl World {
@@ -142,12 +183,35 @@ impl World {
         let disk = MemDisk::new();
         let settings = Settings::draw(&mut rng);
         let engine = open(&disk, &clock, &mut rng, settings.quotas())?;
-        let streams = Default::default();
-        let world = Self { rng, clock, disk, engine, settings, streams, events: BTreeSet::new() };
-        for stream in 0..STREAMS {
+        let (streams, pages, has_begun_freeing, events) = Default::default();
+        let world =
+            Self { rng, clock, disk, engine, settings, streams, pages, has_begun_freeing, events };
+        for stream in 0..=PAGES {
             world.submit(&Command::Create(Box::new(Create::new(name(stream)?))))?;
         }
         Ok(world)
+    }
+
+    /// Fills one stream of a larger server, whose keys can take half of the memory before 80 %.
+    fn flood(&mut self) -> Check {
+        let settings = Settings { quota_bytes: 7_500_000, memory_mib: 512, max_producers: None };
+        self.restart(Some(settings))?;
+        while self.send_new_keys(0)? {}
+        Ok(())
+    }
+
+    /// Adds temporary producers, and waits until they are idle.
+    fn load_pages(&mut self) -> Check {
+        for _ in 0..4 {
+            self.clock.pass(STEP_MS);
+            let id = |_| format!("hw-tmp-{:0200x}", self.rng.below(1 << 48)).into();
+            let ids: Vec<Arc<str>> = (0..KEYS_A_REQUEST).map(id).collect();
+            let before = self.need()?;
+            self.append(PAGES, &ids)?;
+            self.follow_forgetting(before, 0)?;
+        }
+        self.clock.pass(TEMPORARY_IDLE_MS);
+        Ok(())
     }
 
     /// Sends new keys, until one is refused or the burst ends.
@@ -167,6 +231,7 @@ impl World {
             .map(|_| format!("{:012x}", self.rng.below(1 << 48)).into())
             .collect();
         let count_before = self.streams[stream].len();
+        let before = self.need()?;
         let memory_before = self.memory();
         let mut refusal = None;
         for (id, result) in ids.iter().zip(self.append(stream, &ids)?) {
@@ -179,40 +244,67 @@ impl World {
             }
         }
         let stored = self.streams[stream].len() - count_before;
-        if self.follow_forgetting(memory_before, stored)? > stored {
-            self.events.insert("expired keys freed for keys");
+        let forgotten = self.follow_forgetting(before, stored)?;
+        if forgotten > 0 && stored == 0 {
+            return violation!("{forgotten} keys are forgotten for a refused one");
         }
+        self.events.extend((forgotten > stored).then_some("expired keys freed for keys"));
 
         let count = self.streams[stream].len();
-        let may_grow = self.memory() < self.settings.growth_ends_at() + REQUEST_BYTES_MAX;
-        let count_max = if may_grow { self.settings.keys_max() } else { KEYS_MIN };
-        if count > count_max.max(count_before) {
-            return violation!("a stream has grown to {count} keys at {} bytes", self.memory());
+        if count > count_before.max(KEYS_MIN) {
+            self.check_growth(count, memory_before)?;
         }
         self.events.extend((stored > 0 && count == count_before).then_some("key replaced"));
         let Some(refusal) = refusal else { return Ok(true) };
         self.check_refusal(stream, &refusal).map(|()| false)
     }
 
+    /// Checks that a stream was allowed to grow to `count` keys, which are more than [`KEYS_MIN`].
+    fn check_growth(&mut self, count: usize, memory_before: u64) -> Check {
+        let need = self.need()?;
+        let has_memory = need.for_keys() < REQUEST_BYTES_MAX || self.has_begun_freeing;
+        if count > self.settings.keys_max() || !has_memory {
+            return violation!("a stream has grown to {count} keys at {need:?}");
+        }
+        if self.settings.max_producers.is_none() && need.for_keys() == 0 {
+            match memory_before * 100 / self.settings.quota_bytes {
+                0..50 => false,
+                50..80 => self.events.insert("key accepted above half of the memory"),
+                _ => self.events.insert("key accepted above 80 % with temporary producers"),
+            };
+        }
+        Ok(())
+    }
+
     fn check_refusal(&mut self, stream: usize, refusal: &Refusal) -> Check {
         let count = self.streams[stream].len();
-        let lacks_memory = self.memory() >= self.settings.growth_ends_at();
-        let has_none_to_replace = !self.has_expired_key(stream);
-        let event = match refusal {
-            Refusal::ProducerLimit { .. }
-                if has_none_to_replace && count >= self.settings.keys_max() =>
-            {
-                Some("key refused at the limit")
+        let need = self.need()?;
+        let freeable = self.freeable_bytes();
+        let is_at_limit = count >= self.settings.keys_max();
+        // Version 0.10.0 forgot all expired keys, and then took a new one below half of the quota.
+        let was_refused_before = self.memory() - freeable >= self.settings.quota_bytes / 2;
+        let lacks_memory = was_refused_before && need.for_keys() > freeable;
+        match *refusal {
+            Refusal::ProducerLimit { .. } if self.has_expired_key(stream) => {
+                return violation!("a key does not replace an expired one");
             }
-            Refusal::ProducerLimit { limit: KEYS_MIN }
-                if has_none_to_replace && count >= KEYS_MIN && lacks_memory =>
+            Refusal::ProducerLimit { limit, lowered_at: None }
+                if is_at_limit && limit == self.settings.keys_max() =>
             {
-                Some("key refused at half of the memory")
+                self.events.insert("key refused at the limit");
             }
-            Refusal::MemoryFull { .. } if self.is_full() && !self.can_free_memory() => None,
-            other => return violation!("a stream with {count} keys refuses one: {other:?}"),
-        };
-        self.events.extend(event);
+            Refusal::ProducerLimit { limit: KEYS_MIN, lowered_at: Some(keys) }
+                if keys == count && need.for_keys() > 0 && (lacks_memory || is_at_limit) =>
+            {
+                self.events.insert(match need.at_80_percent {
+                    0 => "key refused when keys take half",
+                    _ => "key refused at 80 % of the memory",
+                });
+                self.events.extend((freeable > 0).then_some("expired keys stay, being too few"));
+            }
+            Refusal::MemoryFull { .. } if need.at_full > freeable => {}
+            _ => return violation!("a stream with {count} keys at {need:?} gets {refusal:?}"),
+        }
         Ok(())
     }
 
@@ -231,34 +323,33 @@ impl World {
 
     /// Creates a stream and deletes it again.
     fn create_further_stream(&mut self) -> Check {
-        let memory_before = self.memory();
-        let name = name(STREAMS)?;
+        let before = self.need()?;
+        let name = name(FURTHER)?;
         let outcome = self.submit(&Command::Create(Box::new(Create::new(name.clone()))))?;
-        let freed = self.follow_forgetting(memory_before, 0)?;
+        let freed = self.follow_forgetting(before, 0)?;
         match outcome {
             Outcome::Accepted(_) => {
                 self.events.extend((freed > 0).then_some("expired keys freed for a new stream"));
                 self.submit(&Command::Delete(name)).map(drop)
             }
             Outcome::Refused(Refusal::MemoryFull { .. })
-                if self.is_full() && !self.can_free_memory() =>
+                if freed == 0 && self.need()?.at_full > self.freeable_bytes() =>
             {
                 Ok(())
             }
-            other => violation!("a further create gets {other:?}"),
+            other => violation!("a further create frees {freed} keys, and gets {other:?}"),
         }
     }
 
     fn maintain(&mut self) -> Check {
         let memory_before = self.memory();
         while self.engine.maintain().map_err(failed)? | self.engine.commit().map_err(failed)? {}
-        // The end of the work for an earlier write can leave the memory a little below the quota.
-        if self.follow_forgetting(memory_before + REQUEST_BYTES_MAX, 0)? > 0 {
-            self.events.insert("expired keys freed in the background");
+        if !std::mem::take(&mut self.has_begun_freeing) && self.memory() != memory_before {
+            return violation!("the maintenance forgets producers without a write");
         }
-        let lacks_memory = self.memory() >= self.settings.growth_ends_at();
-        if self.settings.max_producers.is_none() && lacks_memory && self.can_free_memory() {
-            return violation!("expired keys stay, although streams cannot grow");
+        self.pages = self.read(PAGES, Stream::producer_count)?;
+        if self.follow_keys()? > 0 {
+            self.events.insert("expired keys freed in the background");
         }
         Ok(())
     }
@@ -277,13 +368,29 @@ impl World {
         if self.memory() != memory_before {
             return violation!("a start counts {} bytes, not {memory_before}", self.memory());
         }
-        self.events.extend(self.is_full().then_some("start with more keys than fit"));
+        self.has_begun_freeing = false;
+        self.events.extend((self.need()?.at_full > 0).then_some("start with more keys than fit"));
         self.compare_keys()
     }
 
+    /// Follows what a write has forgotten, and returns the number of keys. Up to `stored` of them
+    /// may have been replaced.
+    fn follow_forgetting(&mut self, before: Need, stored: usize) -> Check<usize> {
+        let pages = self.read(PAGES, Stream::producer_count)?;
+        let has_lost_pages = pages < std::mem::replace(&mut self.pages, pages);
+        if has_lost_pages && before.at_full == 0 {
+            return violation!("temporary producers are forgotten at {before:?}");
+        }
+        let forgotten = self.follow_keys()?;
+        if forgotten > stored && before.for_keys() == 0 && before.at_full == 0 {
+            return violation!("{forgotten} keys are forgotten with free memory");
+        }
+        self.has_begun_freeing |= has_lost_pages || forgotten > stored;
+        Ok(forgotten)
+    }
+
     /// Removes as many keys from the model as the engine has forgotten, and returns that number.
-    /// Up to `stored` of them may have been replaced.
-    fn follow_forgetting(&mut self, memory_before: u64, stored: usize) -> Check<usize> {
+    fn follow_keys(&mut self) -> Check<usize> {
         let mut forgotten = 0;
         for stream in 0..STREAMS {
             let count = self.read(stream, Stream::producer_count)?;
@@ -295,10 +402,7 @@ impl World {
                 forgotten += 1;
             }
         }
-        if forgotten > stored && memory_before < self.settings.growth_ends_at() {
-            return violation!("{forgotten} keys are forgotten with free memory");
-        }
-        Ok(forgotten)
+        check_memory(&self.engine).map(|()| forgotten)
     }
 
     fn compare_keys(&self) -> Check {
@@ -318,17 +422,37 @@ impl World {
         oldest.is_some_and(|(at, _)| at.plus(KEY_LIFETIME_MS) <= self.engine.now().node)
     }
 
-    fn can_free_memory(&self) -> bool {
-        (0..STREAMS)
-            .any(|stream| self.streams[stream].len() > KEYS_MIN && self.has_expired_key(stream))
+    /// The memory of the expired keys beyond [`KEYS_MIN`].
+    fn freeable_bytes(&self) -> u64 {
+        let now = self.engine.now().node;
+        let of_stream = |keys: &Keys| {
+            let surplus = keys.iter().take(keys.len().saturating_sub(KEYS_MIN));
+            let expired = surplus.take_while(|(at, _)| at.plus(KEY_LIFETIME_MS) <= now).count();
+            bytes_of_keys(keys.len()) - bytes_of_keys(keys.len() - expired)
+        };
+        self.streams.iter().map(of_stream).sum()
+    }
+
+    fn need(&self) -> Check<Need> {
+        let Settings { quota_bytes, max_producers, .. } = self.settings;
+        let beyond = |bytes: u64, mark: u64| (bytes + 1).saturating_sub(mark);
+        let at_full = beyond(self.memory(), quota_bytes);
+        if max_producers.is_some() {
+            return Ok(Need { at_half: 0, at_80_percent: 0, at_full });
+        }
+        let extra = |keys: &Keys| bytes_of_keys(keys.len()).saturating_sub(bytes_of_keys(KEYS_MIN));
+        let extra_keys = self.streams.iter().map(extra).sum();
+        let pages = self.read(PAGES, |stream| stream.memory().total)?;
+        let without_temporary = self.memory() - pages + STREAM_BYTES_MAX;
+        Ok(Need {
+            at_half: beyond(extra_keys, quota_bytes / 2),
+            at_80_percent: beyond(without_temporary, quota_bytes * 4 / 5),
+            at_full,
+        })
     }
 
     fn memory(&self) -> u64 {
         self.engine.usage.memory_bytes()
-    }
-
-    fn is_full(&self) -> bool {
-        self.memory() >= self.settings.quota_bytes
     }
 
     fn read<T>(&self, stream: usize, read: impl FnOnce(&Stream) -> T) -> Check<T> {

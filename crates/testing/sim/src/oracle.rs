@@ -122,13 +122,7 @@ pub(crate) fn resolve(
 ) -> Check<(Model, usize, usize)> {
     let (model, kept, lost) = history.recovered(engine.durable_lsn());
     let context = format!("after a restart that kept {kept} changes in flight and lost {lost}");
-    let memory_of = |shard: &state::State| -> u64 {
-        shard.streams().filter(|it| !it.name.is_internal()).map(state::Stream::memory_bytes).sum()
-    };
-    let memory: u64 = ShardNo::all().map(|no| engine.with_state(no, memory_of)).sum();
-    if engine.usage.memory_bytes() != memory {
-        return violation!("{} bytes of memory instead of {memory}", engine.usage.memory_bytes());
-    }
+    check_memory(engine)?;
     for (name, stream) in &model.streams {
         let Some(StreamNow { metadata, is_deleted: hidden }) = engine.stream_now(name) else {
             return violation!("{context}: {} is missing", name.key());
@@ -162,19 +156,29 @@ pub(crate) fn check_everything(engine: &Engine, model: &Model) -> Check {
     Ok(())
 }
 
+/// Checks that the engine's count of memory is the sum over its streams.
+pub(crate) fn check_memory(engine: &Engine) -> Check {
+    let mut memory = state::StreamMemory::default();
+    for no in ShardNo::all() {
+        engine.with_state(no, |shard| {
+            for stream in shard.streams().filter(|it| !it.name.is_internal()) {
+                memory = memory + stream.memory();
+            }
+        });
+    }
+    if engine.usage.memory() != memory {
+        return violation!("the engine counts {:?} instead of {memory:?}", engine.usage.memory());
+    }
+    Ok(())
+}
+
 /// Like [`check_everything`], without reading any file.
 pub(crate) fn check_metadata(engine: &Engine, model: &Model) -> Check {
     let (got, expected) = (engine.names(), model.streams.keys().cloned().collect::<Vec<_>>());
     if got != expected {
         return violation!("the streams are {got:?} instead of {expected:?}");
     }
-    let memory_of = |shard: &state::State| -> u64 {
-        shard.streams().filter(|it| !it.name.is_internal()).map(state::Stream::memory_bytes).sum()
-    };
-    let memory: u64 = ShardNo::all().map(|no| engine.with_state(no, memory_of)).sum();
-    if engine.usage.memory_bytes() != memory {
-        return violation!("{} bytes of memory instead of {memory}", engine.usage.memory_bytes());
-    }
+    check_memory(engine)?;
     for (name, stream) in &model.streams {
         let Some(StreamNow { metadata, is_deleted: hidden }) = engine.stream_now(name) else {
             return violation!("{} is missing", name.key());

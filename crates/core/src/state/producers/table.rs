@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, BinaryHeap};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
-use super::{Idle, Kind, ProducerState};
+use super::{Amount, Idle, Kind, ProducerState};
 use crate::ids::NodeTime;
 
 /// A chunk is split at this length. Sharing a table takes time for each chunk, and a write can take
@@ -125,6 +125,26 @@ impl Table {
             heads.extend(head_of(index, Some(oldest)));
             Some(oldest)
         })
+    }
+
+    /// The keys whose last write is at `until` or earlier. If more than `chunks_max` chunks have
+    /// such keys, the result is an estimate from that many.
+    pub(super) fn expired_keys(&self, until: NodeTime, chunks_max: usize) -> Amount {
+        let has_expired =
+            |chunk: &&Chunk| chunk.oldest[Kind::Key.index()].is_some_and(|since| since <= until);
+        let chunks: Vec<_> = self.chunks.iter().filter(has_expired).collect();
+        let stride = chunks.len().div_ceil(chunks_max.max(1)).max(1);
+        let mut expired = Amount::default();
+        for group in chunks.chunks(stride) {
+            let rows = &group[group.len() / 2].rows;
+            for row in rows.sorted.iter().filter(|row| row.state.at <= until) {
+                if Kind::of(rows.id(row)) == Some(Kind::Key) {
+                    expired.count += group.len();
+                    expired.id_bytes += group.len() * row.id.len();
+                }
+            }
+        }
+        expired
     }
 
     /// Returns the state that the producer had.
@@ -362,6 +382,24 @@ mod tests {
             let idle: BTreeSet<_> = idle.map(|(id, state)| (state.at, id)).collect();
             assert!(table.idle(kind, until).eq(idle));
             assert!(table.by_idleness[kind.index()].len() <= table.chunks.len());
+        }
+        let lens: Vec<_> = table.idle(Kind::Key, until).map(|(_, id)| id.len()).collect();
+        let expired = Amount { count: lens.len(), id_bytes: lens.iter().sum() };
+        assert_eq!(table.expired_keys(until, table.chunks.len()), expired);
+    }
+
+    #[test]
+    fn a_sample_of_the_chunks_estimates_the_expired_keys() {
+        const KEYS: u64 = 20_000;
+        // Ids in the order of their times, and scattered ones.
+        for factor in [1, 0x9e37_79b9_7f4a_7c15_u64] {
+            let mut table = Table::default();
+            for at in 0..KEYS {
+                let state = ProducerState { epoch: 0, seq: 0, at: NodeTime(at), last: NO_BATCH };
+                table.insert(&format!("{:016x}", at.wrapping_mul(factor)), state);
+            }
+            let estimate = table.expired_keys(NodeTime(KEYS / 4), 64).count;
+            assert!((4_500..5_500).contains(&estimate), "{estimate}");
         }
     }
 

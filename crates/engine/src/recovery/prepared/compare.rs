@@ -21,7 +21,7 @@ impl Engine {
             ("the index", self.store().is_recovered_like(cold.store())),
             ("the usage", self.totals_of_buckets() == cold.totals_of_buckets()),
             ("the count of streams", self.usage.stream_count() == cold.usage.stream_count()),
-            ("the memory", self.usage.memory_bytes() == cold.usage.memory_bytes()),
+            ("the memory", self.usage.memory() == cold.usage.memory()),
             ("the uses of snapshots", self.blob_uses.counts() == cold.blob_uses.counts()),
             ("the checks of rules", self.rules.scheduled() == cold.rules.scheduled()),
             ("the removals", self.writer.pending_removals() == cold.writer.pending_removals()),

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use headwater_core::ids::{BlobId, BucketId, NodeTime, StreamId, StreamName};
-use headwater_core::state::{Deadline, Listings, Stream};
+use headwater_core::state::{Deadline, Listings, Stream, StreamMemory};
 use headwater_core::stream::usage::{InheritedBytes, Sharing};
 
 use crate::Engine;
@@ -21,7 +21,7 @@ pub(in crate::recovery) struct Derived {
     pub(super) listings: Listings,
     buckets: HashMap<BucketId, Totals>,
     inherited: InheritedBytes,
-    memory_bytes: u64,
+    memory: StreamMemory,
     blob_uses: HashMap<BlobId, u32>,
     /// The deleted streams that nothing needs.
     removals: BTreeSet<StreamId>,
@@ -46,7 +46,7 @@ pub(super) struct Footprint {
     has_rule: bool,
     stored_bytes: u64,
     appended_bytes: u64,
-    memory_bytes: u64,
+    memory: StreamMemory,
     sharing: Option<Sharing>,
     blob: Option<BlobId>,
     deadline: Option<Deadline>,
@@ -61,7 +61,11 @@ impl Footprint {
             has_rule: stream.rule_state().is_some(),
             stored_bytes: stream.kept_bytes(),
             appended_bytes: stream.appended_bytes(),
-            memory_bytes: if stream.name.is_internal() { 0 } else { stream.memory_bytes() },
+            memory: if stream.name.is_internal() {
+                StreamMemory::default()
+            } else {
+                stream.memory()
+            },
             sharing: stream.sharing(),
             blob: stream.application_snapshot().map(|snapshot| snapshot.blob),
             deadline: stream.deadline(),
@@ -140,7 +144,7 @@ impl Derived {
         totals.streams += 1;
         totals.stored_bytes = totals.stored_bytes.wrapping_add(stream.stored_bytes);
         totals.appended_bytes = totals.appended_bytes.wrapping_add(stream.appended_bytes);
-        self.memory_bytes += stream.memory_bytes;
+        self.memory = self.memory + stream.memory;
         if let Some(blob) = stream.blob {
             *self.blob_uses.entry(blob).or_default() += 1;
         }
@@ -158,7 +162,7 @@ impl Derived {
             totals.stored_bytes = totals.stored_bytes.wrapping_sub(stream.stored_bytes);
             totals.appended_bytes = totals.appended_bytes.wrapping_sub(stream.appended_bytes);
         }
-        self.memory_bytes -= stream.memory_bytes;
+        self.memory = self.memory - stream.memory;
         if let Some(blob) = stream.blob
             && let Some(uses) = self.blob_uses.remove(&blob).filter(|uses| *uses > 1)
         {
@@ -198,7 +202,7 @@ impl Engine {
                 counters.add(totals.stored_bytes, totals.appended_bytes);
             }
         }
-        self.usage.adopt(self.shards.stream_count(), derived.memory_bytes, derived.inherited);
+        self.usage.adopt(self.shards.stream_count(), derived.memory, derived.inherited);
         self.blob_uses.adopt(derived.blob_uses);
         self.rules.adopt(derived.rule_checks);
         self.writer.remove_later(derived.removals.into_iter().collect());

@@ -276,7 +276,11 @@ fn report<'a>(
         let failure = match failure.is_none().then(|| decided.next()) {
             None => failure,
             Some(Some((sent, Ok(receipt)))) => {
-                Accepted::of(&typed_receipt(receipt)?, sent).write(engine, &mut out);
+                let accepted = Accepted::of(&typed_receipt(receipt)?, sent);
+                if accepted.status == StatusCode::CREATED {
+                    telemetry.report_reserved_segment(&sent.name);
+                }
+                accepted.write(engine, &mut out);
                 None
             }
             Some(Some((_, Err(refusal)))) => {

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use headwater_engine::{Engine, MemoryQuota, Quotas};
+use headwater_engine::{Engine, MEMORY_WARNING_PERCENT, MemoryQuota, Quotas};
 use headwater_os::platform;
 
 use crate::memory::BYTES_A_SEGMENT;
@@ -19,7 +19,7 @@ const RESET_PERCENT: u128 = 75;
 
 /// Never returns.
 pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
-    let mut memory = Warning::at_percent(WARN_PERCENT);
+    let mut memory = Warning::at_percent(MEMORY_WARNING_PERCENT.into());
     let mut streams = Warning::at_percent(WARN_PERCENT);
     while quotas.memory.is_some() || quotas.streams_max.is_some() {
         let bytes = engine.usage.memory_bytes();

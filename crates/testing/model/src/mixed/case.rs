@@ -6,6 +6,7 @@ use headwater_plain_http::Connection;
 use headwater_storage::MemDisk;
 use serde_json::Value;
 
+use super::Workload;
 use super::host::{SteppedHost, Stop};
 use crate::ask::{Ask, Body, Expect};
 use crate::check::{self, Answer, check};
@@ -40,7 +41,11 @@ pub(super) struct Case {
 }
 
 impl Case {
-    pub(super) fn begin(rng: &mut Rng<'_>, fault: Option<InjectedFault>) -> Self {
+    pub(super) fn begin(
+        rng: &mut Rng<'_>,
+        workload: Workload,
+        fault: Option<InjectedFault>,
+    ) -> Self {
         let mut model = Model::new(EPOCH_MS);
         model.settings = Settings {
             bucket_bytes: rng.pick(&[None, None, Some(400), Some(1200)]),
@@ -56,7 +61,9 @@ impl Case {
         let scope = Scope { is_base: rng.one_in(5), urls: receivers.each_ref().map(Receiver::url) };
         model.settings.refuses_partial_repetitions = rng.one_in(2);
         model.settings.producers = rng.one_in(3).then_some(1);
-        model.settings.is_memory_half_used = log_id.is_multiple_of(2);
+        if workload == Workload::Keys {
+            model.settings = Settings::default();
+        }
         let settings = fault.map_or(model.settings, |fault| fault.settings(model.settings));
         let host = SteppedHost::start(settings, log_id, replay_bytes_max);
         let trace = format!("{:?}\n", model.settings);

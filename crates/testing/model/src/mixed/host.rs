@@ -16,15 +16,6 @@ use crate::model::{EPOCH_MS, Settings};
 /// Background work that takes more steps at one instant is an endless loop.
 const STEPS_MAX: usize = 2_000;
 
-/// The quota of a container that only warns. Any streams use more than half of it.
-const USED_QUOTA: MemoryQuota = MemoryQuota {
-    limit: 1 << 30,
-    create_max: 1,
-    enlarge_max: 1,
-    covers_all_state: false,
-    is_enforced: false,
-};
-
 /// How a server ends before the next one starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stop {
@@ -62,7 +53,6 @@ impl Machine {
             bucket_streams_max: settings.bucket_streams,
             bucket_bytes_max: settings.bucket_bytes,
             producers_max: settings.producers,
-            memory: settings.is_memory_half_used.then_some(USED_QUOTA),
             ..Quotas::default()
         });
         engine.writer.set_refuses_partial_repetitions(settings.refuses_partial_repetitions);
@@ -129,6 +119,18 @@ impl SteppedHost {
 
     pub(super) fn pass(&self, ms: u64) {
         self.machine.clock.pass(ms);
+    }
+
+    /// Sets the quota of a container that only warns, such that the streams take `percent` of it.
+    pub(super) fn fill_memory_to(&self, percent: u64) {
+        let bytes = self.engine.usage.memory_bytes() * 100 / percent;
+        self.engine.usage.set_memory_quota(Some(MemoryQuota {
+            limit: 1 << 30,
+            create_max: bytes,
+            enlarge_max: bytes,
+            covers_all_state: false,
+            is_enforced: false,
+        }));
     }
 
     /// The number of groups in the log.

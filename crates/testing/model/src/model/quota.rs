@@ -22,8 +22,9 @@ pub struct Settings {
     pub snapshot_grace_ms: u64,
     /// `--max-producers`. No case lasts long enough for a producer to expire.
     pub producers: Option<u32>,
-    /// Whether the streams use half of their memory.
-    pub is_memory_half_used: bool,
+    /// The share of their memory that the streams take, in percent. Keys beyond 10,000 are only a
+    /// small part of that.
+    pub memory_percent: u64,
     /// `--defaults 0.9`, for atomic requests.
     pub refuses_partial_repetitions: bool,
 }
@@ -31,7 +32,7 @@ pub struct Settings {
 impl Settings {
     /// The most producers of a stream (`limits.md`).
     pub(super) fn producers_max(&self) -> u32 {
-        self.producers.unwrap_or(if self.is_memory_half_used { 10_000 } else { 100_000 })
+        self.producers.unwrap_or(if self.memory_percent >= 80 { 10_000 } else { 100_000 })
     }
 }
 

@@ -156,6 +156,18 @@ impl Model {
 }
 
 impl Stream {
+    /// Adds one message for each new key, without the checks of an append, which take too long.
+    pub(crate) fn add_keys(&mut self, ids: impl Iterator<Item = String>, message: &[u8]) {
+        let mut end = self.tail();
+        for id in ids {
+            let records = Some((self.next(), self.next() + 1));
+            self.writes += 1;
+            self.push(message.to_vec());
+            end += message.len() as u64;
+            self.producers.insert(id, Producer { epoch: 0, seq: 0, records, end });
+        }
+    }
+
     fn append(&mut self, append: &Append<'_>, now: u64) -> Answer {
         let close_only = append.body.is_empty() && append.close;
         if append.body.is_empty() && !close_only {

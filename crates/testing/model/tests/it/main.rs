@@ -91,6 +91,13 @@ fn usage_cases_agree_and_reach_forks_snapshots_and_restores_at_the_limit() {
 }
 
 #[test]
+fn a_key_case_agrees_on_both_sides_of_the_lowered_limit() {
+    let Coverage(counts) = agree_on_cases(Workload::Keys, 1, 1);
+    let of_keys = counts.iter().filter(|(situation, _)| situation.starts_with("keys: "));
+    assert_eq!(of_keys.filter(|(_, cases)| **cases > 0).count(), 3, "{counts:#?}");
+}
+
+#[test]
 fn split_cases_agree_during_fences_and_after_the_move() {
     assert!(agree_on_cases(Workload::Split, 1, 15).0["split: bucket moves"] > 0);
 }
