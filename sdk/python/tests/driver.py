@@ -169,19 +169,30 @@ class Operation:
 
     async def do_read(self):
         options = {"last": self.last, "since_ms": self.since_ms, "times": bool(self.times)}
+        options |= {"record": self.record, "before": self.before, "skip_gaps": self.skip_gaps}
         batches = await self.collect(self.stream.read(self.offset or "-1", **options))
         return {
             "messages": [each for batch in batches for each in self.outgoing(batch.messages)],
             "times": [each for batch in batches for each in batch.times or []],
+            "batches": [
+                {
+                    "record": batch.record,
+                    "count": len(batch.messages),
+                    "offset": batch.offset,
+                    "up_to_date": batch.up_to_date,
+                    "gap": bool(batch.gap),
+                }
+                for batch in batches
+            ],
         }
 
     async def do_follow(self):
         async def show(batch):
             item = {"messages": self.outgoing(batch.messages), "gap": bool(batch.gap)}
-            reply(id=self.id, item=item)
+            reply(id=self.id, item=item | {"record": batch.record})
             await self.pause()
 
-        options = {"skip_gaps": self.skip_gaps, "retry_for": math.inf}
+        options = {"record": self.record, "skip_gaps": self.skip_gaps, "retry_for": math.inf}
         await self.each(self.stream.follow(self.offset or "-1", **options), show)
 
     async def do_changes(self):

@@ -47,6 +47,7 @@ mod pin;
 mod probe;
 mod producer;
 mod projection;
+mod range;
 mod read;
 mod redirect;
 mod request;

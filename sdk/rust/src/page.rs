@@ -57,6 +57,7 @@ pub struct Batch {
     pub gap: Option<Gap>,
     /// Identifies the stream: see [`Stream::with_incarnation`](crate::Stream::with_incarnation).
     pub incarnation: Option<String>,
+    pub(crate) record: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -67,6 +68,17 @@ struct Record<'a> {
 }
 
 impl Batch {
+    /// In a JSON stream, the number of the first message, counted from 0, or of the next one if
+    /// the batch is empty. The batch that begins a bootstrap has none.
+    pub fn record(&self) -> Option<u64> {
+        self.record
+    }
+
+    /// The number of the message after the batch.
+    pub(crate) fn next_record(&self) -> Option<u64> {
+        self.record?.checked_add(self.messages.len() as u64)
+    }
+
     /// No messages, at the present end of an open stream.
     pub(crate) fn empty(offset: String, incarnation: Option<String>) -> Self {
         Self {
@@ -78,6 +90,7 @@ impl Batch {
             closed: false,
             gap: None,
             incarnation,
+            record: None,
         }
     }
 
@@ -112,6 +125,8 @@ impl Batch {
         if may_be_cut && batch.lacks_messages(headers, start) == Some(true) {
             return Err(broken_off());
         }
+        let next_record = header::<u64>(headers, "stream-record-next");
+        batch.record = next_record.and_then(|next| next.checked_sub(batch.messages.len() as u64));
         Ok(batch)
     }
 

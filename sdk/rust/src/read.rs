@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use futures_util::stream;
 use http::Method;
 use tokio::time::{Instant, sleep_until};
 
 use crate::bootstrap::OnCut;
-use crate::error::{Result, TRIMMED_CODE};
+use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::follow::{Membership, News};
 use crate::items::Items;
 use crate::message::FRAMES;
 use crate::page::{Batch, Gap, OLDEST, RECORDS};
+use crate::range::{RangeReader, RangeStart};
 use crate::response::header;
 use crate::retry::{FIRST_DELAY, Patience};
 use crate::stream::AsyncStream;
@@ -32,6 +34,7 @@ pub struct ReadOptions {
 pub struct Start {
     parameter: &'static str,
     value: String,
+    before: Option<u64>,
     skips_gaps: bool,
     has_times: bool,
     snapshot_use: SnapshotUse,
@@ -85,14 +88,35 @@ impl Start {
         Self::new("since", time.to_string())
     }
 
-    pub(crate) fn record(number: u64) -> Self {
+    /// The message of a JSON stream with this number, counted from 0.
+    pub fn record(number: u64) -> Self {
         Self::new("record", number.to_string())
+    }
+
+    /// Ends a read before this record, or at the end of the stream if that comes first. It needs
+    /// [`Start::record`] or [`Start::last`], which then counts from there. A follower refuses it.
+    ///
+    /// Fewer messages than `last` asks for mean that the oldest kept message is reached.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # fn run(stream: Stream, shown: Batch) -> Result<(), BoxError> {
+    /// let before = shown.record().ok_or("not a JSON stream")?;
+    /// for batch in stream.read_from(Start::last(50).before(before)) {
+    ///     println!("{} older messages", batch?.messages.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn before(self, record: u64) -> Self {
+        Self { before: Some(record), ..self }
     }
 
     fn new(parameter: &'static str, value: String) -> Self {
         Self {
             parameter,
             value,
+            before: None,
             skips_gaps: false,
             has_times: false,
             snapshot_use: SnapshotUse::Never,
@@ -121,6 +145,15 @@ impl Start {
 
     fn as_offset(&self) -> Option<&str> {
         (self.parameter == "offset").then_some(&self.value)
+    }
+
+    fn as_range_start(&self) -> Option<RangeStart> {
+        let number = self.value.parse().ok()?;
+        match self.parameter {
+            "record" => Some(RangeStart::Record(number)),
+            "tail_records" => Some(RangeStart::Last(number)),
+            _ => None,
+        }
     }
 }
 
@@ -152,7 +185,15 @@ impl AsyncStream {
 
     /// Like [`AsyncStream::read`], from any [`Start`].
     pub fn read_from(&self, start: Start) -> Items<Batch> {
-        self.batches(start, self.session.patience(), |batch| batch.up_to_date)
+        let Some(before) = start.before else {
+            return self.batches(start, self.session.patience(), |batch| batch.up_to_date);
+        };
+        let Some(range_start) = start.as_range_start() else {
+            return refuse("`before` needs `Start::last` or `Start::record`");
+        };
+        let Start { skips_gaps, has_times, .. } = start;
+        let reader = RangeReader { stream: self.with_incarnation(None), skips_gaps, has_times };
+        reader.batches(range_start, before)
     }
 
     /// Like [`AsyncStream::read`], then waits for messages until the stream is closed.
@@ -181,6 +222,9 @@ impl AsyncStream {
 
     /// Like [`AsyncStream::follow`], from any [`Start`].
     pub fn follow_from(&self, start: Start) -> Items<Batch> {
+        if start.before.is_some() {
+            return refuse("only a read takes `before`");
+        }
         self.batches(start, self.session.settings.live_patience, |batch| batch.closed)
     }
 
@@ -195,6 +239,7 @@ impl AsyncStream {
             position: start,
             patience,
             cursor: None,
+            next_record: None,
             // The first request never waits: a repeated wait at `now` would skip messages.
             is_up_to_date: false,
             membership: None,
@@ -206,10 +251,16 @@ impl AsyncStream {
             reader.position.parameter = "offset";
             reader.position.value.clone_from(&batch.offset);
             reader.is_up_to_date = batch.up_to_date;
+            reader.next_record = batch.next_record();
             let reader = (!is_last(&batch)).then_some(reader);
             Ok(Some((batch, reader)))
         })
     }
+}
+
+/// A read that fails for its arguments.
+fn refuse(reason: &str) -> Items<Batch> {
+    Items::new(stream::iter([Err(HeadwaterError::bad_argument(reason))]))
 }
 
 struct Reader {
@@ -217,6 +268,8 @@ struct Reader {
     position: Start,
     patience: Patience,
     cursor: Option<String>,
+    /// That of the next message in a JSON stream, once a page has shown it.
+    next_record: Option<u64>,
     is_up_to_date: bool,
     membership: Option<Membership>,
     quiet_time: Duration,
@@ -248,7 +301,7 @@ impl Reader {
 
     async fn messages(&mut self) -> Result<Batch> {
         if let Some(batch) = self.shared_batch().await? {
-            return Ok(batch);
+            return Ok(Batch { record: self.next_record, ..batch });
         }
         let (waits, began) = (self.is_up_to_date, Instant::now());
         let (batch, cursor) = match self.page(&self.position, waits).await {

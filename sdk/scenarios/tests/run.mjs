@@ -12,6 +12,7 @@ import following from "./following.mjs"
 import intermediaries from "./intermediaries.mjs"
 import methods from "./methods.mjs"
 import { newCertificate } from "./nginx.mjs"
+import records from "./records.mjs"
 import retries from "./retries.mjs"
 import transactions from "./transactions.mjs"
 import workers from "./workers.mjs"
@@ -28,6 +29,7 @@ const TABLE = {
   workers,
   transactions,
   credentials,
+  records,
   callers,
   cancellation,
   intermediaries,

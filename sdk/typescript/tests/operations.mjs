@@ -107,16 +107,27 @@ function operations(request, signal, emit) {
       return shown({ messages: writer.unsentMessages() })
     },
     async read() {
-      const { offset, last, since_ms: since, times } = request
-      const options = { offset, last, since, times, signal }
+      const { offset, last, since_ms: since, record, before, times } = request
+      const skipGaps = request.skip_gaps
+      const options = { offset, last, since, record, before, times, skipGaps, signal }
       const batches = []
       for await (const batch of stream.read(options)) batches.push(batch)
-      return { messages: batches.flatMap(shown), times: batches.flatMap((batch) => batch.times) }
+      return {
+        messages: batches.flatMap(shown),
+        times: batches.flatMap((batch) => batch.times),
+        batches: batches.map((batch) => ({
+          record: batch.record ?? null,
+          count: batch.messages.length,
+          offset: batch.offset,
+          up_to_date: batch.upToDate,
+          gap: Boolean(batch.gap),
+        })),
+      }
     },
     async follow() {
-      const options = { offset: request.offset, skipGaps: request.skip_gaps, signal }
-      for await (const batch of stream.follow(options)) {
-        emit({ messages: shown(batch), gap: Boolean(batch.gap) })
+      const { offset, record, skip_gaps: skipGaps } = request
+      for await (const batch of stream.follow({ offset, record, skipGaps, signal })) {
+        emit({ messages: shown(batch), gap: Boolean(batch.gap), record: batch.record ?? null })
         await pause()
       }
     },

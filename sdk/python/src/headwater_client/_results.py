@@ -69,6 +69,9 @@ class Batch:
     """The Unix milliseconds of each message, if the read has asked for them."""
     snapshot: bytes | None = None
     """With `bootstrap=True`, a snapshot that stands for everything before the messages."""
+    record: int | None = field(default=None, compare=False, kw_only=True)
+    """In a JSON stream, the number of the first message, counted from 0, or of the next one if the
+    batch is empty. The batches of a bootstrap have none. `==` ignores it."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,7 +1,7 @@
 """The operations on a stream."""
 
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from copy import copy
 from typing import Any
 
@@ -14,6 +14,7 @@ from ._messages import JSON, content_to_json
 from ._pin import INCARNATION, Pin
 from ._read.bootstrap import PLACEHOLDER, OpenBootstrap
 from ._read.bootstrap_reader import BootstrapReader
+from ._read.range import RangeReader
 from ._read.reader import Reader, start_of
 from ._results import Appended, AsyncBootstrap, Batch, Head, Link
 from ._session import Session
@@ -206,6 +207,8 @@ class AsyncStream:
         skip_gaps: bool | None = None,
         last: int | None = None,
         since_ms: int | None = None,
+        record: int | None = None,
+        before: int | None = None,
         times: bool = False,
         bootstrap: bool = False,
     ) -> AsyncGenerator[Batch, None]:
@@ -218,7 +221,15 @@ class AsyncStream:
 
         `Stream.read` describes the arguments and errors.
         """
-        start = start_of(offset, last, since_ms)
+        start = start_of(offset, last, since_ms, record)
+        if before is not None:
+            if bootstrap:
+                raise ValueError("a bootstrap has no before")
+            ranges = RangeReader(self._endpoint, skip_gaps=bool(skip_gaps), times=times)
+            async with aclosing(ranges.batches(before, last, record)) as batches:
+                async for batch in batches:
+                    yield batch
+            return
         reader = self._reader(start, self._session.single, skip_gaps, times, bootstrap)
         try:
             while True:
@@ -235,6 +246,7 @@ class AsyncStream:
         skip_gaps: bool | None = None,
         last: int | None = None,
         since_ms: int | None = None,
+        record: int | None = None,
         times: bool = False,
         bootstrap: bool = False,
         retry_for: float | None = None,
@@ -242,7 +254,7 @@ class AsyncStream:
         """Reads like `read`, and then waits for messages until the stream is closed.
 
         A quiet stream yields an empty batch at least every 30 seconds. `retry_for` limits the
-        seconds of retries after a failure. The other arguments are those of `read`.
+        seconds of retries after a failure. It takes the arguments of `read` except `before`.
 
         ```python
         await stream.close({"amount": 12})
@@ -250,7 +262,7 @@ class AsyncStream:
             print(batch.messages, batch.closed)  # [{'amount': 12}] True
         ```
         """
-        start = start_of(offset, last, since_ms)
+        start = start_of(offset, last, since_ms, record)
         retries = self._session.following(retry_for)
         reader = self._reader(start, retries, skip_gaps, times, bootstrap)
         try:

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use headwater_client::{AppendOptions, Headwater, HeadwaterError, Message, Result};
+use headwater_client::{AppendOptions, Headwater, HeadwaterError, Message, Result, Start};
 use ureq::http::Request;
 use ureq::middleware::MiddlewareNext;
 use ureq::{Agent, SendBody};
@@ -100,5 +100,7 @@ fn bad_arguments_are_refused() -> Result<()> {
     ] {
         assert!(matches!(result, Err(HeadwaterError::Invalid(_))), "{result:?}");
     }
+    let followed = client.stream("demo/a")?.follow_from(Start::last(1).before(2)).next();
+    assert!(matches!(followed, Some(Err(HeadwaterError::Invalid(_)))), "{followed:?}");
     Ok(())
 }

@@ -67,6 +67,8 @@ pub(crate) struct Call {
     limit_ms: u64,
     last: Option<u64>,
     since_ms: Option<u64>,
+    record: Option<u64>,
+    before: Option<u64>,
     times: bool,
     skip_gaps: bool,
     pattern: String,
@@ -115,7 +117,9 @@ impl Call {
     pub(crate) fn start(&self) -> Start {
         let start = (self.last.map(Start::last))
             .or(self.since_ms.map(Start::since_ms))
+            .or(self.record.map(Start::record))
             .unwrap_or_else(|| Start::offset(self.offset.as_deref().unwrap_or("-1")));
+        let start = self.before.into_iter().fold(start, Start::before);
         let start = if self.times { start.with_times() } else { start };
         if self.skip_gaps { start.skip_gaps() } else { start }
     }
@@ -140,11 +144,22 @@ impl Call {
     pub(crate) fn read_result(&self, batches: &[Batch]) -> Value {
         let times: Vec<_> = batches.iter().flat_map(|batch| &batch.times).collect();
         let messages = self.shown(batches.iter().flat_map(|batch| &batch.messages));
-        json!({ "messages": messages, "times": times })
+        let outline = |batch: &Batch| {
+            json!({
+                "record": batch.record(),
+                "count": batch.messages.len(),
+                "offset": batch.offset,
+                "up_to_date": batch.up_to_date,
+                "gap": batch.gap.is_some(),
+            })
+        };
+        let batches: Vec<_> = batches.iter().map(outline).collect();
+        json!({ "messages": messages, "times": times, "batches": batches })
     }
 
     pub(crate) fn send_batch(&self, batch: &Batch) {
-        let item = json!({ "messages": self.shown(&batch.messages), "gap": batch.gap.is_some() });
+        let (messages, gap) = (self.shown(&batch.messages), batch.gap.is_some());
+        let item = json!({ "messages": messages, "gap": gap, "record": batch.record() });
         self.send("item", &item);
     }
 

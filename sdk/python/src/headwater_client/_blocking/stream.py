@@ -204,6 +204,8 @@ class Stream:
         skip_gaps: bool | None = None,
         last: int | None = None,
         since_ms: int | None = None,
+        record: int | None = None,
+        before: int | None = None,
         times: bool = False,
         bootstrap: bool = False,
     ) -> Generator[Batch, None, None]:
@@ -219,8 +221,12 @@ class Stream:
                 retained message, `now`, or `tail-N` for about the last N bytes.
             skip_gaps: Continues after discarded messages, with a batch that has a `gap`. That is
                 the default with `oldest` and with `bootstrap`. Pass `False` if you fold a state.
-            last: Starts so many messages before the end of a JSON stream.
+            last: Starts so many messages before the end of a JSON stream, or before `before`.
             since_ms: Starts at this Unix time in a JSON stream.
+            record: Starts with this message of a JSON stream, counted from 0.
+            before: With `last` or `record`, ends before this record, or at the end of the stream
+                if that comes first. To page backwards, pass the `record` of the first batch. Fewer
+                messages than `last` mean that the oldest kept message is reached.
             times: Adds the time of each message of a JSON stream.
             bootstrap: A read from the beginning starts with a batch that has the `snapshot`, if
                 there is one. Such a batch also replaces discarded messages.
@@ -234,6 +240,8 @@ class Stream:
                 skip_gaps=skip_gaps,
                 last=last,
                 since_ms=since_ms,
+                record=record,
+                before=before,
                 times=times,
                 bootstrap=bootstrap,
             )
@@ -246,6 +254,7 @@ class Stream:
         skip_gaps: bool | None = None,
         last: int | None = None,
         since_ms: int | None = None,
+        record: int | None = None,
         times: bool = False,
         bootstrap: bool = False,
         retry_for: float | None = None,
@@ -253,7 +262,7 @@ class Stream:
         """Reads like `read`, and then waits for messages until the stream is closed.
 
         A quiet stream yields an empty batch at least every 30 seconds. `retry_for` limits the
-        seconds of retries after a failure. The other arguments are those of `read`.
+        seconds of retries after a failure. It takes the arguments of `read` except `before`.
 
         ```python
         stream.close({"amount": 12})
@@ -267,6 +276,7 @@ class Stream:
                 skip_gaps=skip_gaps,
                 last=last,
                 since_ms=since_ms,
+                record=record,
                 times=times,
                 bootstrap=bootstrap,
                 retry_for=retry_for,

@@ -59,6 +59,7 @@ class Unread:
             result["closed"],
             result.get("incarnation"),
             self.gap,
+            record=self.batch.record if self.batch else result.get("record_start"),
             stream_id=result["stream"],
             replaced=self.replaced,
         )

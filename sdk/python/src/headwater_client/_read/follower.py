@@ -11,7 +11,9 @@ MAX_WAITING_BYTES = 1 << 20
 class Follower:
     """`offset` is behind the messages that wait for the reader."""
 
-    def __init__(self, name: str, offset: str, incarnation: str | None, has_limit: bool) -> None:
+    def __init__(
+        self, name: str, offset: str, incarnation: str | None, has_limit: bool, record: int | None
+    ) -> None:
         self.name = name
         self.offset = offset
         self.incarnation = incarnation
@@ -22,6 +24,8 @@ class Follower:
         self.error: Exception | None = None
         self._changed = Signal()
         self._messages: list[Any] = []
+        # That of the next batch, in a JSON stream.
+        self._record = record
         self._bytes = 0
         self._has_batch = False
         self._has_asked = True
@@ -41,7 +45,10 @@ class Follower:
                 raise self.error
             return None
         messages, self._messages, self._bytes, self._has_batch = self._messages, [], 0, False
-        return Batch(messages, self.offset, self._is_up_to_date, self._is_closed, self.incarnation)
+        record = self._record
+        self._record = None if record is None else record + len(messages)
+        up_to_date, closed = self._is_up_to_date, self._is_closed
+        return Batch(messages, self.offset, up_to_date, closed, self.incarnation, record=record)
 
     def deliver(self, messages: list[Any], offset: str, up_to_date: bool, closed: bool) -> None:
         if messages or closed or up_to_date > self._is_up_to_date:

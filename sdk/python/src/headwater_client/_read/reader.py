@@ -4,6 +4,7 @@ import json
 import math
 import time
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from .._address import Address
@@ -24,13 +25,15 @@ POLL_SECONDS = 1.0
 RECORDS = "application/vnd.durable-stream-records+ndjson"
 
 
-def start_of(offset: str, last: int | None, since_ms: int | None) -> dict[str, str]:
+def start_of(
+    offset: str, last: int | None, since_ms: int | None, record: int | None
+) -> dict[str, str]:
     """The query of a reader's first page."""
-    if (offset != "-1") + (last is not None) + (since_ms is not None) > 1:
-        raise ValueError("a read starts at only one of offset, last and since_ms")
-    if last is not None:
-        return {"tail_records": str(last)}
-    return {"offset": offset} if since_ms is None else {"since": str(since_ms)}
+    numbers = {"tail_records": last, "since": since_ms, "record": record}
+    start = {name: str(value) for name, value in numbers.items() if value is not None}
+    if (offset != "-1") + len(start) > 1:
+        raise ValueError("a read starts at only one of offset, last and since_ms, or at a record")
+    return start or {"offset": offset}
 
 
 class Reader:
@@ -55,6 +58,7 @@ class Reader:
         self._skip_gaps = start.get("offset") == OLDEST if skip_gaps is None else skip_gaps
         self._times = times
         self._cursor: str | None = None
+        self._next_record: int | None = None
         # The first request never waits: a repeated wait at `now` would skip messages.
         self._waits = False
         self._joined: tuple[Connection, Follower] | None = None
@@ -67,6 +71,7 @@ class Reader:
         batch = await self._shared_batch()
         batch = batch or await self._session.retry(self._own_batch, self._retries)
         self._position, self._waits = {"offset": batch.offset}, batch.up_to_date
+        self._next_record = None if batch.record is None else batch.record + len(batch.messages)
         return batch
 
     def close(self) -> None:
@@ -80,7 +85,8 @@ class Reader:
         can_join = session.shares_live_reads and not self._times and offset.isdecimal()
         if not self._joined and self._waits and can_join:
             has_limit = self._retries.seconds < math.inf
-            follower = Follower(self._address.name, offset, self._pin.incarnation, has_limit)
+            name, incarnation = self._address.name, self._pin.incarnation
+            follower = Follower(name, offset, incarnation, has_limit, self._next_record)
             if connection := session.part(SharedReads).join(self._address.bucket, follower):
                 self._joined = connection, follower
         if not self._joined:
@@ -110,31 +116,47 @@ class Reader:
                 return batch
 
     async def _page(self, start: dict[str, str], waits: bool) -> Batch:
-        request = Request("GET", self._address.path, dict(start), {"Accept": FRAMES})
-        if self._times:
-            request.query["times"], request.headers["Accept"] = "true", RECORDS
+        request = page_request(self._address, start, self._times)
         if waits:
             request.query["live"] = "long-poll"
             request.headers |= self._session.prefer_wait
             if self._cursor:
                 request.query["cursor"] = self._cursor
         response = await self._session.send(request, self._pin)
-        headers, offset = response.headers, start.get("offset", "")
-        if (end := headers.get("Stream-Next-Offset")) is None:
-            raise without_offset(response.status)
-        messages: list[Any] = []
-        times: list[int | None] | None = [] if self._times else None
-        if response.status == 200 and self._times:
-            messages, times = _parse_records(response)
-        elif response.status == 200:
-            messages = _parse_frames(response, offset)
-        wanted = self._position.get("offset", "")
-        gap = gap_before(wanted, headers, self._skip_gaps) if offset == OLDEST else None
-        self._cursor = headers.get("Stream-Cursor")
-        # A route can drop that header, and only the end of a stream gives no progress.
-        up_to_date = "Stream-Up-To-Date" in headers or end == offset
-        closed = "Stream-Closed" in headers
-        return Batch(messages, end, up_to_date, closed, headers.get(INCARNATION), gap, times)
+        offset = start.get("offset", "")
+        batch = parse_page(response, offset, self._times)
+        if offset == OLDEST:
+            wanted = self._position.get("offset", "")
+            batch = replace(batch, gap=gap_before(wanted, response.headers, self._skip_gaps))
+        self._cursor = response.headers.get("Stream-Cursor")
+        return batch
+
+
+def page_request(address: Address, start: dict[str, str], times: bool) -> Request:
+    request = Request("GET", address.path, dict(start), {"Accept": FRAMES})
+    if times:
+        request.query["times"], request.headers["Accept"] = "true", RECORDS
+    return request
+
+
+def parse_page(response: Response, offset: str, has_times: bool) -> Batch:
+    """`offset` is that of the request, or empty."""
+    headers = response.headers
+    if (end := headers.get("Stream-Next-Offset")) is None:
+        raise without_offset(response.status)
+    messages: list[Any] = []
+    times: list[int | None] | None = [] if has_times else None
+    if response.status == 200 and has_times:
+        messages, times = _parse_records(response)
+    elif response.status == 200:
+        messages = _parse_frames(response, offset)
+    # A route can drop that header, and only the end of a stream gives no progress.
+    up_to_date = "Stream-Up-To-Date" in headers or end == offset
+    closed = "Stream-Closed" in headers
+    incarnation = headers.get(INCARNATION)
+    next_record = headers.get("Stream-Record-Next", "")
+    record = int(next_record) - len(messages) if next_record.isdecimal() else None
+    return Batch(messages, end, up_to_date, closed, incarnation, times=times, record=record)
 
 
 def gap_before(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap | None:
