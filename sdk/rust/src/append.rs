@@ -229,6 +229,7 @@ impl Sender {
             return alone::send(&this).await;
         }
         let shared_route = format!("/-/append{}", path.scope);
+        let sent_at = Instant::now();
         let turn = match self.route {
             Route::Shared => {
                 let outcome = shared::send(session, &shared_route, &[&this]).await.pop();
@@ -249,7 +250,7 @@ impl Sender {
             }
             Some(Turn::Shared(Outcome::Forbidden(failure, token))) => {
                 let settings = &session.settings;
-                if !settings.credentials.has_other_than(&token, settings.timeout).await {
+                if !settings.credentials.has_other_than(&token, sent_at, settings.timeout).await {
                     return Err(failure);
                 }
                 None

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::error::{BoxError, HeadwaterError};
 use crate::retry::{Attempt, Failure, Kind};
@@ -98,13 +98,24 @@ impl Credentials {
     }
 
     /// Whether a request that has got 403 with this token can be sent with another one, because
-    /// another user has signed in. If the function fails, the stored token stays.
-    pub(crate) async fn has_other_than(&self, forbidden: &Arc<str>, limit: Duration) -> bool {
+    /// the user has a new right, or another user has signed in. If the function fails, the stored
+    /// token stays. A call from before `sent_at` does not count: it may be older than the right.
+    pub(crate) async fn has_other_than(
+        &self,
+        forbidden: &Arc<str>,
+        sent_at: Instant,
+        limit: Duration,
+    ) -> bool {
         let Self::Renewed(renewal) = self else { return false };
         let stored = || renewal.latest.lock().as_ref().and_then(token_of);
-        if let Some(same) = stored().filter(|token| token == forbidden) {
-            let mut call = renewal.recheck(same, limit);
-            let _has_panicked = call.wait_for(Option::is_some).await.is_err();
+        while let Some(present) = stored() {
+            let (began, mut call) = renewal.recheck(present, sent_at, limit);
+            // Unlike the result, the end of the channel comes after the token has been stored.
+            while call.changed().await.is_ok() {}
+            if began >= sent_at {
+                break;
+            }
+            sleep_until(began + RECHECK_INTERVAL).await;
         }
         stored().as_ref() != Some(forbidden)
     }
@@ -129,30 +140,38 @@ impl Renewal {
         call
     }
 
-    /// The last call that a 403 has caused if it runs or is recent, or else a new one. A different
-    /// token from it replaces `forbidden`.
-    fn recheck(self: &Arc<Self>, forbidden: Arc<str>, limit: Duration) -> Call {
+    /// The last call that a 403 has caused if it runs, is recent or began after `sent_at`, or else
+    /// a new one. Also returns its start. A different token from a new call replaces `present`.
+    fn recheck(
+        self: &Arc<Self>,
+        present: Arc<str>,
+        sent_at: Instant,
+        limit: Duration,
+    ) -> (Instant, Call) {
         let mut recheck = self.recheck.lock();
         if let Some((began, call)) = recheck.as_ref()
-            && (began.elapsed() < RECHECK_INTERVAL || call.has_changed().is_ok())
+            && (*began >= sent_at
+                || began.elapsed() < RECHECK_INTERVAL
+                || call.has_changed().is_ok())
         {
-            return call.clone();
+            return (*began, call.clone());
         }
         let (result, call) = watch::channel(None);
-        *recheck = Some((Instant::now(), call.clone()));
+        let began = Instant::now();
+        *recheck = Some((began, call.clone()));
         drop(recheck);
         let renewal = self.clone();
         tokio::spawn(async move {
             let returned = renewal.run_function(limit).await;
-            let is_different = returned.as_ref().is_ok_and(|token| *token != forbidden);
+            let is_different = returned.as_ref().is_ok_and(|token| *token != present);
             let mut latest = renewal.latest.lock();
             let stored = latest.as_ref().and_then(token_of);
             result.send_replace(Some(returned));
-            if is_different && stored.is_some_and(|token| Arc::ptr_eq(&token, &forbidden)) {
+            if is_different && stored.is_some_and(|token| Arc::ptr_eq(&token, &present)) {
                 *latest = Some(result.subscribe());
             }
         });
-        call
+        (began, call)
     }
 
     async fn run_function(&self, limit: Duration) -> Attempt<Arc<str>> {

@@ -35,6 +35,7 @@ mod changes;
 mod client;
 mod credentials;
 mod error;
+mod first_contact;
 mod follow;
 mod foreign;
 mod form;

@@ -3,6 +3,7 @@
 mod probing;
 
 use std::borrow::Cow;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use http::header::{AUTHORIZATION, CONTENT_LENGTH};
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::error::{HeadwaterError, Result};
 use crate::form::ResponseForm;
@@ -198,12 +199,13 @@ impl Request {
     ) -> impl Future<Output = Attempt<Response<Body>>> {
         Box::pin(async move {
             let settings = &self.session.settings;
+            let sent_at = Instant::now();
             let result = self.exchange(&token).await;
             let is_forbidden =
                 matches!(&result, Err(failure) if failure.error.status() == Some(403));
             if is_forbidden
                 && self.token.is_none()
-                && settings.credentials.has_other_than(&token, settings.timeout).await
+                && settings.credentials.has_other_than(&token, sent_at, settings.timeout).await
             {
                 return self.exchange(&self.authorize().await?).await;
             }
@@ -231,7 +233,9 @@ impl Request {
         let upload = Duration::from_secs((self.body.len() / UPLOAD_BYTES_PER_SECOND) as u64);
         let limit = settings.timeout.saturating_add(upload);
         let response = settings.http.send(self.build(token, limit)?);
-        let response = timeout(limit, response).await.map_err(|_elapsed| response::silence())??;
+        let response =
+            pin!(async { timeout(limit, response).await.map_err(|_elapsed| response::silence())? });
+        let response = self.session.first_contact.watch(response, self.is_long_poll).await?;
         Ok(response.map(|chunks| Body::new(chunks, settings.timeout)))
     }
 

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::append::Queues;
 use crate::credentials::Credentials;
+use crate::first_contact::FirstContact;
 use crate::follow::Connections;
 use crate::producer::ProducerPool;
 use crate::redirect::Trust;
@@ -93,6 +94,7 @@ pub(crate) struct SessionState {
     pub(crate) settings: Settings,
     /// Whether the URL has led to a server, so that a 404 without a code is an outage.
     pub(crate) has_answered: AtomicBool,
+    pub(crate) first_contact: FirstContact,
     pub(crate) pauses: Pauses,
     pub(crate) queues: Queues,
     pub(crate) request_limit: RequestLimit,
@@ -140,6 +142,7 @@ impl Session {
 
     fn with(settings: Settings) -> Self {
         Self(Arc::new(SessionState {
+            first_contact: FirstContact::new(&settings.url),
             settings,
             has_answered: AtomicBool::new(false),
             pauses: Pauses::default(),

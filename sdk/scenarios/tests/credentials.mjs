@@ -95,12 +95,36 @@ export default {
     const { ada, bob, session, call } = await signedIn(context)
     await call("read", { path: ada.path })
     const start = performance.now()
-    for (const _ of range(10)) {
-      await assert.rejects(call("read", { path: bob.path }), { status: 403 })
-    }
+    const refused = () => assert.rejects(call("read", { path: bob.path }), { status: 403 })
+    for (const _ of range(2)) await Promise.all(range(5).map(refused))
     const seconds = (performance.now() - start) / 1000
     assert.ok(session.calls >= 2 && session.calls <= 2 + seconds, `${session.calls} calls`)
     assert.equal(context.proxy.matching(/bob\.chat/).length, 10)
+  },
+
+  async "rights that follow each other within a second can all be used"(context) {
+    const { ada, bob, session, call } = await signedIn(context)
+    await call("read", { path: ada.path })
+    await assert.rejects(call("read", { path: bob.path }), { status: 403 })
+    session.user = bob
+    await call("append", { path: bob.path, messages: [1] })
+    await context.append(ada.path, 2)
+    session.user = ada
+    await receives(call("follow", { path: ada.path }), [2])
+  },
+
+  async "a right that is granted during a call for a token can be used"(context) {
+    const { proxy, stream, key, bucket } = context
+    const { ada, bob, session, call } = await signedIn(context)
+    const second = await stream("second")
+    const both = await key(`${bucket}:read`)
+    await call("read", { path: ada.path })
+    session.user = bob
+    session.beforeAnswer = () => until(() => proxy.matching(/second/).length > 0)
+    const first = call("read", { path: bob.path })
+    await until(() => session.calls === 2)
+    session.user = both
+    await Promise.all([first, call("read", { path: second })])
   },
 
   async "the token stays if its function fails after a 403"(context) {

@@ -103,6 +103,13 @@ export default {
     await assert.rejects(append, { status: 421, code: "BUCKET_MOVED" })
   },
 
+  async "the error of a client without any response has the origin"({ client, proxy, bucket }) {
+    const call = await client({ retry_for_ms: 0 })
+    proxy.always(/./, drop)
+    const read = call("read", { path: `/${bucket}/a` })
+    await assert.rejects(read, ({ detail }) => detail.includes(`no response from ${proxy.url})`))
+  },
+
   async "a follower fails at a wrong URL"({ client, proxy, stream }) {
     proxy.always(/./, refuse(404))
     await assert.rejects((await client())("follow", { path: await stream() }), { status: 404 })

@@ -11,6 +11,17 @@ import { all } from "./support.mjs"
 const SERVER = "http://127.0.0.1:4437"
 const errorWith = (members) => Object.assign(new Error("from the framework"), members)
 
+/** What SvelteKit's `error()` throws. */
+class HttpError {
+  constructor(status) {
+    this.status = status
+    this.body = { message: "Sorry" }
+  }
+}
+
+/** What React Router's `data()` returns. */
+const data = (status) => ({ type: "DataWithResponseInit", data: "Sorry", init: { status } })
+
 /** As Next.js 14 to 16, React Router and SvelteKit throw them. */
 const SIGNALS = {
   "dynamic usage": errorWith({ digest: "DYNAMIC_SERVER_USAGE" }),
@@ -20,6 +31,7 @@ const SIGNALS = {
   "redirect()": errorWith({ digest: "NEXT_REDIRECT;replace;/sign-in;307;" }),
   "notFound()": errorWith({ digest: "NEXT_HTTP_ERROR_FALLBACK;404" }),
   "a redirect of React Router": new Response(null, { status: 302, headers: { location: "/" } }),
+  "a 404 of React Router's data()": data(404),
   "a 404 of SvelteKit": { status: 404, body: { message: "Not found" } },
 }
 
@@ -27,6 +39,18 @@ const FAILURES = {
   "a failed server action": errorWith({ digest: "2816457093" }),
   "an error with a status": errorWith({ status: 404 }),
   "a received response": { status: 404, url: "http://127.0.0.1/token" },
+  "a plain object with 401": { status: 401, body: { message: "Sorry" } },
+  "an error with 403": errorWith({ status: 403, body: {} }),
+  "a received 401": Object.defineProperty(new Response(null, { status: 401 }), "url", {
+    value: "http://127.0.0.1/token",
+  }),
+  "a 500 of SvelteKit": new HttpError(500),
+}
+
+const REFUSALS = {
+  "SvelteKit's error()": (status) => new HttpError(status),
+  "React Router's data()": data,
+  "a Response": (status) => new Response(null, { status }),
 }
 
 const CALLS = [
@@ -52,6 +76,25 @@ for (const [name, signal] of Object.entries(SIGNALS)) {
       for (const call of CALLS) {
         await assert.rejects(call(client.bucket("demo")), (thrown) => thrown === signal)
       }
+    }
+  })
+}
+
+for (const [name, refusalWith] of Object.entries(REFUSALS)) {
+  test(`a token function's 401 or 403 by ${name} ends only single requests`, async () => {
+    for (const refusal of [401, 403].map(refusalWith)) {
+      const retried = new Error("retried")
+      const onRetry = () => {
+        throw retried
+      }
+      const token = () => Promise.reject(refusal)
+      const stream = new Headwater(SERVER, token, { cacheToken: true, onRetry }).stream("/demo/a")
+      const single = [stream.head(), all(stream.read()), stream.append([1])]
+      for (const { reason } of await Promise.allSettled(single)) assert.equal(reason, refusal)
+      const writer = stream.writer()
+      writer.append(1)
+      await assert.rejects(writer.flush(), retried)
+      await assert.rejects(all(stream.follow()), retried)
     }
   })
 }

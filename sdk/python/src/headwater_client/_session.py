@@ -11,6 +11,7 @@ from urllib.parse import urlencode
 from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
 from ._http.credentials import Credentials
+from ._http.first_contact import FirstContact, WatchedTransport
 from ._http.foreign import judge
 from ._http.forms import foreign_error, has_form
 from ._http.probe import probe_confirms
@@ -91,6 +92,7 @@ class Session:
         self._follow_for = follow_for
         self._strict_writes = strict_writes
         self._new_transport = new_transport
+        self._first_contact = FirstContact(url)
         self._has_answered = False
         self._states: dict[asyncio.AbstractEventLoop, LoopState] = {}
 
@@ -211,23 +213,30 @@ class Session:
             state.live_requests.discard(task)
             task.cancel()
 
-    async def has_other_token_than(self, number: int) -> bool:
-        return await self.credentials.has_other_than(number, self.scheduler, self.timeout)
+    async def has_other_token_than(self, number: int, rechecks: int) -> bool:
+        return await self.credentials.has_other_than(number, rechecks, self.scheduler, self.timeout)
 
     async def _repeat_with_other_token(self, attempt: Callable[[], Awaitable[T]]) -> T:
         """Repeats an attempt once after a 403, if the token function returns another token."""
+        rechecks = self.credentials.rechecks
         try:
             return await attempt()
         except HeadwaterError as error:
             number = error._forbidden_token
-            if number is None or not await self.has_other_token_than(number):
+            if number is None or not await self.has_other_token_than(number, rechecks):
                 raise
         return await attempt()
+
+    def _transport_for(self, request: Request) -> Transport:
+        transport = self.state.transport
+        if self._first_contact.has_response:
+            return transport
+        return WatchedTransport(transport, self._first_contact, is_live="live" in request.query)
 
     async def _send(self, request: Request, pin: Pin | None) -> Response:
         state = self.state
         prepared, token_number = await self._prepare(request, pin)
-        redirects = Redirects(state.transport, prepared)
+        redirects = Redirects(self._transport_for(request), prepared)
         with redirects.naming_target():
             async with self.slot_for(request, _token_of(prepared)):
                 response = await state.scheduler.run(redirects.send())
@@ -246,7 +255,7 @@ class Session:
     async def _open(self, request: Request, pin: Pin | None) -> OpenResponse:
         state = self.state
         prepared, token_number = await self._prepare(request, pin)
-        redirects = Redirects(state.transport, prepared)
+        redirects = Redirects(self._transport_for(request), prepared)
         response: OpenResponse | None = None
 
         async def start() -> OpenResponse:

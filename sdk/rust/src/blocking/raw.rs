@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::{Response, StatusCode};
 use serde_json::Value;
+use tokio::time::Instant;
 use ureq::config::RedirectAuthHeaders;
 use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 
@@ -150,12 +151,13 @@ impl RawRequest {
         let token = block_on(inner.authorize()).and_then(|token| token.map_err(|it| it.error));
         let token = token.map_err(io::Error::other)?;
         let request = inner.build(&token, settings.timeout).map_err(io::Error::other)?;
+        let sent_at = Instant::now();
         let response = run_raw(agent, with_body(request))?;
         if response.status() == StatusCode::UNAUTHORIZED {
             settings.credentials.forget(&token);
         } else if response.status() == StatusCode::FORBIDDEN {
             // The request is sent only once, so another token serves the next one.
-            drop(block_on(settings.credentials.has_other_than(&token, settings.timeout)));
+            drop(block_on(settings.credentials.has_other_than(&token, sent_at, settings.timeout)));
         }
         inner.check_pin(&response).map_err(io::Error::other)?;
         Ok(response)

@@ -3,8 +3,9 @@
 use std::env;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
+use std::time::Duration;
 
-use headwater_client::{Result, State, VersionedState};
+use headwater_client::{Headwater, Result, State, VersionedState};
 use serde::{Deserialize, Serialize};
 
 use crate::server::Server;
@@ -40,10 +41,10 @@ fn program(log: &str) -> Result<()> {
     Ok(())
 }
 
-/// The program's stdout and stderr.
-fn run_program(log: &str) -> [String; 2] {
+/// The stdout and stderr of a test that acts as the program.
+fn run_program(test: &str, log: &str) -> [String; 2] {
     let output = Command::new(env::current_exe().expect("this program"))
-        .args(["warnings::", "--nocapture"])
+        .args([&format!("warnings::{test}"), "--nocapture"])
         .env(LOG_VARIABLE, log)
         .output()
         .expect("a process");
@@ -56,10 +57,38 @@ fn a_warning_goes_to_the_subscriber_or_else_to_stderr() -> Result<()> {
     if let Ok(log) = env::var(LOG_VARIABLE) {
         return program(&log);
     }
-    let [stdout, stderr] = run_program("tracing");
+    let [stdout, stderr] = run_program("a_warning", "tracing");
     assert!(stdout.contains(&format!("WARN headwater_client: {WARNING}")), "{stdout}");
     assert!(!stderr.contains(WARNING), "{stderr}");
-    let [_, stderr] = run_program("stderr");
+    let [_, stderr] = run_program("a_warning", "stderr");
     assert!(stderr.contains(&format!("headwater-client: {WARNING}")), "{stderr}");
+    Ok(())
+}
+
+fn program_without_server() -> Result<()> {
+    let mut server = Server::new();
+    server.kill();
+    let url = format!("{}/secret", server.url());
+    let client = Headwater::new(&url, Some("hwl_secret")).retry_for(Duration::ZERO);
+    let stream = client.stream("demo/a")?;
+    let errors = [(); 3].map(|()| stream.head().unwrap_err());
+    assert!(errors[0].is_retryable());
+    for text in errors.map(|error| error.to_string()) {
+        assert!(text.contains(&format!("no response from {})", server.url())), "{text}");
+        assert!(text.contains("refused") && !text.contains("secret"), "{text}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_client_without_a_server_warns_once_with_the_origin_and_the_cause() -> Result<()> {
+    if env::var(LOG_VARIABLE).is_ok() {
+        return program_without_server();
+    }
+    let [_, stderr] = run_program("a_client_without_a_server", "stderr");
+    let warning = "headwater-client: no response from http://127.0.0.1:";
+    let warnings: Vec<_> = stderr.lines().filter(|line| line.starts_with(warning)).collect();
+    assert_eq!(warnings.len(), 1, "{stderr}");
+    assert!(warnings[0].contains("refused") && !warnings[0].contains("secret"), "{stderr}");
     Ok(())
 }

@@ -14,7 +14,9 @@ import {
 import { sleep, throwIfAborted } from "../signals.js"
 import { Credential, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange, type Incoming, readAll } from "./exchange.js"
+import { FirstContact } from "./first-contact.js"
 import { type Form, formOf, routeOf } from "./forms.js"
+import { frameworkRefusalIn } from "./framework-signals.js"
 import { RequestLimit } from "./request-limit.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
 import { warnOnce } from "./warnings.js"
@@ -100,6 +102,8 @@ export interface Request extends RequestOptions {
   isRaw?: boolean
   /** The user sees that it waits, so even a permanent redirect counts as an outage. */
   showsRetries?: boolean
+  /** It belongs to a writer or a follower, although its retries have a limit. */
+  isLongLived?: boolean
 }
 
 export type Consumer<R> = (incoming: Incoming) => Promise<R>
@@ -119,6 +123,7 @@ export class Connection {
   hasSharedAppends = false
   readonly #options: ClientOptions
   readonly #credential: Credential
+  readonly #firstContact: FirstContact
   readonly #limit?: RequestLimit
   /** Breaks the connections of the live reads that have the client's credential. */
   readonly #liveRequests = new Set<() => void>()
@@ -135,6 +140,7 @@ export class Connection {
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs, options.cacheToken)
+    this.#firstContact = new FirstContact(origin)
     const leavesItToFetch = Boolean(options.fetch) && !token
     this.credentialVaries = this.#credential.isPerRequest
       ? mayBeBackend()
@@ -168,9 +174,13 @@ export class Connection {
     for (const cancel of this.#liveRequests) cancel()
   }
 
-  /** For a 403 inside a successful response. `attempt` handles that of a whole request. */
-  hasOtherTokenThan(token: MaybeToken): Promise<boolean> {
-    return this.#credential.hasOtherThan(token)
+  /**
+   * For a 403 inside a successful response. `attempt` handles that of a whole request. Call it
+   * before the request. The result says whether there is another token than the refused one.
+   */
+  prepareForRefusal(): (token: MaybeToken) => Promise<boolean> {
+    const { rechecks } = this.#credential
+    return (token) => this.#credential.hasOtherThan(token, rechecks)
   }
 
   send(path: string, request: Request = {}) {
@@ -210,6 +220,8 @@ export class Connection {
         return await attempt(isRetry)
       } catch (error) {
         throwIfAborted(signal)
+        const refusal = error instanceof TokenFailure && frameworkRefusalIn(error.cause)
+        if (refusal && request.retryForMs !== Infinity && !request.isLongLived) throw refusal
         refusedTokens = hasStatus(error, 401) ? refusedTokens + 1 : 0
         const canRetry =
           isTemporary(error) ||
@@ -256,10 +268,13 @@ export class Connection {
     const checks = { route, form, isRaw, pin, strictWrites, retryForMs }
     // In Node.js 20, new members behind a leading spread are slow.
     const options = { fetch, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
-    return {
-      token,
-      ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),
-    }
+    const init = { method, headers, body, keepalive, signal }
+    const incoming = await (this.#firstContact.hasResponse
+      ? exchange(url, init, options)
+      : this.#firstContact.watch(fetch, { signal, isLive: Boolean(query.live) }, (fetch) =>
+          exchange(url, init, { ...options, fetch }),
+        ))
+    return { token, ...incoming }
   }
 }
 

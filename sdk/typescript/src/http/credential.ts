@@ -2,7 +2,7 @@
 
 import { ForeignResponse, HeadwaterError, hasStatus } from "../errors.js"
 import { isBackend, isolatesRequests } from "../runtime.js"
-import { childController, unlessAborted } from "../signals.js"
+import { childController, sleep, unlessAborted } from "../signals.js"
 import { SingleFlight } from "../single-flight.js"
 import { frameworkSignalIn } from "./framework-signals.js"
 import { warnOnce } from "./warnings.js"
@@ -52,7 +52,10 @@ export class Credential {
   #renewal = new SingleFlight<{ token: MaybeToken }>()
   #held?: { token: MaybeToken }
   /** The last call that a 403 has caused. */
-  #recheck?: { startedAt: number; ended: Promise<unknown> }
+  #recheck?: { startedAt: number; running?: Promise<unknown> }
+  #startedRechecks = 0
+  /** The number of the newest such call that has ended, counted from 1. */
+  #endedRecheck = 0
 
   constructor(source: Token | null | undefined, timeoutMs: number, cacheToken?: boolean) {
     this.#source = source
@@ -70,6 +73,11 @@ export class Credential {
     return typeof this.#source === "function"
   }
 
+  /** How many calls of the token function a 403 has caused. See `hasOtherThan`. */
+  get rechecks(): number {
+    return this.#startedRechecks
+  }
+
   forget(): void {
     this.#renewal = new SingleFlight()
     this.#held = undefined
@@ -84,6 +92,7 @@ export class Credential {
     }
     if (this.#warnsOfReuse && this.#wasUsed) warnOnce(REUSE_WARNING)
     this.#wasUsed = true
+    const { rechecks } = this
     let forbidden: { token: MaybeToken } | undefined
     const sendFirst = (token: MaybeToken) =>
       send(token).catch((error) => {
@@ -93,27 +102,38 @@ export class Credential {
     try {
       return await this.#sendValid(sendFirst, signal)
     } catch (error) {
-      if (!forbidden || !(await this.hasOtherThan(forbidden.token, signal))) throw error
+      if (!forbidden || !(await this.hasOtherThan(forbidden.token, rechecks, signal))) throw error
       return this.#sendValid(send, signal)
     }
   }
 
   /**
-   * Whether a request that has got 403 with this token can be sent with another one, because
-   * another user has signed in. If the token function fails, the present token stays.
+   * Whether a request that has got 403 with this token can be sent with another one, because the
+   * user has a new right, or another user has signed in. If the function fails, the token stays.
+   * `rechecks` is the count from before the request: those calls may be older than the right.
    */
-  async hasOtherThan(token: MaybeToken, signal?: AbortSignal): Promise<boolean> {
+  async hasOtherThan(token: MaybeToken, rechecks: number, signal?: AbortSignal): Promise<boolean> {
     if (typeof this.#source !== "function" || this.isPerRequest) return false
-    const isReplaced = () => !this.#held || this.#held.token !== token
-    if (isReplaced()) return true
-    const now = performance.now()
-    if (!this.#recheck || now - this.#recheck.startedAt >= RECHECK_INTERVAL_MS) {
-      this.#recheck = { startedAt: now, ended: this.#renew(this.#source).catch(() => {}) }
-    } else if (isolatesRequests) {
-      return false
+    while (this.#held && this.#endedRecheck <= rechecks) {
+      const { running, startedAt = -Infinity } = this.#recheck ?? {}
+      const waitMs = startedAt + RECHECK_INTERVAL_MS - performance.now()
+      if (running && !isolatesRequests) await unlessAborted(running, signal)
+      else if (waitMs > 0) await sleep(waitMs, signal)
+      else await unlessAborted(this.#startRecheck(this.#source), signal)
     }
-    await unlessAborted(this.#recheck.ended, signal)
-    return isReplaced()
+    return !this.#held || this.#held.token !== token
+  }
+
+  #startRecheck(source: Exclude<Token, string>): Promise<unknown> {
+    const number = ++this.#startedRechecks
+    const startedAt = performance.now()
+    const end = () => {
+      this.#endedRecheck = Math.max(this.#endedRecheck, number)
+      if (this.#recheck?.running === running) this.#recheck = { startedAt }
+    }
+    const running: Promise<unknown> = this.#renew(source).then(end, end)
+    this.#recheck = { startedAt, running }
+    return running
   }
 
   /** Sends with the present token, and after a 401 once more with a new one. */

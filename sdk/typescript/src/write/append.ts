@@ -22,7 +22,7 @@ const MAX_SHARED_TEXT = 1024
 export interface AppendRequest
   extends Pick<
     Request,
-    "signal" | "retryForMs" | "onRetry" | "showsRetries" | "keepalive" | "pause"
+    "signal" | "retryForMs" | "onRetry" | "showsRetries" | "isLongLived" | "keepalive" | "pause"
   > {
   expectOffset?: string
   expectRecord?: number

@@ -151,9 +151,10 @@ export class SharedAppends {
   async #request(route: string, batch: Attempt[]): Promise<Results> {
     const body = framedBody({ appends: batch.map(({ element }) => element()) }, batch)
     const request = { method: "POST", headers: { "content-type": FRAMES_TYPE }, body }
+    const hasOtherTokenThan = this.#connection.prepareForRefusal()
     const consume = async (incoming: Incoming) => ({
       results: (await readJson<{ results: Result[] }>(incoming)).results,
-      hasOtherToken: () => this.#connection.hasOtherTokenThan(incoming.token),
+      hasOtherToken: () => hasOtherTokenThan(incoming.token),
     })
     try {
       const results = await this.#connection.attempt(route, request, consume)

@@ -207,7 +207,8 @@ export class Writer<T> {
   async #sendBatches(signal: AbortSignal) {
     const { retryForMs, keepalive, onRetrying } = this.#options
     const onRetry = (error: unknown) => onRetrying?.(true, error)
-    const request = { signal, retryForMs, onRetry, showsRetries: onRetrying !== undefined }
+    const showsRetries = onRetrying !== undefined
+    const request = { signal, retryForMs, onRetry, showsRetries, isLongLived: true }
     // A page that is closing has time for one request only.
     if (!this.#isPrepared && !keepalive) await this.#prepare(request)
     this.#isPrepared = true

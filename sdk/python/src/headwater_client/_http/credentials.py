@@ -45,6 +45,10 @@ class Credentials:
         self._cached: str | None = None
         self._renewal: asyncio.Task[None] | None = None
         self._rechecked_at = -math.inf
+        # Counts the calls of the function that a 403 has caused.
+        self.rechecks = 0
+        # The number of the newest such call that has ended.
+        self._ended_recheck = 0
         # Counts the calls of `forget`. A renewal that began before one of them has no effect.
         self._generation = 0
 
@@ -77,21 +81,37 @@ class Credentials:
         self._cached = self._renewal = None
         self._rechecked_at = -math.inf
 
-    async def has_other_than(self, number: int, scheduler: Scheduler, timeout: float) -> bool:
+    async def has_other_than(
+        self, number: int, rechecks: int, scheduler: Scheduler, timeout: float
+    ) -> bool:
         """Whether a request that has got 403 with this token can be sent with another one.
 
-        That is so after another user has signed in. If the function fails, the present token stays.
+        That is so if the user has a new right, or another user has signed in. If the function
+        fails, the present token stays. `rechecks` is the count from before the request: those
+        calls may be older than the right.
         """
         if not (self.is_renewable and callable(source := self._source)):
             return False
-        if not self._is_replaced(number):
-            renewal = self._running_renewal(scheduler)
-            if not renewal and time.monotonic() - self._rechecked_at >= RECHECK_SECONDS:
-                self._rechecked_at = time.monotonic()
-                renewal = self._renewal = scheduler.spawn(self._renew(source, scheduler, timeout))
-            if renewal:
+        while self._cached is not None and self._ended_recheck <= rechecks:
+            wait = self._rechecked_at + RECHECK_SECONDS - time.monotonic()
+            if renewal := self._running_renewal(scheduler):
                 await scheduler.join(renewal)
-        return self._is_replaced(number)
+            elif wait > 0:
+                await scheduler.sleep(wait)
+            else:
+                self._rechecked_at = time.monotonic()
+                self.rechecks += 1
+                recheck = self._recheck(self.rechecks, source, scheduler, timeout)
+                self._renewal = scheduler.spawn(recheck)
+        return self._cached is None or number != self.number
+
+    async def _recheck(
+        self, number: int, source: Callable[[], object], scheduler: Scheduler, timeout: float
+    ) -> None:
+        try:
+            await self._renew(source, scheduler, timeout)
+        finally:
+            self._ended_recheck = max(self._ended_recheck, number)
 
     async def _call_uncached(self, source: Callable[[], Any], scheduler: Scheduler) -> str:
         """Only a failure of the network becomes an error that is retried."""
@@ -103,9 +123,6 @@ class Credentials:
             if isinstance(error, getattr(sys.modules.get("aiohttp"), "ClientConnectionError", ())):
                 raise _failure_of_function(error) from error
             raise
-
-    def _is_replaced(self, number: int) -> bool:
-        return self._cached is None or number != self.number
 
     def _running_renewal(self, scheduler: Scheduler) -> asyncio.Task[None] | None:
         renewal = self._renewal

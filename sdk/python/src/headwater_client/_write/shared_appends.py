@@ -84,10 +84,11 @@ class SharedAppends:
             return await append.send_alone(self._session)
         queue = self._queue(bucket)
         if append.must_share or queue.tickets or self._rest_of_pause(queue):
+            rechecks = self._session.credentials.rechecks
             ticket = await self._wait(queue, _Ticket(append))
             if ticket.error:
                 raise ticket.error
-            if ticket.result and not await self._can_use_other_token(ticket):
+            if ticket.result and not await self._can_use_other_token(ticket, rechecks):
                 return append.shared_result(ticket.result)
             queue = self._queue(bucket)
         self._begin_request(queue, 1)
@@ -96,9 +97,10 @@ class SharedAppends:
         finally:
             self._end_request(queue, 1)
 
-    async def _can_use_other_token(self, ticket: _Ticket) -> bool:
-        is_forbidden = ticket.result is not None and ticket.result["status"] == 403
-        return is_forbidden and await self._session.has_other_token_than(ticket.token_number)
+    async def _can_use_other_token(self, ticket: _Ticket, rechecks: int) -> bool:
+        if ticket.result is None or ticket.result["status"] != 403:
+            return False
+        return await self._session.has_other_token_than(ticket.token_number, rechecks)
 
     def _can_share(self, append: Append) -> bool:
         if not self._session.shares_appends or append.address.bucket in self._refused:
