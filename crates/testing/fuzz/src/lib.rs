@@ -26,6 +26,7 @@ mod objects;
 mod panics;
 mod scan;
 mod scope;
+mod scope_list;
 mod session;
 mod sse;
 mod state_offsets;
@@ -55,7 +56,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 20] = [
+pub const TARGETS: [Target; 21] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
@@ -125,6 +126,11 @@ pub const TARGETS: [Target; 20] = [
         name: "scope",
         demand: "scopes and templates: texts round-trip, different claims never share a stream",
         run: scope::run,
+    },
+    Target {
+        name: "scope_list",
+        demand: "scope streams: a list allows what its scopes do, and nothing beyond its bucket",
+        run: scope_list::run,
     },
     Target {
         name: "multi",
