@@ -34,9 +34,15 @@ pub struct Host {
 impl Host {
     /// Starts a server on an empty directory.
     pub fn start() -> Self {
+        Self::start_with(|_| {})
+    }
+
+    /// Like [`Self::start`], with other settings.
+    pub fn start_with(change: impl FnOnce(&mut Config)) -> Self {
         let prefix = format!("headwater-model-{}-", std::process::id());
         let directory = TempDir::with_prefix_in(prefix, directory()).expect("a directory");
         let mut config = Config { data_dir: directory.path().join("data"), ..config() };
+        change(&mut config);
         if let Ok(url) = std::env::var(STORE_VARIABLE) {
             let name = directory.path().file_name().unwrap_or_default().display();
             config.store.durable_in = Some(format!("{url}/{name}").parse().expect("a store's URL"));
@@ -76,7 +82,7 @@ impl Host {
     }
 
     /// The address for a case. Cases use different nodes.
-    pub(crate) fn address_for(&self, case: u64) -> SocketAddr {
+    pub fn address_for(&self, case: u64) -> SocketAddr {
         let node = usize::try_from(case % self.servers.len() as u64).expect("an index");
         self.servers[node].address()
     }

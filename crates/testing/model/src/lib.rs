@@ -5,7 +5,8 @@
 //! random requests ([`generate`]) over real connections, and compares each response with the
 //! model's ([`check`]). The test controls the clock and sometimes restarts the server. Everything
 //! follows from a seed and a case number, so these two replay a case. [`mixed`] cases add the
-//! features with background work.
+//! features with background work. These cases have no credentials: `tests/it/sharing.rs` is the
+//! model of access.
 //!
 //! Gaps: background work runs only between requests, and a crash loses no write. There is no
 //! `--paused` and no limit of links, and there are too few streams to fill a wake. A write soon

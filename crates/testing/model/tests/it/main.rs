@@ -1,5 +1,7 @@
 //! The real server against the model, and the model against servers with a fault.
 
+mod sharing;
+
 use headwater_model::coverage::Coverage;
 use headwater_model::drive::{Plan, run};
 use headwater_model::injected_fault::InjectedFault;
