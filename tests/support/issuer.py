@@ -4,6 +4,7 @@ import base64
 import json
 import pathlib
 import time
+from collections.abc import Mapping
 
 from tests.support.certificates import openssl
 
@@ -22,7 +23,7 @@ def plain_signature(der: bytes) -> bytes:
 class Issuer:
     """Signs with RS256 or ES256. `key_set` is its JWK set, as text."""
 
-    def __init__(self, folder, algorithm="RS256"):
+    def __init__(self, folder: str | pathlib.Path, algorithm: str = "RS256") -> None:
         self.algorithm, self.key = algorithm, pathlib.Path(folder, f"{algorithm}.pem")
         if algorithm == "RS256":
             openssl("genrsa", "-out", self.key, "2048")
@@ -35,7 +36,7 @@ class Issuer:
             public = {"kty": "EC", "crv": "P-256", "x": x, "y": y}
         self.key_set = json.dumps({"keys": [{**public, "kid": "1", "use": "sig"}]})
 
-    def sign(self, claims):
+    def sign(self, claims: Mapping[str, object]) -> str:
         """Adds `iat` and `exp`. Call it after a start: a JWT must not be older than its bucket."""
         now = int(time.time())
         header = {"alg": self.algorithm, "typ": "JWT", "kid": "1"}
