@@ -95,6 +95,28 @@ class ScopeStreams(ClusterTest):
         self.assertEqual(list(data(kept)), [])
         wait_until("the end of all watches", lambda: metric(owner, "headwater_watches") == 0)
 
+    def test_the_rate_of_the_bucket_does_not_delay_a_removal_through_a_standby(self):
+        owner, standby = self.cluster(*self.flags, standbys=1, put_seconds=0)
+        self.prepare(owner)
+        key = json.dumps({"scopes": ["demo/scopes.*:admin", "demo:append"]})
+        token = json.loads(self.expect(201, owner, "POST", "/-/keys", key, ROOT).body)["token"]
+        backend = {"Authorization": f"Bearer {token}", **JSON}
+        names = [f"s{number}" for number in range(300)]
+        creates = [{"stream": name, "create": True, "messages": [1]} for name in names]
+        self.expect(200, owner, "POST", "/-/append/demo", json.dumps({"appends": creates}), ROOT)
+        self.share(owner, *names)
+        self.expect(200, owner, "PUT", "/-/limits/demo", '{"max_request_rate":1}', ROOT)
+        # This read leaves the bucket with a debt of five minutes.
+        read = json.dumps({"streams": dict.fromkeys(names, "-1")})
+        self.expect(200, standby, "POST", "/-/read/demo", read, self.ada)
+
+        self.expect(200, standby, "HEAD", LIST, None, backend)
+        self.expect(204, standby, "POST", LIST, '{"scopes":[]}', backend)
+        appends = [{"stream": name, "messages": [1]} for name in ("a", "scopes.ada")]
+        body = json.dumps({"appends": appends})
+        answer = self.expect(200, standby, "POST", "/-/append/demo", body, backend)
+        self.assertEqual([it["status"] for it in json.loads(answer.body)["results"]], [429, 204])
+
     def test_a_removal_outlasts_a_failover_and_the_new_owner_applies_the_next_one(self):
         owner, standby = self.pair_with_fast_failover(*self.flags)
         self.prepare(owner)
