@@ -41,6 +41,8 @@ pub struct Ask {
     pub headers: Vec<(&'static str, String)>,
     /// The body.
     pub body: Vec<u8>,
+    /// Whether its sender has only the action `append`.
+    pub is_of_editor: bool,
 }
 
 impl Ask {
@@ -55,6 +57,7 @@ impl Ask {
             query: Vec::new(),
             headers: Vec::new(),
             body: Vec::new(),
+            is_of_editor: false,
         }
     }
 
@@ -151,6 +154,9 @@ impl fmt::Display for Ask {
         write!(f, "{} {}", self.method, self.target())?;
         for (name, value) in &self.headers {
             write!(f, " {name}={value:?}")?;
+        }
+        if self.is_of_editor {
+            f.write_str(" by an editor")?;
         }
         if !self.body.is_empty() {
             write!(f, " <- \"{}\"", excerpt(&self.body))?;

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::ask::Ask;
 use crate::check::Answer;
 use crate::json::elements;
-use crate::model::{Deliveries, Settings};
+use crate::model::{Access, Deliveries, Settings};
 
 /// The fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,6 +83,8 @@ pub enum InjectedFault {
     LostWebhook,
     /// The new part of a partly repeated atomic request is stored.
     HalfStored,
+    /// An editor closes a stream in spite of the level.
+    EditorCloses,
 }
 
 impl InjectedFault {
@@ -114,7 +116,7 @@ impl InjectedFault {
     ];
 
     /// The faults that need mixed cases.
-    pub const MIXED: [Self; 13] = [
+    pub const MIXED: [Self; 14] = [
         Self::NoRules,
         Self::NoGrace,
         Self::NoQuota,
@@ -128,6 +130,7 @@ impl InjectedFault {
         Self::RepeatedEvent,
         Self::LostWebhook,
         Self::HalfStored,
+        Self::EditorCloses,
     ];
 
     /// Returns the settings that the server gets instead of the model's.
@@ -136,6 +139,9 @@ impl InjectedFault {
             Self::NoGrace => Settings { snapshot_grace_ms: 0, ..settings },
             Self::NoQuota => Settings { bucket_bytes: None, ..settings },
             Self::HalfStored => Settings { refuses_partial_repetitions: false, ..settings },
+            Self::EditorCloses if settings.access == Access::CloseNeedsCreate => {
+                Settings { access: Access::AppendCloses, ..settings }
+            }
             _ => settings,
         }
     }

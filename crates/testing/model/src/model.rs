@@ -11,6 +11,7 @@ use crate::ask::{Ask, Body, Expect, Surface};
 use crate::check;
 use crate::coverage::Coverage;
 
+mod access;
 mod buckets;
 mod create;
 mod extras;
@@ -24,6 +25,7 @@ mod rule;
 mod subscription;
 mod write;
 
+pub use access::Access;
 pub use create::EPOCH_MS;
 pub use quota::Settings;
 pub use subscription::{Deliveries, Subscription};
@@ -372,7 +374,9 @@ impl Model {
             |model: &mut Self| Some(model.stream(key.as_ref()?).ok()?.incarnation.clone());
         let before = incarnation(self);
         let expect = self.dispatch(ask).unwrap_or_else(|refusal| refusal);
-        let mut expect = expect.with_some("stream-incarnation", before.or(incarnation(self)));
+        // A client without the permission learns nothing about the stream.
+        let shown = before.or(incarnation(self)).filter(|_| expect.status != 401);
+        let mut expect = expect.with_some("stream-incarnation", shown);
         if ask.method == "HEAD" && matches!(expect.body, Body::Problem(_)) {
             expect.headers.retain(|(name, _)| *name != "content-type");
         }

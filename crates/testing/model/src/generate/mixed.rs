@@ -6,7 +6,7 @@ pub use super::scope::Scope;
 use super::scope::{BUCKET, STREAMS};
 use super::{any, append, bucket, create, head, multi, named, parameters, publish, subscription};
 use crate::ask::{Ask, Surface};
-use crate::model::{Model, Stream};
+use crate::model::{Access, Model, Stream};
 use crate::rng::Rng;
 
 const TAG: &str = "mixed";
@@ -26,6 +26,13 @@ const RULES: [&str; 11] = [
 
 /// Generates the request of a step.
 pub fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
+    let ask = any_request(rng, model, scope);
+    let is_append = ask.method == "POST" && ["", "append"].contains(&ask.resource.as_str());
+    let is_of_editor = is_append && model.settings.access != Access::Open && rng.one_in(2);
+    Ask { is_of_editor, ..ask }
+}
+
+fn any_request(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
     if !scope.is_base && !model.has_bucket(BUCKET) {
         let ask = scope.on_bucket("PUT", "");
         return if rng.one_in(2) { with_rule(rng, ask) } else { ask };

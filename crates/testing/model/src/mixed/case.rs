@@ -7,12 +7,12 @@ use headwater_storage::MemDisk;
 use serde_json::Value;
 
 use super::Workload;
-use super::host::{SteppedHost, Stop};
+use super::host::{ROOT_KEY, SteppedHost, Stop};
 use crate::ask::{Ask, Body, Expect};
 use crate::check::{self, Answer, check};
 use crate::generate::mixed::Scope;
 use crate::injected_fault::InjectedFault;
-use crate::model::{Deliveries, EPOCH_MS, Key, Model, Settings, frames, offset};
+use crate::model::{Access, Deliveries, EPOCH_MS, Key, Model, Settings, frames, offset};
 use crate::receiver::Receiver;
 use crate::receiver::Reply::{Accepted, Done, Failed};
 use crate::rng::Rng;
@@ -61,6 +61,11 @@ impl Case {
         let scope = Scope { is_base: rng.one_in(5), urls: receivers.each_ref().map(Receiver::url) };
         model.settings.refuses_partial_repetitions = rng.one_in(2);
         model.settings.producers = rng.one_in(3).then_some(1);
+        model.settings.access = match log_id % 5 {
+            0 => Access::AppendCloses,
+            1 | 2 => Access::CloseNeedsCreate,
+            _ => Access::Open,
+        };
         if workload == Workload::Keys {
             model.settings = Settings::default();
         }
@@ -100,7 +105,12 @@ impl Case {
     pub(super) fn send(&mut self, ask: &Ask, expect: &Expect) -> Result<Answer, String> {
         let open = || Connection::open(self.host.address()).map_err(|lost| format!("{lost:?}"));
         let mut connection = self.connection.take().map_or_else(open, Ok)?;
-        let sent = self.fault.map_or_else(|| ask.request(), |fault| fault.request(ask).request());
+        let mut sent =
+            self.fault.map_or_else(|| ask.request(), |fault| fault.request(ask).request());
+        let needs_key = self.model.settings.access != Access::Open && !ask.is_of_editor;
+        if needs_key && ask.header("authorization").is_none() {
+            sent = sent.header("Authorization", &format!("Bearer {ROOT_KEY}"));
+        }
         let answer =
             connection.send(&sent).and_then(|()| check::receive(&mut connection, ask, expect));
         let mut answer = answer.map_err(|error| format!("no response to {ask}: {error}"))?;

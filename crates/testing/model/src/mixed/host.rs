@@ -3,15 +3,21 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use headwater_core::access::Scopes;
 use headwater_core::split::SplitStep;
 use headwater_datadir::Capture;
 use headwater_engine::clock::ManualClock;
 use headwater_engine::{Dependencies, Engine, MemoryQuota, Quotas, SubscriptionLimits};
 use headwater_server::SteppedServer;
+use headwater_server::auth::{RootKey, Rules};
+use headwater_server::config::Config;
 use headwater_storage::{Disk, MemDisk, Options};
 
 use crate::host::config;
-use crate::model::{EPOCH_MS, Settings};
+use crate::model::{Access, EPOCH_MS, Settings};
+
+/// The credential of each request that is not an editor's.
+pub(super) const ROOT_KEY: &str = "the-root-key-of-the-servers-of-mixed-cases";
 
 /// Background work that takes more steps at one instant is an endless loop.
 const STEPS_MAX: usize = 2_000;
@@ -60,7 +66,15 @@ impl Machine {
         engine
             .subscriptions
             .start(SubscriptionLimits { subscriptions_max, ..SubscriptionLimits::default() });
-        let server = SteppedServer::start(&config(), &engine).expect("a server starts");
+        let editors = Scopes::parse("*:append").expect("a valid scope");
+        let rules = Rules { root: RootKey::new(ROOT_KEY), anonymous: editors, ..Rules::default() };
+        let mut config = Config {
+            auth: (settings.access != Access::Open).then_some(rules),
+            close_needs_create: settings.access == Access::CloseNeedsCreate,
+            ..config()
+        };
+        config.webhooks.loopback = Some(true);
+        let server = SteppedServer::start(&config, &engine).expect("a server starts");
         (engine, Some(server))
     }
 }

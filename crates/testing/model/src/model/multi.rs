@@ -64,11 +64,22 @@ impl Model {
         let is_atomic = request["atomic"] == true;
         let (mut after, mut results) = (self.clone(), Vec::new());
         let mut parts = Vec::new();
+        // All permissions are checked before the first append.
+        let mut appends = Vec::new();
         for element in request["appends"].as_array().into_iter().flatten() {
             let key = key_in(ask, &element["stream"]);
+            let mut single = single_append(&key, element, &mut payloads);
+            single.is_of_editor = ask.is_of_editor;
+            let may_create = element["create"] == true && element["incarnation"].is_null();
+            match after.check_permissions(&single, may_create) {
+                Err(refusal) if is_atomic => return Err(refusal),
+                permitted => appends.push((element, key, single, permitted)),
+            }
+        }
+        for (element, key, single, permitted) in appends {
             let writes = after.streams.get(&key).map(|stream| stream.writes);
-            let single = single_append(&key, element, &mut payloads);
-            let answer = after.append_or_create(&single, &key, element["create"] == true);
+            let creates = element["create"] == true;
+            let answer = permitted.and_then(|()| after.append_or_create(&single, &key, creates));
             let expect = match answer {
                 Err(refusal) if is_atomic => return Err(refusal),
                 Ok(expect) | Err(expect) => expect,

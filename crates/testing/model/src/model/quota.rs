@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Key, Model, Stream};
+use super::{Access, Key, Model, Stream};
 use crate::ask::{ANY, Ask, Expect};
 use crate::check;
 
@@ -27,6 +27,8 @@ pub struct Settings {
     pub memory_percent: u64,
     /// `--defaults 0.9`, for atomic requests.
     pub refuses_partial_repetitions: bool,
+    /// Which credentials a request needs.
+    pub access: Access,
 }
 
 impl Settings {

@@ -74,7 +74,7 @@ impl Model {
     pub(super) fn append(&mut self, ask: &Ask, key: &Key) -> Answer {
         let (now, free) = (self.now, self.free_bytes(&key.0));
         let producers_max = self.settings.producers_max();
-        let stream = self.stream(key)?;
+        self.stream(key)?;
         let stamp = stamp(ask)?;
         let record_match = match ask.header("stream-record-match") {
             None => None,
@@ -82,6 +82,8 @@ impl Model {
                 Some(parse_number(text, 20).ok_or(Expect::problem(400, "INVALID_HEADER"))?)
             }
         };
+        self.check_permissions(ask, false)?;
+        let stream = self.stream(key)?;
         let content_type = ask.header("content-type");
         if !ask.body.is_empty() {
             content_type.map_or(Ok(()), check_content_type)?;
