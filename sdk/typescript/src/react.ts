@@ -10,10 +10,13 @@ import {
   useState,
   useSyncExternalStore,
 } from "react"
-import type { ConnectionState } from "./http/connection.js"
-import type { FollowOptions } from "./read/reader.js"
-import type { Gap } from "./read/retention.js"
-import { CONNECTING, MessageWindow, type View } from "./read/window.js"
+import {
+  CONNECTING,
+  MessageWindow,
+  type StreamState,
+  type UseStreamOptions,
+  type View,
+} from "./read/window.js"
 import type { Session } from "./session.js"
 import type { AnyStateDefinition } from "./state/definition.js"
 import { labelOf } from "./state/label.js"
@@ -27,44 +30,7 @@ import { OptimisticState } from "./state/optimistic.js"
 import type { Stream } from "./stream.js"
 
 export type { CommandAttempt, CommandOptions } from "./state/live-state.js"
-export type { LiveState, UseStreamStateOptions, UseStreamStateResult }
-
-/** The options of `useStream`. */
-export interface UseStreamOptions
-  extends Pick<FollowOptions, "offset" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"> {
-  /** Keeps only so many of the newest messages. `loadOlder` raises it. Default: all. */
-  maxMessages?: number
-}
-
-/** The result of `useStream`. */
-export interface StreamState<T> {
-  /** The messages that have been read, oldest first. */
-  messages: T[]
-  /** On JSON streams: the record number of the first of `messages`, unless a bootstrap gave it. */
-  record?: number
-  /** Whether `loadOlder` can find messages. False on other streams than JSON, and with a `snapshot`. */
-  hasOlder?: boolean
-  /**
-   * Puts up to `count` older messages before `messages`, and raises `maxMessages` by `count`.
-   * Default: the option `last`, or 50. Concurrent calls share the first one's request.
-   * Rejects if the read fails, for example with `STREAM_REPLACED`.
-   */
-  loadOlder?: (count?: number) => Promise<void>
-  /** Drops the messages and starts again with the options, even after `gone` or `failed`. */
-  restart?: () => void
-  /** The offset after `messages`, once a batch has arrived. */
-  offset?: string
-  /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
-  incarnation?: string
-  /** With `bootstrap`: it stands for everything before `messages`. */
-  snapshot?: Uint8Array
-  /** The latest gap, with `skipGaps`. */
-  gap?: Gap
-  /** `live` means that the messages have reached the tail. `idle` is for a missing `stream`. */
-  status: "idle" | "connecting" | ConnectionState | "closed" | "failed"
-  /** With `gone` and `failed`. */
-  error?: unknown
-}
+export type { LiveState, StreamState, UseStreamOptions, UseStreamStateOptions, UseStreamStateResult }
 
 const IDLE: View<never> = { messages: [], status: "idle", hasOlder: false }
 

@@ -1,14 +1,51 @@
 /** The list of `useStream`: it follows a stream at one end, and loads older messages at the other. */
 
 import type { ConnectionState } from "../http/connection.js"
-import type { StreamState, UseStreamOptions } from "../react.js"
 import type { Stream } from "../stream.js"
 import { wholeNumber } from "./range.js"
-import type { Batch } from "./reader.js"
+import type { Batch, FollowOptions } from "./reader.js"
 import { recordIn } from "./records.js"
+import type { Gap } from "./retention.js"
 
 /** How many messages `loadOlder` loads if neither the call nor the option `last` says it. */
 const DEFAULT_COUNT = 50
+
+/** The options of `useStream`. */
+export interface UseStreamOptions
+  extends Pick<FollowOptions, "offset" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"> {
+  /** Keeps only so many of the newest messages. `loadOlder` raises it. Default: all. */
+  maxMessages?: number
+}
+
+/** The result of `useStream`. */
+export interface StreamState<T> {
+  /** The messages that have been read, oldest first. */
+  messages: T[]
+  /** On JSON streams: the record number of the first of `messages`, unless a bootstrap gave it. */
+  record?: number
+  /** Whether `loadOlder` can find messages. False on other streams than JSON, and with a `snapshot`. */
+  hasOlder?: boolean
+  /**
+   * Puts up to `count` older messages before `messages`, and raises `maxMessages` by `count`.
+   * Default: the option `last`, or 50. Concurrent calls share the first one's request.
+   * Rejects if the read fails, for example with `STREAM_REPLACED`.
+   */
+  loadOlder?: (count?: number) => Promise<void>
+  /** Drops the messages and starts again with the options, even after `gone` or `failed`. */
+  restart?: () => void
+  /** The offset after `messages`, once a batch has arrived. */
+  offset?: string
+  /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
+  incarnation?: string
+  /** With `bootstrap`: it stands for everything before `messages`. */
+  snapshot?: Uint8Array
+  /** The latest gap, with `skipGaps`. */
+  gap?: Gap
+  /** `live` means that the messages have reached the tail. `idle` is for a missing `stream`. */
+  status: "idle" | "connecting" | ConnectionState | "closed" | "failed"
+  /** With `gone` and `failed`. */
+  error?: unknown
+}
 
 export type View<T> = StreamState<T> & { hasOlder: boolean }
 

@@ -2,6 +2,7 @@
 //! long-poll or as server-sent events.
 
 mod page;
+mod place;
 mod reader;
 mod source;
 mod sources;

@@ -8,6 +8,7 @@ use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::multi::StreamRead;
 use serde_json::{Map, Value};
 
+use super::place::place;
 use super::stalled::StalledRead;
 use crate::http::engine_handle::lookup;
 use crate::http::engine_handle::watch::Watch;
@@ -208,19 +209,4 @@ impl Source {
             Err(failure) => self.fail(telemetry, failure),
         }
     }
-}
-
-/// The message boundary at which a read begins. `tail_bytes` is that of [`Source::tail_bytes`].
-pub(super) async fn place(
-    engine: &EngineHandle,
-    stream: &StreamMetadata,
-    start: &Start,
-    tail_bytes: Option<u64>,
-) -> Result<Boundary, Failure> {
-    if let (Start::Record(_), Some(count)) = (start, tail_bytes) {
-        // Boxed, since only the first page needs the memory for it.
-        let exact = Box::pin(engine.start_before_tail(stream, count)).await?;
-        return engine.place(stream, &exact).await;
-    }
-    engine.place(stream, start).await
 }

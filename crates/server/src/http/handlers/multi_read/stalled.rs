@@ -4,7 +4,7 @@
 use headwater_core::ids::Boundary;
 use headwater_core::stream::read::{Start, StreamMetadata};
 
-use super::source::place;
+use super::place::place;
 use crate::http::{Budgets, EngineHandle, Failure};
 
 /// What the page wanted to read.
