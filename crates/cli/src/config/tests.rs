@@ -34,6 +34,7 @@ fn sample(setting: &Setting) -> String {
         ("root-key-file", _) => root_key_file().display().to_string(),
         ("anonymous", _) => "demo:read".to_owned(),
         ("jwt-scope", _) => "demo/{sub}.*:read,append".to_owned(),
+        ("jwt-scope-stream", _) => "demo/scopes.{sub}".to_owned(),
         ("jwt-require", _) => "sts!=pending".to_owned(),
         ("cors", _) => "demo=https://seven".to_owned(),
         ("trusted-proxies", _) => "10.7.0.0/16".to_owned(),
