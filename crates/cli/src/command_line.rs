@@ -73,13 +73,10 @@ impl CommandLine {
                 }
                 matches
             }
-            Err(error) => match without_needs(&arguments, &error) {
-                Some(matches) => matches,
-                None => {
-                    let error = naming_its_variable(error, &arguments);
-                    without_link_tokens(explaining_follow(error, &arguments)).exit()
-                }
-            },
+            Err(error) => without_needs(&arguments, &error).unwrap_or_else(|| {
+                let error = naming_its_variable(error, &arguments);
+                without_link_tokens(explaining_follow(error, &arguments)).exit()
+            }),
         };
         Self { arguments, matches, owner: Owner::Headwater }
     }

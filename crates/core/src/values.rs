@@ -46,6 +46,7 @@ pub fn default_producer_limit(memory_limit: Option<u64>) -> u32 {
 
 /// The two clocks that decisions use, and the condition of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct Now {
     /// Node time, which determines all orders and never goes backwards.
     pub node: NodeTime,

@@ -8,7 +8,7 @@ use crate::failure::Outcome;
 use crate::output::screen::Screen;
 use crate::output::table::{Column, Kind, Table};
 
-/// List rates, latencies and errors for up to the last 15 minutes, one row per 2 seconds.
+/// List the rates, latencies and errors of the last 15 minutes, a row for every 2 s.
 ///
 /// Requires a key with the scope `*:admin` if the server uses --auth.
 #[derive(Debug, clap::Args)]

@@ -137,10 +137,8 @@ fn advice(code: &str) -> Option<&'static str> {
         }
         "PRODUCER_EPOCH_START" => "a new epoch starts with --producer-seq 0",
         "PRODUCER_GAP" => "send the missing sequence numbers first",
-        "PRODUCER_LIMIT" => {
-            "use a --producer-id that the stream has already, or raise --max-producers of \
-             `headwater serve`"
-        }
+        // The server's message says which setting raises the limit.
+        "PRODUCER_LIMIT" => "use a --producer-id that the stream has already",
         "STREAM_SEQ_CONFLICT" => "--seq must be greater than the last one, compared byte by byte",
         "INVALID_JSON" => "text in JSON needs double quotes, like '{\"text\":\"hello\"}'",
         "BODY_TOO_LARGE" => {

@@ -198,7 +198,7 @@ impl Entry {
         Some(entry)
     }
 
-    fn key<'a>(self, names: &'a str) -> (Kind, &'a str) {
+    fn key(self, names: &str) -> (Kind, &str) {
         let start = self.start as usize;
         (self.kind, &names[start..start + usize::from(self.len)])
     }

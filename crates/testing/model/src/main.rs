@@ -43,6 +43,7 @@ enum Args {
 
 /// The kind of the cases.
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 struct Kind {
     /// Add subscriptions, retention rules, the change feed and quotas.
     #[arg(long)]

@@ -89,15 +89,15 @@ struct Settings {
 #[derive(Clone, Copy, Debug)]
 struct Need {
     /// Keys beyond [`KEYS_MIN`] take half of the quota.
-    at_half: u64,
+    half: u64,
     /// All but temporary producers take 80 % of it.
-    at_80_percent: u64,
-    at_full: u64,
+    warning: u64,
+    full: u64,
 }
 
 impl Need {
     fn for_keys(self) -> u64 {
-        self.at_half.max(self.at_80_percent)
+        self.half.max(self.warning)
     }
 }
 
@@ -296,13 +296,13 @@ impl World {
             Refusal::ProducerLimit { limit: KEYS_MIN, lowered_at: Some(keys) }
                 if keys == count && need.for_keys() > 0 && (lacks_memory || is_at_limit) =>
             {
-                self.events.insert(match need.at_80_percent {
+                self.events.insert(match need.warning {
                     0 => "key refused when keys take half",
                     _ => "key refused at 80 % of the memory",
                 });
                 self.events.extend((freeable > 0).then_some("expired keys stay, being too few"));
             }
-            Refusal::MemoryFull { .. } if need.at_full > freeable => {}
+            Refusal::MemoryFull { .. } if need.full > freeable => {}
             _ => return violation!("a stream with {count} keys at {need:?} gets {refusal:?}"),
         }
         Ok(())
@@ -333,7 +333,7 @@ impl World {
                 self.submit(&Command::Delete(name)).map(drop)
             }
             Outcome::Refused(Refusal::MemoryFull { .. })
-                if freed == 0 && self.need()?.at_full > self.freeable_bytes() =>
+                if freed == 0 && self.need()?.full > self.freeable_bytes() =>
             {
                 Ok(())
             }
@@ -369,7 +369,7 @@ impl World {
             return violation!("a start counts {} bytes, not {memory_before}", self.memory());
         }
         self.has_begun_freeing = false;
-        self.events.extend((self.need()?.at_full > 0).then_some("start with more keys than fit"));
+        self.events.extend((self.need()?.full > 0).then_some("start with more keys than fit"));
         self.compare_keys()
     }
 
@@ -378,11 +378,11 @@ impl World {
     fn follow_forgetting(&mut self, before: Need, stored: usize) -> Check<usize> {
         let pages = self.read(PAGES, Stream::producer_count)?;
         let has_lost_pages = pages < std::mem::replace(&mut self.pages, pages);
-        if has_lost_pages && before.at_full == 0 {
+        if has_lost_pages && before.full == 0 {
             return violation!("temporary producers are forgotten at {before:?}");
         }
         let forgotten = self.follow_keys()?;
-        if forgotten > stored && before.for_keys() == 0 && before.at_full == 0 {
+        if forgotten > stored && before.for_keys() == 0 && before.full == 0 {
             return violation!("{forgotten} keys are forgotten with free memory");
         }
         self.has_begun_freeing |= has_lost_pages || forgotten > stored;
@@ -436,18 +436,18 @@ impl World {
     fn need(&self) -> Check<Need> {
         let Settings { quota_bytes, max_producers, .. } = self.settings;
         let beyond = |bytes: u64, mark: u64| (bytes + 1).saturating_sub(mark);
-        let at_full = beyond(self.memory(), quota_bytes);
+        let full = beyond(self.memory(), quota_bytes);
         if max_producers.is_some() {
-            return Ok(Need { at_half: 0, at_80_percent: 0, at_full });
+            return Ok(Need { half: 0, warning: 0, full });
         }
         let extra = |keys: &Keys| bytes_of_keys(keys.len()).saturating_sub(bytes_of_keys(KEYS_MIN));
         let extra_keys = self.streams.iter().map(extra).sum();
         let pages = self.read(PAGES, |stream| stream.memory().total)?;
         let without_temporary = self.memory() - pages + STREAM_BYTES_MAX;
         Ok(Need {
-            at_half: beyond(extra_keys, quota_bytes / 2),
-            at_80_percent: beyond(without_temporary, quota_bytes * 4 / 5),
-            at_full,
+            half: beyond(extra_keys, quota_bytes / 2),
+            warning: beyond(without_temporary, quota_bytes * 4 / 5),
+            full,
         })
     }
 

@@ -71,7 +71,7 @@ fn program_without_server() -> Result<()> {
     let url = format!("{}/secret", server.url());
     let client = Headwater::new(&url, Some("hwl_secret")).retry_for(Duration::ZERO);
     let stream = client.stream("demo/a")?;
-    let errors = [(); 3].map(|()| stream.head().unwrap_err());
+    let errors = [(); 3].map(|()| stream.head().expect_err("no server runs"));
     assert!(errors[0].is_retryable());
     for text in errors.map(|error| error.to_string()) {
         assert!(text.contains(&format!("no response from {})", server.url())), "{text}");

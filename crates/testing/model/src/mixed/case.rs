@@ -109,7 +109,7 @@ impl Case {
             self.fault.map_or_else(|| ask.request(), |fault| fault.request(ask).request());
         let needs_key = self.model.settings.access != Access::Open && !ask.is_of_editor;
         if needs_key && ask.header("authorization").is_none() {
-            sent = sent.header("Authorization", &format!("Bearer {ROOT_KEY}"));
+            sent = sent.header("Authorization", format!("Bearer {ROOT_KEY}"));
         }
         let answer =
             connection.send(&sent).and_then(|()| check::receive(&mut connection, ask, expect));

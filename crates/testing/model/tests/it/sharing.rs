@@ -1,6 +1,8 @@
 //! A model of access for users with scope streams. A backend writes random lists, and users send
 //! random requests. The model says which of these are forbidden, and which live reads have to end.
 
+#![expect(clippy::unwrap_used, reason = "a test that panics has failed")]
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
