@@ -26,7 +26,7 @@ export class Session extends Connection {
     super(url, token, options)
     this.suspended = new Suspensions(options.multiplex === false)
     this.live = new LiveRequests(this)
-    this.reads = new SharedReads(this.live, this.suspended, this.credentialVaries)
+    this.reads = new SharedReads(this.live, this.suspended, this)
     this.starts = new SharedStarts(this, this.suspended)
     this.loads = new SharedLoads(this, this.suspended)
     this.appends = new SharedAppends(this, this.suspended)

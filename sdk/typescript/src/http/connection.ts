@@ -92,6 +92,8 @@ export interface Request extends RequestOptions {
   pause?: typeof sleep
   /** Replaces the client's credential. */
   token?: string
+  /** Replaces the client's limit on open requests. */
+  limit?: RequestLimit
   /** A shorter timeout for the beginning of the response. */
   firstChunkMs?: number
   /** Older servers and proxies may lack this route, so its 404 is not an outage. */
@@ -195,7 +197,7 @@ export class Connection {
   async attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
     const send = (token: MaybeToken) => this.#exchange(path, request, token)
     // A live read stays open, so a limit would keep further readers out.
-    const limit = request.query?.live ? undefined : this.#limit
+    const limit = request.query?.live ? undefined : (request.limit ?? this.#limit)
     // A token function can be slow or use this client, so it runs before the request is counted.
     const result = limit
       ? await this.#withToken(request, (token) =>

@@ -1,4 +1,4 @@
-/** Limits the open requests of a client whose calls cannot share them. */
+/** Limits the open requests of calls that cannot share one. */
 
 import { unreachable } from "../errors.js"
 import { unlessAborted } from "../signals.js"
@@ -60,9 +60,11 @@ interface Queue {
 export class RequestLimit {
   readonly #queues = new Map<string, Queue>()
   readonly #timeoutMs: number
+  readonly #maxOpen: number
 
-  constructor(timeoutMs: number) {
+  constructor(timeoutMs: number, maxOpen = MAX_OPEN_REQUESTS) {
     this.#timeoutMs = timeoutMs
+    this.#maxOpen = maxOpen
   }
 
   /** Calls `send` in the caller's async context, once it is its turn. */
@@ -72,7 +74,7 @@ export class RequestLimit {
     const name = `${isRead ? "read" : "write"} ${BUCKET_OF_PATH.exec(path)?.[1]}`
     const queue = this.#queues.get(name) ?? { open: 0, waiting: new Waiting(), completed: 0 }
     this.#queues.set(name, queue)
-    if (queue.open < MAX_OPEN_REQUESTS) queue.open++
+    if (queue.open < this.#maxOpen) queue.open++
     else await this.#wait(name, queue, call)
     try {
       const result = await send()

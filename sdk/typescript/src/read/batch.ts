@@ -40,7 +40,7 @@ export interface ReadOptions {
   record?: number
   /**
    * With `last` or `record`: ends before this record, or at the tail if that comes first.
-   * Fewer messages than `last` mean that the oldest kept message is reached.
+   * If all batches together have fewer messages than `last`, the oldest kept message is reached.
    */
   before?: number
   /** Adds `times` to the batches of a JSON stream. Such a follower long-polls. */

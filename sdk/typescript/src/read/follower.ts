@@ -21,6 +21,8 @@ export interface Entry {
 }
 
 export class Follower {
+  /** Whether an entry with an error has released it. */
+  hasFailed = false
   readonly #queue: Entry[] = []
   readonly #onRelease: () => void
   readonly #onRetry?: (error: unknown) => void

@@ -11,6 +11,7 @@ import { hasCode, ignore, refusal, unreachable } from "../errors.js"
 import { type Bytes, concat, FRAMES_TYPE, Unframer } from "../frames.js"
 import type { Fields, Request } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/exchange.js"
+import type { RequestLimit } from "../http/request-limit.js"
 import { isTemporary } from "../http/retry.js"
 import { incarnationOf } from "../pin.js"
 import { sleep, throwIfAborted, unlessAborted } from "../signals.js"
@@ -22,7 +23,7 @@ import { lengthInStream, type Page, RECORDS_TYPE, readPage, requireType } from "
 import type { Position } from "./positions.js"
 import { readBefore } from "./range.js"
 import { numbered, recordIn } from "./records.js"
-import { type Gap, gapBetween, hasPlaceholder, historyLost, retainedOffset } from "./retention.js"
+import { gapBetween, hasPlaceholder, historyLost, retainedOffset } from "./retention.js"
 
 export type { Batch, ReadOptions }
 
@@ -179,6 +180,11 @@ async function* pages<T>(
   const { connection, path, codec } = endpoint
   let query = start ?? { offset: "-1" }
   const consume = (incoming: Incoming) => readPage(incoming, codec, base, query)
+  // After a failed entry, one page gets the error. It does not wait for messages, so it can take turns.
+  let nextLimit: RequestLimit | undefined
+  const onFailure = (limit: RequestLimit) => {
+    nextLimit = limit
+  }
   const last = sharesStart(endpoint, query, base) && (await sharedStart(endpoint, base))
   if (last) {
     const position = { offset: last.next_offset, incarnation: last.incarnation }
@@ -187,13 +193,15 @@ async function* pages<T>(
     if (keepsNothing) onPage?.(new Headers({ "stream-record-first": `${last.record_next}` }))
     yield toBatch(endpoint, last)
     if (last.closed) return
-    const end = (yield* sharedBatches(endpoint, position, base)) ?? last
+    const end = (yield* sharedBatches(endpoint, position, base, onFailure)) ?? last
     if (end.closed) return
     query = { offset: end.next_offset }
   }
   for (let upToDate = Boolean(last); ; ) {
-    const request: Request = { ...base, query: { ...base.query, ...query } }
-    const page: Page<T> = await (upToDate
+    const limit = nextLimit
+    nextLimit = undefined
+    const request: Request = { ...base, limit, query: { ...base.query, ...query } }
+    const page: Page<T> = await (upToDate && !limit
       ? connection.live.poll(path.encoded, request, consume)
       : connection.open(path.encoded, request, consume))
     const { headers, ...content } = page
@@ -209,17 +217,24 @@ async function* pages<T>(
     if (closed) return
     // Entries have no times, and JSON only as values.
     const fitsEntries = !content.times && (codec.isJson || !headers.has("stream-record-next"))
-    if (!upToDate || !fitsEntries) continue
-    const end = yield* sharedBatches(endpoint, position, base)
+    // A route may refuse entries and allow pages. A long-poll then comes before the next entry.
+    if (!upToDate || !fitsEntries || limit) continue
+    const end = yield* sharedBatches(endpoint, position, base, onFailure)
     if (end?.closed) return
     if (end) query = { offset: end.next_offset }
   }
 }
 
 /** Follows on the shared connection for as long as it serves this reader. Returns the last entry. */
-async function* sharedBatches<T>(endpoint: Endpoint<T>, position: Position, request: Request) {
+async function* sharedBatches<T>(
+  endpoint: Endpoint<T>,
+  position: Position,
+  request: Request,
+  onFailure: (limit: RequestLimit) => void,
+) {
+  const { connection, path } = endpoint
   let last: Entry | undefined
-  for await (const entry of endpoint.connection.reads.follow(endpoint.path, position, request)) {
+  for await (const entry of connection.reads.follow(path, position, request, onFailure)) {
     last = entry
     yield toBatch(endpoint, entry)
     if (entry.closed) break

@@ -3,8 +3,9 @@
 import { jsonBody } from "../codec.js"
 import { copy } from "../copy.js"
 import { hasStatus } from "../errors.js"
-import type { Request } from "../http/connection.js"
+import type { Connection, Request } from "../http/connection.js"
 import type { LiveRequests } from "../http/live-requests.js"
+import { RequestLimit } from "../http/request-limit.js"
 import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { isolatesRequests } from "../runtime.js"
@@ -14,6 +15,11 @@ import type { Position } from "./positions.js"
 
 /** The server's limit for one request. */
 export const MAX_STREAMS = 1000
+/**
+ * Hundreds of entries can fail at once. If their readers all sent a request, an append would wait
+ * behind them for one of a browser's six connections.
+ */
+const MAX_REQUESTS_AFTER_FAILURE = 8
 /** A new stream needs a new request with all streams, so those that join in this time share one. */
 const reopenDelayMs = (streams: number) => 20 + streams / 4
 
@@ -28,9 +34,15 @@ export class SharedReads {
   readonly #groups = new Map<string, Group[]>()
   /** Each reader gets a group of its own, whose requests all start in that reader's context. */
   readonly #separatesReaders: boolean
+  readonly #afterFailure: RequestLimit
 
-  constructor(live: LiveRequests, suspended: Suspensions, credentialVaries: boolean) {
+  constructor(
+    live: LiveRequests,
+    suspended: Suspensions,
+    { credentialVaries, timeoutMs }: Connection,
+  ) {
     this.#separatesReaders = credentialVaries || isolatesRequests
+    this.#afterFailure = new RequestLimit(timeoutMs, MAX_REQUESTS_AFTER_FAILURE)
     this.#live = live
     this.#suspended = suspended
   }
@@ -38,8 +50,14 @@ export class SharedReads {
   /**
    * Yields the entries behind a position. Ends if the reader has to send a request of its own,
    * which gets the messages or the error that this connection does not give it.
+   * If its entry has failed, `onFailure` gets the limit for that request.
    */
-  async *follow(path: StreamPath, position: Position, { signal, onRetry }: Request) {
+  async *follow(
+    path: StreamPath,
+    position: Position,
+    { signal, onRetry }: Request,
+    onFailure?: (limit: RequestLimit) => void,
+  ) {
     const route = `/-/read${path.scope}`
     if (this.#suspended.has(route) || signal?.aborted) return
     const group = this.#groupFor(route, path.id)
@@ -49,6 +67,7 @@ export class SharedReads {
     try {
       group.join(path.id, position, follower)
       yield* follower.entries(signal)
+      if (follower.hasFailed && !this.#separatesReaders) onFailure?.(this.#afterFailure)
     } finally {
       remove()
       follower.release()
@@ -192,6 +211,7 @@ class Group {
     const hasFailed = entry.status !== 200 && !(start === "-1" && entry.next_offset === start)
     if (!hasFailed) cursor.offset = entry.next_offset
     for (const [index, follower] of [...cursor.followers].entries()) {
+      follower.hasFailed = hasFailed
       if (hasFailed) follower.release()
       // Each reader may change its messages.
       else follower.offer(index === 0 ? entry : copy(entry), start)
