@@ -1,7 +1,7 @@
 // A team chat with private channels. All streams of the page share one connection.
 
 import { useStream } from "headwater-client/react"
-import { StrictMode, useState } from "react"
+import { StrictMode, useEffect, useState } from "react"
 import { createRoot } from "react-dom/client"
 import { ask, bucket, streamOf, user } from "./session"
 import { useOutbox, useStored } from "./storage"
@@ -18,6 +18,12 @@ function App() {
     waitForCreation: true,
   })
   const channels = shares.messages[0]?.channels ?? []
+  const { status, restart } = shares
+  useEffect(() => {
+    // The backend can delete the stream, and create it again.
+    const timer = status === "gone" ? setTimeout(restart, 1000) : undefined
+    return () => clearTimeout(timer)
+  }, [status, restart])
   const [openId, open] = useStored(sessionStorage, "open", "")
   const channel = channels.find(({ id }) => id === openId)
   const [error, setError] = useState("")
@@ -62,7 +68,8 @@ function App() {
 
 /** Record numbers count the unread messages, so the link needs only the newest one. */
 function Link({ id, name, isOpen, open }: Channel & { isOpen: boolean; open(id: string): void }) {
-  const { record = 0, messages } = useStream(streamOf(id), { last: 1, maxMessages: 1 })
+  const newest = { last: 1, maxMessages: 1, skipGaps: true }
+  const { record = 0, messages } = useStream(streamOf(id), newest)
   const total = record + messages.length
   const [read, setRead] = useStored(localStorage, `read.${id}`, 0)
   if (isOpen && total > read) setRead(total)

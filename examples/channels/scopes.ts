@@ -8,17 +8,25 @@ export async function writeScopes(
   user: string,
   load: (user: string) => Promise<{ scopes: string[] }>,
 ) {
-  const stream = bucket.stream(`scopes.${user}`).withIncarnation()
+  const stream = bucket.stream<{ scopes: string[] }>(`scopes.${user}`).withIncarnation()
   await stream.create({ retentionRule: "max-messages=1", ifMissing: true })
   for (;;) {
     // The tail comes first, so that a slower writer cannot store an older list.
     const { offset } = await stream.head()
+    const list = await load(user)
+    const isTooLarge = new Blob([JSON.stringify(list)]).size > 256 * 1024
     try {
-      return await stream.append([await load(user)], { expectOffset: offset })
+      if (isTooLarge) throw new RangeError(`the list of ${user} is larger than 256 KiB`)
+      return await stream.append([list], { expectOffset: offset })
     } catch (error) {
-      // A full bucket must not block a removal. Without the stream, the user has no shares.
-      if (error instanceof HeadwaterError && error.status === 507) await stream.delete()
-      if (!(error instanceof Conflict)) throw error
+      if (error instanceof Conflict) continue
+      if (!isTooLarge && !(error instanceof HeadwaterError && error.status === 507)) throw error
+      // A lack of room must not block a removal. Without the stream, the user has no shares.
+      const { value: stored } = await stream.read({ last: 1 }).next()
+      if (stored?.offset !== offset) continue
+      const granted = stored.messages[0]?.scopes ?? []
+      if (granted.some((scope) => !list.scopes.includes(scope))) await stream.delete()
+      throw error
     }
   }
 }

@@ -189,6 +189,24 @@ test("two users in private channels", async (t) => {
     assert.equal((await stream.head()).nextRecord, nextRecord)
   })
 
+  await t.test("the sidebar comes back after its stream was deleted", async () => {
+    await bucket.stream("scopes.bob").delete()
+    await shows(bob, "nav button")
+    await ask("ada", "PUT", `/channels/${star}/members/bob`)
+    await shows(bob, "nav button", "* (1)")
+  })
+
+  await t.test("the unread count goes on after retention has overtaken the page", async () => {
+    const channel = bucket.stream(`channel.${star}`)
+    await server.crash(() => bob.context().setOffline(true))
+    const offset = await channel.append([null, null])
+    await channel.append([null])
+    await channel.publishSnapshot(offset, "")
+    await channel.retain(offset)
+    await bob.context().setOffline(false)
+    await shows(bob, "nav button", "* (4)")
+  })
+
   await t.test("a restart of the backend completes a removal that a crash has cut", async () => {
     const removed = { type: "removed", id: star, user: "bob" }
     await restartBackend(() => bucket.stream("members").append([removed]))

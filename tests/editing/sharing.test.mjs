@@ -170,18 +170,69 @@ test("a slow writer does not bring a removed right back", async () => {
   await assert.rejects(user.bucket.stream(`doc-${id}`).head(), { status: 403 })
 })
 
-test("a full bucket does not block a removal", async (t) => {
-  const [id, user] = [await sharing.createDocument(backend), newUser()]
-  const stream = user.bucket.stream(`doc-${id}`, BINARY)
-  await user.share({ id, role: "editor" })
-  await stream.append([new Uint8Array(2000)])
+/** Fills the bucket, and returns a function that makes room again. */
+async function fillBucket(t) {
+  await root
+    .stream(`/team/${randomUUID()}`)
+    .create()
+    .then((stream) => stream.append(["x".repeat(2000)]))
   const headers = { "content-type": "application/json" }
   const limits = (method, body) => root.request("/-/limits/team", { method, headers, body })
   await limits("PUT", Buffer.from('{"max_bytes":1000}'))
   t.after(() => limits("DELETE"))
-  await assert.rejects(user.share(), { status: 507 })
-  await assert.rejects(stream.head(), { status: 403 })
-  await limits("DELETE")
-  await user.share({ id, role: "viewer" })
-  await stream.head()
+  return () => limits("DELETE")
+}
+
+/** The list of these documents, as a message of exactly `bytes` bytes. */
+function padded(bytes, ...documents) {
+  const list = { ...sharing.scopesFor(documents), padding: "ü".repeat(1000) }
+  list.padding += "x".repeat(bytes - Buffer.byteLength(JSON.stringify(list)))
+  return list
+}
+
+const MAX_LIST_BYTES = 256 * 1024
+const newShare = async () => ({ id: await sharing.createDocument(backend), role: "editor" })
+const headOf = (user, { id }) => user.bucket.stream(`doc-${id}`, BINARY).head()
+
+test("a full bucket does not block a removal, and takes no other right away", async (t) => {
+  const [first, second, user] = [await newShare(), await newShare(), newUser()]
+  await user.share(first)
+  const makeRoom = await fillBucket(t)
+  for (const documents of [[first], [first, second]]) {
+    await assert.rejects(user.share(...documents), { status: 507 })
+    await headOf(user, first)
+  }
+  await assert.rejects(user.share(second), { status: 507 })
+  await assert.rejects(headOf(user, first), { status: 403 })
+  await makeRoom()
+  await user.share(first)
+  await headOf(user, first)
+})
+
+test("a list that is too large is refused, but does not block a removal", async () => {
+  const [first, second, user] = [await newShare(), await newShare(), newUser()]
+  const write = (...list) => writeScopes(backend, user.name, () => padded(...list))
+  await assert.rejects(write(MAX_LIST_BYTES + 1, first), RangeError)
+  await write(MAX_LIST_BYTES, first)
+  await assert.rejects(write(MAX_LIST_BYTES + 1, first, second), RangeError)
+  await headOf(user, first)
+  await assert.rejects(write(MAX_LIST_BYTES + 1, second), RangeError)
+  await assert.rejects(headOf(user, first), { status: 403 })
+})
+
+test("a slow writer without room does not delete a newer list", async (t) => {
+  const [first, second, user] = [await newShare(), await newShare(), newUser()]
+  let documents = [first]
+  await user.share(first)
+  const slow = writeScopes(backend, user.name, async () => {
+    const loaded = documents
+    if (loaded.length === 1) {
+      documents = [first, second]
+      await user.share(...documents)
+      await fillBucket(t)
+    }
+    return sharing.scopesFor(loaded)
+  })
+  await assert.rejects(slow, { status: 507 })
+  await headOf(user, second)
 })
