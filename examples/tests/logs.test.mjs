@@ -146,6 +146,17 @@ test("a runner outlasts Ctrl-C, and one that was only paused is not lost for goo
   assert.equal(await outputOf("alive"), "ready\nbye\n")
 })
 
+test("a runner ends if Ctrl-C kills its job at once", { timeout: 120_000 }, async (t) => {
+  const { run, outputOf } = await startService(t)
+  // The signal and the end of the job race, so one job would often pass by luck.
+  for (let round = 0; round < 10; round++) {
+    const job = run(`sleep-${round}`, "echo ready; exec sleep 600")
+    await becomes(() => outputOf(`sleep-${round}`), "ready\n")
+    job.signal("SIGINT")
+    assert.equal(await job.code, 130)
+  }
+})
+
 test("jobs that start or end during an outage get their exit codes", async (t) => {
   const { server, jobs, run, outputOf } = await startService(t)
   const job = run("build", "echo done; read; exit 3")
