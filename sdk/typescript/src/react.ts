@@ -30,7 +30,13 @@ import { OptimisticState } from "./state/optimistic.js"
 import type { Stream } from "./stream.js"
 
 export type { CommandAttempt, CommandOptions } from "./state/live-state.js"
-export type { LiveState, StreamState, UseStreamOptions, UseStreamStateOptions, UseStreamStateResult }
+export type {
+  LiveState,
+  StreamState,
+  UseStreamOptions,
+  UseStreamStateOptions,
+  UseStreamStateResult,
+}
 
 const IDLE: View<never> = { messages: [], status: "idle", hasOlder: false }
 
