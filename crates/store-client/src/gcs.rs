@@ -52,6 +52,11 @@ pub(crate) fn open(bucket: &str, variables: Variables<'_>) -> Result<GoogleCloud
     let transport = Transport::with_endpoint(pool.clone(), endpoint.as_ref());
     let mut builder =
         GoogleCloudStorageBuilder::new().with_bucket_name(bucket).with_retry(no_retries());
+    // From version 0.14.3 on, the library would delete each object by a batch of the JSON API,
+    // which emulators lack. Earlier versions do not know this key.
+    if let Ok(key) = "disable_bulk_delete".parse() {
+        builder = builder.with_config(key, "true");
+    }
     if let Some(endpoint) = &endpoint {
         builder = builder.with_base_url(&endpoint.url);
     }
