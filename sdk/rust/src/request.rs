@@ -341,7 +341,9 @@ impl Request {
         for (name, value) in common.chain(self.headers.iter().map(|(name, it)| (&**name, it))) {
             let name = HeaderName::try_from(name).map_err(HeadwaterError::bad_argument)?;
             if self.redirect().is_none_or(|redirect| redirect.keeps_header(&name)) {
-                headers.insert(name, value.parse().map_err(HeadwaterError::bad_argument)?);
+                // Since version 1.6 of `http`, only this conversion accepts more than ASCII.
+                let value = HeaderValue::from_bytes(value.as_bytes());
+                headers.insert(name, value.map_err(HeadwaterError::bad_argument)?);
             }
         }
         if !self.body.is_empty() || matches!(self.method, Method::POST | Method::PUT) {
@@ -353,7 +355,7 @@ impl Request {
         if is_link {
             push_query(&mut url, "token", token);
         } else if !token.is_empty() {
-            let value = HeaderValue::try_from(format!("Bearer {token}"));
+            let value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes());
             let mut value = value.map_err(HeadwaterError::bad_argument)?;
             value.set_sensitive(true);
             headers.insert(AUTHORIZATION, value);

@@ -344,7 +344,9 @@ fn check_record(record: &str) -> Option<()> {
     for (name, value) in response.lines().filter_map(|line| line.split_once(": ")) {
         match name {
             "json" => body = value,
-            _ if name.contains('-') && !name.contains(' ') => head = head.header(name, value),
+            _ if name.contains('-') && !name.contains(' ') => {
+                head = head.header(name, value.as_bytes())
+            }
             _ => {}
         }
     }

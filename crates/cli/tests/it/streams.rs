@@ -576,3 +576,12 @@ fn flags_of_the_connection_can_stand_before_the_command() {
         assert!(run(&args).ok().starts_with("demo\t1\t"));
     }
 }
+
+#[test]
+fn a_header_that_is_not_ascii_reaches_the_server() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.run(&["create", "demo/a"]).ok();
+    let output = server.run(&["append", "demo/a", "1", "--seq", "größe"]).fails_with(2);
+    assert!(output.contains("400 INVALID_HEADER"), "{output}");
+}

@@ -115,7 +115,7 @@ pub(crate) async fn revoke(
     let mut others = placement.other_clusters_of(&scopes);
     others.extend(placement.keys.get(&id).into_iter().flatten().map(|store| &**store));
     for store in others {
-        if let Ok(link) = format!("<{store}>; rel=\"duplicate\"").try_into() {
+        if let Ok(link) = format!("<{store}>; rel=\"duplicate\"").into_bytes().try_into() {
             reply.headers_mut().append(header::LINK, link);
         }
     }

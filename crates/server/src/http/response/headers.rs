@@ -38,7 +38,7 @@ pub(crate) fn insert(headers: &mut HeaderMap, name: HeaderName, value: impl fmt:
 
 /// Like [`insert`], for a value that needs no printing.
 pub(crate) fn insert_text(headers: &mut HeaderMap, name: HeaderName, text: &str) {
-    if let Ok(value) = HeaderValue::from_str(text) {
+    if let Ok(value) = HeaderValue::from_bytes(text.as_bytes()) {
         headers.insert(name, value);
     }
 }
