@@ -234,9 +234,8 @@ const CHUNKS: &[(&str, Want)] = &[
     ("5\r\nhello\r\n\r\n{S}", Gone),
     ("0\n\r\n{S}", Gone),
     ("5\r\nhello\r\n0\n\n{S}", Gone),
-    // hyper takes what follows for trailers, up to an empty line: swallowed, not served.
-    ("0\r\n\n{S}", Is(400)),
-    ("5\r\nhello\r\n0\r\n\n{S}", Stored("hello")),
+    ("0\r\n\n{S}", Gone),
+    ("5\r\nhello\r\n0\r\n\n{S}", Gone),
     ("5\r\nhello\r\n0\r\n\rX{S}", Gone),
     ("5\r\nhello\r\n0\r\nX-Sum : 1\r\n\r\n{S}", Gone),
     ("5\r\nhello\r\n0\r\nX-Sum\r\n\r\n{S}", Gone),
