@@ -84,7 +84,7 @@ test("at the level 0.11, only a key that may also create is offered Close", asyn
   await shows(actions(page), "Download", "Share…", "Append")
   await open("/demo/own")
   await submit(page, "Close…", {}, "Close stream")
-  await shows(actions(page), "Download", "Share…")
+  await shows(actions(page), "Download", "Share…", "Change attributes…")
   assert.deepEqual((await send("GET", "/demo/own/info")).json().status, "Closed")
 })
 

@@ -12,9 +12,10 @@ test("the reference's EventSource resumes after a refusal and kill -9", async (t
   await page.setContent("<body></body>")
   const refused = page.waitForResponse((response) => response.url().includes("live=sse"))
   const surroundings = `
-    const stream = "/demo/answer-1"
     console.log = (data) => document.body.append(...JSON.parse(data).map(({ text }) => text ?? ""))`
-  await page.addScriptTag({ content: `${surroundings}\n${code}` })
+  const onTestServer = code.replace("http://127.0.0.1:4437/demo/orders", "/demo/answer-1")
+  assert.notEqual(onTestServer, code)
+  await page.addScriptTag({ content: `${surroundings}\n${onTestServer}` })
   assert.equal((await refused).status(), 404)
   const answer = await bucket.stream("answer-1").create()
   await answer.append([{ type: "start" }, { type: "token", text: "one " }])

@@ -239,7 +239,8 @@ function extract(release) {
   // An interrupted run leaves its copy.
   rmSync(folder, { recursive: true, force: true })
   mkdirSync(folder, { recursive: true })
-  const input = git("archive", release, TESTS, README, "tests/support")
+  // Some tests run the recipes of the manual.
+  const input = git("archive", release, TESTS, README, "tests/support", "docs")
   execFileSync("tar", ["-x"], { cwd: folder, input })
   // A test of chats starts a backend with today's Python package.
   symlinkSync(join(ROOT, "sdk/python"), join(folder, "sdk/python"))

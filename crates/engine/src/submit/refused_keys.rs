@@ -15,8 +15,8 @@ impl Writer {
             return;
         }
         let remedy = if lowered_at.is_some() {
-            "the streams take 80 % of their memory, or keys take half of it; raise --memory, or set \
-             --max-producers"
+            "the streams take 80 % of their memory, or keys take half of it; raise --memory, or \
+             set --max-producers"
         } else {
             "set a higher --max-producers, or let the writers reuse their Producer-Id"
         };

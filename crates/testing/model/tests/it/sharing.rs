@@ -192,7 +192,10 @@ impl Case {
 
     /// The forbidden readers have to end, and the others to get a new message.
     fn check_readers(&mut self, message: &str) {
-        for mut reader in std::mem::take(&mut self.readers) {
+        let mut readers = std::mem::take(&mut self.readers);
+        // The forbidden ones come first, since they can get messages until they end.
+        readers.sort_by_key(|reader| self.model.allows(reader.user, "read", reader.stream));
+        for mut reader in readers {
             let is_allowed = self.model.allows(reader.user, "read", reader.stream);
             if is_allowed {
                 self.backend(request("POST", reader.stream).json(&message.into()));
