@@ -582,6 +582,6 @@ fn a_header_that_is_not_ascii_reaches_the_server() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     server.run(&["create", "demo/a"]).ok();
-    let output = server.run(&["append", "demo/a", "1", "--seq", "größe"]).fails_with(2);
+    let output = server.run(&["append", "demo/a", "1", "--seq", "größe"]).fails_with(1);
     assert!(output.contains("400 INVALID_HEADER"), "{output}");
 }

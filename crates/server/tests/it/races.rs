@@ -143,12 +143,9 @@ fn concurrent_creates_give_one_201_and_otherwise_200() {
     }
 }
 
-/// Its worker has other clients to answer, whichever worker that is.
-#[test]
-fn parsing_a_large_json_body_does_not_block_other_requests() {
-    let server = Headwater::start();
-    server.create("/demo/s", "application/json", "");
-    let body = format!("[[{}1]]", "1,".repeat(12 * MEBIBYTE));
+/// The time of an append with this many JSON values, and the longest other request meanwhile.
+fn time_large_append(server: &Headwater, values: usize) -> (Duration, Duration) {
+    let body = format!("[[{}1]]", "1,".repeat(values));
     thread::scope(|scope| {
         let append = scope.spawn(|| {
             let begun = Instant::now();
@@ -165,7 +162,20 @@ fn parsing_a_large_json_body_does_not_block_other_requests() {
                 longest = longest.max(begun.elapsed());
             }
         }
-        let took = append.join().unwrap();
-        assert!(longest < took / 2, "{longest:?} of {took:?}");
-    });
+        (append.join().unwrap(), longest)
+    })
+}
+
+/// Its worker has other clients to answer, whichever worker that is.
+#[test]
+fn parsing_a_large_json_body_does_not_block_other_requests() {
+    let server = Headwater::start();
+    server.create("/demo/s", "application/json", "");
+    // The append has to be long against the scheduler's delays. With an unoptimised build on a busy
+    // machine, the smaller body is enough for that, and the larger one outlasts the client.
+    let (mut took, mut longest) = time_large_append(&server, 3 * MEBIBYTE);
+    if took < Duration::from_secs(2) {
+        (took, longest) = time_large_append(&server, 12 * MEBIBYTE);
+    }
+    assert!(longest < took / 2, "{longest:?} of {took:?}");
 }

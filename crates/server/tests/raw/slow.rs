@@ -24,16 +24,17 @@ fn a_client_that_never_reads_is_cut_and_its_descriptor_freed() {
         for wire in &mut wires {
             wire.send(request("GET", target, "", b""));
         }
-        wait_for("all are connected", Duration::from_secs(10), || {
-            server.descriptors() >= before + 20
+        // A reset gives up what was on its way, so the end of the answer is never seen. A count
+        // of descriptors cannot tell a connection that is cut from one that is not accepted yet.
+        wait_for("all are cut", Duration::from_secs(45), || {
+            wires.retain(|wire| {
+                let Some(cut) = wire.socket().take_error().unwrap() else { return true };
+                assert_eq!(cut.kind(), ErrorKind::ConnectionReset, "{target}");
+                false
+            });
+            wires.is_empty()
         });
-        wait_for("all are cut", Duration::from_secs(45), || server.descriptors() <= before);
-        // What was on its way is given up: the end of the answer is never seen.
-        for wire in &mut wires {
-            let mut rest = Vec::new();
-            let cut = wire.socket().read_to_end(&mut rest).unwrap_err();
-            assert_eq!(cut.kind(), ErrorKind::ConnectionReset, "{target}");
-        }
+        wait_for("all are freed", Duration::from_secs(10), || server.descriptors() <= before);
     }
 }
 
