@@ -188,7 +188,7 @@ const GROUPS = {
       seconds: 175,
       run: `cargo test ${MAIN_CRATES} --no-run`,
       needs: ["trial_build"],
-      load: "background",
+      // Not in the background: on a busy machine, a low priority would get almost no time.
       writes: ["target"],
     },
     default_rust: {
