@@ -38,7 +38,9 @@ export function commandsOf({ programs = [], run }, env) {
  * The command that lowers the priority of a job.
  * @param {Job} job
  */
-function priorityOf({ load }) {
+function priorityOf({ load, group }) {
+  // Beside other programs, a low priority gets almost no time, and `./test` would not end.
+  if (group === "default") return []
   if (load === "spare" && process.platform === "linux") return ["chrt", "--idle", "0"]
   return load === "spare" || load === "background" ? ["nice", "-n", "19"] : []
 }

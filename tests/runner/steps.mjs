@@ -22,9 +22,9 @@ import { clientsOf, documentTestsOf, exampleTestsOf, topicsOf } from "./narrow.m
  * @property {(causes: Cause[]) => string[]} [narrow] The arguments `"$@"` of `run`, with which
  *   `./test changed` runs only a part of the step.
  * @property {"spare" | "background" | "quiet" | "long" | "alone"} [load] A `background` step has a
- *   low priority. A `spare` one starts first, and gets only the time that all others leave. Only
- *   these run beside a `quiet` step, and none beside one that runs `alone`. A `long` step starts
- *   early, whatever its `seconds`.
+ *   low priority, except in the group `default`. A `spare` one starts first, and gets only the time
+ *   that all others leave. Only these run beside a `quiet` step, and none beside one that runs
+ *   `alone`. A `long` step starts early, whatever its `seconds`.
  * @property {string[]} [writes] No other step reads or writes these folders at the same time.
  * @property {string[]} [reads]
  *
@@ -188,7 +188,7 @@ const GROUPS = {
       seconds: 175,
       run: `cargo test ${MAIN_CRATES} --no-run`,
       needs: ["trial_build"],
-      // Not in the background: on a busy machine, a low priority would get almost no time.
+      load: "background",
       writes: ["target"],
     },
     default_rust: {
