@@ -21,10 +21,12 @@ OLD = os.path.abspath(os.environ["HEADWATER_OLD_BINARY"])
 OLD_VERSION = subprocess.check_output([OLD, "--version"], text=True).split()[1]
 #: Nodes use TLS with each other from 0.3.0 on.
 OLD_HAS_TLS = OLD_VERSION != "0.2.0"
-LAST_VERSION_WITHOUT_SPLITS = "0.4.0"
+#: It replaces the old version in a report, so it has the same length.
+VERSION_WITHOUT_SPLITS = "0.4.".ljust(len(OLD_VERSION), "9")
 #: The exit code of a command that gets 409.
 CONFLICT = 4
 JSON = {"Content-Type": "application/json"}
+STREAM_ID = STREAM.removeprefix("/demo/")
 
 
 def first_batch(key):
@@ -59,7 +61,7 @@ class Upgrade(RollingTest):
         """Lets the store show an old node a second time, with a version that knows no splits."""
         reports = store().objects(self.url.rpartition("/")[2] + "/member/")
         report = next(body for _, body in reports if node.url.encode() in body)
-        fields = report[:-4].replace(OLD_VERSION.encode(), LAST_VERSION_WITHOUT_SPLITS.encode())
+        fields = report[:-4].replace(OLD_VERSION.encode(), VERSION_WITHOUT_SPLITS.encode())
         path = f"{self.url.removeprefix('s3:/')}/member/{1:032x}"
         store().send("PUT", path, with_crc32c(fields))
         yield
@@ -89,16 +91,16 @@ class Upgrade(RollingTest):
             self.assertEqual(read_all(standby, f"/demo/{no}"), b"planted" * 2)
         self.assertFalse(any(relay.has_seen("planted") for relay in relays))
 
-    def test_an_old_node_has_no_uplink_with_one_that_changes_reads(self):
-        owner = self.node("old", binary=OLD)
+    def test_an_old_node_has_an_uplink_only_with_one_that_reads_alike(self):
         for setting in ["whole-reads", "state-offsets"]:
-            standby = self.node(setting, f"--{setting}")
-            wait_for_log(standby, "its settings differ: read-page-size")
-            self.assertEqual(standby.stop(), 0)
-        self.assertEqual(owner.stop(), 0)
-        find_owner([self.node("new", "--whole-reads")])
-        owner.start()
-        wait_for_log(owner, "its settings differ: read-page-size or whole-reads")
+            owner = self.node(f"old-{setting}", f"--{setting}", binary=OLD)
+            find_owner([owner])
+            same = self.node(f"same-{setting}", f"--{setting}")
+            wait_for_uplinks(same)
+            other = self.node(f"other-{setting}")
+            wait_for_log(other, "its settings differ: read-page-size")
+            for node in (other, same, owner):
+                self.assertEqual(node.stop(), 0)
 
     def test_an_old_node_has_no_uplink_with_one_at_level_0_11(self):
         owner = self.node("old", "--defaults=0.9", binary=OLD)
@@ -114,7 +116,7 @@ class Upgrade(RollingTest):
         wait_for_log(owner, "its settings differ: jwt-* or defaults")
         self.assertEqual(read_all(owner, STREAM), b"a")
 
-    def test_an_old_node_passes_on_the_newer_rules_and_keeps_more_keys_than_it_takes(self):
+    def test_an_old_node_passes_on_the_refusals_of_a_new_owner_and_keeps_its_keys(self):
         def send(node, *pairs):
             appends = [
                 {"stream": stream, "messages": [1], "create": True, "producer": first_batch(key)}
@@ -126,7 +128,7 @@ class Upgrade(RollingTest):
         hosts = ("--allowed-hosts", "localhost")
         newer = ("--defaults", "0.9", "--whole-reads=false", "--max-producers", "12000")
         owner = self.node("owner", *hosts, *newer, "--replay-max", "64KiB")
-        old = self.node("old", *hosts, binary=OLD)
+        old = self.node("old", *hosts, *newer, binary=OLD)
         wait_for_uplinks(old)
         for first in range(0, 12_000, 1000):
             stored = send(old, *(("shop", key) for key in range(first, first + 1000)))
@@ -151,16 +153,23 @@ class Upgrade(RollingTest):
             self.expect(204, old, "POST", STREAM, message)
         short_end, long_end = (f"{STREAM}?offset=tail-{count}" for count in (3, len(long)))
         download = f"{STREAM}/download"
-        self.assertEqual(self.expect(200, new, "GET", short_end).body, b"abcd")
-        self.assert_problem(new.ask("GET", long_end), 400, code="INVALID_OFFSET")
-        self.assert_problem(new.ask("GET", download), 404, code="NOT_FOUND")
+        read_many = ("POST", "/-/read/demo", json.dumps({"streams": {STREAM_ID: "tail-3"}}), JSON)
+
+        def assert_reads(node):
+            self.assertEqual(self.expect(200, node, "GET", short_end).body, b"abcd")
+            self.assertTrue(self.expect(200, node, "GET", long_end).body.startswith(long))
+            self.assertTrue(self.expect(200, node, "GET", download).body == long + b"abcd")
+
+        assert_reads(new)
+        [entry] = json.loads(new.ask(*read_many).body)["streams"]
+        self.assertEqual(entry["messages"], ["YWI=", "Y2Q="])
 
         self.assertEqual(old.stop(), 0)
         find_owner([new])
         old.start()
         wait_for_uplinks(old)
-        self.assert_problem(old.ask("GET", short_end), 400, code="INVALID_OFFSET")
-        self.assertTrue(self.expect(200, old, "GET", download).body == long + b"abcd")
+        assert_reads(old)
+        self.assert_problem(old.ask(*read_many), 400, code="INVALID_OFFSET")
 
     def test_an_old_node_stops_a_split_and_the_cluster_still_rolls_back(self):
         owner = self.node("owner")

@@ -345,7 +345,7 @@ fn check_record(record: &str) -> Option<()> {
         match name {
             "json" => body = value,
             _ if name.contains('-') && !name.contains(' ') => {
-                head = head.header(name, value.as_bytes())
+                head = head.header(name, value.as_bytes());
             }
             _ => {}
         }
