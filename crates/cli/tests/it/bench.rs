@@ -8,6 +8,7 @@ use std::thread;
 use headwater_plain_http::Received;
 use serde_json::Value;
 
+use crate::defaults::metrics;
 use crate::support::{
     Directory, Running, Server, eventually, finish, headwater, json, mock_listener, signal,
 };
@@ -26,6 +27,28 @@ fn bench_at(url: &str, args: &str) -> Value {
     report
 }
 
+fn appended_messages(server: &Server) -> u64 {
+    let metrics = metrics(server);
+    let count =
+        metrics.lines().find_map(|it| it.strip_prefix("headwater_appended_messages_total "));
+    count.expect("the metric").parse().expect("a count")
+}
+
+/// Runs `append` until it has counted a response. On a busy machine, no fixed time ensures that.
+fn bench_appends(server: &Server, flags: &str) -> Value {
+    let before = appended_messages(server);
+    let args = format!("bench append --connections 4 --seconds 600 --warm-up 0 --json {flags}");
+    let bench = Running::start(server, &args.split(' ').collect::<Vec<_>>());
+    // A connection sends its next request after a response, and a batch has at most ten messages.
+    eventually("a connection appends again", || appended_messages(server) > before + 4 * 10);
+    signal(&bench.child, "INT");
+    let (code, stdout, stderr) = bench.end();
+    assert_eq!(code, Some(130), "{stderr}");
+    let report: Value = serde_json::from_slice(&stdout).expect("one JSON object");
+    assert_eq!(report["failed"], 0, "{report}");
+    report
+}
+
 #[track_caller]
 fn positive(report: &Value, names: &[&str]) {
     for name in names {
@@ -41,17 +64,16 @@ fn streams(server: &Server) -> String {
 fn appends_are_measured_one_by_one_in_batches_and_at_a_rate() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
-    // Long enough for a disk that is busy with something else.
-    let short = "--connections 4 --streams 3 --seconds 1 --warm-up 0.1";
     // One append of this size suffices for a rate that is not rounded to zero.
-    let report = bench(&server, &format!("append {short} --size 100000"));
+    let report = bench_appends(&server, "--streams 3 --size 100000");
     positive(&report, &["appends", "appends_per_s", "mb_per_s", "p50_ms", "p999_ms", "max_ms"]);
-    let report = bench(&server, &format!("append {short} --content-type application/json"));
+    let report = bench_appends(&server, "--streams 3 --content-type application/json");
     positive(&report, &["appends"]);
-    let report = bench(&server, &format!("append {short} --batch 10"));
+    let report = bench_appends(&server, "--streams 3 --batch 10");
     let batches = report["appends"].as_u64().expect("a count");
     assert!(batches > 0 && batches.is_multiple_of(10), "{report}");
 
+    let short = "--connections 4 --streams 3 --seconds 1 --warm-up 0.1";
     let report = bench(&server, &format!("open-loop {short} --rate 200"));
     // All that were due in the window, one more or less at its edges.
     let appends = report["appends"].as_u64().expect("a count");
@@ -280,7 +302,7 @@ fn the_pid_flag_reports_server_resource_usage() {
     assert_eq!((&report["streams"], &report["readers"]), (&50.into(), &10.into()), "{report}");
     let with_readers = report["descriptors_with_readers"].as_u64().expect("a count");
     assert!(with_readers >= 10 + report["descriptors"].as_u64().expect("a count"), "{report}");
-    let report = bench(&server, &format!("append --seconds 0.3 --warm-up 0 --pid {pid}"));
+    let report = bench_appends(&server, &format!("--pid {pid}"));
     positive(&report, &["server_rss_mb", "server_anonymous_mb", "server_written_per_byte"]);
     let thrice = format!("create --streams 1 --pid {pid} --proxy-pid {pid} --proxy-pid {pid}");
     let memory = |report: &Value| report["server_rss_mb"].as_f64().unwrap();
