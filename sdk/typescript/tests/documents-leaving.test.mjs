@@ -159,6 +159,8 @@ describe("a log that closes", { concurrency: true }, () => {
       const args = ["--input-type=module", "-e", program, route.url, rootKey, path]
       const options = { cwd: import.meta.dirname, timeout: 50_000 }
       const output = await promisify(execFile)(process.execPath, args, options)
+      // The warning depends on how many attempts fit before the deadline.
+      if (!isOnline) output.stderr = output.stderr.replace(/^headwater: no response .*\n/, "")
       assert.deepEqual([{ ...output }, await storedText()], [{ stdout, stderr: "" }, text])
     })
   }

@@ -185,6 +185,28 @@ const DIFFERENCES = [
     step: "limit-of-keys",
     edits: [["await setUp()", 'await setUp("--max-producers", "10000")']],
   },
+  {
+    releases: [
+      "1aee3da",
+      "cf5cecd",
+      "002d36a6",
+      "0fbbb513",
+      "1fee5651",
+      "4fb2b415",
+      "ba53a018",
+      "06790512",
+    ],
+    file: "documents-leaving.test.mjs",
+    step: "no-response-warning",
+    edits: [
+      [
+        "      assert.deepEqual([{ ...output }, await storedText()]",
+        `      // The warning depends on how many attempts fit before the deadline.
+      if (!isOnline) output.stderr = output.stderr.replace(/^headwater: no response .*\\n/, "")
+      assert.deepEqual([{ ...output }, await storedText()]`,
+      ],
+    ],
+  },
 ]
 
 /** Each entry gives a released test the timing that today's test has. The assertions stay. */
