@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use headwater_core::ids::BucketId;
-use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, Target};
 use headwater_core::wire::problem::Effect;
 use headwater_engine::{Engine, EngineError};
@@ -28,7 +27,7 @@ use super::response::failure::explain_weak_tag;
 use super::response::respond::CLOSE;
 use super::response::spare_headers;
 use super::route::schemas::PROBLEM;
-use super::route::{Bound, Handler, Route, RouteName, Serve};
+use super::route::{Bound, Handler, Route, Serve};
 use super::router::{self, RouteNo};
 use super::telemetry::{access_log, refusal};
 use super::uplink::identity::options;
@@ -36,7 +35,6 @@ use super::{
     App, Body, Call, EngineHandle, Failure, HandlerResult, Node, OwnerHandle, Peer, Reply,
     RequestBody, respond,
 };
-use crate::auth::Principal;
 use crate::descriptors;
 use crate::metrics::LatencyClass;
 use crate::metrics::busiest::Traffic;
@@ -283,60 +281,6 @@ impl App {
         engine.map_or(Ok(()), |engine| engine.check_bucket(|| target.bucket()))?;
         // Without the lease, even the API keys may be out of date.
         Ok(engine.and_then(EngineHandle::wait_for_lease).filter(|_| !route.is_for_monitoring()))
-    }
-
-    /// Reads the scope streams in the bucket of a request, and admits or denies it.
-    #[inline(never)]
-    fn admit_by_scope_streams<'a: 'b, 'b>(
-        &'a self,
-        head: &'b Parts,
-        target: &'b Target<'_>,
-        route: &'b Route,
-        engine: Option<&'b EngineHandle>,
-        sender: Arc<Principal>,
-    ) -> BoxFuture<'b, Result<Admitted<'a>, Failure>> {
-        Box::pin(async move {
-            let is_live = route.is_live(head);
-            if let Some(engine) = engine {
-                // Without a bucket in its path, the request lists the streams under `/v1/stream`.
-                let bucket = target.bucket().unwrap_or_default();
-                let _reading =
-                    self.access.request_permit(head, || self.access.tenant(bucket), is_live)?;
-                self.scope_streams.read(engine, &sender, bucket).await?;
-            }
-            self.access.decide(head, target, route.permission, is_live, sender)
-        })
-    }
-
-    /// Whether a request is on a scope stream, or forks one, with the action `admin`. Reads count
-    /// too, since a backend reads the tail before it appends. The handler of an append to many
-    /// streams decides for each of them.
-    #[inline]
-    fn manages_scope_streams(
-        &self,
-        head: &Parts,
-        target: &Target<'_>,
-        route: &Route,
-        sender: &Principal,
-    ) -> bool {
-        if !self.access.auth().is_some_and(|auth| auth.has_scope_streams()) || sender.is_operator()
-        {
-            return false;
-        }
-        let forks_one = || {
-            let fork = Fields::of(&head.headers).fork(self.config.public_url.as_deref());
-            fork.ok().flatten().is_some_and(|fork| sender.administers_scope_stream(&fork.source))
-        };
-        match target {
-            Target::Stream { name, .. } => {
-                sender.administers_scope_stream(name)
-                    || route.name == RouteName::Create && forks_one()
-            }
-            Target::BucketResource { bucket, .. } if route.name == RouteName::MultiAppend => {
-                sender.may_administer_scope_streams(bucket)
-            }
-            _ => false,
-        }
     }
 
     /// Counts a request against the rate limits. On a standby, that may need a wait.
