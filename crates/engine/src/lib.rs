@@ -57,6 +57,7 @@ mod timers;
 pub mod token;
 mod uncommitted;
 mod usage;
+mod warning_limit;
 mod watermark;
 
 use std::sync::Arc;
@@ -92,12 +93,13 @@ pub use shard::EarlyBatch;
 pub use slow_disk::{DISK_WAIT_MAX, wait_for_disk};
 pub use snapshot_upload::{SnapshotUpload, UploadedSnapshot};
 pub use split::{SplitDriver, SplitPlan, SplitProgress, SplitRequest};
-pub use submit::{LoggedStreams, MultiOutcome, Recording, SubmitOptions, Writer};
+pub use submit::{MultiOutcome, Recording, SubmitOptions, Writer};
 pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
     SubscriptionStats, SubscriptionStatus, Subscriptions, Unlocated,
 };
 pub use usage::{MEMORY_WARNING_PERCENT, MemoryQuota, OtherMemory, Quotas, Usage};
+pub use warning_limit::WarningLimit;
 pub use watermark::{CommitWaiter, WAKE_QUEUES_MAX};
 
 use blob_uses::BlobUses;

@@ -5,7 +5,6 @@
 mod audit_log;
 mod background;
 mod batch;
-mod logged_streams;
 mod memory;
 mod multi;
 mod refused_keys;
@@ -30,7 +29,6 @@ use smallvec::{SmallVec, smallvec};
 
 use self::audit_log::RecordedWrite;
 pub use self::audit_log::Recording;
-pub use self::logged_streams::LoggedStreams;
 use self::memory::Forgetting;
 pub use self::multi::MultiOutcome;
 use super::clock::NodeClock;
@@ -39,7 +37,9 @@ use super::log::{Log, PostCommit};
 use super::shard::Shard;
 use super::shards::{Locked, Needed, Shards, add};
 use super::usage::MemoryUse;
-use super::{AccessLog, BlobUses, Durable, EngineError, Outcome, PendingOutcome, Usage};
+use super::{
+    AccessLog, BlobUses, Durable, EngineError, Outcome, PendingOutcome, Usage, WarningLimit,
+};
 
 /// How many soft-deleted streams are removed together with the last stream that needed them. Longer
 /// chains are finished in the background.
@@ -89,7 +89,7 @@ pub struct Writer {
     removals: Mutex<VecDeque<StreamId>>,
     /// Locked before any shard.
     idle_producers: Mutex<Forgetting>,
-    refused_keys: Mutex<LoggedStreams>,
+    refused_keys: Mutex<WarningLimit>,
     /// Until this node time, in milliseconds, background writes are paused.
     rests_until: AtomicU64,
     disk_pressure: AtomicBool,

@@ -11,7 +11,7 @@ impl Writer {
     #[cold]
     pub(super) fn report_if_key_refused(&self, name: &StreamName, refusal: &Refusal) {
         let Refusal::ProducerLimit { limit, lowered_at } = *refusal else { return };
-        if !self.refused_keys.lock().is_due(name, self.clock.now().node) {
+        if !self.refused_keys.lock().is_due(name.key(), self.clock.now().node) {
             return;
         }
         let remedy = if lowered_at.is_some() {

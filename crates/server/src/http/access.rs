@@ -14,10 +14,10 @@ use std::sync::Arc;
 use headwater_core::access::KeyId;
 use headwater_core::ids::{BucketId, WallTime};
 use headwater_core::state::Now;
-use headwater_engine::Engine;
+use headwater_engine::{Engine, WarningLimit};
+use parking_lot::Mutex;
 
 use self::browser_hint::BrowserReaders;
-use self::close::CloseWarnings;
 use crate::auth::{Auth, BadKeys};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
@@ -59,7 +59,7 @@ pub(crate) struct Access {
     admission: Arc<AdmissionControl>,
     refusal_delay: Arc<RefusalDelay>,
     browser_readers: Arc<BrowserReaders>,
-    close_warnings: Arc<CloseWarnings>,
+    close_warnings: Arc<Mutex<WarningLimit>>,
     worker_metrics: Arc<WorkerMetrics>,
 }
 

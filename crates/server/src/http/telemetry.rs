@@ -12,7 +12,7 @@ use headwater_core::command::{BodySize, Receipt};
 use headwater_core::ids::StreamName;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::path::{self, Resource, Surface};
-use headwater_engine::LoggedStreams;
+use headwater_engine::WarningLimit;
 use parking_lot::Mutex;
 
 use self::otel::Traces;
@@ -26,7 +26,7 @@ pub(crate) struct Telemetry {
     worker: Arc<WorkerMetrics>,
     traces: Traces,
     /// Shared by all workers.
-    reserved_segments: Arc<Mutex<LoggedStreams>>,
+    reserved_segments: Arc<Mutex<WarningLimit>>,
 }
 
 impl Telemetry {

@@ -13,7 +13,7 @@ impl Telemetry {
             return;
         }
         let age_ms = u64::try_from(self.metrics.age().as_millis()).unwrap_or(u64::MAX);
-        if !self.reserved_segments.lock().is_due(name, NodeTime(age_ms)) {
+        if !self.reserved_segments.lock().is_due(name.key(), NodeTime(age_ms)) {
             return;
         }
         tracing::warn!(
