@@ -1,5 +1,7 @@
 //! The way of each request: validation, routing, admission, the handler, and the common headers.
 
+mod scope_streams;
+
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -5,7 +5,6 @@
 //! sees each acknowledged change. Only the parsed message is cached. A table of all shares would
 //! need memory for absent users, and its own part in backups, failovers and splits.
 
-mod admission;
 mod cache;
 mod follow;
 mod reader;
@@ -92,7 +91,7 @@ impl ScopeStreamReader {
     }
 
     /// Reads the scope streams of `sender` in one bucket, so that their scopes count in its checks.
-    async fn read(
+    pub(super) async fn read(
         &self,
         engine: &EngineHandle,
         sender: &Principal,

@@ -15,7 +15,7 @@ use crate::http::{App, EngineHandle, Failure};
 impl App {
     /// Reads the scope streams in the bucket of a request, and admits or denies it.
     #[inline(never)]
-    pub(in crate::http) fn admit_by_scope_streams<'a: 'b, 'b>(
+    pub(super) fn admit_by_scope_streams<'a: 'b, 'b>(
         &'a self,
         head: &'b Parts,
         target: &'b Target<'_>,
@@ -40,7 +40,7 @@ impl App {
     /// too, since a backend reads the tail before it appends. The handler of an append to many
     /// streams decides for each of them.
     #[inline]
-    pub(in crate::http) fn manages_scope_streams(
+    pub(super) fn manages_scope_streams(
         &self,
         head: &Parts,
         target: &Target<'_>,
