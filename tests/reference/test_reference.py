@@ -74,7 +74,7 @@ class Site(unittest.TestCase):
             with self.subTest(package):
                 self.assertIn(method, (site / "api" / package / page).read_text())
                 self.assertNotIn("mdbook", (site / "api" / package / "index.html").read_text())
-                for linking in ("toc.html", "docs/reference/api.html"):
+                for linking in ("toc.html", "docs/clients.html"):
                     self.assertIn(f'api/{package}/index.html"', (site / linking).read_text())
 
 
