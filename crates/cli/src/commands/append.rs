@@ -1,16 +1,17 @@
 //! `headwater append`: appends data as one message, line by line, in batches, or in chunks.
 
 mod chunks;
+mod json_lines;
 mod producer;
 mod retry;
 mod signals;
 
 use std::borrow::Cow;
-use std::fs::File;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
 
+use self::json_lines::{Block, Checked, check};
 use self::producer::{Producer, ProducerArgs};
 use self::signals::Job;
 use crate::address::StreamAddress;
@@ -21,7 +22,7 @@ use crate::client::{Call, Client, Response, batch};
 use crate::failure::hint::{Subject, shell};
 use crate::failure::{Exit, Failure, Outcome, unless_broken_pipe};
 use crate::input;
-use crate::input::{Buffer, Lines};
+use crate::input::Buffer;
 use crate::interrupt;
 use crate::json;
 use crate::output::screen::{Field, Screen, say};
@@ -268,76 +269,6 @@ fn can_split(args: &Args, data: &[u8], is_json: bool) -> bool {
         args.stream_seq.is_some() || args.record_match.is_some() || args.expected_offset.is_some();
     !has_condition
         && (!is_json || Checked::new("", args.keep_arrays).messages(data).wrong.is_none())
-}
-
-/// Checks that all `lines` are JSON.
-fn check(lines: &mut Lines<File>, mut checked: Checked<'_>) -> Outcome {
-    while let Some(block) = lines.next_block()? {
-        if let Some(wrong) = checked.messages(&block).wrong {
-            return Err(wrong);
-        }
-    }
-    Ok(())
-}
-
-/// The messages of a block, up to its first line that is not JSON and without blank lines.
-struct Block<'a> {
-    messages: Vec<Cow<'a, [u8]>>,
-    /// The error for that line.
-    wrong: Option<Failure>,
-}
-
-/// Checks and counts the lines for a JSON stream.
-struct Checked<'a> {
-    what: &'a str,
-    keep_arrays: bool,
-    /// Number of lines checked so far.
-    count: u64,
-}
-
-impl<'a> Checked<'a> {
-    fn new(what: &'a str, keep_arrays: bool) -> Self {
-        Self { what, keep_arrays, count: 0 }
-    }
-
-    fn messages<'b>(&mut self, block: &'b [u8]) -> Block<'b> {
-        let mut messages = Vec::new();
-        for line in block.split_inclusive(|&byte| byte == b'\n') {
-            self.count += 1;
-            let line = if self.count == 1 { json::without_mark(line) } else { line };
-            if line.trim_ascii().is_empty() {
-                continue;
-            }
-            let wrong = match headwater_server::json_messages(line) {
-                Err(error) => {
-                    let wrong = Failure::because(Exit::Failed, self.at("is not JSON"), &error);
-                    // jq begins an object or an array with a line of its own.
-                    match line.trim_ascii() {
-                        b"{" | b"[" => wrong.hint("`jq -c .` prints each value on one line"),
-                        _ => wrong,
-                    }
-                }
-                Ok(none) if none.lens.is_empty() && !self.keep_arrays => {
-                    Failure::new(Exit::Failed, self.at("is an empty array, without a message"))
-                }
-                Ok(_) => {
-                    messages.push(if self.keep_arrays {
-                        json::as_one_message(line)
-                    } else {
-                        line.into()
-                    });
-                    continue;
-                }
-            };
-            return Block { messages, wrong: Some(wrong) };
-        }
-        Block { messages, wrong: None }
-    }
-
-    /// Error text for the last counted line.
-    fn at(&self, wrong: &str) -> String {
-        format!("cannot {}: line {} {wrong}", self.what, self.count)
-    }
 }
 
 /// Sends appends one after the other and counts them.
