@@ -102,16 +102,16 @@ class Upgrade(RollingTest):
             for node in (other, same, owner):
                 self.assertEqual(node.stop(), 0)
 
-    def test_an_old_node_has_no_uplink_with_one_at_level_0_11(self):
-        owner = self.node("old", "--defaults=0.9", binary=OLD)
-        same = self.node("same", "--defaults=0.9")
+    def test_an_old_node_has_an_uplink_only_with_one_at_the_same_level(self):
+        owner = self.node("old", "--defaults=0.11", binary=OLD)
+        same = self.node("same", "--defaults=0.11")
         wait_for_uplinks(same)
         self.assertEqual(same.stop(), 0)
-        newer = self.node("newer", "--defaults=0.11")
-        wait_for_log(newer, "its settings differ: jwt-* or defaults")
-        self.expect(201, newer, "PUT", STREAM, b"a")
+        other = self.node("other", "--defaults=0.9")
+        wait_for_log(other, "its settings differ: jwt-* or defaults")
+        self.expect(201, other, "PUT", STREAM, b"a")
         self.assertEqual(owner.stop(), 0)
-        find_owner([newer])
+        find_owner([other])
         owner.start()
         wait_for_log(owner, "its settings differ: jwt-* or defaults")
         self.assertEqual(read_all(owner, STREAM), b"a")
@@ -143,7 +143,7 @@ class Upgrade(RollingTest):
         self.assertEqual([result["duplicate"] for result in again], [True, True])
         self.assertEqual(send(old, ("shop", "further"))["code"], "PRODUCER_LIMIT")
 
-    def test_the_end_and_the_download_are_right_or_refused_beside_an_old_node(self):
+    def test_the_end_and_the_download_are_right_beside_an_old_node(self):
         old = self.node("old", binary=OLD)
         new = self.node("new")
         wait_for_uplinks(new)
@@ -159,17 +159,16 @@ class Upgrade(RollingTest):
             self.assertEqual(self.expect(200, node, "GET", short_end).body, b"abcd")
             self.assertTrue(self.expect(200, node, "GET", long_end).body.startswith(long))
             self.assertTrue(self.expect(200, node, "GET", download).body == long + b"abcd")
+            [entry] = json.loads(node.ask(*read_many).body)["streams"]
+            self.assertEqual(entry["messages"], ["YWI=", "Y2Q="])
 
         assert_reads(new)
-        [entry] = json.loads(new.ask(*read_many).body)["streams"]
-        self.assertEqual(entry["messages"], ["YWI=", "Y2Q="])
 
         self.assertEqual(old.stop(), 0)
         find_owner([new])
         old.start()
         wait_for_uplinks(old)
         assert_reads(old)
-        self.assert_problem(old.ask(*read_many), 400, code="INVALID_OFFSET")
 
     def test_an_old_node_stops_a_split_and_the_cluster_still_rolls_back(self):
         owner = self.node("owner")
