@@ -1,9 +1,13 @@
 """Writes, reads and compares the files in `records/`.
 
-A release has no file for a script if its record equals that of the release before.
+A record has a paragraph for each step, which is called an entry. A release's file holds only the
+entries that differ from the release before. In place of the others, a line such as
+`unchanged: 4-9` names entries of that release's record. If nothing differs, there is no file.
 """
 
+import difflib
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -13,19 +17,44 @@ from tests.released.releases import RELEASES
 from tests.released.results import Result
 from tests.released.session import Record
 
+FOLDER = Path(__file__).parent / "records"
 #: Their values are lists, to which a later version may add.
 LISTS = ("access-control-", "allow", "vary", "members", "metric ", "stream-extensions")
 
 
 def _own_path(release: str, script: Path) -> Path:
-    return Path(__file__).parent / "records" / release / script.name
+    return FOLDER / release / script.name
 
 
-def _text(release: str, script: Path) -> str | None:
-    """The newest file up to this release."""
-    names = list(RELEASES)
-    paths = (_own_path(name, script) for name in reversed(names[:names.index(release) + 1]))
-    return next((path.read_text() for path in paths if path.exists()), None)
+def _entries(script: Path) -> dict[str, list[str]]:
+    """The complete record of each release."""
+    records = {}
+    entries: list[str] = []
+    for release in RELEASES:
+        path = _own_path(release, script)
+        if path.exists():
+            entries = list(_expanded(path.read_text(), entries))
+        records[release] = entries
+    return records
+
+
+def _expanded(text: str, before: list[str]) -> Iterator[str]:
+    for paragraph in text.removesuffix("\n").split("\n\n"):
+        if unchanged := re.fullmatch(r"unchanged: (\d+)-(\d+)", paragraph):
+            yield from before[int(unchanged[1]) - 1 : int(unchanged[2])]
+        else:
+            yield paragraph
+
+
+def _shortened(entries: list[str], before: list[str]) -> str:
+    paragraphs = []
+    matcher = difflib.SequenceMatcher(a=before, b=entries, autojunk=False)
+    for change, old_start, old_end, start, end in matcher.get_opcodes():
+        if change == "equal":
+            paragraphs.append(f"unchanged: {old_start + 1}-{old_end}")
+        else:
+            paragraphs += entries[start:end]
+    return "\n\n".join(paragraphs) + "\n"
 
 
 def archive_of(release: str, script: Path) -> Path:
@@ -34,20 +63,26 @@ def archive_of(release: str, script: Path) -> Path:
 
 
 def write(release: str, script: Path, record: Record) -> None:
-    entries = [[step, *(": ".join(line) for line in result.items())] for step, result in record]
-    text = "\n\n".join("\n".join(entry) for entry in entries) + "\n"
-    path = _own_path(release, script)
-    path.unlink(missing_ok=True)
-    if text != _text(release, script):
-        path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_text(text)
+    """Rewrites the files of later releases too, so that their records stay the same."""
+    records = _entries(script)
+    records[release] = [
+        "\n".join([step, *(": ".join(line) for line in result.items())]) for step, result in record
+    ]
+    before: list[str] = []
+    for name, entries in records.items():
+        path = _own_path(name, script)
+        if entries and entries != before:
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(_shortened(entries, before))
+        else:
+            path.unlink(missing_ok=True)
+        before = entries
 
 
 def read(release: str, script: Path) -> Record:
-    text = _text(release, script)
-    if text is None:
+    entries = [entry.split("\n") for entry in _entries(script)[release]]
+    if not entries:
         raise FileNotFoundError(f"{release} has no record of {script.name}")
-    entries = [entry.split("\n") for entry in text.removesuffix("\n").split("\n\n")]
     return [(step, dict(line.split(": ", 1) for line in lines)) for step, *lines in entries]
 
 

@@ -232,7 +232,7 @@ class Session:
         if request.path == "/-/metrics" and answer.status == 200:
             return {"status": "200"} | results.of_metrics(answer.body.decode())
         if request.path == "/-/openapi.json":
-            # `golden::interface` of the crate `cli` compares its content.
+            # `interface.py` compares its content.
             return {"status": str(answer.status)}
         has_origin = "Origin" in request.headers
         return results.of_response(answer.status, answer.headers, answer.body, has_origin)

@@ -7,7 +7,7 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from tests.released import records
+from tests.released import interface, records
 from tests.released.corrections import CORRECTIONS
 from tests.released.generic_clients import METHOD, Request
 from tests.released.releases import RELEASES
@@ -46,8 +46,7 @@ def record_today(run: Run) -> Record:
 
 def declared(release: str, kind: str) -> set[str]:
     """The routes or the commands that the binary of a release has listed."""
-    lines = (ROOT / f"crates/cli/tests/released/{release}.txt").read_text().splitlines()
-    return {line.split(":")[0] for line in lines if line.startswith(f"{kind} ")}
+    return {item for item in interface.released(release) if item.startswith(f"{kind} ")}
 
 
 def route_of(method: str, path: str, routes: set[str]) -> str | None:
@@ -108,6 +107,10 @@ class Completeness(unittest.TestCase):
 
 
 class Behaviour(unittest.TestCase):
+    def test_each_released_interface_item_still_exists(self):
+        gone = interface.missing(interface.released(), interface.of_binary(BINARY))
+        self.assertEqual(gone, [], "these are gone since a release")
+
     def test_each_difference_is_a_corrected_wrong_result(self):
         runs = {run_of(release, script) for release in RELEASES for script in recorded(release)}
         with concurrent.futures.ThreadPoolExecutor(4) as pool:

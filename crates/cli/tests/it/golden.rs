@@ -26,8 +26,8 @@ use ureq::Agent;
 use crate::support::{Directory, Server, eventually, finish, headwater, run};
 use crate::wire::{Answer, Wire};
 
-mod interface;
 mod request;
+mod settings;
 mod versions;
 
 /// Files so small that a few hundred appends fill several, and checkpoints happen.
