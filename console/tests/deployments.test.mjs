@@ -3,8 +3,9 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { once } from "node:events"
-import { createServer, request } from "node:http"
+import { createServer } from "node:http"
 import { test } from "node:test"
+import { openProxy, pass, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
 import {
   AUTH,
   follow,
@@ -21,29 +22,19 @@ import {
 const contents = (page) => page.locator(".messages .content")
 
 /** Serves `target` under `/team/streams`. Returns that URL. */
-async function proxy(t, target) {
-  const server = createServer((incoming, outgoing) => {
-    const path = /^\/team\/streams(\/.*)/.exec(incoming.url)?.[1]
-    if (!path) return outgoing.writeHead(404).end()
-    const forwarded = request(target + path, { method: incoming.method, headers: incoming.headers })
-    forwarded.on("response", (response) => {
-      response.on("error", () => outgoing.destroy())
-      response.pipe(outgoing.writeHead(response.statusCode, response.headers))
-    })
-    forwarded.on("error", () =>
-      outgoing.headersSent ? outgoing.destroy() : outgoing.writeHead(502).end(),
-    )
-    outgoing.on("close", () => forwarded.destroy())
-    incoming.pipe(forwarded)
-  })
-  await once(server.listen(0, "127.0.0.1"), "listening")
-  t.after(() => server.close().closeAllConnections())
-  return `http://127.0.0.1:${server.address().port}/team/streams`
+async function withPrefix(t, target) {
+  const proxy = await openProxy(t, target)
+  proxy.rule = ({ url }) => {
+    const path = /^\/team\/streams(\/.*)/.exec(url)?.[1]
+    if (!path) return refuse(404)
+    return ({ response, forward }) => pass({ response, forward: () => forward(path) })
+  }
+  return `${proxy.url}/team/streams`
 }
 
 test("links, commands and reloads keep the prefix of a proxy", async (t) => {
   const { page, send, server } = await setUp(t)
-  const url = await proxy(t, server.url)
+  const url = await withPrefix(t, server.url)
   await send("PUT", "/v1/stream/a/b", "1")
   await page.goto(`${url}/`)
   await follow(page, "/v1/stream/a/b")

@@ -3,14 +3,12 @@
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
-import { once } from "node:events"
-import { createServer, request } from "node:http"
-import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
 import { build } from "esbuild"
 import { Headwater } from "headwater-client"
 import { syncYDoc } from "headwater-client/yjs"
 import { Doc } from "yjs"
+import { drop, listen, openProxy, pass } from "../../sdk/scenarios/tests/proxy.mjs"
 import { becomes, setUp, until } from "./support.mjs"
 
 const BINARY = { contentType: "application/octet-stream" }
@@ -26,29 +24,17 @@ const EXITS = {
   navigates: (page) => page.goto("about:blank"),
 }
 
-async function listen(t, handler) {
-  const listener = createServer(handler)
-  await once(listener.listen(0, "127.0.0.1"), "listening")
-  t.after(() => listener.close().closeAllConnections())
-  return `http://127.0.0.1:${listener.address().port}`
-}
-
 /** A proxy. A request that the browser cancels while it is held never reaches the server. */
 async function slowNetwork(t, server) {
   let hold
-  const network = { held: [] }
-  network.url = await listen(t, async (incoming, response) => {
-    const { method, url, headers } = incoming
-    const body = await buffer(incoming).catch(() => undefined)
-    if (hold?.matches(incoming)) await new Promise((resolve) => network.held.push(resolve))
-    if (!body || response.destroyed) return
-    const outgoing = request(server.url + url, { method, headers }, (upstream) => {
-      response.writeHead(upstream.statusCode, upstream.headers).flushHeaders()
-      upstream.on("error", () => response.destroy()).pipe(response)
-    })
-    response.on("close", () => outgoing.destroy())
-    outgoing.on("error", () => response.destroy()).end(body)
-  })
+  const proxy = await openProxy(t, server.url)
+  const network = { url: proxy.url, held: [] }
+  proxy.whenDown = drop
+  proxy.rule = (request) => async (exchange) => {
+    await request.body
+    if (hold?.matches(request)) await new Promise((resolve) => network.held.push(resolve))
+    if (!exchange.response.destroyed) await pass(exchange)
+  }
   return Object.assign(network, {
     hold(matches = () => true) {
       hold = { matches }

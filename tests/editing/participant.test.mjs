@@ -4,10 +4,9 @@
 //   HEADWATER_BINARY=PATH node --test participant.test.mjs
 
 import assert from "node:assert/strict"
-import { once } from "node:events"
-import { createServer, request } from "node:http"
 import { after, before, test } from "node:test"
 import { DurableStream } from "@durable-streams/client"
+import { drop, openProxy, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
 import { ensureBucket, openServer } from "../support/server.mjs"
 import { Participant } from "./participant.mjs"
 
@@ -19,26 +18,23 @@ before(async () => {
 after(() => server.stop())
 
 /** What may happen to an append on its way. The client repeats one that got lost, by itself. */
-const FATES = {
-  lost: (append) => append.destroy(),
-  refused: (append, answer) => answer.writeHead(403).end(),
-}
+const FATES = { lost: drop, refused: refuse(403) }
 
 for (const [fate, happen] of Object.entries(FATES)) {
   test(`an edit whose append is ${fate} is in no snapshot`, { timeout: 300_000 }, async (t) => {
     const path = `/demo/${fate}`
     await DurableStream.create({ url: server.url + path, contentType: "application/octet-stream" })
-    const proxy = await openProxy(server.url)
-    const author = new Participant("Ada", proxy.url + path)
-    const reader = new Participant("Ben", server.url + path)
-    await Promise.all([author.join(), reader.join()])
+    // This hook has to run before the one that closes the proxy.
     t.after(async () => {
       // The client would repeat an append for ever.
       proxy.letAppendsPass()
       await author.flushed().catch(() => {})
       for (const who of [author, reader]) who.leave()
-      proxy.close()
     })
+    const proxy = await proxyOfAuthor(t)
+    const author = new Participant("Ada", proxy.url + path)
+    const reader = new Participant("Ben", server.url + path)
+    await Promise.all([author.join(), reader.join()])
 
     type(author, "all have this")
     await author.flushed()
@@ -76,43 +72,23 @@ async function assertNewcomerReads(url, reader) {
 }
 
 /** Stands between an author and the server. */
-async function openProxy(target) {
-  let happen = null
-  let noteStopped = () => {}
-  let publishing = 0
-  const proxy = createServer((asked, answer) => {
-    if (happen && asked.method === "POST") {
-      happen(asked, answer)
-      noteStopped()
-      return
-    }
-    const { method, headers, url } = asked
-    if (method === "PUT") publishing++
-    const onward = request(target + url, { method, headers }, (answered) => {
-      if (method === "PUT") publishing--
-      answer.writeHead(answered.statusCode, answered.headers)
-      answered.pipe(answer)
-    })
-    onward.on("error", () => answer.destroy())
-    answer.on("close", () => onward.destroy())
-    asked.pipe(onward)
-  })
-  proxy.listen(0, "127.0.0.1")
-  await once(proxy, "listening")
+async function proxyOfAuthor(t) {
+  const proxy = await openProxy(t, server.url)
+  const isPublishing = () => proxy.matching(/^PUT /).some(({ isOpen }) => isOpen)
   return {
-    url: `http://127.0.0.1:${proxy.address().port}`,
+    url: proxy.url,
     /** From now on no append arrives. Resolves after some tries, when no snapshot is under way. */
-    stopAppends(fate) {
-      happen = fate
-      return new Promise((resolve) => {
+    stopAppends: (fate) =>
+      new Promise((resolve) => {
         let tries = 0
-        noteStopped = () => ++tries >= 3 && publishing === 0 && resolve()
-      })
-    },
-    letAppendsPass: () => (happen = null),
-    close() {
-      proxy.closeAllConnections()
-      proxy.close()
+        proxy.rule = ({ method }) => {
+          if (method !== "POST") return
+          if (++tries >= 3 && !isPublishing()) resolve()
+          return fate
+        }
+      }),
+    letAppendsPass() {
+      proxy.rule = () => undefined
     },
   }
 }

@@ -4,11 +4,10 @@
 //     HEADWATER_BINARY=… node --test tests/injection/cut-events.test.mjs
 
 import assert from "node:assert/strict"
-import { once } from "node:events"
-import { createServer } from "node:http"
 import { test } from "node:test"
 import { fetchEventSource } from "@microsoft/fetch-event-source"
 import EventSource from "eventsource"
+import { cutAfter, openProxy, pass } from "../../sdk/scenarios/tests/proxy.mjs"
 import { startServer } from "../support/server.mjs"
 
 const PATH = "/v1/stream/cut"
@@ -35,19 +34,15 @@ const LIBRARIES = {
 }
 
 /** The path `/N` ends after N bytes the first time, and is passed on whole afterwards. */
-async function startRelay(t, target) {
+async function startRelay(t, server) {
   const wasCut = new Set()
-  const relay = createServer(async ({ url, headers }, response) => {
-    const id = headers["last-event-id"]
-    const upstream = await fetch(target, { headers: id ? { "last-event-id": id } : {} })
-    const text = await upstream.text()
-    const length = wasCut.has(url) ? text.length : Number(url.slice(1))
+  const proxy = await openProxy(t, server.url)
+  proxy.rule = ({ url }) => {
+    const fault = wasCut.has(url) ? pass : cutAfter(Number(url.slice(1)))
     wasCut.add(url)
-    response.writeHead(200, { "content-type": "text/event-stream" }).end(text.slice(0, length))
-  })
-  await once(relay.listen(0, "127.0.0.1"), "listening")
-  t.after(() => relay.close().closeAllConnections())
-  return `http://127.0.0.1:${relay.address().port}`
+    return ({ response, forward }) => fault({ response, forward: () => forward(READ) })
+  }
+  return proxy.url
 }
 
 /** The data that a library has received when it reaches the tail, or learns that it is there. */
@@ -75,7 +70,7 @@ for (const [name, library] of Object.entries(LIBRARIES)) {
       const headers = { "content-type": "text/plain" }
       await fetch(server.url + PATH, { method: "PUT", headers, body: "two\nlines" })
       const whole = await (await fetch(server.url + READ)).text()
-      const relay = await startRelay(t, server.url + READ)
+      const relay = await startRelay(t, server)
 
       const eventEnd = whole.indexOf("\n\n") + 2
       const cuts = Array.from({ length: eventEnd }, (_, index) => index + 1)

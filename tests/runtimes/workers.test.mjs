@@ -7,11 +7,12 @@ import { join } from "node:path"
 import { describe, test } from "node:test"
 import { Headwater } from "headwater-client"
 import { ChatStore } from "headwater-client/ai"
+import { ANY_REQUEST } from "../../sdk/scenarios/tests/proxy.mjs"
 import * as support from "../../sdk/typescript/tests/support.mjs"
 import { HERE } from "./support.mjs"
 import { startWorker } from "./workerd.mjs"
 
-const { FAULTS, messagesOf, newPath, openProxy, range, setUp, until } = support
+const { FAULTS, messagesOf, newPath, proxyWithClient, range, setUp, until } = support
 /** Below the client's timeout, after which a wait for another request might end by itself. */
 const HANG_MS = 30_000
 
@@ -24,15 +25,15 @@ async function post(url, body, signal = AbortSignal.timeout(HANG_MS)) {
 }
 
 async function setUpWorker(t) {
-  const [proxy, path] = [await openProxy(t, server), newPath()]
+  const [proxy, path] = [await proxyWithClient(t, server), newPath()]
   const url = await startWorker(t, 'export { default } from "./worker.mjs"', proxy)
   const call = (action, messages, signal) => post(url, { action, path, messages }, signal)
   /** Starts a request whose first request to the server gets no response. Returns its cancel. */
   async function stall(action, messages) {
     const caller = new AbortController()
-    proxy.faults.push(FAULTS["never comes"])
+    const unused = proxy.inject(ANY_REQUEST, FAULTS["never comes"])
     call(action, messages, caller.signal).catch(() => {})
-    await until(() => proxy.faults.length === 0)
+    await until(() => unused.length === 0)
     return () => caller.abort()
   }
   return { proxy, call, stall, stream: await client.stream(path).create() }
@@ -41,7 +42,7 @@ async function setUpWorker(t) {
 test("concurrent requests append once, beside stalled and cancelled ones", async (t) => {
   const { proxy, call, stall, stream } = await setUpWorker(t)
   const cancels = [await stall("append", [0]), await stall("append", [1])]
-  proxy.faults.push(FAULTS["is lost"], FAULTS["is a proxy's 502"])
+  proxy.inject(ANY_REQUEST, FAULTS["is lost"], FAULTS["is a proxy's 502"])
   await Promise.all(range(20).map((n) => call("append", [2 + n])))
   for (const cancel of cancels) cancel()
   await Promise.all(range(20).map((n) => call("append", [22 + n])))

@@ -1,4 +1,5 @@
-// A reverse proxy that records requests and injects faults.
+// A reverse proxy that records requests and injects faults, for all JavaScript tests.
+// The tests of released packages import this file too, so keep what it exports.
 
 import { once } from "node:events"
 import { createServer, request } from "node:http"
@@ -41,6 +42,27 @@ export const cutAfter =
     response.end()
   }
 
+/** Breaks the connection after so many bytes of the body. `prepare` gets the headers before. */
+export const breakAfter =
+  (bytes, prepare = () => {}) =>
+  async ({ response, forward }) => {
+    const upstream = await forward()
+    const body = await buffer(upstream)
+    await prepare(upstream.headers)
+    response.writeHead(upstream.statusCode, upstream.headers)
+    response.write(body.subarray(0, bytes), () => response.socket?.end())
+  }
+
+/** Passes the body through `transform`, a generator that gets its chunks. */
+export const through =
+  (transform) =>
+  async ({ response, forward }) => {
+    const upstream = await forward()
+    response.writeHead(upstream.statusCode, upstream.headers).flushHeaders()
+    for await (const chunk of transform(upstream)) response.write(chunk)
+    response.end()
+  }
+
 /** Sends nothing until the server's response has ended. */
 export async function buffered({ response, forward }) {
   const upstream = await forward()
@@ -62,6 +84,9 @@ export const delayed = (ms) => async (exchange) => {
 /** Holds a request until `condition` is true. */
 export const heldUntil = (condition) => (exchange) => until(condition).then(() => pass(exchange))
 
+/** For `inject` and `always`. */
+export const ANY_REQUEST = /./
+
 export async function listen(t, handler) {
   // Closing an idle connection could break a request that a client has just sent on it.
   const listener = createServer({ keepAliveTimeout: 0 }, handler)
@@ -73,7 +98,7 @@ export async function listen(t, handler) {
 
 export async function openProxy(t, target) {
   const proxy = {
-    /** Each has `line`, `headers`, `time`, `isOpen` and the promise `body`. */
+    /** Each has `method`, `url`, `line`, `headers`, `socket`, `time`, `isOpen` and the promise `body`. */
     requests: [],
     /** Returns the fault for a request, or nothing. */
     rule: () => undefined,
@@ -96,8 +121,9 @@ export async function openProxy(t, target) {
     },
   }
   proxy.url = await listen(t, async (incoming, response) => {
-    const { method, url, headers } = incoming
-    const seen = { line: `${method} ${url}`, headers, time: Date.now(), isOpen: true, response }
+    const { method, url, headers, socket } = incoming
+    const line = `${method} ${url}`
+    const seen = { method, url, line, headers, socket, time: Date.now(), isOpen: true, response }
     seen.body = buffer(incoming)
     seen.body.catch(() => {})
     proxy.requests.push(seen)

@@ -4,12 +4,12 @@ import { lastAssistantMessageIsCompleteWithToolCalls } from "ai"
 import { answerState } from "headwater-client/ai"
 import { shown } from "./chat-backend.mjs"
 import { shared, shows, start } from "./chat-pages.mjs"
-import { all, openProxy, setUp, until } from "./support.mjs"
+import { all, proxyWithClient, setUp, until } from "./support.mjs"
 
 // All tests share one event loop, and a page ends an answer whose writer is silent for 10 s.
 describe("chat", { concurrency: 5 }, () => {
   test("an answer whose writer died ends with an error, and one that is silent does not", async (t) => {
-    const proxy = await openProxy(t, shared.server)
+    const proxy = await proxyWithClient(t, shared.server)
     const [dead, silent] = [await start(t, shared.server, proxy.url), await start(t)]
     const [first, second] = [dead.open(), silent.open()]
     const calls = [await dead.ask(first, "Hi"), await silent.ask(second, "Hi")]

@@ -7,7 +7,7 @@ import { answerState } from "headwater-client/ai"
 import { z } from "zod"
 import { ChatLog, changesAfter } from "../dist/ai/chat-log.js"
 import { line, message, openEcho } from "./chat-echo.mjs"
-import { all, openProxy, setUp, until } from "./support.mjs"
+import { all, proxyWithClient, setUp, until } from "./support.mjs"
 
 const { server } = await setUp()
 const asRows = (messages) =>
@@ -241,7 +241,7 @@ describe("the route", { concurrency: 4 }, () => {
 })
 
 test("neither tab downloads the earlier turns again", async (t) => {
-  const proxy = await openProxy(t, server)
+  const proxy = await proxyWithClient(t, server)
   const route = await openEcho(t, server)
   let responseBytes = 0
   async function throughProxy(url, init) {

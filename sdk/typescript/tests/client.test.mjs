@@ -8,7 +8,16 @@ import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
 import { promisify } from "node:util"
 import { Headwater, HeadwaterError, writeAnswer } from "headwater-client"
-import { all, BINARY, messagesOf, newPath, openProxy, range, setUp, until } from "./support.mjs"
+import {
+  all,
+  BINARY,
+  messagesOf,
+  newPath,
+  proxyWithClient,
+  range,
+  setUp,
+  until,
+} from "./support.mjs"
 
 const options = ["--webhook-loopback", "--sse-keep-alive", "1s"]
 const { server, client } = await setUp(...options)
@@ -34,7 +43,7 @@ test("a follower that is abandoned lets its process end", async () => {
 
 test("more than 1,000 followers get their messages", async (t) => {
   const streams = await Promise.all(range(1010).map((n) => demo.stream(`many-${n}`).create()))
-  const proxy = await openProxy(t, server)
+  const proxy = await proxyWithClient(t, server)
   const reads = streams.map((_, n) => messagesOf(proxy.client.stream(`/demo/many-${n}`).follow()))
   await until(() => proxy.requests.filter(({ method }) => method === "GET").length >= 1010)
   await Promise.all(streams.map((stream, n) => stream.close(n)))
@@ -86,7 +95,7 @@ test("the error of a token function is thrown when the retries end, or at once w
 })
 
 test("each method ends with its signal", async (t) => {
-  const proxy = await openProxy(t, server, { retryForMs: Infinity })
+  const proxy = await proxyWithClient(t, server, { retryForMs: Infinity })
   proxy.blocks = () => true
   const [bucket, stop] = [proxy.client.bucket("demo"), new AbortController()]
   const [stream, subscription, { signal }] = [bucket.stream("a"), bucket.subscription("a"), stop]

@@ -1,13 +1,11 @@
 // What the tests of shared documents need: one interface for three kinds of state, and a proxy.
 
-import { once } from "node:events"
-import { createServer, request } from "node:http"
-import { pipeline } from "node:stream"
 import { Headwater, openSharedLog } from "headwater-client"
 import { syncLoroDoc } from "headwater-client/loro"
 import { syncYDoc } from "headwater-client/yjs"
 import { LoroDoc, LoroMap } from "loro-crdt"
 import * as Y from "yjs"
+import { drop, openProxy, refuse, through } from "../../scenarios/tests/proxy.mjs"
 import { BINARY, until } from "./support.mjs"
 
 export const YJS = {
@@ -124,26 +122,17 @@ export async function openRoute(t, server, token) {
     }
   }
   const route = { uploads: 0, refuses: () => false }
-  const listener = createServer((incoming, response) => {
-    const { method, url, headers } = incoming
-    if (!isOnline) return response.destroy()
-    if (route.refuses(incoming)) return response.writeHead(503).end()
-    if (method === "PUT" && url.includes("/snapshot/")) route.uploads++
-    const outgoing = request(server.url + url, { method, headers, agent: false }, (upstream) => {
-      const { connection: _, ...passed } = upstream.headers
-      response.writeHead(upstream.statusCode, passed).flushHeaders()
-      pipeline(upstream, unlessPaused, response, () => {})
-    })
-    outgoing.on("error", () => response.destroy())
-    response.on("close", () => outgoing.destroy())
-    incoming.pipe(outgoing)
-  })
-  await once(listener.listen(0, "127.0.0.1"), "listening")
-  t.after(() => listener.close().closeAllConnections())
-  const url = `http://127.0.0.1:${listener.address().port}`
+  const proxy = await openProxy(t, server.url)
+  proxy.whenDown = drop
+  proxy.rule = (request) => {
+    if (!isOnline) return drop
+    if (route.refuses(request)) return refuse(503)
+    if (request.method === "PUT" && request.url.includes("/snapshot/")) route.uploads++
+    return through(unlessPaused)
+  }
   return Object.assign(route, {
-    url,
-    stream: (path) => new Headwater(url, token).stream(path, BINARY),
+    url: proxy.url,
+    stream: (path) => new Headwater(proxy.url, token).stream(path, BINARY),
     /** Holds back the bodies of responses, until the returned function is called. */
     pauseResponses() {
       let resume
@@ -154,7 +143,7 @@ export async function openRoute(t, server, token) {
     },
     setOnline(online) {
       isOnline = online
-      if (!online) listener.closeAllConnections()
+      if (!online) proxy.disconnect()
     },
   })
 }

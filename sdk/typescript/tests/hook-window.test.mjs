@@ -6,7 +6,7 @@ import { useStream } from "headwater-client/react"
 import { createElement, StrictMode } from "react"
 import { connect, gate, pass } from "./hook-support.mjs"
 import { recreate } from "./state-support.mjs"
-import { all, newPath, openProxy, range, setUp, until } from "./support.mjs"
+import { all, newPath, proxyWithClient, range, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
 const { flushSync } = await import("react-dom")
@@ -70,7 +70,7 @@ async function intercepted(count, options) {
 }
 
 test("a sidebar of sixty hooks opens with two requests, and each knows its record", async (t) => {
-  const proxy = await openProxy(t, server)
+  const proxy = await proxyWithClient(t, server)
   const paths = range(60).map(() => newPath())
   const streams = await Promise.all(paths.map((path) => client.stream(path).create()))
   await Promise.all(streams.map((stream, number) => stream.append(range(number + 1))))

@@ -1,12 +1,12 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { openSharedLog, writeAnswer } from "headwater-client"
+import { ANY_REQUEST, afterServer, breakAfter, drop, pass } from "../../scenarios/tests/proxy.mjs"
 import {
   all,
-  cutAfter,
   messagesOf,
   newPath,
-  openProxy,
+  proxyWithClient,
   SURFACES,
   setUp,
   until,
@@ -25,7 +25,7 @@ async function recreate(stream, messages = [7]) {
 }
 
 async function twoHandles(t) {
-  const [path, proxy] = [newPath(), await openProxy(t, server)]
+  const [path, proxy] = [newPath(), await proxyWithClient(t, server)]
   return [await client.stream(path).create(), proxy.client.stream(path), proxy]
 }
 
@@ -50,14 +50,16 @@ for (const surface of SURFACES) {
 test("a bootstrap that breaks off does not continue in a new stream", async (t) => {
   const [direct, stream, proxy] = await twoHandles(t)
   await direct.append([1, 2])
-  proxy.faults.push((...parts) => recreate(direct, [7, 8]).then(() => cutAfter(9)(...parts)))
+  const recreateAndBreak = breakAfter(9, () => recreate(direct, [7, 8]))
+  proxy.inject(ANY_REQUEST, recreateAndBreak)
   await assert.rejects(all(stream.bootstrap()), REPLACED)
 })
 
 test("a writer does not repeat its first append on a new stream", async (t) => {
   const [direct, stream, proxy] = await twoHandles(t)
+  const recreateAndDrop = afterServer((exchange) => recreate(direct).then(() => drop(exchange)))
   // The response to HEAD passes.
-  proxy.faults.push(null, (response) => recreate(direct).then(() => response.destroy()))
+  proxy.inject(ANY_REQUEST, pass, recreateAndDrop)
   const writer = stream.writer()
   writer.append(1)
   await assert.rejects(writer.flush(), REPLACED)

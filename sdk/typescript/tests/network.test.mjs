@@ -1,13 +1,14 @@
 import assert from "node:assert/strict"
+import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
 import { DurableStream, IdempotentProducer } from "@durable-streams/client"
+import { ANY_REQUEST, breakAfter, refuse } from "../../scenarios/tests/proxy.mjs"
 import {
   all,
-  cutAfter,
   FAULTS,
   messagesOf,
   newPath,
-  openProxy,
+  proxyWithClient,
   range,
   setUp,
   until,
@@ -16,7 +17,7 @@ import {
 const { server, client } = await setUp("--sse-max-duration", "1s")
 
 async function proxied(t, options) {
-  const proxy = await openProxy(t, server, options)
+  const proxy = await proxyWithClient(t, server, options)
   const path = newPath()
   return { proxy, direct: await client.stream(path).create(), stream: proxy.client.stream(path) }
 }
@@ -24,9 +25,9 @@ async function proxied(t, options) {
 for (const [name, fault] of Object.entries(FAULTS)) {
   test(`an append is stored once if its response ${name}`, async (t) => {
     const { proxy, stream, direct } = await proxied(t, { timeoutMs: 1000 })
-    proxy.faults.push(fault)
+    proxy.inject(ANY_REQUEST, fault)
     await stream.append([1], { expectOffset: "-1" })
-    proxy.faults.push(fault)
+    proxy.inject(ANY_REQUEST, fault)
     await stream.close(2)
     assert.deepEqual(await messagesOf(direct.read()), [1, 2])
     assert.equal(new Set(proxy.requests.map(({ headers }) => headers["producer-id"])).size, 1)
@@ -38,7 +39,7 @@ test("a page or a bootstrap can break off anywhere", async (t) => {
   await stream.publishSnapshot(await stream.append([0]), Uint8Array.of(7, 7))
   await stream.append([10, 20])
   for (const bytes of range(18)) {
-    proxy.faults.push(cutAfter(bytes), cutAfter(1))
+    proxy.inject(ANY_REQUEST, breakAfter(bytes), breakAfter(1))
     const batches = await all(stream.bootstrap())
     const received = batches.flatMap(({ snapshot = [], messages }) => [...snapshot, ...messages])
     assert.deepEqual(received, [7, 7, 10, 20])
@@ -49,17 +50,16 @@ test("a page that breaks off behind a proxy without keep-alive loses no message"
   const { proxy, stream } = await proxied(t)
   await stream.append([10, 20])
   for (const bytes of range(12)) {
-    const cut = (response, upstream, body) => {
-      delete upstream.headers["content-length"]
-      upstream.headers.connection = "close"
-      cutAfter(bytes)(response, upstream, body)
-    }
-    proxy.faults.push(cut)
+    const cut = breakAfter(bytes, (headers) => {
+      delete headers["content-length"]
+      headers.connection = "close"
+    })
+    proxy.inject(ANY_REQUEST, cut)
     assert.deepEqual(await messagesOf(stream.read()), [10, 20])
-    proxy.faults.push(cut)
+    proxy.inject(ANY_REQUEST, cut)
     assert.ok((await all(proxy.client.bucket("demo").list())).length > 0)
     if (bytes < 11) continue
-    proxy.faults.push(cut)
+    proxy.inject(ANY_REQUEST, cut)
     const changes = proxy.client.bucket("demo").changes()
     assert.equal((await changes.next()).value.complete, true)
     await changes.return()
@@ -69,8 +69,10 @@ test("a page that breaks off behind a proxy without keep-alive loses no message"
 test("a bootstrap yields messages before its response has ended", async (t) => {
   const { proxy, stream } = await proxied(t)
   await stream.append([1, 2])
-  proxy.faults.push((response, { headers }, body) => {
-    response.writeHead(200, headers).write(body.subarray(0, -1))
+  proxy.inject(ANY_REQUEST, async ({ response, forward }) => {
+    const upstream = await forward()
+    const body = await buffer(upstream)
+    response.writeHead(200, upstream.headers).write(body.subarray(0, -1))
   })
   const batches = stream.bootstrap()
   assert.deepEqual((await batches.next()).value.messages, [1])
@@ -87,7 +89,7 @@ test("follow ends on abort, also if the body ignores it", { timeout: 30_000 }, a
 
 test("retries end after retryForMs, or when Retry-After is beyond it", async (t) => {
   const { proxy, stream } = await proxied(t, { retryForMs: 200 })
-  proxy.faults.push((response) => response.writeHead(429, { "retry-after": "3600" }).end())
+  proxy.inject(ANY_REQUEST, refuse(429, { "retry-after": "3600" }))
   await assert.rejects(stream.head(), { status: 429 })
   await server.crash(() => assert.rejects(stream.head(), { status: 0, code: "UNREACHABLE" }))
 })
@@ -140,7 +142,7 @@ const official = ({ url }) => new DurableStream({ url, contentType: "application
 
 test("the official append stores twice if its response is lost", async (t) => {
   const { proxy, stream } = await proxied(t)
-  proxy.faults.push(FAULTS["is lost"])
+  proxy.inject(ANY_REQUEST, FAULTS["is lost"])
   await official(stream).append("1")
   assert.deepEqual(await messagesOf(stream.read()), [1, 1])
 })
@@ -159,17 +161,15 @@ test("the official producer drops a batch while the server is down", async () =>
 test("the official SSE reader ends if its response breaks off", { timeout: 60_000 }, async (t) => {
   const { proxy, stream } = await proxied(t)
   const reader = await official(stream).stream({ live: "sse", signal: t.signal })
-  proxy.faults.push((response, upstream, body) => {
-    // With `Connection: close`, Node.js takes a cut for a regular end.
-    delete upstream.headers.connection
-    cutAfter(1)(response, upstream, body)
-  })
+  // With `Connection: close`, Node.js takes a cut for a regular end.
+  const cut = breakAfter(1, (headers) => delete headers.connection)
+  proxy.inject(ANY_REQUEST, cut)
   reader.subscribeJson(() => {})
   await assert.rejects(reader.closed)
 })
 
 test("request follows the redirect again if a publish has replaced its snapshot", async (t) => {
-  const proxy = await openProxy(t, server)
+  const proxy = await proxyWithClient(t, server)
   const stream = await client.stream("/demo/replaced-snapshot").create()
   const publish = async (text) => {
     const offset = await stream.append([text])
@@ -179,7 +179,8 @@ test("request follows the redirect again if a publish has replaced its snapshot"
   await assert.rejects(proxy.client.request(path), { code: "SNAPSHOT_NOT_FOUND" })
   assert.equal(proxy.requests.length, 1)
   await publish("older")
-  proxy.faults.push(async (response, redirect) => {
+  proxy.inject(ANY_REQUEST, async ({ response, forward }) => {
+    const redirect = await forward()
     await publish("newer")
     response.writeHead(redirect.statusCode, redirect.headers).end()
   })

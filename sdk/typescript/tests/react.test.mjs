@@ -9,7 +9,7 @@ import { createElement, StrictMode } from "react"
 import { renderToString } from "react-dom/server"
 import { shown, startBackend } from "./chat-backend.mjs"
 import { answerWith, LIST, loseNextAnswer, openStream, recreate } from "./state-support.mjs"
-import { messagesOf, newPath, openProxy, setUp, until } from "./support.mjs"
+import { messagesOf, newPath, proxyWithClient, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
 globalThis.window = new Window()
@@ -67,7 +67,7 @@ test("useStream has each message once through kill -9, and ends with its stream"
 })
 
 test("useStream sends no request on the server, and holds none after unmount", async (t) => {
-  const [proxy, path] = [await openProxy(t, server), newPath()]
+  const [proxy, path] = [await proxyWithClient(t, server), newPath()]
   await client.stream(path).create()
   const fetch = t.mock.fn()
   const on = new Headwater(server.url, null, { fetch })

@@ -6,7 +6,16 @@ import { syncPresence, syncYDoc } from "headwater-client/yjs"
 import { LoroDoc } from "loro-crdt"
 import { Awareness } from "y-protocols/awareness"
 import { Doc } from "yjs"
-import { all, BINARY, messagesOf, newPath, openProxy, setUp, until, watched } from "./support.mjs"
+import {
+  all,
+  BINARY,
+  messagesOf,
+  newPath,
+  proxyWithClient,
+  setUp,
+  until,
+  watched,
+} from "./support.mjs"
 
 const { server, client } = await setUp()
 const RULE = "max-messages=1"
@@ -105,7 +114,7 @@ test("a document with lost history is never live, and publishes nothing", async 
 
 test("a shared log that falls behind a trim fails, and a current one can publish", async (t) => {
   const path = newPath()
-  const [stream, proxy] = [await client.stream(path).create(), await openProxy(t, server)]
+  const [stream, proxy] = [await client.stream(path).create(), await proxyWithClient(t, server)]
   await stream.append([1])
   const [behind, current] = [proxy.client.stream(path), stream].map((handle) => {
     const state = []

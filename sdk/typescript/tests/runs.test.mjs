@@ -5,7 +5,7 @@ import { once } from "node:events"
 import { describe, test } from "node:test"
 import { setTimeout } from "node:timers/promises"
 import { Conflict, drainAnswers, finishInterrupted, Headwater, RunStore } from "headwater-client"
-import { all, openProxy, range, setUp, until } from "./support.mjs"
+import { all, proxyWithClient, range, setUp, until } from "./support.mjs"
 
 const unguarded = await setUp()
 const rootKey = randomUUID()
@@ -376,7 +376,7 @@ test("a generator that blocks the event loop stores its events, and can be stopp
 test("a start reads only the last two of 5,000 claims", async (t) => {
   const thread = await unguarded.client.bucket("demo").stream("thread-long").create()
   await thread.append(range(5000).map((at) => ({ run: keyOf(at) })))
-  const { client, requests } = await openProxy(t, unguarded.server)
+  const { client, requests } = await proxyWithClient(t, unguarded.server)
   await (await new RunStore(client.bucket("demo")).start("long", [])).wait()
   const reads = requests.filter(({ method, url }) => method === "GET" && url.includes("thread-"))
   assert.deepEqual(

@@ -5,7 +5,7 @@ import { syncPresence, syncYDoc } from "headwater-client/yjs"
 import { LoroDoc } from "loro-crdt"
 import { Awareness } from "y-protocols/awareness"
 import { Doc } from "yjs"
-import { BINARY, newPath, openProxy, SURFACES, setUp, until } from "./support.mjs"
+import { BINARY, newPath, proxyWithClient, SURFACES, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
 const YJS = { name: "Yjs", Document: Doc, sync: syncYDoc }
@@ -29,7 +29,7 @@ for (const library of [YJS, LORO]) {
   for (const surface of SURFACES) {
     test(`${surface}: ${library.name} converges through kill -9 and a 410`, async (t) => {
       const path = newPath(surface)
-      const [stream, proxy] = [await create(path), await openProxy(t, server)]
+      const [stream, proxy] = [await create(path), await proxyWithClient(t, server)]
       const ada = join(t, stream, { library, draft: "a", snapshotEvery: 1, keep: "none" })
       const ben = join(t, proxy.client.stream(path, BINARY), { library })
       await ben.sees("a")
@@ -49,7 +49,7 @@ for (const library of [YJS, LORO]) {
 
 test("a snapshot waits for unsent updates, and history since the previous one stays", async (t) => {
   const path = newPath()
-  const [stream, proxy] = [await create(path), await openProxy(t, server)]
+  const [stream, proxy] = [await create(path), await proxyWithClient(t, server)]
   const [ada, ben] = [join(t, proxy.client.stream(path, BINARY)), join(t, stream, { draft: "a" })]
   await ada.sees("a")
   const { offset } = await stream.head()

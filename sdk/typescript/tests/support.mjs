@@ -1,10 +1,15 @@
 import { randomUUID } from "node:crypto"
-import { once } from "node:events"
-import { createServer, request } from "node:http"
-import { buffer } from "node:stream/consumers"
 import { after } from "node:test"
 import { Headwater } from "headwater-client"
 import { startServer } from "../../../tests/support/server.mjs"
+import {
+  afterServer,
+  drop,
+  hang,
+  openProxy,
+  refuse,
+  through,
+} from "../../scenarios/tests/proxy.mjs"
 
 export { until } from "../../../tests/support/server.mjs"
 
@@ -43,45 +48,27 @@ export function watched(t, open) {
 
 /** What the proxy can do with the server's response. */
 export const FAULTS = {
-  "is lost": (response) => response.destroy(),
-  "never comes": () => {},
-  "is a proxy's 502": (response) => response.writeHead(502).end("<h1>Bad Gateway</h1>"),
-}
-
-export const cutAfter = (bytes) => (response, upstream, body) => {
-  response.writeHead(upstream.statusCode, upstream.headers)
-  response.write(body.subarray(0, bytes), () => response.socket.end())
+  "is lost": afterServer(drop),
+  "never comes": afterServer(hang),
+  "is a proxy's 502": afterServer(refuse(502)),
 }
 
 /**
- * A proxy that applies each of `faults` to one response. While it `blocks`, it answers 503, and
- * ends SSE behind the next event.
+ * The shared proxy, with a `client` that uses it. While the proxy `blocks` a request, it responds
+ * with 503, and ends SSE after the next event.
  */
-export async function openProxy(t, server, options) {
-  const proxy = { faults: [], requests: [], blocks: () => false }
-  const listener = createServer(async (incoming, response) => {
-    proxy.requests.push(incoming)
-    if (proxy.blocks(incoming)) return response.writeHead(503).end()
-    const headers = { ...incoming.headers, "accept-encoding": "identity" }
-    const outgoing = request(server.url + incoming.url, { method: incoming.method, headers })
-    try {
-      const [upstream] = await once(incoming.pipe(outgoing), "response")
-      const fault = proxy.faults.shift()
-      if (fault) return fault(response, upstream, await buffer(upstream))
-      response.on("close", () => upstream.destroy())
-      response.writeHead(upstream.statusCode, upstream.headers)
-      for await (const chunk of upstream) {
-        response.write(chunk)
-        if (incoming.url.includes("live=sse") && proxy.blocks(incoming)) break
+export async function proxyWithClient(t, server, options) {
+  const proxy = await openProxy(t, server.url)
+  proxy.rule = (request) => {
+    if (proxy.blocks(request)) return refuse(503)
+    if (!request.url.includes("live=sse")) return
+    return through(async function* (chunks) {
+      for await (const chunk of chunks) {
+        yield chunk
+        if (proxy.blocks(request)) return
       }
-      response.end()
-    } catch {
-      response.destroy()
-    }
-  })
-  // With the default backlog of 511, a burst of connections would wait for TCP to retransmit.
-  await once(listener.listen({ port: 0, host: "127.0.0.1", backlog: 4096 }), "listening")
-  t.after(() => listener.close().closeAllConnections())
-  const url = `http://127.0.0.1:${listener.address().port}`
-  return Object.assign(proxy, { url, client: new Headwater(url, null, options) })
+    })
+  }
+  const client = new Headwater(proxy.url, null, options)
+  return Object.assign(proxy, { client, blocks: () => false, whenDown: drop })
 }
