@@ -49,7 +49,9 @@ export function useStream<T>(
   options: UseStreamOptions = {},
 ): StreamState<T> & Required<Pick<StreamState<T>, "hasOlder" | "loadOlder" | "restart">> {
   const { offset, last, bootstrap, skipGaps, waitForCreation, maxMessages } = options
-  const settings = { offset, last, bootstrap, skipGaps, waitForCreation, maxMessages }
+  // Programs pass a batch or their own props as the options, so `record` can mean something else.
+  const record = offset == null && typeof options.record === "number" ? options.record : undefined
+  const settings = { offset, last, record, bootstrap, skipGaps, waitForCreation, maxMessages }
   const [restarts, setRestarts] = useState(0)
   const key = stream && JSON.stringify([stream.url, stream.incarnation, settings, restarts])
   const latest = useLatest({ stream, settings })

@@ -13,6 +13,18 @@ const DEFAULT_COUNT = 50
 /** The options of `useStream`. */
 export interface UseStreamOptions
   extends Pick<FollowOptions, "offset" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"> {
+  /**
+   * On JSON streams: begins with this message, counted from 0, such as the first unread one.
+   * It is ignored if there is an `offset`.
+   *
+   * - The hook loads everything up to the tail. For a link to an old message, use
+   *   `stream.read({ record, before })`.
+   * - `maxMessages` keeps the newest messages, and so can drop this one.
+   * - A new value restarts the list, so do not pass a read marker that moves.
+   * - The status becomes `failed` if the record is beyond the tail, or if `last` is set too.
+   *   It becomes `gone` if the record is discarded, unless `skipGaps` is set.
+   */
+  record?: number
   /** Keeps only so many of the newest messages. `loadOlder` raises it. Default: all. */
   maxMessages?: number
 }
