@@ -21,8 +21,9 @@ class Operator(Terminal):
         self.assert_all_blocks_are("docs/access.md", ["headwater key create"])
         self.assert_all_blocks_are("docs/users.md", ["headwater serve"])  # test_access.py
         with_a_store = ["headwater cluster status", "headwater restore $STORE"]  # tests/cluster
-        self.assert_all_blocks_are(
-            "docs/recovery.md", ["headwater backup", *with_a_store, "headwater serve --paused"])
+        self.assert_all_blocks_are("docs/recovery.md", [
+            "headwater backup", *with_a_store, "headwater serve --paused",
+            "headwater delete"])  # test_scope_streams.py
         self.assert_all_blocks_are("docs/audit-log.md", ["headwater audit"])
         self.assert_all_blocks_are("docs/stores.md", ["openssl req"])
         self.assert_all_blocks_are("docs/limits.md", ["headwater limits set"])
