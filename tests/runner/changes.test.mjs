@@ -23,7 +23,7 @@ function assertSelects(file, steps, others = []) {
 test("each file of the server selects the broad steps, also a new one", () => {
   const files = [
     "server/src/run/candidate.rs",
-    "server/src/http/handlers/append.rs",
+    "server/src/api/handlers/append.rs",
     "new/src/a.rs",
   ]
   const broad = ["clippy", "conformance", "cluster", "split", "records", "torture", "docs"]
@@ -59,9 +59,9 @@ test("a step of the group release is selected by its own paths", () => {
 
 test("a page selects the tests that read it", () => {
   assert.deepEqual(selectedBy("docs/page.md"), ["site", "docs test_examples."])
-  const readers = ["tests/docs/test_http.py", "crates/server/src/http/router.rs"]
+  const readers = ["tests/docs/test_http.py", "crates/server/src/api/table/find.rs"]
   assert.deepEqual(selectedBy("docs/page.md", readers), [
-    "unit module:crates/server/src/http/router.rs",
+    "unit module:crates/server/src/api/table/find.rs",
     "site",
     "docs test_examples. test_http.",
   ])
@@ -99,7 +99,7 @@ test("a change affects the Rust tests of its crate and of those that depend on i
 
 test("./test quick selects only the steps of the changed part", () => {
   const quick = (file) => selectedBy(file, [], QUICK)
-  const server = "crates/server/src/http/handlers/append.rs"
+  const server = "crates/server/src/api/handlers/append.rs"
   assert.deepEqual(quick(server), [`quick_rust ${server}`, "quick_conformance"])
   assert.deepEqual(quick("sdk/rust/src/stream.rs"), ["quick_rust sdk/rust/src/stream.rs"])
   assert.deepEqual(quick("sdk/typescript/src/answers/drain.ts"), ["quick_typescript answer"])
@@ -114,7 +114,7 @@ test("./test quick filters only the slow Rust tests by the name of a changed fil
     { name: "headwater-server", folder: "crates/server" },
     { name: "headwater", folder: "crates/cli" },
   ]
-  const tests = ownTests(crates, ["crates/core/src/a.rs", "crates/server/src/http/append.rs"])
+  const tests = ownTests(crates, ["crates/core/src/a.rs", "crates/server/src/api/append.rs"])
   assert.deepEqual(Object.fromEntries(tests), {
     "headwater-core": [""],
     "headwater-server": ["append"],

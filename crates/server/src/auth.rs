@@ -49,7 +49,7 @@ use principal::CredentialKind;
 pub(crate) use principal::Principal;
 pub(crate) use shares::{Granted, ListVersion, ScopeStream, ScopeStreams, Shares, SharesEnd};
 
-use crate::limits::RateKey;
+use crate::common::limits::RateKey;
 
 /// The configuration of authentication.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -1,5 +1,14 @@
 //! All settings of the server: units, defaults, and the status of a refusal at each limit.
 
+pub(crate) mod compared;
+pub(crate) mod cors;
+pub(crate) mod descriptors;
+pub(crate) mod hosts;
+pub(crate) mod memory;
+pub(crate) mod node_url;
+pub(crate) mod trusted_proxies;
+pub(crate) mod webhook_proxy;
+
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,13 +19,13 @@ use headwater_core::webhook_policy::WebhookPolicy;
 pub use headwater_store_client::StoreUrl;
 use headwater_uplink::trust::Policy;
 
-pub use crate::certificates::Tls;
-use crate::cors::Cors;
-use crate::forwarded::Proxies;
-use crate::hosts::Hosts;
-use crate::limits::Limits;
-use crate::node_url::NodeUrl;
-pub use crate::webhook_proxy::WebhookProxy;
+use self::cors::Cors;
+use self::hosts::Hosts;
+use self::node_url::NodeUrl;
+use self::trusted_proxies::Proxies;
+pub use self::webhook_proxy::WebhookProxy;
+pub use crate::common::certificates::Tls;
+use crate::common::limits::Limits;
 
 const MIB: u64 = 1024 * 1024;
 

@@ -38,9 +38,11 @@ use self::io::{Io, Plain, SHUTDOWN, has_timed_out, into_socket, timeout_socket};
 use self::open::{Opened, Probe, open};
 use self::timeout_socket::TimeoutSocket;
 pub(crate) use self::worker::{Workers, count};
-use crate::certificates::Current;
-use crate::http::{ConnectionSignals, Peer, Service, Shutdown, health, skip};
-use crate::metrics::OpenGuard;
+use crate::api::handlers::health;
+use crate::common::certificates::Current;
+use crate::common::metrics::OpenGuard;
+use crate::dispatch::Service;
+use crate::http::{ConnectionSignals, Peer, Shutdown, skip};
 
 /// How long the server waits during a drain until the client has closed its side of a connection,
 /// too. A client that does not close it delays the end of the server by this time at most.

@@ -8,11 +8,14 @@
 mod backend;
 mod candidate;
 mod election;
+mod embed;
 mod error;
 mod following;
 mod frontend;
 mod hand_over;
 mod membership;
+mod notifier;
+pub mod own_process;
 mod ownership;
 #[cfg(test)]
 mod panic_tests;
@@ -40,6 +43,7 @@ use tokio::runtime::Runtime;
 
 use self::backend::{Backend, Starter};
 use self::election::Election;
+pub use self::embed::Server;
 pub use self::error::RunError;
 use self::frontend::{Frontend, Prepared};
 use self::ownership::Ownership;
@@ -52,18 +56,20 @@ use headwater_engine::clock::{Clock, SystemClock};
 use headwater_engine::{Engine, Outcome, Recording, SubmitOptions};
 use headwater_os::abort::AbortOnPanic;
 
-use crate::audit_log::AuditLog;
-use crate::certificates::{Certificates, check_as_client};
-use crate::cluster::Cluster;
+use crate::api::route_names;
+use crate::common::certificates::{Certificates, check_as_client};
+use crate::common::metrics::Metrics;
 use crate::config::Config;
-use crate::descriptors::DescriptorLimits;
-use crate::http::{StartAs, Traces, route_names};
-use crate::memory::MemoryPlan;
-use crate::metrics::Metrics;
+use crate::config::descriptors::DescriptorLimits;
+use crate::config::memory::MemoryPlan;
+use crate::config::node_url::NodeUrl;
+use crate::dispatch::StartAs;
+use crate::http::Traces;
 use crate::net;
-use crate::node_url::NodeUrl;
-use crate::notifier::Notifier;
-use crate::wake::webhook::WebhookSender;
+use crate::node::audit_log::AuditLog;
+use crate::node::cluster::Cluster;
+use crate::node::wake::webhook::WebhookSender;
+use crate::run::notifier::Notifier;
 
 /// If this thread panicked, the workers would go on, but no new connection would be accepted.
 const THIS_THREAD: &str = "the thread that accepts connections";
@@ -114,7 +120,7 @@ pub(crate) fn run_until(
         Some(id) => Some(BucketId::parse(id).map_err(|bad| RunError::Config(bad.rule.into()))?),
         None => None,
     };
-    if crate::is_portable_forced() {
+    if headwater_format::disk::is_portable_forced() {
         tracing::warn!("HEADWATER_TEST_PORTABLE is set: this is slower, and only for tests");
     }
     let prepared = prepare(config.clone())?;

@@ -5,6 +5,7 @@ mod packages;
 mod parse;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::fs;
 use std::path::Path;
 
@@ -126,6 +127,28 @@ fn modules_have_no_import_cycle() {
     }
     assert!(found.is_empty(), "{}", found.join("\n"));
     assert!(checked > 400, "only {checked} modules import a sibling");
+}
+
+#[test]
+fn no_folder_of_the_server_imports_one_that_is_above_it_in_the_map() {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../server/src");
+    let read = |file: &str| fs::read_to_string(source.join(file)).ok();
+    let root = read("lib.rs").expect("the crate's root");
+    let rows = root.lines().filter_map(|line| line.strip_prefix("//! | `")?.split('`').next());
+    let map: Vec<&str> = rows.collect();
+
+    let files = fs::read_dir(&source).expect("the sources").map(|it| it.expect("a file").path());
+    let on_disk: BTreeSet<_> = files.filter_map(|it| Some(it.file_stem()?.to_owned())).collect();
+    let listed: BTreeSet<_> = map.iter().chain(&["lib"]).map(OsString::from).collect();
+    assert_eq!(on_disk, listed, "the table in lib.rs lists each folder");
+
+    let graph = graph(&parse::modules(&root, &read));
+    for (at, folder) in map.iter().enumerate() {
+        let imports = |other: &str| graph.get(*folder).is_some_and(|all| all.contains(other));
+        let above: Vec<_> = map[..at].iter().filter(|other| imports(other)).collect();
+        assert!(above.is_empty(), "{folder} imports {above:?}");
+        assert!(map.get(at + 1).is_none_or(|next| imports(next)), "{folder} is out of place");
+    }
 }
 
 #[test]

@@ -25,15 +25,15 @@ const DISK: &str = "crates/format/src/disk/";
 const HANDED_OVER: [&str; 7] = [
     "crates/store-client/src/connector/trust.rs",
     "crates/store-client/src/s3/profile.rs",
-    "crates/server/src/http/handlers/static_files.rs",
-    "crates/server/src/audit_log/file.rs",
+    "crates/server/src/api/handlers/static_files.rs",
+    "crates/server/src/node/audit_log/file.rs",
     "crates/server/src/auth/jwt/source.rs",
-    "crates/server/src/certificates",
+    "crates/server/src/common/certificates",
     "crates/server/src/http/telemetry/otel/collector.rs",
 ];
 const CLOCK: &str = "crates/engine/src/clock.rs";
 /// What the operating system tells of the process is nobody's data, and has no seam.
-const SYSTEM: [&str; 2] = ["crates/server/src/metrics/system.rs", "crates/os/src/platform"];
+const SYSTEM: [&str; 2] = ["crates/server/src/common/metrics/system.rs", "crates/os/src/platform"];
 
 struct Source {
     path: String,
@@ -202,13 +202,30 @@ fn codes(text: &str) -> Vec<&str> {
     text.split('"').filter(is_code).collect()
 }
 
+/// The folders of the server that make responses.
+const RESPONDING: [&str; 5] = [
+    "crates/server/src/dispatch",
+    "crates/server/src/pipeline",
+    "crates/server/src/api",
+    "crates/server/src/node",
+    "crates/server/src/http",
+];
+
+#[test]
+fn every_listed_path_exists() {
+    let sources = sources();
+    let listed = [DISK, CLOCK].into_iter().chain(HANDED_OVER).chain(SYSTEM).chain(RESPONDING);
+    let gone = listed.filter(|path| !sources.iter().any(|source| source.path.starts_with(path)));
+    nothing(&gone.map(str::to_owned).collect::<Vec<_>>());
+}
+
 #[test]
 fn every_error_code_is_documented() {
     let page = fs::read_to_string(root().join("docs/errors.md")).expect("the page of errors");
     let mut missing = Vec::new();
     for source in sources().iter().filter(|source| source.ships()) {
         // Names of the environment look like codes.
-        let answers = source.path.starts_with("crates/server/src/http/")
+        let answers = RESPONDING.iter().any(|folder| source.path.starts_with(folder))
             && !source.path.starts_with("crates/server/src/http/telemetry/otel");
         let tells = answers
             || source.path.starts_with("crates/core/src/refusal")

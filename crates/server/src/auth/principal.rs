@@ -8,7 +8,7 @@ use headwater_core::ids::{BucketId, StreamName, WallTime};
 use headwater_engine::token::ROOT;
 
 use super::{Auth, Credential, Denied, ForbiddenReason, Shares, TokenGaps, link};
-use crate::limits::RateKey;
+use crate::common::limits::RateKey;
 
 /// The authenticated sender of a request, and when the credential expires.
 #[derive(Clone)]

@@ -1,7 +1,7 @@
 //! What scope streams grant to one request, and whether they still do.
 //!
-//! `http/scope_streams.rs` reads the lists. This module remembers each permission that the request
-//! has got from them. A new list ends the request only if it lacks one of those.
+//! `node/permissions/scope_streams.rs` reads the lists. This module remembers each permission that
+//! the request has got from them. A new list ends the request only if it lacks one of those.
 
 use std::sync::{Arc, Weak};
 

@@ -1,13 +1,13 @@
 //! Whether a request may go on: its host and origin, its credential, and the limits.
 
-pub(super) mod admission;
+pub(crate) mod admission;
 pub(super) mod browser_hint;
 mod close;
 pub(super) mod cors;
 pub(super) mod limit;
-pub(super) mod permission;
-pub(super) mod rate;
-pub(super) mod subscription;
+pub(crate) mod permission;
+pub(crate) mod rate;
+pub(crate) mod subscription;
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use parking_lot::Mutex;
 
 use self::browser_hint::BrowserReaders;
 use crate::auth::{Auth, BadKeys};
+use crate::common::limits::{AdmissionControl, RefusalDelay};
+use crate::common::metrics::WorkerMetrics;
 use crate::config::Config;
-use crate::descriptors::DescriptorLimits;
-use crate::limits::{AdmissionControl, RefusalDelay};
-use crate::metrics::WorkerMetrics;
+use crate::config::descriptors::DescriptorLimits;
 
 /// What credentials and rate limits depend on, besides the keys.
 pub(crate) trait ClockAndBuckets: Send + Sync {
@@ -65,7 +65,7 @@ pub(crate) struct Access {
 
 impl Access {
     /// It knows only the root key until [`Self::reload_keys`].
-    pub(super) fn new(
+    pub(crate) fn new(
         config: &Arc<Config>,
         shares: DescriptorLimits,
         source: Arc<dyn ClockAndBuckets>,
@@ -95,30 +95,30 @@ impl Access {
         })
     }
 
-    pub(super) fn for_worker(&self, worker_metrics: &Arc<WorkerMetrics>) -> Self {
+    pub(crate) fn for_worker(&self, worker_metrics: &Arc<WorkerMetrics>) -> Self {
         Self { worker_metrics: Arc::clone(worker_metrics), ..self.clone() }
     }
 
-    pub(super) fn auth(&self) -> Option<&Arc<Auth>> {
+    pub(crate) fn auth(&self) -> Option<&Arc<Auth>> {
         self.auth.as_ref()
     }
 
     /// Reloads all API keys that requests are checked against.
-    pub(super) fn reload_keys(&self, engine: &Engine) {
+    pub(crate) fn reload_keys(&self, engine: &Engine) {
         if let Some(auth) = &self.auth {
             auth.reload(|| engine.keys_now());
         }
     }
 
     /// Like [`Self::reload_keys`], for one key.
-    pub(super) fn reload_key(&self, engine: &Engine, id: KeyId) {
+    pub(crate) fn reload_key(&self, engine: &Engine, id: KeyId) {
         if let Some(auth) = &self.auth {
             auth.reload_one(id, || engine.key_now(id));
         }
     }
 
     /// Like [`Self::reload_key`] for a new key. Also drops the expired keys that made room for it.
-    pub(super) fn add_key(&self, engine: &Engine, id: KeyId) {
+    pub(crate) fn add_key(&self, engine: &Engine, id: KeyId) {
         self.reload_key(engine, id);
         let wall = engine.now().wall;
         while let Some(expired) = self.auth.as_ref().and_then(|auth| auth.oldest_expired(wall))
@@ -129,7 +129,7 @@ impl Access {
     }
 
     /// Reloads the keys whose scopes name a deleted bucket.
-    pub(super) fn forget_bucket(&self, engine: &Engine, bucket: &BucketId) {
+    pub(crate) fn forget_bucket(&self, engine: &Engine, bucket: &BucketId) {
         for id in self.auth.iter().flat_map(|auth| auth.naming(bucket)) {
             self.reload_key(engine, id);
         }

@@ -1,6 +1,6 @@
 //! Reads the body of a request within limits of size, time and memory.
 
-pub(super) mod copy;
+pub(crate) mod copy;
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -15,8 +15,8 @@ use tokio::time::{Instant, Sleep};
 use self::copy::{BodyCopy, CopyFiles};
 use super::request::body::{Received, UNCOUNTED_BYTES};
 use super::{Access, Failure, RequestBody};
+use crate::common::limits::{Budget, Permit, Tenant};
 use crate::config::Config;
-use crate::limits::{Budget, Permit, Tenant};
 
 /// The number of bytes that count as progress of a body; its rest does too. Otherwise a client that
 /// sends a byte now and then would hold a connection and memory for ever.
@@ -91,7 +91,7 @@ pub(crate) struct Bodies {
 }
 
 impl Bodies {
-    pub(super) fn new(config: &Arc<Config>, access: &Access) -> Self {
+    pub(crate) fn new(config: &Arc<Config>, access: &Access) -> Self {
         let budget = Budget::new(config.body_bytes_in_flight_max);
         Self {
             config: Arc::clone(config),
@@ -101,7 +101,7 @@ impl Bodies {
         }
     }
 
-    pub(super) fn for_worker(&self, access: &Access) -> Self {
+    pub(crate) fn for_worker(&self, access: &Access) -> Self {
         Self {
             budget: Arc::clone(&self.budget),
             copy_files: self.copy_files.clone(),
@@ -110,7 +110,7 @@ impl Bodies {
     }
 
     /// The memory that request bodies take, in bytes.
-    pub(super) fn memory(&self) -> u64 {
+    pub(crate) fn memory(&self) -> u64 {
         self.budget.used()
     }
 

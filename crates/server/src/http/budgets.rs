@@ -8,12 +8,12 @@ use http::StatusCode;
 
 use super::Failure;
 use super::response::PIECE_BYTES_MAX;
-use crate::config::Config;
-use crate::descriptors::DescriptorLimits;
-use crate::limits::{
+use crate::common::limits::{
     Budget, FOLLOWED_STREAM_BYTES, MemoryPermit, Permit, ReaderBudget, ReaderLimit, ReaderPermit,
     ResponseMemory, Tenant,
 };
+use crate::config::Config;
+use crate::config::descriptors::DescriptorLimits;
 
 /// How long a new read waits for response memory. With the default timeouts, slow clients that hold
 /// memory are disconnected sooner than that.
@@ -31,7 +31,7 @@ pub(crate) struct Budgets {
 }
 
 impl Budgets {
-    pub(super) fn new(config: &Arc<Config>, shares: DescriptorLimits) -> Self {
+    pub(crate) fn new(config: &Arc<Config>, shares: DescriptorLimits) -> Self {
         let of_streams = |max: usize| {
             ReaderBudget::new(max)
                 .within_memory(config.reader_memory_limit(), FOLLOWED_STREAM_BYTES)
@@ -47,7 +47,7 @@ impl Budgets {
         }
     }
 
-    pub(super) fn connections_max(&self) -> u64 {
+    pub(crate) fn connections_max(&self) -> u64 {
         self.shares.connections as u64
     }
 
@@ -83,7 +83,7 @@ impl Budgets {
 
     /// The permit of a request that reads or writes the body of a snapshot, which takes a file
     /// descriptor.
-    pub(super) fn file(&self, tenant: Tenant) -> Result<Permit, Failure> {
+    pub(crate) fn file(&self, tenant: Tenant) -> Result<Permit, Failure> {
         self.files.take(tenant, 1).ok_or_else(|| {
             let detail = "Snapshot requests use all file descriptors, or the bucket's share.";
             Failure::busy(detail, self.files.max()).named("ulimit -n").closing()
@@ -91,7 +91,7 @@ impl Budgets {
     }
 
     /// Whether at least half of the permits of [`Self::file`] are free.
-    pub(super) fn has_spare_files(&self) -> bool {
+    pub(crate) fn has_spare_files(&self) -> bool {
         self.files.used() <= self.files.max() / 2
     }
 
@@ -121,7 +121,7 @@ impl Budgets {
     }
 
     /// Takes permits for streams that a standby watches. The error is the most watches for now.
-    pub(super) fn watch_permit(
+    pub(crate) fn watch_permit(
         &self,
         tenant: impl Fn() -> Tenant,
         streams: usize,
@@ -133,7 +133,7 @@ impl Budgets {
     }
 
     /// The number of streams that standbys watch.
-    pub(super) fn watches(&self) -> usize {
+    pub(crate) fn watches(&self) -> usize {
         usize::try_from(self.watches.used()).unwrap_or(usize::MAX)
     }
 }

@@ -1,12 +1,12 @@
 //! The head and the body of a request.
 
-pub(super) mod body;
+pub(crate) mod body;
 pub(super) mod body_wake;
-pub(super) mod client;
+pub(crate) mod client;
 mod digest;
-pub(super) mod head;
-pub(super) mod ids;
+pub(crate) mod head;
+pub(crate) mod ids;
 pub(super) mod nearby;
 pub(super) mod stream_ref;
 pub(super) mod unread;
-pub(super) mod validation;
+pub(crate) mod validation;

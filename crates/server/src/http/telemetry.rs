@@ -1,9 +1,9 @@
 //! What is recorded of requests: metrics, the access log, and traces.
 
-pub(super) mod access_log;
+pub(crate) mod access_log;
 #[cfg_attr(not(feature = "otel"), path = "telemetry/otel/none.rs")]
 pub(super) mod otel;
-pub(super) mod refusal;
+pub(crate) mod refusal;
 mod reserved_segment;
 
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use headwater_engine::WarningLimit;
 use parking_lot::Mutex;
 
 use self::otel::Traces;
-use crate::metrics::busiest::Traffic;
-use crate::metrics::{BucketMetrics, Metrics, WorkerMetrics};
+use crate::common::metrics::busiest::Traffic;
+use crate::common::metrics::{BucketMetrics, Metrics, WorkerMetrics};
 
 /// The metrics and traces, as one worker writes them.
 #[derive(Clone)]
@@ -34,7 +34,7 @@ impl Telemetry {
         Self { worker: metrics.for_worker(), metrics, traces, reserved_segments: Arc::default() }
     }
 
-    pub(super) fn for_worker(&self) -> Self {
+    pub(crate) fn for_worker(&self) -> Self {
         Self { worker: self.metrics.for_worker(), ..self.clone() }
     }
 
@@ -47,24 +47,24 @@ impl Telemetry {
         &self.worker
     }
 
-    pub(super) fn traces(&self) -> &Traces {
+    pub(crate) fn traces(&self) -> &Traces {
         &self.traces
     }
 
     /// The metrics of the stream's bucket, if metrics by bucket are on.
-    pub(super) fn bucket_metrics(&self, stream: &StreamName) -> Option<Arc<BucketMetrics>> {
+    pub(crate) fn bucket_metrics(&self, stream: &StreamName) -> Option<Arc<BucketMetrics>> {
         self.metrics.buckets.as_ref().map(|buckets| buckets.of(stream))
     }
 
     /// Counts one stream of a request on many among the busiest streams.
-    pub(super) fn count_part(&self, name: &StreamName, load: Traffic) {
+    pub(crate) fn count_part(&self, name: &StreamName, load: Traffic) {
         let surface = if name.bucket_str().is_empty() { Surface::Base } else { Surface::Root };
         let path = || path::encode(surface, name, &Resource::Stream);
         self.worker.busiest.count_part(path, load, || self.metrics.age());
     }
 
     /// Counts an append with this many messages and bytes. Only the owner does.
-    pub(super) fn count_append(
+    pub(crate) fn count_append(
         &self,
         name: &StreamName,
         result: &Result<Receipt, Refusal>,

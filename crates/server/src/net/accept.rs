@@ -17,10 +17,10 @@ use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::Instant;
 
 use super::queue::{Admission, ConnectionQueue, Reserve, acquire};
-use crate::blocking::WorkerLoad;
-use crate::descriptors::DescriptorLimits;
-use crate::limits::ConnectionShare;
-use crate::socket_options;
+use crate::common::blocking::WorkerLoad;
+use crate::common::limits::ConnectionShare;
+use crate::common::socket_options;
+use crate::config::descriptors::DescriptorLimits;
 
 /// How long to pause after an error of the server, such as a lack of file descriptors.
 const REST: Duration = Duration::from_millis(50);

@@ -10,7 +10,8 @@ use http::Method;
 use http::request::Parts;
 use tokio::runtime;
 
-use crate::http::{Peer, Reply, RequestBody, Service, is_read, skip_compression_if_nearby};
+use crate::dispatch::Service;
+use crate::http::{Peer, Reply, RequestBody, is_read, skip_compression_if_nearby};
 
 /// The future of a response, which the task of the connection polls. If the client disconnects, a
 /// handler that may change something still runs to its end in a task of its own. So it can clean

@@ -31,10 +31,10 @@ use super::sendfile;
 use super::timeout_socket::TimeoutSocket;
 use super::waiting::Hold;
 use crate::config::Config;
+use crate::dispatch::{Service, Upgrade, closing_response, is_owner_check};
 use crate::http::{
-    CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, Service, Upgrade, WholeRead,
-    allow_sendfile, closing_response, connection_waker, header_elements, is_live_read,
-    is_owner_check,
+    CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, WholeRead, allow_sendfile,
+    connection_waker, header_elements, is_live_read,
 };
 
 /// The smallest buffer limit that hyper accepts, in bytes.

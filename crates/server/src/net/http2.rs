@@ -33,9 +33,10 @@ use self::streams::{ResponseChunk, StreamStatus, Streams};
 use super::accept::ConnectionPermit;
 use super::io::{Io, timeout_socket};
 use super::waiting::must_wait;
+use crate::common::socket_options;
 use crate::config::Config;
-use crate::http::{ConnectionSignals, Peer, Service, UnreadBodies};
-use crate::socket_options;
+use crate::dispatch::Service;
+use crate::http::{ConnectionSignals, Peer, UnreadBodies};
 
 /// The largest frame that a client may send, in bytes. It is the minimum of the protocol.
 const FRAME_BYTES_MAX: u32 = 16 * 1024;

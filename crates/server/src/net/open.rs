@@ -10,7 +10,7 @@ use tokio_rustls::rustls::server::Acceptor;
 use super::io::{Io, Plain, Secure};
 use super::revocation::Revocation;
 use super::timeout_socket::TimeoutSocket;
-use crate::certificates::{Current, HTTP_2, acme};
+use crate::common::certificates::{Current, HTTP_2, acme};
 
 /// The first bytes of an HTTP/2 connection (RFC 9113 §3.4). No HTTP/1.1 request begins with them,
 /// as the method `PRI` is reserved.

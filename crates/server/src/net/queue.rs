@@ -10,8 +10,8 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use crate::descriptors::DescriptorLimits;
-use crate::limits::{self, Budget};
+use crate::common::limits::{self, Budget};
+use crate::config::descriptors::DescriptorLimits;
 
 /// The reserve has this many connections for proxied requests. As many are for handshakes, beside
 /// the uplinks of this many standbys with as many workers as this node.

@@ -9,8 +9,8 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio_rustls::rustls;
 use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 
-use crate::blocking;
-use crate::certificates::Current;
+use crate::common::blocking;
+use crate::common::certificates::Current;
 
 /// The most certificates that are verified at a time. A reload asks for those of all connections.
 const VERIFICATIONS_MAX: usize = 2;

@@ -17,9 +17,9 @@ use tokio::time::{Instant, Sleep};
 
 use super::pace::Pace;
 use super::revocation::Revocation;
+use crate::common::limits::ResponseMemory;
+use crate::common::socket_options;
 use crate::http::ConnectionSignals;
-use crate::limits::ResponseMemory;
-use crate::socket_options;
 
 /// How much input is read ahead during a live read, to detect when the client closes. With more
 /// input than this, a close is detected only after the response.

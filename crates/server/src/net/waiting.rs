@@ -15,8 +15,9 @@ use super::accept::ConnectionPermit;
 use super::io::{Io, timeout_socket};
 use super::queue::Turn;
 use super::resumed::Resumed;
-use crate::http::{ConnectionSignals, Reply, Service, names_store};
-use crate::metrics::OpenGuard;
+use crate::common::metrics::OpenGuard;
+use crate::dispatch::{Service, names_store};
+use crate::http::{ConnectionSignals, Reply};
 
 const MONITORING_METHODS: [&str; 2] = ["GET", "HEAD"];
 const MONITORING_PATHS: [&str; 3] = ["/-/healthz", "/-/readyz", "/-/metrics"];

@@ -19,10 +19,10 @@ use super::connection;
 use super::connections::{ConnectionTable, ConnectionTimeouts};
 use super::queue::Admission;
 use super::waiting::serve_in_turn;
-use crate::blocking::WorkerLoad;
-use crate::certificates::Current;
-use crate::http::Service;
-use crate::metrics::OpenGuard;
+use crate::common::blocking::WorkerLoad;
+use crate::common::certificates::Current;
+use crate::common::metrics::OpenGuard;
+use crate::dispatch::Service;
 
 /// The longest interval between checks of a worker's connections. The runtime uses a system call to
 /// wake the thread when a new timer is earlier than all others, even on the same thread. This

@@ -14,12 +14,12 @@ use headwater_storage::{Disk, Kind, Options, OsDisk, Recovery};
 use super::error::{RunError, stop_the_process};
 use super::store::{Store, location_id};
 use super::store_tasks::{StoreTasks, give_up_if_deleted};
+use crate::common::metrics::Metrics;
+use crate::common::metrics::disk::Watched;
 use crate::config::Config;
-use crate::descriptors::DescriptorLimits;
-use crate::engine_threads::Threads;
-use crate::memory::container;
-use crate::metrics::Metrics;
-use crate::metrics::disk::Watched;
+use crate::config::descriptors::DescriptorLimits;
+use crate::config::memory::container;
+use crate::node::engine_threads::Threads;
 
 /// How long a start waits for another process to release the lock of the data directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);

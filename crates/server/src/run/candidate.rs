@@ -27,11 +27,11 @@ use super::following::{self, Following};
 use super::restart;
 use super::store::Store;
 use super::store_tasks::StoreTasks;
-use crate::cluster::{self, Claim, Cluster, Listing, Role};
 use crate::config::Config;
+use crate::config::memory::MemoryPlan;
+use crate::config::node_url::NodeUrl;
 use crate::http::Shutdown;
-use crate::memory::MemoryPlan;
-use crate::node_url::NodeUrl;
+use crate::node::cluster::{self, Claim, Cluster, Listing, Role};
 
 /// Besides a configured reserve, the cache leaves this much of the disk for files that are being
 /// written, or one part in this many if that is less.

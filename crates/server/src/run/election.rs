@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 use super::backend::{Backend, Starter};
 use super::candidate::Candidate;
 use super::error::RunError;
-use crate::cluster::Cluster;
 use crate::http::Shutdown;
+use crate::node::cluster::Cluster;
 
 /// The running thread. It is never joined, since it may wait for a store that is away.
 pub(super) struct Election {

@@ -9,8 +9,8 @@ use headwater_storage::{Error, Kind};
 use headwater_store_client::StoreUrl;
 
 use super::restart;
-use crate::certificates::BadCertificate;
-use crate::own_process;
+use crate::common::certificates::BadCertificate;
+use crate::run::own_process;
 
 /// The exit code after a failed write or sync of the log, or a take-over by another node that no
 /// restart follows. Only a new start helps.

@@ -14,8 +14,8 @@ use headwater_store_client::StoreUrl;
 
 use super::error::RunError;
 use super::store::Store;
-use crate::cluster::{Claim, Cluster, Listing, Role};
-use crate::node_url::NodeUrl;
+use crate::config::node_url::NodeUrl;
+use crate::node::cluster::{Claim, Cluster, Listing, Role};
 
 /// How often the node looks for the ready version. The clients of the moving buckets wait for that.
 const READY_CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -12,19 +12,19 @@ use headwater_os::log;
 use tokio::sync::watch;
 
 use super::error::{RunError, exit_stopped};
-use super::hand_over;
 use super::restart::{self, NextRun};
 use super::signals::{ShutdownKind, ShutdownSignal};
 use super::sockets::Sockets;
-use super::systemd;
-use crate::audit_log::AuditLog;
-use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
+use super::{hand_over, systemd};
+use crate::common::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
+use crate::common::metrics::Metrics;
 use crate::config::Config;
-use crate::descriptors::DescriptorLimits;
-use crate::http::{Service, Shutdown, StartAs, Telemetry, Traces};
-use crate::memory::{MemoryPlan, cache_growth, container};
-use crate::metrics::Metrics;
+use crate::config::descriptors::DescriptorLimits;
+use crate::config::memory::{MemoryPlan, cache_growth, container};
+use crate::dispatch::{Service, StartAs};
+use crate::http::{Shutdown, Telemetry, Traces};
 use crate::net::{Acceptor, Workers};
+use crate::node::audit_log::AuditLog;
 
 /// How long connections are still accepted after the drain has begun.
 const LAST_CONNECTIONS: Duration = Duration::from_millis(10);

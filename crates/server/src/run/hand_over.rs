@@ -6,7 +6,7 @@ use std::time::Duration;
 use headwater_engine::{Engine, Preparedness, Remote};
 use tokio::time::{sleep, timeout};
 
-use crate::cluster::Cluster;
+use crate::node::cluster::Cluster;
 
 /// The longest time by which this delays the drain. With the default drain, the process then ends
 /// before Docker kills it after 10 s.

@@ -10,11 +10,12 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::cluster::{Cluster, Listing};
+use crate::common::blocking;
+use crate::common::metrics::{LiveKind, Metrics, WorkerMetrics};
 use crate::config::Config;
+use crate::config::compared::split;
 use crate::http::Shutdown;
-use crate::metrics::{LiveKind, Metrics, WorkerMetrics};
-use crate::{blocking, split_settings};
+use crate::node::cluster::{Cluster, Listing};
 
 /// How often the epoch and the uplinks are checked. A change is reported at once.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -44,8 +45,7 @@ pub(super) async fn keep(
     shutdown: Arc<Shutdown>,
 ) {
     let token_hash = cluster.identity.token_hash();
-    let settings =
-        split_settings::to_publish(&config).map(|values| NodeSettings { token_hash, values });
+    let settings = split::to_publish(&config).map(|values| NodeSettings { token_hash, values });
     let reporting = Mutex::new(());
     let stop = async {
         shutdown.drain().await;

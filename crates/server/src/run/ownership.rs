@@ -11,10 +11,11 @@ use headwater_replication::layout::Member;
 use tokio::time::sleep;
 
 use super::restart;
-use crate::blocking;
-use crate::cluster::{self, Cluster, Listing};
-use crate::http::{self, Service, Shutdown};
-use crate::metrics::Metrics;
+use crate::common::blocking;
+use crate::common::metrics::Metrics;
+use crate::dispatch::{self, Service};
+use crate::http::Shutdown;
+use crate::node::cluster::{self, Cluster, Listing};
 
 /// How often the owner looks for members that have not reported for this long.
 const MEMBER_AGE_MAX: Duration = Duration::from_hours(1);
@@ -67,7 +68,7 @@ impl Ownership {
     }
 
     async fn give_up_if_isolated(&self, metrics: &Metrics, shutdown: &Shutdown) {
-        let arrivals = || http::arrivals(metrics);
+        let arrivals = || dispatch::arrivals(metrics);
         let (settings, give_ups) =
             (self.owner.client().settings(), restart::give_ups().after(&self.cluster.contact()));
         let mut isolation = Isolation::new(settings, give_ups, cluster::now(), arrivals());

@@ -14,8 +14,9 @@ use headwater_os::log;
 use headwater_testkit::server::{READY, ServerProcess};
 use headwater_testkit::wait_for;
 
+use crate::common::blocking;
 use crate::config::Config;
-use crate::{blocking, net, run};
+use crate::{net, run};
 
 /// The environment variable with the data directory of the child process.
 const DATA_DIR: &str = "HEADWATER_ABORT_CHILD";

@@ -24,7 +24,7 @@ use parking_lot::{Condvar, Mutex};
 use rustix::io::{FdFlags, fcntl_setfd};
 use tokio::sync::Notify;
 
-use crate::own_process;
+use crate::run::own_process;
 
 /// The variables for the next run: the number of restarts in a row, and a name for sockets that the
 /// server has bound itself (`sd_listen_fds_with_names(3)`).

@@ -5,7 +5,7 @@ use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
-use crate::certificates::ReloadSignal;
+use crate::common::certificates::ReloadSignal;
 
 /// The source of stop requests. The first one drains the server, the second cuts off the remaining
 /// requests.

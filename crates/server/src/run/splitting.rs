@@ -9,10 +9,10 @@ use headwater_replication::split::Target;
 use headwater_storage::Error;
 use headwater_store_client as objects;
 
-use crate::blocking;
+use crate::common::blocking;
 use crate::config::Config;
-use crate::http::Service;
-use crate::split_settings::Comparison;
+use crate::config::compared::split::Comparison;
+use crate::dispatch::Service;
 
 /// Starts the task of a node that has just been promoted. It runs until the drain.
 pub(super) fn start(engine: &Arc<Engine>, service: Arc<Service>) {

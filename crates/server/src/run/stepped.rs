@@ -12,8 +12,8 @@ use tokio::sync::oneshot;
 
 use super::{Frontend, RunError, ShutdownSignal, Sockets, join, prepare};
 use crate::config::Config;
-use crate::http::StartAs;
-use crate::wake::webhook::WebhookSender;
+use crate::dispatch::StartAs;
+use crate::node::wake::webhook::WebhookSender;
 
 /// How long the log writer waits for work before it checks whether the server has stopped.
 const LOG_WRITER_WAIT: Duration = Duration::from_millis(5);

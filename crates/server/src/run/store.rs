@@ -94,7 +94,7 @@ impl Store {
     }
 
     fn race(&self, mut rounds: usize) -> Result<(), Error> {
-        if crate::own_process::variable(NO_RACES_VARIABLE).is_some_and(|value| value == "1") {
+        if crate::run::own_process::variable(NO_RACES_VARIABLE).is_some_and(|value| value == "1") {
             tracing::info!("{NO_RACES_VARIABLE} is set: this is unsafe, and only for tests");
             rounds = 0;
         }

@@ -9,7 +9,7 @@ use std::{env, io, thread};
 
 use headwater_os::platform;
 
-use crate::socket_options;
+use crate::common::socket_options;
 
 /// A server that is starting asks for 90 s more at this interval.
 const EXTEND_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,30 +4,17 @@ use std::fmt;
 
 use serde_json::Value;
 
-use crate::compared_text::ComparedText;
-
 /// A value that a claim must have, or must not have.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClaimCondition {
-    claim: String,
-    value: String,
-    is_negated: bool,
+    pub(crate) claim: String,
+    pub(crate) value: String,
+    pub(crate) is_negated: bool,
 }
 
 impl fmt::Display for ClaimCondition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}{}={}", self.claim, if self.is_negated { "!" } else { "" }, self.value)
-    }
-}
-
-impl ComparedText for ClaimCondition {
-    fn text(&self) -> String {
-        format!(
-            "ClaimCondition {{ claim: {}, value: {}, is_negated: {} }}",
-            self.claim.text(),
-            self.value.text(),
-            self.is_negated
-        )
     }
 }
 

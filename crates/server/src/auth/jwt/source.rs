@@ -11,7 +11,7 @@ use serde_json::Value;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use crate::{http_client, text_file};
+use crate::common::{http_client, text_file};
 
 /// The largest JWK set, in bytes.
 const SET_BYTES_MAX: u64 = 1024 * 1024;

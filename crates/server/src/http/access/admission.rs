@@ -16,9 +16,10 @@ use super::permission::Permission;
 use crate::auth::{
     CredentialWatch, Denied, ForbiddenReason, InvalidReason, KeyName, Principal, SharesEnd, link,
 };
+use crate::common::limits::RequestPermit;
+use crate::common::metrics::worker::Denial;
 use crate::http::Failure;
 use crate::http::response::respond::INVALID_TOKEN;
-use crate::limits::RequestPermit;
 
 /// A request that counts for a rate limit, whether its credential is accepted or not.
 pub(crate) struct Admitted<'a> {
@@ -236,7 +237,11 @@ impl Access {
 
     /// Counts a refusal and returns its response.
     pub(crate) fn deny(&self, denied: Denied, subject: Subject<'_>) -> Failure {
-        self.worker_metrics.denied(denied);
+        self.worker_metrics.denied(match denied {
+            Denied::Missing => Denial::Missing,
+            Denied::Invalid(_) | Denied::Unchecked => Denial::Invalid,
+            Denied::Forbidden(_) | Denied::Concealed | Denied::ConcealedBucket => Denial::Forbidden,
+        });
         denied_on(denied, subject)
     }
 

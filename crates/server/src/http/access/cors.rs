@@ -10,9 +10,9 @@ use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 
 use super::Access;
 use super::admission::principal;
-use crate::cors::OriginDecision;
-use crate::forwarded::X_FORWARDED_HOST;
-use crate::hosts::authority;
+use crate::config::cors::OriginDecision;
+use crate::config::hosts::authority;
+use crate::config::trusted_proxies::X_FORWARDED_HOST;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::{Failure, Reply, respond};
 

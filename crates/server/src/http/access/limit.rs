@@ -1,5 +1,5 @@
 //! Enforces the limits on concurrent requests, live readers and the connections of a bucket
-//! ([`crate::limits`]).
+//! ([`crate::common::limits`]).
 
 use std::sync::Arc;
 
@@ -11,10 +11,12 @@ use http::request::Parts;
 use super::Access;
 use super::admission::principal;
 use crate::auth::{Auth, Denied, ForbiddenReason, Principal};
+use crate::common::limits::{
+    ConnectionShare, LiveReaderPermit, ReaderLimit, RequestPermit, Tenant,
+};
 use crate::config::Config;
 use crate::http::Failure;
 use crate::http::request::head::is_read;
-use crate::limits::{ConnectionShare, LiveReaderPermit, ReaderLimit, RequestPermit, Tenant};
 
 impl Access {
     pub(crate) fn tenant(&self, bucket: &str) -> Tenant {

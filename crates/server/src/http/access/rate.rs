@@ -11,9 +11,11 @@ use http::request::Parts;
 
 use super::Access;
 use crate::auth::Principal;
+use crate::common::limits::{
+    Rate, RateKey, RateKind, RateLimited, RateSubject, Refill, rate_key_at,
+};
 use crate::http::Failure;
 use crate::http::request::client::client;
-use crate::limits::{Rate, RateKey, RateKind, RateLimited, RateSubject, Refill, rate_key_at};
 
 /// The result of the authorization of a request.
 pub(crate) type Identified = Result<Option<Arc<Principal>>, Failure>;

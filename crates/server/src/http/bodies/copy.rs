@@ -13,11 +13,11 @@ use headwater_os::random;
 use tokio::time::timeout;
 
 use super::{Bodies, BodyMemory};
-use crate::blocking;
+use crate::common::blocking;
+use crate::common::limits::{Budget, Permit, Tenant};
 use crate::config::Config;
 use crate::http::request::body::put_back::{CopyFile, PutBack};
 use crate::http::{Failure, RequestBody};
-use crate::limits::{Budget, Permit, Tenant};
 
 /// The most bytes of one copy that stay in memory.
 const MEMORY_BYTES_MAX: u64 = 4 << 20;

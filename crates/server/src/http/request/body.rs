@@ -22,10 +22,10 @@ use super::body_wake::hold_wake;
 use super::digest::DigestCheck;
 use super::unread::UnreadBody;
 use crate::auth::Principal;
-use crate::forwarded::X_FORWARDED_FOR;
+use crate::common::limits::{Permit, Tenant};
+use crate::config::trusted_proxies::X_FORWARDED_FOR;
 use crate::http::response::failure::BrokenBody;
 use crate::http::response::respond::Failure;
-use crate::limits::{Permit, Tenant};
 
 /// The first bytes of each body are not counted in the memory budget. Most bodies are not longer,
 /// and their number is limited by the number of requests.

@@ -6,8 +6,7 @@ use http::request::Parts;
 use http::{Request, header};
 use tokio::net::TcpStream;
 
-use crate::config::Config;
-use crate::forwarded;
+use crate::config::{Config, trusted_proxies};
 
 /// The IP address of the client or proxy at the other end of a connection. Known only where it is
 /// needed.
@@ -32,7 +31,7 @@ impl Peer {
 
 /// The client of a request, also behind proxies. Known if the settings need it, or
 /// after a failure.
-pub(crate) fn client(config: &Config, head: &Parts) -> Option<forwarded::Client> {
+pub(crate) fn client(config: &Config, head: &Parts) -> Option<trusted_proxies::Client> {
     let Peer(address) = head.extensions.get::<Peer>()?;
     Some(config.trusted_proxies.client(*address, &head.headers))
 }

@@ -8,7 +8,7 @@ use http::request::Parts;
 use http::{HeaderName, Version, header};
 
 use crate::config::Config;
-use crate::forwarded::Proxies;
+use crate::config::trusted_proxies::Proxies;
 use crate::http::request::client::Peer;
 
 /// Removes `Accept-Encoding` from the request of a nearby client, unless it refuses `identity`. So
@@ -50,7 +50,7 @@ fn shows_distance(name: &HeaderName) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::forwarded::Network;
+    use crate::config::trusted_proxies::Network;
 
     #[test]
     fn only_loopback_and_private_addresses_are_nearby() {

@@ -4,7 +4,7 @@ use headwater_core::wire::headers::rare;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, Version, header};
 
-use crate::hosts::is_host;
+use crate::config::hosts::is_host;
 use crate::http::response::respond::Failure;
 
 /// Refuses invalid request headers. Afterwards, `Host` is the host of the request, whether the

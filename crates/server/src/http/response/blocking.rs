@@ -4,8 +4,8 @@ use headwater_replication::cached_only;
 use headwater_storage::{Chunk, Error, Reader};
 
 use super::failure::Failure;
-use crate::blocking::{self, DISK, DOWNLOAD};
-use crate::limits::{Tenant, released_during};
+use crate::common::blocking::{self, DISK, DOWNLOAD};
+use crate::common::limits::{Tenant, released_during};
 
 /// Reads the next chunk, and returns it with the reader.
 pub(crate) async fn next(

@@ -13,7 +13,7 @@ use super::PIECE_BYTES_MAX;
 use super::sendfile::SendfileBody;
 use super::signals::ConnectionSignals;
 use crate::auth::CredentialWatch;
-use crate::limits::{MemoryPermit, Permit, ResponseMemory, SMALL_BYTES, Tenant};
+use crate::common::limits::{MemoryPermit, Permit, ResponseMemory, SMALL_BYTES, Tenant};
 
 /// The pieces of a response, made on demand.
 pub(crate) type Stream = Pin<Box<dyn futures_util::Stream<Item = io::Result<Bytes>> + Send>>;

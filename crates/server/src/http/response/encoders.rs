@@ -15,7 +15,7 @@ use super::gzip::{GzipEncoders, GzipWriter, looks_random};
 use super::rounds::{Rounds, STEP_BYTES};
 use super::spare_encoders::SpareEncoders;
 use super::zstd::{ZstdEncoders, ZstdWriter};
-use crate::limits::permits;
+use crate::common::limits::permits;
 
 /// Shorter bodies are not compressed, as it is not worth the CPU time.
 const CODED_BYTES_MIN: u64 = 1024;

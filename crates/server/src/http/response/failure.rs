@@ -17,7 +17,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use tokio::task::JoinError;
 
 use super::headers::{CLOSE, INVALID_TOKEN, TRUE, insert, next_offset, snapshot, snapshot_offset};
-use crate::metrics::WorkerMetrics;
+use crate::common::metrics::WorkerMetrics;
 
 /// The default of `Retry-After`, in seconds.
 const RETRY_AFTER_SECONDS: u64 = 1;

@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn any_sequence_of_blocks_decodes_to_its_input() {
-        let encoders = SpareEncoders::new(&crate::limits::permits(1));
+        let encoders = SpareEncoders::new(&crate::common::limits::permits(1));
         for seed in 0..40 {
             let mut rng = Rng::new(seed);
             let mut writer = GzipWriter::new();

@@ -13,8 +13,8 @@ use super::PIECE_BYTES_MAX;
 use super::blocking::next;
 use super::format::Form;
 use crate::auth::CredentialWatch;
-use crate::limits::{ResponseMemory, Tenant};
-use crate::metrics::WorkerMetrics;
+use crate::common::limits::{ResponseMemory, Tenant};
+use crate::common::metrics::WorkerMetrics;
 
 /// Marks a request whose connection supports `sendfile`.
 #[derive(Debug, Clone, Copy)]

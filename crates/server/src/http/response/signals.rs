@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Poll;
 
-use crate::limits::Tenant;
+use crate::common::limits::Tenant;
 
 /// The state of the current response on an HTTP/1.1 connection. It says whether the response ends
 /// when its client closes, and whether the headers are sent if hyper does not send the body.

@@ -95,7 +95,7 @@ impl<E> Borrowed<E> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::limits::permits;
+    use crate::common::limits::permits;
 
     /// Counts its restarts.
     struct Counter(u32);

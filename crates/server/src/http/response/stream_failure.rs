@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName, header};
 use serde_json::{Map, Value};
 
 use super::failure::{Failure, is_limit};
-use crate::metrics::WorkerMetrics;
+use crate::common::metrics::WorkerMetrics;
 
 /// The headers of refusals that become members.
 const TEXTS: [(HeaderName, &str); 3] = [

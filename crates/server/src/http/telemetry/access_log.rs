@@ -10,11 +10,11 @@ use http_body::Body as _;
 use percent_encoding::percent_decode_str;
 
 use crate::auth::Principal;
+use crate::common::metrics::LatencyClass;
 use crate::config::Config;
 use crate::http::Reply;
 use crate::http::request::client::client;
 use crate::http::request::ids::RequestIds;
-use crate::metrics::LatencyClass;
 
 /// The query parameter with the credential of a signed link.
 const SECRET: &str = "token";

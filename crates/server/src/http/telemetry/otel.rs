@@ -31,7 +31,7 @@ use opentelemetry_sdk::trace::{
 
 use self::collector::{Collector, setting};
 use super::access_log::redacted;
-use crate::forwarded::Client;
+use crate::config::trusted_proxies::Client;
 use crate::http::request::ids;
 
 /// The longest text of a client that a span stores, in bytes, since many spans may be queued.

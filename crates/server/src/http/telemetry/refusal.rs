@@ -8,7 +8,7 @@ use http::header;
 use http::request::Parts;
 
 use crate::auth::link;
-use crate::metrics::refusals::RefusedRequest;
+use crate::common::metrics::refusals::RefusedRequest;
 
 /// Longer texts are cut off.
 const METHOD_BYTES_MAX: usize = 16;

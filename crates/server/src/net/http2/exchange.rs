@@ -21,7 +21,8 @@ use tokio::time::Instant;
 use super::super::accept::ConnectionPermit;
 use super::super::handler::handle;
 use super::streams::{ResponseChunk, ResponseChunks, SendProgress};
-use crate::http::{Body, Peer, Reply, RequestBody, Service, UnreadBody, WholeRead};
+use crate::dispatch::Service;
+use crate::http::{Body, Peer, Reply, RequestBody, UnreadBody, WholeRead};
 
 /// What a stream needs besides its request.
 pub(super) struct Exchange {

@@ -75,9 +75,9 @@ mod tests {
     use super::super::super::timeout_socket::TimeoutSocket;
     use super::super::{accept, wait_for_turn};
     use super::*;
-    use crate::blocking::WorkerLoad;
+    use crate::common::blocking::WorkerLoad;
+    use crate::common::limits::{ResponseMemory, permits};
     use crate::http::{ConnectionSignals, UNREAD_BYTES_MAX};
-    use crate::limits::{ResponseMemory, permits};
 
     const WINDOW: u32 = 32 << 20;
     const BODY: usize = 8 << 20;

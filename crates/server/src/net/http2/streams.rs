@@ -13,8 +13,8 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use super::super::pace::Pace;
+use crate::common::limits::{Permit, ResponseMemory, Tenant};
 use crate::http::Body;
-use crate::limits::{Permit, ResponseMemory, Tenant};
 
 /// The most data in one frame, in bytes. A stream whose client does not read this much within
 /// `slow_reader_timeout` is reset.

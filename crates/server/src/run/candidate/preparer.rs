@@ -13,8 +13,8 @@ use headwater_replication::Client;
 use headwater_replication::layout::Version;
 use parking_lot::{Condvar, Mutex};
 
-use crate::cluster::{self, Cluster};
-use crate::memory::MemoryPlan;
+use crate::config::memory::MemoryPlan;
+use crate::node::cluster::{self, Cluster};
 
 /// The state leaves this much of the machine's memory to others, or one part in this many if that
 /// is less.

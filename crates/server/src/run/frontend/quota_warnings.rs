@@ -6,7 +6,7 @@ use std::time::Duration;
 use headwater_engine::{Engine, MEMORY_WARNING_PERCENT, MemoryQuota, Quotas};
 use headwater_os::platform;
 
-use crate::memory::BYTES_A_SEGMENT;
+use crate::config::memory::BYTES_A_SEGMENT;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const SEGMENTS_CHECK_INTERVAL: Duration = Duration::from_mins(1);

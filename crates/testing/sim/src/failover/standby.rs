@@ -1,5 +1,5 @@
 //! A standby: the election of `server/run/candidate.rs`, and the uplink and the checks of
-//! `server/http/standby/`.
+//! `server/dispatch/standby/`.
 
 use std::time::Duration;
 

@@ -11,9 +11,9 @@ use headwater_format::disk::TemporaryFile;
 use tokio::task::JoinHandle;
 
 use super::Received;
-use crate::blocking;
+use crate::common::blocking;
+use crate::common::limits::Permit;
 use crate::http::response::failure::BrokenBody;
-use crate::limits::Permit;
 
 /// The size of the pieces that are read from a file, in bytes.
 const PIECE_BYTES: usize = 256 * 1024;

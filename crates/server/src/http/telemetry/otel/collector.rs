@@ -20,8 +20,8 @@ use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, SpanData, SpanExporter, SpanProcessor as _,
 };
 
-use crate::certificates::certificates;
-use crate::http_client;
+use crate::common::certificates::certificates;
+use crate::common::http_client;
 
 /// How long the end of the server waits for the last export.
 const FINISH: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 
-use crate::forwarded::Client;
+use crate::config::trusted_proxies::Client;
 
 /// Does nothing.
 #[derive(Clone)]

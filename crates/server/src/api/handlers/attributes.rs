@@ -1,0 +1,57 @@
+//! `GET` and `PUT {stream}/attrs` (`protocol.md` §20).
+
+use bytes::Bytes;
+use headwater_core::command::Command;
+use headwater_core::content::Mode;
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::json;
+use headwater_core::stream::attributes::SetAttributes;
+use headwater_core::wire::headers::{ATTRIBUTES_BYTES_MAX, Fields};
+use http::StatusCode;
+use http::request::Parts;
+
+use crate::http::bodies::SizeLimit;
+use crate::http::request::head::check_encoding;
+use crate::http::{Bodies, Body, Failure, HandlerResult, RequestBody, StreamRef, respond};
+use crate::node::OwnerHandle;
+
+pub(crate) async fn get(owner: &OwnerHandle, stream_ref: StreamRef) -> HandlerResult {
+    let metadata = owner.handle.requested_stream(&stream_ref).await?;
+    let json = metadata.attributes.unwrap_or(Bytes::from_static(b"{}"));
+    let mut reply = respond::json_body(StatusCode::OK, Body::Full(json));
+    owner.handle.set_incarnation(reply.headers_mut(), metadata.id);
+    Ok(reply)
+}
+
+pub(crate) async fn put(
+    owner: &OwnerHandle,
+    bodies: &Bodies,
+    head: &Parts,
+    body: &mut RequestBody,
+    stream_ref: StreamRef,
+) -> HandlerResult {
+    let fields = Fields::of(&head.headers);
+    let content = fields.content_type()?;
+    if content.is_some_and(|content| content.mode() != Mode::Json) {
+        return Err(Failure::problem(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "ATTRIBUTES_NEED_JSON",
+            "Attributes are JSON",
+            "The attributes of a stream are one object of application/json.",
+        ));
+    }
+    check_encoding(fields)?;
+    let mut conditions = fields.conditions(owner.handle.salt())?;
+    let longest = SizeLimit::fixed(ATTRIBUTES_BYTES_MAX as u64);
+    let (taken, incarnation) =
+        owner.handle.take_body_of(bodies, &stream_ref, body, longest).await?;
+    conditions.incarnation = incarnation;
+    let text = json::object(&taken.bytes).map_err(|error| {
+        let detail = format!("the attributes of a stream are one JSON object: {error}");
+        Invalid::new(code::INVALID_ATTRIBUTES, detail)
+    })?;
+    let empty = text[1..text.len() - 1].trim().is_empty();
+    let json = (!empty).then(|| Bytes::copy_from_slice(text.as_bytes()));
+    let command = Command::SetAttributes(SetAttributes { name: stream_ref.name.clone(), json });
+    owner.submit_to_stream(head, &stream_ref, command, conditions).await
+}

@@ -1,0 +1,204 @@
+//! `POST {stream}/append-batch` (`protocol.md` §19): many small appends in one request, each of
+//! them decided separately.
+
+use headwater_core::command::AppendReceipt;
+use headwater_core::ids::{Offset, RecordRange};
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::condition::Conditions;
+use headwater_core::wire::batch::{BatchFields, frames};
+use headwater_core::wire::headers::{self as h, Fields};
+use headwater_engine::{Effect, EngineError, typed_receipt};
+use http::{HeaderValue, StatusCode};
+use serde::{Serialize, Serializer};
+use tokio::time::Instant;
+
+use super::append::read_body;
+use crate::api::Call;
+use crate::http::bodies::BufferedBody;
+use crate::http::request::head::check_encoding;
+use crate::http::response::failure::limit_name;
+use crate::http::{HandlerResult, Reply, StreamRef, respond};
+use crate::node::OwnerHandle;
+
+/// About what an append takes in the log besides its messages and their lengths.
+const APPEND_OVERHEAD_BYTES: u64 = 512;
+
+type Decided = Result<AppendReceipt, Refusal>;
+
+pub(crate) async fn append(
+    owner: &OwnerHandle,
+    call: Call<'_>,
+    stream_ref: StreamRef,
+) -> HandlerResult {
+    let Call { app, head, body } = call;
+    let metadata = owner.handle.metadata_for_write(&stream_ref.name).await?;
+    let fields = Fields::of(&head.headers);
+    let batch = BatchFields::parse(&head.headers, head.uri.query())?;
+    check_encoding(fields)?;
+    if let Err(mismatch) = batch.check_content(&metadata) {
+        // The refusal shows the metadata, which has to be durable for that.
+        owner.handle.requested_stream(&stream_ref).await?;
+        return Err(mismatch.into());
+    }
+    let conditions = fields.conditions(owner.handle.salt())?;
+    let stream = stream_ref.incarnation.unwrap_or(metadata.id);
+    let conditions = Conditions { incarnation: Some(stream), ..conditions };
+    let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;
+    let mut appends = Vec::new();
+    for (payload, index) in frames(bytes)?.into_iter().zip(0_u64..) {
+        let body = read_body(payload, Some(&batch.content)).await?;
+        appends.push(batch.append(stream_ref.name.clone(), index, body)?);
+    }
+    let sizes: Vec<_> = appends.iter().map(|append| append.body.size()).collect();
+    if let Some(stamp) = appends.first().and_then(|first| first.producer.as_ref())
+        && let Some(wait) = owner.handle.wait_for_predecessor(
+            &app.access,
+            head,
+            &stream_ref.name,
+            stamp,
+            sizes.iter().map(|size| size.bytes).sum(),
+        )
+    {
+        wait.await?;
+    }
+    let submitted = Instant::now();
+    let log_bytes = sizes.iter().map(|size| 2 * size.bytes as u64 + APPEND_OVERHEAD_BYTES).sum();
+    owner.engine.log.wait_for_space(log_bytes).await?;
+    let asked = appends.len();
+    let (results, durable) = owner.engine.writer.submit_batch(appends, conditions);
+    durable.await?;
+    let results = results?;
+    drop(share);
+    app.telemetry.worker().ack.took(submitted.elapsed());
+    let mut outcomes = Vec::with_capacity(asked);
+    for (result, size) in results.into_iter().zip(sizes) {
+        match result {
+            Ok(outcome) => {
+                let result = outcome.receipt()?;
+                app.telemetry.count_append(&stream_ref.name, &result, size);
+                outcomes.push(match result {
+                    Ok(receipt) => Ok(typed_receipt::<AppendReceipt>(receipt)?),
+                    Err(refusal) => Err(refusal),
+                });
+            }
+            // Nothing of the batch was appended, so the whole request fails.
+            Err(fault) if outcomes.is_empty() => return Err(fault.into()),
+            Err(fault) if fault.is_unavailable() || fault.lacks_log_file() => {
+                return Err(EngineError { effect: Effect::Unknown, ..fault }.into());
+            }
+            Err(_full) => break,
+        }
+    }
+    // Only a request that is refused as a whole is held or forwarded.
+    if app.config.store.forward_moved
+        && let Some(Err(refusal)) = outcomes.first()
+        && refusal.is_of_placement()
+        && outcomes.iter().all(Result::is_err)
+    {
+        return Err(refusal.clone().into());
+    }
+    // The response has the status 200, so nothing else counts a batch that has reached a limit.
+    let mut refusals = outcomes.iter().filter_map(|outcome| outcome.as_ref().err());
+    if let Some(refusal) = refusals.find(|refusal| limit_name(refusal).is_some()) {
+        app.telemetry.worker().refused(refusal.code().code, true);
+    }
+    let last = outcomes.iter().flatten().next_back();
+    let (tag, tail) =
+        (last.map(|last| last.tag), last.map_or(metadata.tail, |last| last.next_offset));
+    let mut reply = reply(outcomes, asked, tail, fields);
+    match tag {
+        Some(tag) => owner.handle.set_state_tag(reply.headers_mut(), tag),
+        None => owner.handle.set_incarnation(reply.headers_mut(), stream),
+    }
+    Ok(reply)
+}
+
+/// The response to a batch of `asked` frames, after which the stream ends at `tail`.
+fn reply(outcomes: Vec<Decided>, asked: usize, tail: Offset, fields: Fields<'_>) -> Reply {
+    let all_well = outcomes.len() == asked && outcomes.iter().all(Result::is_ok);
+    if all_well && fields.prefers_minimal() {
+        let mut reply = respond::status(StatusCode::NO_CONTENT);
+        reply
+            .headers_mut()
+            .insert(h::PREFERENCE_APPLIED, HeaderValue::from_static("return=minimal"));
+        return reply;
+    }
+    let mut reports: Vec<Report> =
+        outcomes.into_iter().map(|outcome| Report::of(outcome, tail)).collect();
+    reports.resize_with(asked, || Report::no_room(tail));
+    respond::json(StatusCode::OK, &reports)
+}
+
+/// The result of one frame.
+#[derive(Serialize)]
+struct Report {
+    status: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit_name: Option<&'static str>,
+    #[serde(serialize_with = "as_text")]
+    stream_next_offset: Offset,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stream_record_start: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stream_record_next: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stream_closed: bool,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives references")]
+fn as_text<S: Serializer>(offset: &Offset, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(offset)
+}
+
+impl Report {
+    /// The result of a frame. `tail` is the tail of the stream after the whole batch.
+    fn of(outcome: Decided, tail: Offset) -> Self {
+        match outcome {
+            Ok(receipt) => Self {
+                status: 204,
+                code: None,
+                error: None,
+                limit_name: None,
+                stream_next_offset: receipt.next_offset,
+                stream_record_start: receipt.records.map(|RecordRange { start, .. }| start.0),
+                stream_record_next: receipt.records.map(|RecordRange { next, .. }| next.0),
+                stream_closed: false,
+            },
+
+            Err(refusal) => {
+                let code = refusal.code();
+                let error = refusal.to_string();
+                let report = Self::refused(code.status.as_u16(), code.code, error, tail);
+                match refusal {
+                    Refusal::StreamClosed { tail } => {
+                        Self { stream_next_offset: tail, stream_closed: true, ..report }
+                    }
+                    _ => Self { limit_name: limit_name(&refusal), ..report },
+                }
+            }
+        }
+    }
+
+    /// The disk has no space for the frame.
+    fn no_room(tail: Offset) -> Self {
+        let error = "The disk has no space for this frame. Earlier frames are appended.";
+        Self::refused(507, "DISK_FULL", error.to_owned(), tail)
+    }
+
+    fn refused(status: u16, code: &'static str, error: String, tail: Offset) -> Self {
+        Self {
+            status,
+            code: Some(code),
+            error: Some(error),
+            limit_name: None,
+            stream_next_offset: tail,
+            stream_record_start: None,
+            stream_record_next: None,
+            stream_closed: false,
+        }
+    }
+}

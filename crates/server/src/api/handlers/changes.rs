@@ -1,0 +1,358 @@
+//! `GET /-/changes/{bucket}` (`protocol.md` §24): the streams that have changed since a token, at
+//! once, by long-poll or as server-sent events.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::OptionFuture;
+use futures_util::{StreamExt as _, stream};
+use headwater_core::access::{Action, Subject};
+use headwater_core::ids::BucketId;
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::refusal::Refusal;
+use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery, FeedId, Selection};
+use headwater_core::wire::query::{self, Live};
+use headwater_core::wire::resume::last_event_id;
+use headwater_core::wire::sse::RETRY;
+use headwater_engine::{FeedItem, FeedScan, FeedWatch};
+use http::request::Parts;
+use http::{Method, StatusCode};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::{long_poll, sse};
+use crate::api::App;
+use crate::api::stream::metadata;
+use crate::auth::{CredentialWatch, Principal};
+use crate::common::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
+use crate::common::metrics::{LiveKind, OpenGuard};
+use crate::http::access::admission::principal;
+use crate::http::response::PIECE_BYTES_MAX;
+use crate::http::response::signals::ConnectionSignals;
+use crate::http::{Body, Budgets, Failure, HandlerResult, Reply, Telemetry, respond};
+use crate::node::OwnerHandle;
+use crate::node::engine_handle::usage::BucketReader;
+
+/// The shortest time between two polls of one follower. Changes in between are sent together.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(crate) async fn get(
+    owner: &OwnerHandle,
+    app: &Arc<App>,
+    head: &Parts,
+    bucket: BucketId,
+) -> HandlerResult {
+    let mut query = ChangesQuery::parse(&bucket, head.uri.query())?;
+    if let Selection::Streams(names) = &query.selection {
+        let permissions = names.iter().map(|name| (Action::Read, Subject::Stream(name)));
+        if let Some(read) = app.scope_streams.read_for(&owner.handle, head, permissions) {
+            read.await?;
+        }
+        names
+            .iter()
+            .try_for_each(|name| app.access.check(head, Action::Read, Subject::Stream(name)))?;
+    }
+    match query.live.filter(|_| head.method == Method::GET) {
+        None => {
+            let scan =
+                owner.engine.poll_feed(&bucket, &query.selection, query.after).wait().await??;
+            check_listing(owner, &scan, max_listing(head)?).await?;
+            let changes =
+                Changes::begin(owner, &app.budgets, principal(head).cloned(), &bucket, scan);
+            Ok(changes.await?.into_reply(owner, &app.telemetry))
+        }
+        Some(Live::LongPoll) => {
+            let follower =
+                Follower::new(owner, app, head, bucket, query, LiveKind::LongPoll).await?;
+            Box::pin(follower.long_poll(head)).await
+        }
+        Some(Live::Sse) => {
+            let is_token = |id: &str| ChangeToken::parse(id).is_ok();
+            if let Some(last) = last_event_id(&head.headers, head.uri.query(), is_token)? {
+                query.after = After::Token(ChangeToken::parse(&last)?);
+            }
+            Box::pin(Follower::new(owner, app, head, bucket, query, LiveKind::Sse).await?.events())
+                .await
+        }
+    }
+}
+
+fn max_listing(head: &Parts) -> Result<Option<u64>, Invalid> {
+    let number = query::first(head.uri.query(), "max_listing").map(|text| text.parse());
+    let invalid = |_| Invalid::new(code::INVALID_QUERY, "max_listing must be a number of streams");
+    number.transpose().map_err(invalid)
+}
+
+/// Refuses a whole listing with more streams than the client accepts in one answer.
+async fn check_listing(
+    owner: &OwnerHandle,
+    scan: &FeedScan,
+    max: Option<u64>,
+) -> Result<(), Failure> {
+    let Some(max) = max.filter(|_| scan.is_whole_listing()) else { return Ok(()) };
+    let mut scan = scan.clone();
+    let mut count = 0;
+    while !scan.is_finished() {
+        // No step waits for its commit, since the client gets none of these streams.
+        let (Ok(items), _) = owner.engine.feeds.scan(&mut scan).into_parts() else { break };
+        count += items.len() as u64;
+        if count > max {
+            let status = StatusCode::PAYLOAD_TOO_LARGE;
+            let detail = "The listing exceeds max_listing. Get a token with after=now, and then \
+                          list the streams in pages.";
+            return Err(Failure::limit(
+                status,
+                "TOO_MANY_STREAMS",
+                "Too many streams",
+                detail,
+                max,
+            ));
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+/// The JSON object of one response or event. It is encoded in pieces, since it may have all streams
+/// of a bucket.
+struct Changes {
+    principal: Option<Principal>,
+    scan: FeedScan,
+    /// Encoded text that was not sent yet. It is empty after the last piece.
+    text: String,
+    has_streams: bool,
+    /// The response memory of an object that needs several pieces.
+    memory: MemoryPermit,
+}
+
+impl Changes {
+    /// Encodes the first piece.
+    async fn begin(
+        owner: &OwnerHandle,
+        budgets: &Budgets,
+        principal: Option<Principal>,
+        bucket: &BucketId,
+        scan: FeedScan,
+    ) -> Result<Self, Failure> {
+        let (bucket, next, complete) = (bucket.as_str(), scan.next, scan.is_whole_listing());
+        let text = format!(
+            r#"{{"bucket_id":"{bucket}","next":"{next}","complete":{complete},"streams":["#
+        );
+        let mut changes =
+            Self { principal, scan, text, has_streams: false, memory: MemoryPermit::default() };
+        changes.encode(owner).await?;
+        if !changes.scan.is_finished() {
+            changes.memory =
+                budgets.room(owner.handle.tenant(bucket), PIECE_BYTES_MAX as u64).await?;
+        }
+        Ok(changes)
+    }
+
+    /// Whether the client learns more than a new token.
+    fn has_content(&self) -> bool {
+        self.has_streams || self.scan.is_whole_listing()
+    }
+
+    /// Adds streams to the text until it is long enough for a piece, or complete.
+    async fn encode(&mut self, owner: &OwnerHandle) -> Result<(), Failure> {
+        while !self.scan.is_finished() {
+            if self.text.len() as u64 >= SMALL_BYTES {
+                return Ok(());
+            }
+            let items = owner.engine.feeds.scan(&mut self.scan).wait().await??;
+            let steps = if items.is_empty() { Vec::new() } else { owner.clock_steps().await? };
+            let principal = self.principal.as_ref();
+            for item in items {
+                if std::mem::replace(&mut self.has_streams, true) {
+                    self.text.push(',');
+                }
+                let entry = match item {
+                    FeedItem::Live(it) => {
+                        metadata::entry(owner, principal, &it, "stream_id", &steps)
+                    }
+                    FeedItem::Deleted(name) => {
+                        json!({ "stream_id": name.local(), "status": "Deleted" })
+                    }
+                };
+                self.text += &entry.to_string();
+            }
+            if !self.scan.is_finished() {
+                tokio::task::yield_now().await;
+            }
+        }
+        self.text += "]}";
+        Ok(())
+    }
+
+    /// The next piece. `None` after the last one.
+    async fn piece(
+        &mut self,
+        owner: &OwnerHandle,
+        telemetry: &Telemetry,
+    ) -> io::Result<Option<String>> {
+        if self.text.is_empty() && !self.scan.is_finished() {
+            self.encode(owner).await.map_err(|failure| failure.broke_off(telemetry.worker()))?;
+        }
+        Ok(Some(std::mem::take(&mut self.text)).filter(|text| !text.is_empty()))
+    }
+
+    fn into_reply(self, owner: &OwnerHandle, telemetry: &Telemetry) -> Reply {
+        if self.scan.is_finished() {
+            return respond::json_body(StatusCode::OK, Body::Full(self.text.into()));
+        }
+        let pieces =
+            stream::try_unfold((self, owner.clone(), telemetry.clone()), |mut state| async {
+                let (changes, owner, telemetry) = &mut state;
+                Ok(changes.piece(owner, telemetry).await?.map(|piece| (piece.into(), state)))
+            });
+        respond::json_body(StatusCode::OK, Body::pieces(pieces))
+    }
+}
+
+/// A client that waits for changes.
+struct Follower {
+    owner: OwnerHandle,
+    app: Arc<App>,
+    principal: Option<Principal>,
+    watch: FeedWatch,
+    after: After,
+    max_listing: Option<u64>,
+    /// The feed of the first poll, and the time of the last one.
+    polled: Option<(FeedId, Instant)>,
+    credential_watch: Option<Box<CredentialWatch>>,
+    _permit: LiveReaderPermit,
+    _bucket_reader: BucketReader,
+    _counted: OpenGuard,
+}
+
+impl Follower {
+    async fn new(
+        owner: &OwnerHandle,
+        app: &Arc<App>,
+        head: &Parts,
+        bucket: BucketId,
+        query: ChangesQuery,
+        kind: LiveKind,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            _permit: app.access.live_permit(head)?,
+            _bucket_reader: owner.handle.bucket_reader(bucket.as_str()).await?,
+            _counted: OpenGuard::reader(app.telemetry.worker(), kind, None),
+            watch: owner.engine.feeds.watch(bucket, query.selection),
+            principal: principal(head).cloned(),
+            after: query.after,
+            max_listing: max_listing(head)?,
+            polled: None,
+            credential_watch: app.access.credential_watch(head),
+            owner: owner.clone(),
+            app: Arc::clone(app),
+        })
+    }
+
+    /// The changes since the last poll.
+    async fn poll(&mut self) -> Result<Changes, Failure> {
+        let FeedWatch { bucket, selection, .. } = &self.watch;
+        let scan = self.owner.engine.poll_feed(bucket, selection, self.after).wait().await??;
+        // The request was authorized for one incarnation of the bucket.
+        if self.polled.is_some_and(|(feed, _)| feed != scan.next.feed) {
+            return Err(Refusal::BucketNotFound.into());
+        }
+        check_listing(&self.owner, &scan, self.max_listing).await?;
+        self.polled = Some((scan.next.feed, Instant::now()));
+        self.after = After::Token(scan.next);
+        Changes::begin(&self.owner, &self.app.budgets, self.principal.clone(), bucket, scan).await
+    }
+
+    /// Waits for changes. At `deadline`, returns only a new token. Returns `None` when the server
+    /// drains, the credential ends, or the bucket moves.
+    async fn wait(&mut self, deadline: Instant) -> Result<Option<Changes>, Failure> {
+        let mut draining = self.app.shutdown.live_reads_end();
+        loop {
+            let changed = async {
+                self.watch.changed().await;
+                if let Some((_, at)) = self.polled {
+                    tokio::time::sleep_until(at + POLL_INTERVAL).await;
+                }
+            };
+            let engine = &self.owner.engine;
+            let must_end = tokio::select! {
+                biased;
+                () = CredentialWatch::over_if_any(&mut self.credential_watch) => return Ok(None),
+                _ = draining.wait_for(|drains| *drains || engine.log.has_lost_lease()) => true,
+                _ = tokio::time::timeout_at(deadline, changed) => false,
+            };
+            if must_end {
+                engine.log.confirm_lease().await?;
+                return Ok(None);
+            }
+            let changes = match self.poll().await {
+                Err(Failure::Refused(refusal)) if refusal.is_of_placement() => return Ok(None),
+                polled => polled?,
+            };
+            if changes.has_content() || Instant::now() >= deadline {
+                return Ok(Some(changes));
+            }
+        }
+    }
+
+    async fn long_poll(mut self, head: &Parts) -> HandlerResult {
+        let wait = long_poll::Wait::begin(&self.app.config, head);
+        let signals = head.extensions.get::<Arc<ConnectionSignals>>();
+        let mut changes = self.poll().await?;
+        if !changes.has_content() {
+            tokio::select! {
+                later = self.wait(wait.deadline) => changes = later?.unwrap_or(changes),
+                Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => {}
+            }
+        }
+        Ok(wait.confirm(changes.into_reply(&self.owner, &self.app.telemetry)))
+    }
+
+    async fn events(mut self) -> HandlerResult {
+        let event = Some(self.poll().await?);
+        let events =
+            Events { until: sse::deadline(&self.app.config), follower: self, event, is_new: true };
+        let pieces = stream::unfold(events, |mut events| async {
+            Some((Ok(events.piece().await?.into()), events))
+        });
+        let retry = stream::iter([Ok(Bytes::from_static(RETRY))]);
+        let mut reply = sse::reply();
+        *reply.body_mut() = Body::Live(Box::pin(retry.chain(pieces)));
+        Ok(reply)
+    }
+}
+
+/// The state of one SSE response.
+struct Events {
+    follower: Follower,
+    until: Instant,
+    /// The event that is being sent.
+    event: Option<Changes>,
+    /// Whether no piece of it was sent yet.
+    is_new: bool,
+}
+
+impl Events {
+    /// The next text to send. `None` ends the response. After a failure, the client gets the reason
+    /// when it reconnects.
+    async fn piece(&mut self) -> Option<String> {
+        let Self { follower, until, event, is_new } = self;
+        if event.is_none() && Instant::now() < *until {
+            let keep_alive = Instant::now() + follower.app.config.sse_keep_alive;
+            (*event, *is_new) = (follower.wait(keep_alive.min(*until)).await.ok()?, true);
+        }
+        if follower.credential_watch.as_ref().is_some_and(|watch| watch.is_over()) {
+            return None;
+        }
+        let start = if std::mem::take(is_new) { "event: changes\ndata:" } else { "" };
+        let piece =
+            event.as_mut()?.piece(&follower.owner, &follower.app.telemetry).await.ok()??;
+        // The id comes last, so that no client resumes after an event that was cut off.
+        Some(match event.take_if(|event| event.scan.is_finished()) {
+            Some(sent) => format!("{start}{piece}\nid:{}\n\n", sent.scan.next),
+            None => format!("{start}{piece}"),
+        })
+    }
+}

@@ -1,0 +1,19 @@
+//! `DELETE {stream}` (`protocol.md` §12): deletes a stream.
+
+use headwater_core::command::Command;
+use headwater_core::wire::headers::Fields;
+use http::request::Parts;
+
+use crate::http::{HandlerResult, StreamRef};
+use crate::node::OwnerHandle;
+
+pub(crate) async fn delete(
+    owner: &OwnerHandle,
+    head: &Parts,
+    stream_ref: StreamRef,
+) -> HandlerResult {
+    owner.handle.must_exist(&stream_ref).await?;
+    let conditions = Fields::of(&head.headers).conditions(owner.handle.salt())?;
+    let command = Command::Delete(stream_ref.name.clone());
+    owner.submit_to_stream(head, &stream_ref, command, conditions).await
+}

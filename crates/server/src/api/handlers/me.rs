@@ -1,0 +1,32 @@
+//! `GET /-/me`: what the credential of the request may do.
+
+use http::StatusCode;
+use http::request::Parts;
+use serde_json::json;
+
+use crate::api::App;
+use crate::auth::{Principal, Scopes};
+use crate::http::access::admission::principal;
+use crate::http::{HandlerResult, respond};
+use crate::node::OwnerHandle;
+
+pub(crate) async fn get(owner: &OwnerHandle, app: &App, head: &Parts) -> HandlerResult {
+    let principal = principal(head);
+    if let Some(sender) = principal {
+        app.scope_streams.read_all(&owner.handle, sender).await?;
+    }
+    let scopes =
+        principal.map_or_else(|| Scopes::all().iter().cloned().collect(), Principal::scopes);
+    // Anybody may have a link, and does not learn about its key.
+    let id = principal.filter(|it| !it.is_link()).and_then(Principal::key_id);
+    let key = id.and_then(|id| owner.engine.key_now(id));
+    let me = json!({
+        "auth": principal.is_some(),
+        "credential": principal.map_or("anonymous", Principal::kind_name),
+        "key_id": key.as_ref().map(|key| key.id.to_string()),
+        "label": key.as_ref().map(|key| &key.label),
+        "expires_at_ms": principal.and_then(Principal::ends_at).map(|at| at.0),
+        "scopes": scopes.iter().map(ToString::to_string).collect::<Vec<_>>(),
+    });
+    Ok(respond::json(StatusCode::OK, &me))
+}

@@ -1,0 +1,15 @@
+//! The metrics of the cache of snapshots.
+
+use crate::common::metrics::family::{Family, counter, gauge, one};
+use crate::node::snapshot_cache::SnapshotCache;
+
+pub(super) fn families(cache: &SnapshotCache) -> [Family; 3] {
+    [
+        gauge("headwater_snapshot_cache_bytes", one(cache.used_bytes()))
+            .help("Memory of the snapshots that are cached for bootstraps."),
+        counter("headwater_snapshot_cache_loads", one(cache.loads()))
+            .help("Snapshots read into that cache, from storage or from the owner."),
+        counter("headwater_snapshot_cache_compressions", one(cache.compressions()))
+            .help("Snapshots compressed for that cache."),
+    ]
+}

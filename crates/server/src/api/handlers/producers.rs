@@ -1,0 +1,42 @@
+//! `GET {stream}/producers`: the idempotent producers that a stream remembers (`protocol.md` §27).
+//! Their ids can name users or events, so only writers get them.
+
+use headwater_core::state::wall_at;
+use headwater_core::wire::query::ListingQuery;
+use http::request::Parts;
+use serde_json::json;
+
+use crate::http::{HandlerResult, StreamRef};
+use crate::node::OwnerHandle;
+
+pub(crate) async fn list(
+    owner: &OwnerHandle,
+    head: &Parts,
+    stream_ref: StreamRef,
+) -> HandlerResult {
+    let stream = owner.handle.requested_stream(&stream_ref).await?;
+    let ListingQuery { prefix, after, limit } = ListingQuery::parse(head.uri.query())?;
+    let (after, limit) = (after.unwrap_or_default(), limit as usize);
+    let mut found = owner.engine.producers(stream.id, &prefix, &after, limit + 1).wait().await??;
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    let steps = owner.clock_steps().await?;
+    let entries = found.iter().map(|(id, state)| {
+        json!({
+            "producer_id": &**id,
+            "epoch": state.epoch,
+            "seq": state.seq,
+            "last_write_at_ms": wall_at(&steps, state.at).0,
+            "record_start": stream.is_json().then_some(state.last.start.0),
+            "record_next": stream.is_json().then_some(state.last.next.0),
+        })
+    });
+    let page = json!({
+        "prefix": prefix,
+        "producer_count": found.len(),
+        "producers": entries.collect::<Vec<_>>(),
+        "next_cursor": found.last().filter(|_| has_more).map(|(id, _)| &**id),
+        "has_more": has_more,
+    });
+    Ok(owner.handle.json_about(stream.id, &page))
+}

@@ -1,0 +1,82 @@
+//! `/-/purge`: the erasure of deleted data, and what holds it back.
+
+use headwater_core::ids::NodeTime;
+use headwater_core::wire::query::ListingQuery;
+use headwater_engine::{ForkHold, PurgePhase, PurgeStatus};
+use http::StatusCode;
+use http::request::Parts;
+use serde_json::{Value, json};
+
+use crate::http::access::admission::readable_path;
+use crate::http::{HandlerResult, Reply, respond};
+use crate::node::OwnerHandle;
+
+/// `GET /-/purge`. An owner without a lease could call something erased that its successor keeps.
+pub(crate) async fn status(owner: &OwnerHandle) -> HandlerResult {
+    let status = describe(owner);
+    owner.engine.log.wait_for_lease().await?;
+    Ok(respond::json(StatusCode::OK, &status))
+}
+
+/// `POST /-/purge`. The purge goes on after the response.
+pub(crate) fn start(owner: &OwnerHandle) -> Reply {
+    let requested_at = owner.engine.purges.request();
+    let mut status = describe(owner);
+    status["requested_at_ms"] = requested_at.0.into();
+    respond::json(StatusCode::ACCEPTED, &status)
+}
+
+/// `GET /-/purge/forks`.
+pub(crate) async fn forks(owner: &OwnerHandle, head: &Parts) -> HandlerResult {
+    let limit = ListingQuery::parse(head.uri.query())?.limit as usize;
+    let holds = owner.scan("", move |engine| engine.scan_fork_holds(limit)).await?.wait().await??;
+    let entry = |hold: &ForkHold| {
+        let path = readable_path(head, &hold.name);
+        let forks: Vec<_> = hold.forks.iter().map(|fork| readable_path(head, fork)).collect();
+        json!({
+            "path": path,
+            "deleted": hold.is_deleted,
+            "bytes": hold.bytes,
+            "snapshot": hold.keeps_snapshot,
+            "forks": forks,
+            "has_more_forks": hold.has_more_forks,
+        })
+    };
+    let streams: Vec<_> = holds.first.iter().map(entry).collect();
+    Ok(respond::json(StatusCode::OK, &json!({ "count": holds.count, "streams": streams })))
+}
+
+fn describe(owner: &OwnerHandle) -> Value {
+    let mut status = to_json(&owner.engine.purges.status());
+    let placement = owner.engine.placement().unwrap_or_default();
+    let others = placement.other_clusters();
+    if !others.is_empty() {
+        status["other_clusters"] = json!(others);
+    }
+    status
+}
+
+fn to_json(status: &PurgeStatus) -> Value {
+    let (phase, progress) = match status.phase {
+        None => (None, None),
+        Some(PurgePhase::Log) => (Some("log"), None),
+        Some(PurgePhase::Checkpoint) => (Some("checkpoint"), None),
+        Some(PurgePhase::Rewrite { done, total }) => (Some("rewrite"), Some((done, total))),
+        Some(PurgePhase::Remove) => (Some("remove"), None),
+        Some(PurgePhase::Store) => (Some("store"), None),
+    };
+    let (done, total) = progress.unzip();
+    let before = |oldest: Option<NodeTime>| oldest.unwrap_or(status.now).0;
+    json!({
+        "oldest_deletion_age_ms": status.oldest_deletion.map(|_| status.age_ms()),
+        "deadline_ms": status.deadline_ms,
+        "erased_before_ms": before(status.oldest_deletion),
+        "files_erased_before_ms": before(status.oldest_in_files),
+        "requested": status.is_requested,
+        "phase": phase,
+        "done_bytes": done,
+        "total_bytes": total,
+        "store_keeps_ms": status.in_store_until.map(|until| until.0.saturating_sub(status.now.0)),
+        "failed_files": status.failed_files,
+    })
+}

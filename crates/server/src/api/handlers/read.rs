@@ -1,0 +1,234 @@
+//! `GET {stream}` and `HEAD {stream}` (`protocol.md` §9): catch-up reads and metadata.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headwater_core::ids::Offset;
+use headwater_core::position::EventId;
+use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
+use headwater_core::wire::accept::Representation;
+use headwater_core::wire::coding::Coding;
+use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::query::{self, Live, OffsetToken, ReadQuery, ReadStart};
+use headwater_core::wire::resume::{Reconnect, last_event_id};
+use http::request::Parts;
+use http::{StatusCode, header};
+
+use super::{long_poll, sse};
+use crate::api::App;
+use crate::api::stream::metadata::head_headers;
+use crate::api::stream::official::is_whole;
+use crate::api::stream::page::{
+    ReadKind, page_headers, page_reply, read_tag, representation, whole_reply,
+};
+use crate::config::Config;
+use crate::http::access::admission::principal;
+use crate::http::response::format::Page;
+use crate::http::{Body, Encoders, Failure, HandlerResult, Reply, StreamRef, respond};
+use crate::node::EngineHandle;
+use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
+use crate::node::engine_handle::page::SMALL_PAGE_BYTES;
+
+pub(crate) async fn read(
+    engine: &EngineHandle,
+    app: &Arc<App>,
+    head: &Parts,
+    stream_ref: StreamRef,
+) -> HandlerResult {
+    for _ in 0..ATTEMPTS_MAX {
+        let mut metadata = stream_ref.check(engine.lookup_for_read(&stream_ref.name).await??)?;
+        let mut query = ReadQuery::parse(head.uri.query())?;
+        engine.require_storage(|| needs_storage(&app.config, head, &metadata, &query))?;
+        if let Some(ReadStart::Since(_)) = query.start {
+            // The search needs the exact time of the last write.
+            metadata = Box::pin(engine.requested_stream(&stream_ref)).await?;
+        }
+        let event_id = if query.live == Some(Live::Sse) {
+            let offset = query::first(head.uri.query(), "offset");
+            let is_id = |text: &str| EventId::has_server_form(text, offset.as_deref());
+            last_event_id(&head.headers, head.uri.query(), is_id)?
+        } else {
+            None
+        };
+        if metadata.is_imported() {
+            let offset = query::first(head.uri.query(), "offset");
+            offset.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
+            event_id.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
+        }
+        let is_relative = query.start.as_ref().is_some_and(ReadStart::is_relative);
+        if let Some(last) = event_id.map(|id| EventId::parse(&id)).transpose()? {
+            let reconnect = Box::pin(reconnect(engine, &stream_ref, &metadata, last)).await?;
+            match reconnect.rest(query, &metadata)? {
+                Some(rest) => query = rest,
+                None => return Ok(sse::over(engine, &metadata, &reconnect.last.offset)),
+            }
+        }
+        let start = metadata.start(query.start.as_ref())?;
+        let (asked, stream, retained) = (query.start.clone(), metadata.id, metadata.retained);
+        let start = match asked {
+            Some(ReadStart::Since(since)) => Box::pin(engine.start_since(&metadata, since)).await,
+            Some(ReadStart::TailBytes(count)) => {
+                Box::pin(engine.start_before_tail(&metadata, count)).await
+            }
+            _ => Ok(start),
+        };
+        let answer = match (start, query.live) {
+            (Err(failure), _) => Err(failure),
+            // Boxed, since each waiting long-poll would have memory for it.
+            (Ok(start), None) => {
+                Box::pin(catch_up(engine, app, head, &metadata, &start, &query)).await
+            }
+            (Ok(start), Some(Live::LongPoll)) => {
+                long_poll::read(engine, app, head, metadata, start, query).await
+            }
+            (Ok(start), Some(Live::Sse)) => {
+                sse::read(engine, app, head, metadata, start, query, is_relative).await
+            }
+        };
+        if let Err(Failure::Problem(..) | Failure::Broken(_)) = &answer {
+            // Data discarded during the read is no damage: the read is refused, or begins anew.
+            let now = engine.requested_stream(&stream_ref).await?;
+            let start = now.start(asked.as_ref())?;
+            if now.retained != retained && start != Start::Now {
+                continue;
+            }
+        }
+        let mut reply = answer?;
+        engine.set_incarnation(reply.headers_mut(), stream);
+        if stream_ref.incarnation.is_some() && head.headers.contains_key(h::STREAM_INCARNATION) {
+            respond::add_vary(reply.headers_mut(), "stream-incarnation");
+        }
+        return Ok(reply);
+    }
+    Err(Failure::unsettled())
+}
+
+/// Whether only the owner serves a read: it needs the times of messages, or a long page, which the
+/// owner streams and reads ahead.
+fn needs_storage(
+    config: &Config,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    query: &ReadQuery,
+) -> bool {
+    let unread = match (&query.start, metadata.start(query.start.as_ref())) {
+        (Some(ReadStart::TailBytes(count)), _) => {
+            metadata.tail.since(metadata.retained).min(*count)
+        }
+        (_, Ok(Start::At(offset))) => metadata.tail.since(offset),
+        _ => 0,
+    };
+    let is_page = query.live != Some(Live::Sse) && query.max_records.is_none();
+    (is_page && unread.min(config.read_page_bytes) > SMALL_PAGE_BYTES)
+        || matches!(query.start, Some(ReadStart::Since(_)))
+        || query::wants_times(head.uri.query()) != Ok(false)
+}
+
+/// Finds the position of a `Last-Event-ID` in the stream.
+async fn reconnect(
+    engine: &EngineHandle,
+    stream_ref: &StreamRef,
+    metadata: &StreamMetadata,
+    last: EventId,
+) -> Result<Reconnect, Failure> {
+    let record = match metadata.start(Some(&ReadStart::Offset(last.offset.clone())))? {
+        Start::At(offset) => {
+            let found = engine.boundary(metadata, offset).await;
+            if found.is_err() {
+                engine.requested_stream(stream_ref).await?.at(offset)?;
+            }
+            found?
+        }
+        _ => None,
+    };
+    Ok(Reconnect { last, record, names_incarnation: stream_ref.incarnation.is_some() })
+}
+
+async fn catch_up(
+    engine: &EngineHandle,
+    app: &Arc<App>,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    start: &Start,
+    query: &ReadQuery,
+) -> HandlerResult {
+    match start {
+        Start::Now => {
+            engine.renew(metadata).await?;
+            Ok(nothing_new(&app.encoders, head, metadata))
+        }
+        Start::Beyond(beyond) => {
+            engine.renew(metadata).await?;
+            Ok(nothing_yet(engine, &app.encoders, head, metadata, beyond))
+        }
+        Start::At(_) | Start::Record(_) => {
+            let from = engine.place(metadata, start).await?;
+            let kind = ReadKind::by(query);
+            if is_whole(&app.config, head, &metadata.name) {
+                return whole_reply(engine, app, head, metadata, from, kind).await;
+            }
+            let page =
+                engine.page(metadata, from, app.config.read_page_bytes, query.max_records).await?;
+            page_reply(engine, app, head, metadata, page, kind).await
+        }
+    }
+}
+
+/// The empty response at the tail. It describes one instant, so it has no `ETag` and must not be
+/// cached.
+fn nothing_new(encoders: &Encoders, head: &Parts, metadata: &StreamMetadata) -> Reply {
+    let tail = metadata.end();
+    let representation = representation(head, metadata);
+    let body = match representation {
+        Representation::Array if metadata.is_json() => Bytes::from_static(b"[]"),
+        _ => Bytes::new(),
+    };
+    let mut reply = http::Response::new(Body::Full(body));
+    let page = Page { from: tail, to: tail };
+    page_headers(reply.headers_mut(), metadata, page, representation);
+    reply.headers_mut().insert(header::CACHE_CONTROL, respond::NO_STORE);
+    encoders.vary(reply.headers_mut(), metadata);
+    reply
+}
+
+/// The empty response beyond the tail. Like each response about an offset it has an `ETag`
+/// (`protocol.md` §9.3), which is valid until the stream grows past that offset.
+fn nothing_yet(
+    engine: &EngineHandle,
+    encoders: &Encoders,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    beyond: &Beyond,
+) -> Reply {
+    let at = match beyond {
+        Beyond::Offset(offset) => *offset,
+        Beyond::Never(_) => Offset(u64::MAX),
+    };
+    let etag = read_tag(engine, metadata, at, at, representation(head, metadata), Coding::Identity);
+    let mut reply = nothing_new(encoders, head, metadata);
+    if Fields::of(&head.headers).if_none_match(&etag) {
+        *reply.status_mut() = StatusCode::NOT_MODIFIED;
+        *reply.body_mut() = Body::empty();
+    }
+    respond::insert(reply.headers_mut(), header::ETAG, etag);
+    respond::insert(reply.headers_mut(), h::STREAM_NEXT_OFFSET, beyond);
+    reply
+}
+
+/// `HEAD {stream}`: metadata. It does not extend a sliding TTL.
+pub(crate) async fn head(
+    engine: &EngineHandle,
+    encoders: &Encoders,
+    head: &Parts,
+    stream_ref: StreamRef,
+) -> HandlerResult {
+    let metadata = engine.requested_stream(&stream_ref).await?;
+
+    let mut reply = http::Response::new(Body::empty());
+    let headers = reply.headers_mut();
+    engine.set_state_tag(headers, metadata.tag());
+    head_headers(engine, principal(head), headers, &metadata)?;
+    headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    encoders.vary(headers, &metadata);
+    Ok(reply)
+}

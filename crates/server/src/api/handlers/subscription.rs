@@ -1,0 +1,409 @@
+//! Creates, shows, lists and deletes subscriptions, and changes their links (`protocol.md` §25).
+
+mod access;
+pub(crate) mod keys;
+pub(crate) mod update;
+pub(crate) mod worker;
+
+use std::sync::Arc;
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::glob::Glob;
+use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::lifetime::rfc3339;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::state::{ClockStep, wall_at};
+use headwater_core::subscription::Position;
+use headwater_core::values::{Definition, Destination, Secret, Subscription};
+use headwater_core::webhook_url::URL_BYTES_MAX;
+use headwater_core::wire::path;
+use headwater_core::wire::problem::Problem;
+use headwater_core::wire::query::ListingQuery;
+use headwater_core::wire::subscription::SubscriptionBody;
+use headwater_engine::{DurableResult, SubscriptionStatus, Unlocated, wait_for_disk};
+use headwater_os::random;
+use http::request::Parts;
+use http::{StatusCode, header};
+use serde_json::{Value, json};
+
+use self::access::{check_config, check_streams, is_operator, may_see, visible_subscription};
+use crate::api::{App, Call};
+use crate::config::Config;
+use crate::http::bodies::SizeLimit;
+use crate::http::request::client::absolute;
+use crate::http::response::blocking;
+use crate::http::{Failure, HandlerResult, respond};
+use crate::node::OwnerHandle;
+use crate::node::wake::links_json;
+use crate::node::wake::signing::SigningKey;
+
+/// The longest body of a request.
+const BODY_MAX: SizeLimit = SizeLimit::fixed(256 * 1024);
+
+/// `PUT {subscriptions}/{id}`.
+pub(crate) async fn create(
+    owner: &OwnerHandle,
+    mut call: Call<'_>,
+    name: SubscriptionName,
+) -> HandlerResult {
+    let Call { app, head, .. } = call;
+    let check_bucket = owner.handle.same_bucket(name.bucket());
+    let (config, paused) =
+        read_body(owner, &mut call, &name, |body| Ok((body.config()?, body.unapplied("paused"))))
+            .await?;
+    check_config(&app.access, head, &name, &config)?;
+    let existing = owner.engine.subscriptions.status_now(&name);
+    let is_paused = existing.is_ok_and(|found| found.progress.is_paused);
+    or_refuse(owner, paused.check(is_paused).map_err(Into::into)).await?;
+    match &config.destination {
+        Destination::WakeStream(stream) => {
+            app.access.check(head, Action::Append, Subject::Stream(stream))?;
+        }
+        Destination::Webhook(url) => {
+            app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
+            keys::create_first(owner).await?;
+        }
+    }
+    let (query, recording) = (ListingQuery::parse(None)?, owner.recording(head));
+    if owner
+        .engine
+        .subscriptions
+        .status_now(&name)
+        .is_ok_and(|found| found.definition.config == config)
+    {
+        return with_links(owner, &call, &name, query).await;
+    }
+    let new = Subscription::new(Arc::new(Definition {
+        config,
+        created_at: owner.engine.now().node,
+        secret: Secret(random::bytes()),
+        server_url: server_url(&app.config, head)?,
+    }));
+    // Streams that were just deleted must not count as its losses.
+    settle_pending(owner, &name).await;
+    let cursors = first_cursors(owner, &name, &new).await;
+    check_bucket()?;
+    let create = || {
+        owner.engine.subscriptions.create(
+            &name,
+            Arc::clone(&new.definition),
+            cursors.clone(),
+            recording,
+        )
+    };
+    let created = wait_for_disk(create).await?;
+    drop(cursors);
+    let is_new = created.wait().await??;
+    let mut reply = with_links(owner, &call, &name, query).await?;
+    if is_new {
+        *reply.status_mut() = StatusCode::CREATED;
+        let location = absolute(&app.config, head, &path::encode_subscription(&name));
+        respond::insert(reply.headers_mut(), header::LOCATION, location);
+    }
+    Ok(reply)
+}
+
+/// The URL by which the client has reached the server. It is stored, so its length is limited.
+fn server_url(config: &Config, head: &Parts) -> Result<String, Invalid> {
+    let url = absolute(config, head, "");
+    if url.len() > URL_BYTES_MAX {
+        let detail =
+            format!("scheme and host of the request must have at most {URL_BYTES_MAX} bytes");
+        return Err(Invalid::new(code::INVALID_REQUEST, detail));
+    }
+    Ok(url)
+}
+
+/// The tails of the existing streams that a new subscription links.
+async fn first_cursors(
+    owner: &OwnerHandle,
+    name: &SubscriptionName,
+    new: &Subscription,
+) -> Vec<(StreamId, Offset)> {
+    let (mut cursors, mut after, mut turn) = (Vec::new(), String::new(), None);
+    while let Some(last) =
+        owner.engine.subscriptions.collect_cursors(name, new, &after, &mut cursors)
+    {
+        after = last;
+        if turn.is_none() {
+            turn = Some(owner.large_subscription(name.bucket().as_str()).await);
+        }
+        tokio::task::yield_now().await;
+    }
+    cursors
+}
+
+/// `GET {subscriptions}/{id}`.
+pub(crate) async fn show(
+    owner: &OwnerHandle,
+    call: Call<'_>,
+    name: SubscriptionName,
+) -> HandlerResult {
+    let query = ListingQuery::parse(call.head.uri.query())?;
+    settle_pending(owner, &name).await;
+    with_links(owner, &call, &name, query).await
+}
+
+/// A subscription with a page of its links.
+async fn with_links(
+    owner: &OwnerHandle,
+    call: &Call<'_>,
+    name: &SubscriptionName,
+    query: ListingQuery,
+) -> HandlerResult {
+    let (App { config, access, .. }, head) = (&**call.app, call.head);
+    let status = visible_subscription(owner, access, head, name).await?;
+    let limit = query.limit as usize;
+    let (mut links, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
+    while let Some(after) = next.as_ref().filter(|_| links.len() <= limit) {
+        let (more, last) =
+            or_refuse(owner, owner.engine.subscriptions.links_now(name, after)).await?;
+        links.extend(more);
+        next = last;
+        tokio::task::yield_now().await;
+    }
+    let has_more = links.len() > limit;
+    links.truncate(limit);
+    // Links may have been added since the check above.
+    check_streams(access, head, links.iter().map(|link| &link.name))?;
+    let mut shown = Describer::new(owner, config, head, name.bucket()).await?.describe(&status);
+    shown["streams"] = json!(links_json(&links, owner.handle.salt()));
+    shown["next_cursor"] = links.last().filter(|_| has_more).map(|link| link.name.local()).into();
+    shown["has_more"] = has_more.into();
+    Ok(owner.engine.log.after_whole_log(Ok(respond::json(StatusCode::OK, &shown))).wait().await??)
+}
+
+/// `GET {subscriptions}`.
+pub(crate) async fn list(
+    owner: &OwnerHandle,
+    config: &Config,
+    head: &Parts,
+    bucket: BucketId,
+) -> HandlerResult {
+    let ListingQuery { prefix, after, limit } = ListingQuery::parse(head.uri.query())?;
+    let (mut after, limit, mut found) = (after.unwrap_or_default(), limit as usize, Vec::new());
+    while found.len() <= limit {
+        let names = owner.engine.subscriptions.names_now(&bucket, &prefix, &after, limit + 1);
+        let names = or_refuse(owner, names).await?;
+        let Some(last) = names.last() else { break };
+        last.id().clone_into(&mut after);
+        for status in
+            names.iter().filter_map(|name| owner.engine.subscriptions.status_now(name).ok())
+        {
+            found.extend(may_see(owner, head, &status).await.then_some(status));
+        }
+        tokio::task::yield_now().await;
+    }
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    let describer = Describer::new(owner, config, head, &bucket).await?;
+    let entries: Vec<_> = found.iter().map(|status| describer.describe(status)).collect();
+    let quotas = owner.engine.subscriptions.quotas(&bucket);
+    let [subscriptions, links] = quotas.map(|it| json!({ "used": it.used, "max": it.limit }));
+    let page = json!({
+        "prefix": prefix,
+        "subscription_count": entries.len(),
+        "subscriptions": entries,
+        "next_cursor": found.last().filter(|_| has_more).map(|last| last.name.id()),
+        "has_more": has_more,
+        "limits": { "subscriptions": subscriptions, "links": links },
+    });
+    Ok(owner.engine.log.after_whole_log(Ok(respond::json(StatusCode::OK, &page))).wait().await??)
+}
+
+/// `DELETE {subscriptions}/{id}`.
+pub(crate) async fn delete(
+    owner: &OwnerHandle,
+    head: &Parts,
+    name: SubscriptionName,
+) -> HandlerResult {
+    let delete = || owner.engine.subscriptions.delete(&name, owner.recording(head));
+    wait_for_disk(delete).await?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// `POST {subscriptions}/{id}/streams`.
+pub(crate) async fn link(
+    owner: &OwnerHandle,
+    mut call: Call<'_>,
+    name: SubscriptionName,
+) -> HandlerResult {
+    let (streams, pattern) =
+        read_body(owner, &mut call, &name, |body| Ok((body.streams()?, body.unapplied("pattern"))))
+            .await?;
+    check_streams(&call.app.access, call.head, &streams)?;
+    if let Ok(found) = owner.engine.subscriptions.status_now(&name) {
+        let stored = found.definition.config.pattern.as_ref().map(Glob::as_str);
+        or_refuse(owner, pattern.check(stored).map_err(Into::into)).await?;
+    }
+    settle_pending(owner, &name).await;
+    let (streams, recording) = (Vec::from_iter(streams), owner.recording(call.head));
+    let link = || owner.engine.subscriptions.link(&name, &streams, recording);
+    wait_for_disk(link).await?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// `DELETE {subscriptions}/{id}/streams/{path}`.
+pub(crate) async fn unlink(
+    owner: &OwnerHandle,
+    head: &Parts,
+    name: SubscriptionName,
+    stream: Option<StreamName>,
+) -> HandlerResult {
+    let stream = stream.ok_or(Refusal::StreamNotFound)?;
+    // If the stream was just deleted, its cursor must be removed while the link still exists.
+    settle_pending(owner, &name).await;
+    let unlink = || owner.engine.subscriptions.unlink(&name, &stream, owner.recording(head));
+    wait_for_disk(unlink).await?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// Adds the member `error`, which clients of the base protocol read.
+pub(crate) fn add_error_member(problem: &mut Problem) {
+    let mut error = json!({ "code": problem.code, "message": problem.detail });
+    for (name, value) in &problem.extra {
+        error[name] = value.clone();
+    }
+    problem.extra.push(("error", error));
+}
+
+/// Receives and parses the body of a request.
+async fn read_body<T>(
+    owner: &OwnerHandle,
+    call: &mut Call<'_>,
+    name: &SubscriptionName,
+    parse: impl FnOnce(&SubscriptionBody) -> Result<T, Refusal>,
+) -> Result<T, Failure> {
+    let check_bucket = owner.handle.same_bucket(name.bucket());
+    let taken = call.app.bodies.take(call.body, BODY_MAX).await?;
+    check_bucket()?;
+    Ok(parse(&SubscriptionBody::parse(name.bucket(), &taken.bytes)?)?)
+}
+
+/// Returns a refusal only when the state behind it is durable.
+async fn or_refuse<T>(owner: &OwnerHandle, result: Result<T, Refusal>) -> Result<T, Failure> {
+    match result {
+        Ok(value) => Ok(value),
+        refused => Ok(owner.engine.log.after_whole_log(refused).wait().await??),
+    }
+}
+
+/// Brings the pending streams of a subscription up to date, and serves other requests between
+/// the steps.
+async fn settle_pending(owner: &OwnerHandle, name: &SubscriptionName) {
+    let mut step = owner.engine.settle_pending(name);
+    while step() {
+        tokio::task::yield_now().await;
+    }
+}
+
+/// The positions of an ack or a seek, and apart from them the streams that have another
+/// incarnation than the client has named.
+async fn locate(
+    owner: &OwnerHandle,
+    name: &SubscriptionName,
+    prepared: DurableResult<Unlocated>,
+    incarnations: Vec<Option<String>>,
+) -> Result<(Vec<Position>, Vec<StreamName>), Failure> {
+    let (unlocated, engine) = (prepared.wait().await??, Arc::clone(&owner.engine));
+    let all = if unlocated.needs_storage() {
+        let tenant = owner.handle.tenant(name.bucket().as_str());
+        blocking::read(tenant, unlocated, move |unlocated| {
+            engine.subscriptions.locate(unlocated.clone())
+        })
+        .await?
+        .0
+    } else {
+        engine.subscriptions.locate(unlocated)?
+    };
+    let (mut positions, mut replaced) = (Vec::new(), Vec::new());
+    for (position, named) in all.into_iter().zip(incarnations) {
+        let present = position.tail.as_ref().map(|tail| owner.handle.incarnation(tail.stream));
+        if named.is_none_or(|named| present.is_some_and(|it| it.matches(&named))) {
+            positions.push(position);
+        } else {
+            replaced.push(position.name);
+        }
+    }
+    Ok((positions, replaced))
+}
+
+/// Writes subscriptions as JSON.
+struct Describer {
+    steps: Vec<ClockStep>,
+    /// The member `signing` of webhooks.
+    signing: Value,
+    is_server_paused: bool,
+    /// A receiver can be in a private network, so only the operator may read its responses.
+    shows_responses: bool,
+}
+
+impl Describer {
+    async fn new(
+        owner: &OwnerHandle,
+        config: &Config,
+        head: &Parts,
+        bucket: &BucketId,
+    ) -> Result<Self, Failure> {
+        let keys = owner.engine.subscriptions.webhook_keys().wait().await??;
+        let kid = keys.last().map(|key| SigningKey::new(key).id());
+        let mut url = absolute(config, head, path::JWKS);
+        // Each cluster has its own keys, so a proxy needs the bucket.
+        if owner.engine.placement().is_some() && !bucket.is_base() {
+            url = format!("{url}?bucket={}", bucket.as_str());
+        }
+        let signing = json!({ "alg": "ed25519", "kid": kid, "jwks_url": url });
+        Ok(Self {
+            steps: owner.clock_steps().await?,
+            signing,
+            is_server_paused: config.paused,
+            shows_responses: is_operator(head),
+        })
+    }
+
+    fn describe(&self, status: &SubscriptionStatus) -> Value {
+        let SubscriptionStatus { name, definition, progress, pending_streams, last_error, .. } =
+            status;
+        let config = &definition.config;
+        let (kind, webhook) = match &config.destination {
+            Destination::Webhook(url) => {
+                ("webhook", json!({ "url": url.as_str(), "signing": self.signing }))
+            }
+            Destination::WakeStream(_) => ("pull-wake", Value::Null),
+        };
+        let is_paused = progress.is_paused || self.is_server_paused;
+        let state = if is_paused {
+            "paused"
+        } else if status.has_failed {
+            "failed"
+        } else {
+            "active"
+        };
+        let will_retry = !is_paused && *pending_streams > 0 && progress.problem().is_some();
+        let time = |at| rfc3339(wall_at(&self.steps, at));
+        let mut shown = json!({
+            "id": name.id(),
+            "subscription_id": name.id(),
+            "type": kind,
+            "pattern": config.pattern.as_ref().map(Glob::as_str),
+            "webhook": webhook,
+            "wake_stream": config.wake_stream().map(StreamName::local),
+            "lease_ttl_ms": config.lease_ttl_ms,
+            "description": config.description,
+            "created_at": time(definition.created_at),
+            "status": state,
+            "paused": progress.is_paused,
+            "generation": progress.generation,
+            "holder": progress.wake.as_ref().and_then(|wake| wake.holder.as_ref()),
+            "pending_streams": pending_streams,
+            "pending_since": status.pending_since.map(time),
+            "next_attempt_at": progress.next_attempt().filter(|_| will_retry).map(time),
+            "last_error": last_error,
+        });
+        if let Some(response) = status.last_response.as_deref().filter(|_| self.shows_responses) {
+            shown["last_response"] = response.into();
+        }
+        shown
+    }
+}

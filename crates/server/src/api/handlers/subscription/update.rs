@@ -1,0 +1,59 @@
+//! Changes a subscription, or sets its cursors (`protocol.md` §25.8).
+
+use headwater_core::ids::SubscriptionName;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::wire::query::ListingQuery;
+use headwater_core::wire::subscription::SubscriptionBody;
+use headwater_engine::wait_for_disk;
+use http::StatusCode;
+
+use super::access::{check_streams, visible_subscription};
+use super::{locate, or_refuse, read_body, settle_pending, with_links};
+use crate::api::Call;
+use crate::http::{HandlerResult, respond};
+use crate::node::OwnerHandle;
+
+/// `PATCH {subscriptions}/{id}`.
+pub(crate) async fn update(
+    owner: &OwnerHandle,
+    mut call: Call<'_>,
+    name: SubscriptionName,
+) -> HandlerResult {
+    let Call { app, head, .. } = call;
+    let update = read_body(owner, &mut call, &name, SubscriptionBody::update).await?;
+    visible_subscription(owner, &app.access, head, &name).await?;
+    if let Some(url) = &update.url {
+        app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
+    }
+    let submit = || owner.engine.subscriptions.update(&name, update.clone(), owner.recording(head));
+    wait_for_disk(submit).await?.wait().await??;
+    settle_pending(owner, &name).await;
+    with_links(owner, &call, &name, ListingQuery::parse(None)?).await
+}
+
+/// `POST {subscriptions}/{id}/seek`.
+pub(crate) async fn seek(
+    owner: &OwnerHandle,
+    mut call: Call<'_>,
+    name: SubscriptionName,
+) -> HandlerResult {
+    let Call { app, head, .. } = call;
+    let (cursors, incarnations, paused) = read_body(owner, &mut call, &name, |body| {
+        Ok((body.cursors()?, body.incarnations("cursors")?, body.unapplied("paused")))
+    })
+    .await?;
+    let check_bucket = owner.handle.same_bucket(name.bucket());
+    let status = visible_subscription(owner, &app.access, head, &name).await?;
+    or_refuse(owner, paused.check(status.progress.is_paused).map_err(Into::into)).await?;
+    check_streams(&app.access, head, cursors.iter().map(|(stream, _)| stream))?;
+    let (positions, replaced) =
+        locate(owner, &name, owner.engine.subscriptions.prepare_seek(&cursors), incarnations)
+            .await?;
+    if !replaced.is_empty() {
+        return or_refuse(owner, Err(Refusal::StreamReplaced)).await;
+    }
+    check_bucket()?;
+    let seek = || owner.engine.subscriptions.seek(&name, positions.clone(), owner.recording(head));
+    wait_for_disk(seek).await?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}

@@ -1,0 +1,292 @@
+//! One page of a stream as a response: its headers, and its body in the requested format.
+
+use headwater_core::ids::{Boundary, Offset};
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::accept::Representation;
+use headwater_core::wire::coding::Coding;
+use headwater_core::wire::etag::{ETag, ReadIdentity};
+use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::query::{ReadQuery, ReadStart, wants_envelopes, wants_times};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+
+use super::metadata::stream_headers;
+use super::official::has_state_offsets;
+use crate::api::App;
+use crate::http::request::head::passes_http_10;
+use crate::http::response::encode::encode;
+use crate::http::response::encoders::{Candidate, Compressor};
+use crate::http::response::format::{Form, Page};
+use crate::http::response::whole_read::WholeRead;
+use crate::http::response::{sendfile, spare_headers};
+use crate::http::{Encoders, Failure, Reply, respond};
+use crate::node::EngineHandle;
+use crate::node::engine_handle::page::{BodyOptions, SMALL_PAGE_BYTES};
+
+/// About how many headers a page has. Reserving them at once avoids repeated growth.
+const HEADERS_EXPECTED: usize = 20;
+
+/// `Cache-Control` of a page that ends before the tail. Such a page never changes. Caches may keep
+/// it only briefly, since the stream may be deleted and its name used again.
+const FULL: HeaderValue = HeaderValue::from_static("public, max-age=60");
+
+/// `Cache-Control` of a long-poll response with data. A shared cache answers all clients that wait
+/// at the same offset with it; browsers revalidate.
+const POLLED: HeaderValue = HeaderValue::from_static("public, max-age=0, s-maxage=20");
+
+/// The kind of a read, as far as it matters to the response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadKind {
+    /// A catch-up read from an offset.
+    Page,
+    /// A long-poll from an offset.
+    LongPoll,
+    /// A read from a position relative to the current tail or retention boundary.
+    Relative,
+    /// A read from `tail-n`. Its client knows no start from which to compute the length.
+    TailBytes,
+    /// A download, which has only the plain form.
+    Download,
+}
+
+impl ReadKind {
+    pub(crate) fn by(query: &ReadQuery) -> Self {
+        match &query.start {
+            Some(ReadStart::TailBytes(_)) => Self::TailBytes,
+            Some(start) if start.is_relative() => Self::Relative,
+            _ if query.live.is_some() => Self::LongPoll,
+            _ => Self::Page,
+        }
+    }
+
+    /// Whether the response needs `Content-Length`, so that its client notices if it is cut. Each
+    /// deploy cuts one that `exceeds_page`, and some proxies end it with a regular last chunk.
+    fn needs_length(self, head: &Parts, form: &Form, exceeds_page: bool) -> bool {
+        let may_look_complete = exceeds_page || passes_http_10(head);
+        match self {
+            Self::TailBytes => true,
+            // Nobody parses a file while it is saved.
+            Self::Download => may_look_complete,
+            Self::Page | Self::LongPoll | Self::Relative => {
+                // The readers of frames compare a page with its offsets.
+                let shows_cut = form.is_array() || matches!(form, Form::Frames { .. });
+                may_look_complete && !shows_cut
+            }
+        }
+    }
+}
+
+impl Page {
+    /// The `Cache-Control` of the page.
+    fn cache_control(self, metadata: &StreamMetadata, asked: ReadKind) -> HeaderValue {
+        match asked {
+            _ if self.from.offset == self.to.offset => respond::NO_STORE,
+            ReadKind::Relative | ReadKind::TailBytes | ReadKind::Download => respond::NO_STORE,
+            ReadKind::LongPoll => POLLED,
+            // A page that reaches the tail may be outdated soon. Its `ETag` makes revalidation
+            // cheap.
+            ReadKind::Page if self.to.offset == metadata.tail => respond::NO_CACHE,
+            ReadKind::Page => FULL,
+        }
+    }
+}
+
+/// The `ETag` of a read from `start` to `end`. Both may be beyond the tail.
+pub(crate) fn read_tag(
+    engine: &EngineHandle,
+    metadata: &StreamMetadata,
+    start: Offset,
+    end: Offset,
+    representation: Representation,
+    coding: Coding,
+) -> ETag {
+    ETag::of_read(&ReadIdentity {
+        salt: engine.salt(),
+        stream: metadata.id,
+        start,
+        end,
+        closed: metadata.closed && end >= metadata.tail,
+        placeholder: metadata.snapshot.as_ref().is_some_and(|it| it.is_placeholder()),
+        representation,
+        coding,
+    })
+}
+
+/// The response with all messages from `from` to the tail.
+pub(crate) async fn whole_reply(
+    engine: &EngineHandle,
+    app: &App,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    from: Boundary,
+    asked: ReadKind,
+) -> Result<Reply, Failure> {
+    let len = metadata.tail.since(from.offset);
+    // A standby would have all of it in memory.
+    engine.require_storage(|| len > SMALL_PAGE_BYTES)?;
+    let page = Page { from, to: metadata.end() };
+    let exceeds_page = len > app.config.read_page_bytes;
+    // Boxed, since each read of a page would have memory for it.
+    let mut reply = Box::pin(reply(engine, app, head, metadata, page, asked, exceeds_page)).await?;
+    WholeRead::mark(&mut reply, &app.config, Some(len));
+    Ok(reply)
+}
+
+/// The response to a catch-up read or a long-poll with data, or 304 if the client has it
+/// already.
+pub(crate) fn page_reply(
+    engine: &EngineHandle,
+    app: &App,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    page: Page,
+    asked: ReadKind,
+) -> impl Future<Output = Result<Reply, Failure>> {
+    reply(engine, app, head, metadata, page, asked, false)
+}
+
+/// The response with the messages of `page`. Only a whole read or a download `exceeds_page`.
+async fn reply(
+    engine: &EngineHandle,
+    app: &App,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    page: Page,
+    asked: ReadKind,
+    exceeds_page: bool,
+) -> Result<Reply, Failure> {
+    let representation = if asked == ReadKind::Download {
+        Representation::Array
+    } else if has_state_offsets(&app.config, head, metadata) {
+        Representation::ArrayWithOffsets
+    } else {
+        representation(head, metadata)
+    };
+    let form = Form::new(metadata.is_json(), representation, page);
+    let needs_length = asked.needs_length(head, &form, exceeds_page);
+    let (etag, fresh) =
+        tagged(engine, &app.encoders, head, metadata, page, representation, needs_length);
+    let mut reply = match fresh {
+        ConditionalResult::Known => respond::status(StatusCode::NOT_MODIFIED),
+        ConditionalResult::Coded(compressor) => {
+            engine.count_read(&app.telemetry, metadata, page.to.offset.since(page.from.offset));
+            let mut len = form.len(page);
+            let is_measured = needs_length && matches!(form, Form::Lines { .. });
+            let with_times = form.needs_messages()
+                && representation == Representation::RecordNdjson
+                && wants_times(head.uri.query())?;
+            let allows_sendfile = compressor.is_none() && sendfile::allows_sendfile(head);
+            let options = BodyOptions { form, with_times, allows_sendfile };
+            let body = engine.page_body(&app.budgets, metadata, page, options).await?;
+            // A complete body has its length already.
+            if is_measured && body.is_long() {
+                let form = Form::new(metadata.is_json(), representation, page);
+                let options = BodyOptions { form, with_times, allows_sendfile: false };
+                len = Some(Box::pin(engine.body_len(metadata, page, options)).await?);
+            }
+            let mut reply = http::Response::new(body);
+            *reply.headers_mut() = spare_headers::take();
+            reply.headers_mut().reserve(HEADERS_EXPECTED);
+            if let Some(compressor) = compressor {
+                encode(&mut reply, compressor);
+            } else if let Some(len) = len {
+                reply.headers_mut().insert(header::CONTENT_LENGTH, len.into());
+            }
+            reply
+        }
+    };
+    let headers = reply.headers_mut();
+    respond::insert_text(headers, header::ETAG, etag.as_str());
+    page_headers(headers, metadata, page, representation);
+    headers.insert(header::CACHE_CONTROL, page.cache_control(metadata, asked));
+    respond::sandbox(headers);
+    app.encoders.vary(headers, metadata);
+    // Even without `auth`, a proxy may check credentials. A shared cache in front of that proxy
+    // must not give the response to other clients.
+    if head.headers.contains_key(header::AUTHORIZATION) {
+        respond::keep_private(headers);
+    }
+    engine.renew(metadata).await?;
+    Ok(reply)
+}
+
+/// The `ETag` of a read response, which depends on the content coding, and whether the body is
+/// needed.
+fn tagged(
+    engine: &EngineHandle,
+    encoders: &Encoders,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    page: Page,
+    representation: Representation,
+    needs_length: bool,
+) -> (ETag, ConditionalResult) {
+    let tag = |coding| {
+        read_tag(engine, metadata, page.from.offset, page.to.offset, representation, coding)
+    };
+    let known = |etag: &ETag| Fields::of(&head.headers).if_none_match(etag);
+    let candidate = Candidate::new(page.to.offset.since(page.from.offset), &[&metadata.content]);
+    let coding = if needs_length { Coding::Identity } else { encoders.coding(head, &candidate) };
+    let etag = tag(coding);
+    if known(&etag) {
+        return (etag, ConditionalResult::Known);
+    }
+    if coding == Coding::Identity {
+        return (etag, ConditionalResult::Coded(None));
+    }
+    if let Some(compressor) = encoders.compressor(coding) {
+        return (etag, ConditionalResult::Coded(Some(compressor)));
+    }
+    let etag = tag(Coding::Identity);
+    let fresh =
+        if known(&etag) { ConditionalResult::Known } else { ConditionalResult::Coded(None) };
+    (etag, fresh)
+}
+
+/// The result of a conditional request.
+enum ConditionalResult {
+    /// The client has the current response: 304.
+    Known,
+    /// The client gets a body, which is compressed if a compressor is given.
+    Coded(Option<Compressor>),
+}
+
+/// The requested format, if the stream has it.
+pub(crate) fn representation(head: &Parts, metadata: &StreamMetadata) -> Representation {
+    if metadata.is_json() && wants_envelopes(head.uri.query()) {
+        return Representation::RecordNdjson;
+    }
+    let asked = Fields::of(&head.headers).representation();
+    if metadata.is_json() || asked == Representation::Frames {
+        asked
+    } else {
+        Representation::Array
+    }
+}
+
+/// Sets the headers of a page.
+pub(crate) fn page_headers(
+    headers: &mut HeaderMap,
+    metadata: &StreamMetadata,
+    page: Page,
+    representation: Representation,
+) {
+    let content = match representation {
+        Representation::Array | Representation::ArrayWithOffsets => metadata.content.as_str(),
+        other => other.media_type(),
+    };
+    respond::insert_text(headers, header::CONTENT_TYPE, content);
+    respond::next_offset(headers, page.to.offset);
+    let at_tail = page.to.offset == metadata.tail;
+    if at_tail {
+        headers.insert(h::STREAM_UP_TO_DATE, respond::TRUE);
+        if metadata.closed {
+            headers.insert(h::STREAM_CLOSED, respond::TRUE);
+        }
+    }
+    stream_headers(headers, metadata);
+    if metadata.is_json() {
+        headers.insert(h::STREAM_RECORD_START, page.from.record.0.into());
+        headers.insert(h::STREAM_RECORD_NEXT, page.to.record.0.into());
+    }
+}

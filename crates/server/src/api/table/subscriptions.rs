@@ -1,0 +1,114 @@
+//! The routes of subscriptions and their workers.
+
+use headwater_core::access::Action;
+use headwater_core::wire::path;
+
+use crate::api::handlers::subscription::keys::JWK_SET;
+use crate::api::handlers::subscription::{self, update, worker};
+use crate::api::route::Handler::{Bucket, Server, Subscription};
+use crate::api::route::docs::{AFTER, JSON, LIMIT, NO_CONTENT, PREFIX};
+use crate::api::route::row::{delete, get, patch, post, put};
+use crate::api::route::schemas::subscriptions;
+use crate::api::route::{Recorded, Route, RouteName};
+use crate::http::access::permission::Permission;
+
+pub(super) const ROUTES: &[Route] = &[
+    get("{subscriptions}", RouteName::ListSubscriptions, Permission::Subscribe)
+        .owner(Bucket(|owner, call, _, id| {
+            Box::pin(subscription::list(owner, &call.app.config, call.head, id))
+        }))
+        .docs("Subscriptions", "List the subscriptions")
+        .returns(&subscriptions::LISTING)
+        .query(&[PREFIX, AFTER, LIMIT]),
+    put("{subscriptions}/{id}", RouteName::CreateSubscription, Permission::Subscribe)
+        .owner(Subscription(|owner, call, name, _| {
+            Box::pin(subscription::create(owner, call, name))
+        }))
+        .audit_log(Recorded::As("create_subscription"))
+        .docs(
+            "Subscription",
+            "Create a subscription: type, pattern or streams, webhook or wake_stream",
+        )
+        .body(JSON)
+        .accepts(&subscriptions::NEW)
+        .returns(&subscriptions::SUBSCRIPTION)
+        .success(&[(200, Some(JSON)), (201, Some(JSON))])
+        .response_headers("location"),
+    get("{subscriptions}/{id}", RouteName::ShowSubscription, Permission::Subscribe)
+        .owner(Subscription(|owner, call, name, _| Box::pin(subscription::show(owner, call, name))))
+        .docs("Subscription", "Show a subscription with a page of its streams")
+        .returns(&subscriptions::SUBSCRIPTION)
+        .query(&[AFTER, LIMIT]),
+    patch("{subscriptions}/{id}", RouteName::UpdateSubscription, Permission::Subscribe)
+        .owner(Subscription(|owner, call, name, _| Box::pin(update::update(owner, call, name))))
+        .audit_log(Recorded::As("update_subscription"))
+        .docs("Subscription", "Change the URL, pause, resume, or retry now (retry_now)")
+        .body(JSON)
+        .accepts(&subscriptions::UPDATE)
+        .returns(&subscriptions::SUBSCRIPTION),
+    post("{subscriptions}/{id}/seek", RouteName::Seek, Permission::Subscribe)
+        .owner(Subscription(|owner, call, name, _| Box::pin(update::seek(owner, call, name))))
+        .audit_log(Recorded::As("seek_subscription"))
+        .docs("Seek", "Set cursors")
+        .body(JSON)
+        .accepts(&subscriptions::SEEK)
+        .success(NO_CONTENT),
+    delete("{subscriptions}/{id}", RouteName::DeleteSubscription, Permission::Subscribe)
+        .owner(Subscription(|owner, call, name, _| {
+            Box::pin(subscription::delete(owner, call.head, name))
+        }))
+        .audit_log(Recorded::As("delete_subscription"))
+        .docs("Subscription", "Delete a subscription")
+        .success(NO_CONTENT),
+    post("{subscriptions}/{id}/streams", RouteName::Link, Permission::Subscribe)
+        .owner(Subscription(|owner, call, name, _| Box::pin(subscription::link(owner, call, name))))
+        .audit_log(Recorded::As("link_streams"))
+        .docs("Links", "Link streams")
+        .body(JSON)
+        .accepts(&subscriptions::NEW_LINKS)
+        .success(NO_CONTENT),
+    delete("{subscriptions}/{id}/streams/{path}", RouteName::Unlink, Permission::Subscribe)
+        .owner(Subscription(|owner, call, name, stream| {
+            Box::pin(subscription::unlink(owner, call.head, name, stream))
+        }))
+        .audit_log(Recorded::As("unlink_stream"))
+        .docs("Link", "Remove an explicit link")
+        .success(NO_CONTENT),
+    post("{subscriptions}/{id}/claim", RouteName::Claim, Permission::Subscribe)
+        .owner(Subscription(|owner, call, name, _| Box::pin(worker::claim(owner, call, name))))
+        .docs("Claim", "Take the lease of a pull-wake")
+        .body(JSON)
+        .accepts(&subscriptions::CLAIM)
+        .returns(&subscriptions::LEASE),
+    post("{subscriptions}/{id}/ack", RouteName::Ack, Permission::ByHandler)
+        .owner(Subscription(|owner, call, name, _| Box::pin(worker::ack(owner, call, name))))
+        .docs("Ack", "Acknowledge offsets of a claimed wake")
+        .body(JSON)
+        .accepts(&subscriptions::ACK)
+        .returns(&subscriptions::ACK_RESULT),
+    post("{subscriptions}/{id}/callback", RouteName::Callback, Permission::ByHandler)
+        .owner(Subscription(|owner, call, name, _| Box::pin(worker::callback(owner, call, name))))
+        .docs("Callback", "Acknowledge offsets of a webhook")
+        .body(JSON)
+        .accepts(&subscriptions::ACK)
+        .returns(&subscriptions::ACK_RESULT),
+    post("{subscriptions}/{id}/release", RouteName::Release, Permission::ByHandler)
+        .owner(Subscription(|owner, call, name, _| Box::pin(worker::release(owner, call, name))))
+        .docs("Release", "Give up a lease")
+        .body(JSON)
+        .accepts(&subscriptions::RELEASE)
+        .success(NO_CONTENT),
+    get(path::JWKS, RouteName::Jwks, Permission::Public)
+        .owner(Server(|owner, _| Box::pin(subscription::keys::get(owner))))
+        .docs("Jwks", "The keys that verify webhooks")
+        .returns(&subscriptions::KEY_SET)
+        .success(KEY_SET),
+    post("/-/webhook-keys", RouteName::RotateWebhookKey, Permission::Node(Action::Admin))
+        .owner(Server(|owner, call| Box::pin(subscription::keys::rotate(owner, call.head))))
+        .audit_log(Recorded::As("rotate_webhook_key"))
+        .docs("WebhookKeys", "Sign webhooks with a new key")
+        .returns(&subscriptions::KEY_SET)
+        .success(KEY_SET),
+];
+
+const KEY_SET: &[(u16, Option<&str>)] = &[(200, Some(JWK_SET))];

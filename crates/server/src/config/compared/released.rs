@@ -1,0 +1,4 @@
+//! The texts of released versions.
+
+pub(super) mod text;
+mod types;

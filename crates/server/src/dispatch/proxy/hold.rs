@@ -1,0 +1,36 @@
+//! The wait of a request while no owner can serve it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::OptionFuture;
+use headwater_core::wire::problem::Effect;
+use http::request::Parts;
+
+use crate::config::Config;
+use crate::http::response::signals::ConnectionSignals;
+use crate::http::{Failure, Shutdown};
+
+/// How long a request waits for an owner. A live read should outlast a take-over, because a
+/// browser does not reconnect after a 503.
+pub(in crate::dispatch) fn time(config: &Config, is_live: bool) -> Duration {
+    let (timeout, live) = (config.store.timeout, config.long_poll_timeout);
+    if is_live { timeout.max(live) } else { timeout }
+}
+
+/// Resolves when this node drains, or the client of a live read has left.
+pub(in crate::dispatch) async fn cancelled(shutdown: &Shutdown, head: &Parts) -> Failure {
+    let signals = head.extensions.get::<Arc<ConnectionSignals>>();
+
+    tokio::select! {
+        () = shutdown.drain() => {}
+        Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => {}
+    }
+    Failure::connection_closing().closing()
+}
+
+/// The response at the end of the wait.
+pub(in crate::dispatch) fn expired(reason: &str) -> Failure {
+    tracing::warn!(reason, "cannot pass a request on to the owner");
+    Failure::owner_unavailable(reason, Effect::NotApplied).named("store-timeout")
+}

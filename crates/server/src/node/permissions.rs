@@ -1,0 +1,3 @@
+//! The permissions of a request.
+
+pub(crate) mod scope_streams;
