@@ -1,402 +1,77 @@
-//! The way of each request: validation, routing, admission, the handler, and the common headers.
+//! The stages of a request on the node that serves it. [`App::serve`] shows them in their order.
+//!
+//! Its callers in `dispatch` validate the request before, and make the response with `App::reply`
+//! afterwards, because they may try a request again in between.
 
 mod admit;
+mod handle;
+mod record;
+mod reply;
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use headwater_core::ids::BucketId;
-use headwater_core::wire::path::{self, Target};
-use headwater_core::wire::problem::Effect;
-use headwater_engine::EngineError;
+use headwater_core::wire::path;
 use http::request::Parts;
-use http::{HeaderValue, Method, StatusCode, header};
-use http_body::Body as _;
-use tokio::time::Instant;
 
-use crate::api::call::HandlerFuture;
-use crate::api::handlers::{openapi, subscription};
-use crate::api::route::schemas::PROBLEM;
-use crate::api::route::{Bound, Handler, Route};
+use self::admit::Arrival;
+use self::record::DueRecord;
+use crate::api::App;
+use crate::api::route::{Bound, Route};
 use crate::api::table::{self, RouteNo};
-use crate::api::{App, Call};
-use crate::common::metrics::LatencyClass;
-use crate::common::metrics::busiest::Traffic;
-use crate::config::descriptors;
-use crate::http::access::admission::{Admission, Admitted};
-use crate::http::access::permission::Permission;
-use crate::http::access::rate::{CountsForClient, Identified, counts_for_client};
-use crate::http::request::client::client;
-use crate::http::request::ids::{RequestIds, X_REQUEST_ID, given, new_request_id};
-use crate::http::response::failure::explain_weak_tag;
-use crate::http::response::respond::CLOSE;
-use crate::http::telemetry::{access_log, refusal};
-use crate::http::{Body, Failure, HandlerResult, Peer, Reply, RequestBody, respond};
-use crate::node::owner_handle::audit_log::RecordedRequest;
-use crate::node::{EngineHandle, OwnerHandle};
+use crate::http::{HandlerResult, Peer, RequestBody};
 
-/// What [`App::route`] gets and finds besides the request.
+/// What [`App::serve`] gets and finds besides the request.
 #[derive(Default)]
-pub(super) struct Routing {
-    pub(crate) peer: Option<Peer>,
-    pub(crate) route: Option<RouteNo>,
-}
-
-impl Routing {
-    pub(super) fn of(route: RouteNo) -> Self {
-        Self { peer: None, route: Some(route) }
-    }
-}
-
-/// For [`App::route`], if the caller has found the route already.
-pub(super) fn found<'a>(bound: Bound<'a>) -> impl Fn(&'static Route) -> Bound<'a> + Send {
-    move |_| bound
+pub(crate) struct Routing {
+    peer: Option<Peer>,
+    route: Option<RouteNo>,
 }
 
 impl App {
-    /// Completes and counts the response that this node has made.
-    #[inline]
-    pub(super) fn reply(
-        &self,
-        answer: HandlerResult,
-        head: &mut Parts,
-        body: &RequestBody,
-        routing: &Routing,
-        began: Instant,
-    ) -> Reply {
-        let mut ids = None;
-        let mut reply = match answer {
-            Ok(reply) => reply,
-            Err(failure) => {
-                if let Some(peer) = routing.peer {
-                    head.extensions.insert(peer);
-                }
-                self.refuse(failure, head, &mut ids)
-            }
-        };
-        self.finish(&mut reply, head);
-        let sent = reply.body().size_hint().exact().or_else(|| respond::length(&reply));
-        let load = Traffic { requests: 1, received: body.received(), sent: sent.unwrap_or(0) };
-        let (worker, metrics) = (self.telemetry.worker(), self.telemetry.metrics());
-        worker.busiest.count(|| head.uri.path(), load, || metrics.age());
-        self.note(head, &reply, routing.route, began.elapsed(), ids);
-        reply
-    }
-
-    /// Discards the part of a request body that `reply` has not needed, and delays a frequent 429.
-    /// A second `await` in [`OwnerService::answer`] would enlarge the future of each request.
-    pub(super) async fn discard_and_delay(
-        &self,
-        body: RequestBody,
-        head: &Parts,
-        reply: &mut Reply,
-    ) {
-        let is_last = reply.headers().contains_key(header::CONNECTION);
-        if !body.is_end() && body.leave(&head.headers, is_last, self.config.longest_body()).await {
-            reply.headers_mut().insert(header::CONNECTION, CLOSE);
-        }
-        if reply.status() == StatusCode::TOO_MANY_REQUESTS {
-            self.access.delay_refusal().await;
-        }
-    }
-
-    /// Counts a response, and writes it to the access log and to traces if these are on.
-    pub(super) fn note(
-        &self,
-        head: &Parts,
-        reply: &Reply,
-        route: Option<RouteNo>,
-        took: Duration,
-        mut ids: Option<RequestIds>,
-    ) {
-        let status = reply.status().as_u16();
-        let latency = route.map_or(LatencyClass::Other, |no| no.route().latency(head));
-        self.telemetry.worker().answered(route.map(RouteNo::index), status, latency, took);
-        if self.config.access_log && access_log::is_logged(latency, reply) {
-            let ids = ids.get_or_insert_with(|| RequestIds::of_request(head));
-            let route = route.map_or("none", RouteNo::name);
-            // An invalid credential is not verified a second time.
-            let may_be_known = reply.status() != StatusCode::UNAUTHORIZED;
-            let sender = may_be_known.then(|| self.access.sender(head)).flatten();
-            access_log::log(&self.config, head, ids, route, sender.as_ref(), reply, took);
-        }
-        let id = ids.as_ref().map(|ids| ids.request_id.as_str());
-        let client = || client(&self.config, head);
-        let template = || table::template(head.uri.path());
-        self.telemetry.traces().answered(head, status, took, id, client, template);
-    }
-
-    /// Finds the route, admits the request, and runs the handler with what `bind` gives it.
-    pub(super) async fn route<'a>(
+    /// Leads a request through its stages. `bind` gives the handler of its route an argument.
+    ///
+    /// `target` borrows from the request, so the stages cannot change that. They return what the
+    /// request has gained, and this function attaches it.
+    pub(crate) async fn serve<'a>(
         self: &Arc<Self>,
         head: &mut Parts,
         body: &mut RequestBody,
         routing: &mut Routing,
-        bind: impl Fn(&'static Route) -> Bound<'a>,
+        bind: impl FnOnce(&'static Route) -> Bound<'a>,
     ) -> HandlerResult {
         #[cfg(test)]
         headwater_os::abort::provoke::panic_at("request");
+
+        // The route. A 404 or 405 needs no credential, and counts against no limit.
         let target = path::parse(head.uri.path())?;
         let route = routing.route.insert(table::find(&head.method, &target)?).route();
-        if let Some(action) = route.audit_log.action(&target)
-            && RecordedRequest::of(head).is_none()
-            && let Bound::Owner(handler, owner) = bind(route)
-        {
-            drop(target);
+        let bound = bind(route);
+
+        // The audit record. It is opened this early, so that it records each later refusal.
+        let mut record = None;
+        if let Some(due) = DueRecord::of(route, &target, bound) {
             if let Some(peer) = routing.peer {
                 head.extensions.insert(peer);
             }
-            return self.route_recorded(handler, owner, head, body, action).await;
+            let opened = Box::pin(due.open(self, head)).await;
+            record = Some(opened.attach(&mut head.extensions));
         }
-        // Health checks, the version and the OpenAPI document are always answered.
-        let _until_answered = if route.permission == Permission::Nothing {
-            None
-        } else {
-            let engine = bind(route).engine();
-            // These waits are not in a function of their own, whose future would cost each request
-            // half a percent of its instructions.
-            if let Some(wait) = self.check_arrival(head, &target, route, engine)? {
-                wait.await?;
+
+        // The admission, and the handler.
+        let arrival = Arrival { app: self, head, target: &target, route, engine: bound.engine() };
+        let result = match arrival.admit(body).await {
+            Ok(pass) => {
+                let _permit = pass.attach(&mut head.extensions);
+                self.handle(route, bound, head, body, target).await
             }
-            let admission =
-                self.access.authorize(head, &target, route.permission, route.is_live(head)).await?;
-            let Admitted { mut principal, permit } = match admission {
-                Admission::Decided(admitted) => admitted,
-                Admission::Undecided(sender) => {
-                    self.admit_by_scope_streams(head, &target, route, engine, sender).await?
-                }
-            };
-            if let (Err(failure), Some(engine)) = (&mut principal, engine) {
-                engine.explain_moved_key(head, failure);
-            }
-            if let Ok(Some(sender)) = &principal
-                && self.manages_scope_streams(head, &target, route, sender)
-            {
-                head.extensions.insert(CountsForClient);
-            }
-            if let Some(wait) = self.count_request(head, &target, route, engine, &principal)? {
-                wait.await?;
-            }
-            if let Some(principal) = self.admit_body(body, &target, route, principal)? {
-                head.extensions.insert(principal);
-            }
-            permit
+            Err(refusal) => Err(refusal),
         };
-        self.access.check_write_origin(head, &target)?;
-        if route.body.is_some() {
-            body.expect_digest(&head.headers);
-        }
-        let refused = match bind(route).run(route, Call { app: self, head, body }, target).await {
-            Ok(reply) => {
-                let missing = || openapi::undescribed(Some(route), reply.headers());
-                debug_assert_eq!(missing(), None, "OpenAPI lacks a header of {}", route.name);
-                debug_assert_eq!(openapi::compare(route.docs.returns, &reply), Ok(()), "OpenAPI");
-                // Lookups check this themselves. Other reads could show a part of the drop.
-                if let Bound::Owner(_, owner) = bind(route)
-                    && head.method.is_safe()
-                {
-                    owner.handle.check_not_moved(head)?;
-                }
-                return Ok(reply);
-            }
-            Err(failure) => match bind(route).engine() {
-                Some(engine) => Box::pin(self.complete_refusal(engine, route, head, failure)),
-                None => return Err(failure),
-            },
-        };
-        Err(refused.await)
-    }
 
-    /// The checks before that of the credential. Returns the wait for a missing read lease.
-    #[inline]
-    fn check_arrival<'a>(
-        &self,
-        head: &Parts,
-        target: &Target<'_>,
-        route: &Route,
-        engine: Option<&'a EngineHandle>,
-    ) -> Result<Option<impl Future<Output = Result<(), EngineError>> + Send + use<'a>>, Failure>
-    {
-        let access = &self.access;
-        access.check_host_and_origin(head, target)?;
-        // Before the credential, since keys move with their buckets.
-        engine.map_or(Ok(()), |engine| engine.check_bucket(|| target.bucket()))?;
-        // Without the lease, even the API keys may be out of date.
-        Ok(engine.and_then(EngineHandle::wait_for_lease).filter(|_| !route.is_for_monitoring()))
-    }
-
-    /// Counts a request against the rate limits. On a standby, that may need a wait.
-    #[inline]
-    fn count_request<'a>(
-        &self,
-        head: &Parts,
-        target: &Target<'_>,
-        route: &Route,
-        engine: Option<&'a EngineHandle>,
-        principal: &Identified,
-    ) -> Result<Option<BoxFuture<'a, Result<(), Failure>>>, Failure> {
-        let access = &self.access;
-        let is_charged = || {
-            route.uses_bucket_rate()
-                && !counts_for_client(head)
-                && principal.as_ref().is_ok_and(|it| access.may_use_bucket_tokens(it.as_deref()))
-        };
-        let bucket = || target.bucket().filter(|_| is_charged());
-        let Some(engine) = engine else {
-            access.count_for_client(head, principal)?;
-            return Ok(None);
-        };
-        Ok(engine.count_request(access, head, principal, bucket)?)
-    }
-
-    /// Charges the body to its bucket, and lets it end with the credential. Returns the sender.
-    #[inline]
-    fn admit_body(
-        &self,
-        body: &mut RequestBody,
-        target: &Target<'_>,
-        route: &Route,
-        principal: Identified,
-    ) -> Identified {
-        body.charge_to(|| {
-            self.access.tenant(route.permission.charged_bucket(target).unwrap_or_default())
-        });
-        if let Ok(Some(principal)) = &principal
-            && !body.is_end()
-        {
-            body.end_with(principal);
+        // The permit is free again while the record waits for the log.
+        match record {
+            Some(record) => Box::pin(record.close(self, head, result)).await,
+            None => result,
         }
-        principal
-    }
-
-    /// Completes the refusal of a handler. If that has denied a further permission, such as for the
-    /// source of a fork, the request counts for its client instead of its bucket.
-    async fn complete_refusal(
-        &self,
-        engine: &EngineHandle,
-        route: &Route,
-        head: &Parts,
-        failure: Failure,
-    ) -> Failure {
-        // The drop after a split may have removed what the request has not found.
-        if let Err(moved) = engine.check_not_moved(head)
-            && failure.summary().effect != Some(Effect::Unknown)
-        {
-            return moved.into();
-        }
-        // Requests on many streams return their tokens themselves.
-        if !matches!(route.permission, Permission::Within(_))
-            && failure.summary().code == "FORBIDDEN"
-            && let Some(bucket) = bucket_of(head)
-            && let Err(limited) = engine.count_as_denied(&self.access, head, &bucket).await
-        {
-            return limited;
-        }
-        engine.identify_refusal(head, failure).await
-    }
-
-    /// Like [`Self::route`], and records the request in the audit log as `action`.
-    #[inline(never)]
-    pub(crate) fn route_recorded<'a>(
-        self: &'a Arc<Self>,
-        handler: &'a Handler<OwnerHandle>,
-        owner: &'a OwnerHandle,
-        head: &'a mut Parts,
-        body: &'a mut RequestBody,
-        action: &'static str,
-    ) -> HandlerFuture<'a> {
-        Box::pin(async move {
-            let request = owner.begin_record(&self.config, head, action).await;
-            let bind = found(Bound::Owner(handler, owner));
-            match self.route(head, body, &mut Routing::default(), bind).await {
-                Ok(reply) => owner.record_success(head, &request).await.map(|()| reply),
-                // The cluster that answers the request records it.
-                Err(failure) if self.config.store.forward_moved && failure.is_of_placement() => {
-                    Err(failure)
-                }
-                Err(failure) => {
-                    Err(owner.record_failure(&self.access, head, &request, failure).await)
-                }
-            }
-        })
-    }
-
-    /// Turns a failure into a response and records it. Internal errors are also logged, and all
-    /// others by `headwater dev`.
-    pub(super) fn refuse(
-        &self,
-        failure: Failure,
-        head: &Parts,
-        ids: &mut Option<RequestIds>,
-    ) -> Reply {
-        let (failure, fault) = match failure {
-            Failure::Broken(fault) => {
-                let cause = fault.message();
-                (no_descriptor(&fault).unwrap_or(Failure::Broken(fault)), Some(cause))
-            }
-            other => (other, None),
-        };
-        let (mut problem, headers) = failure.into_problem();
-        explain_weak_tag(head, &mut problem);
-        debug_assert_eq!(openapi::undescribed(None, &headers), None, "a refusal's header");
-        self.telemetry.worker().refused(problem.code, respond::is_limit(&problem));
-        let refused = refusal::describe(head, &problem, self.telemetry.metrics().now_ms());
-        if self.config.dev.is_some() && fault.is_none() {
-            refusal::log(&refused);
-        }
-        self.telemetry.worker().latest_refusals.lock().add(refused);
-        if problem.status.is_server_error() {
-            let ids = ids.insert(RequestIds::of_request(head));
-            let RequestIds { request_id, trace_id } = &*ids;
-            if let Some(fault) = fault {
-                let (code, path) = (problem.code, access_log::redacted(&head.uri));
-                let client = client(&self.config, head)
-                    .map(|client| tracing::field::display(client.address));
-                tracing::error!(
-                    fault, code, %path, client, request_id, trace_id, "a request failed"
-                );
-            }
-            problem.extra.push(("request_id", request_id.as_str().into()));
-        }
-        if path::is_of_subscriptions(head.uri.path()) {
-            subscription::add_error_member(&mut problem);
-        }
-        let reply = respond::write(&problem, headers);
-        debug_assert_eq!(openapi::compare(Some(&PROBLEM), &reply), Ok(()), "OpenAPI");
-        reply
-    }
-
-    /// Adds the headers that all responses have in common. A long body ends with its credential.
-    pub(super) fn finish(&self, reply: &mut Reply, head: &Parts) {
-        if reply.body().is_long()
-            && let Some(credential_watch) = self.access.credential_watch(head)
-        {
-            reply.body_mut().end_with(*credential_watch);
-        }
-        respond::common(reply.headers_mut());
-        if self.access.auth().is_some() && head.uri.path() != path::JWKS {
-            respond::keep_private(reply.headers_mut());
-        }
-        if let Some(id) = given(&head.headers) {
-            reply.headers_mut().insert(X_REQUEST_ID, id.clone());
-        }
-        self.access.add_cors_headers(head, reply);
-        if head.method == Method::HEAD {
-            keep_head_only(reply);
-        }
-    }
-
-    /// The response to a request over HTTP/2 if there are too many, or after GOAWAY. In that case
-    /// many clients send it again on a new connection, whatever the response is.
-    pub(crate) fn turn_away(&self, is_closing: bool) -> Reply {
-        let failure = if is_closing {
-            Failure::connection_closing()
-        } else {
-            let detail = "There are too many concurrent requests over HTTP/2.";
-            Failure::busy(detail, self.config.http2_streams_max as u64).named("http2-max-streams")
-        };
-        self.refuse_without_head(failure, None)
     }
 
     /// Whether a request would stay open for new data. One with `live` in its query does not, if
@@ -408,72 +83,16 @@ impl App {
         };
         route.is_live(head) && self.access.permits_live_read(head, &target, route.permission)
     }
-
-    /// The response to a proxied request, if `waiting_max` of them wait at this full node.
-    pub(crate) fn refuse_proxied(&self, head: &Parts, waiting_max: usize) -> Reply {
-        let detail =
-            "The server has too many connections, and too many proxied requests wait for one.";
-        let failure = Failure::busy(detail, waiting_max as u64).named("max-connections");
-        let mut reply = self.refuse(failure.closing(), head, &mut None);
-        self.finish(&mut reply, head);
-        self.telemetry.worker().counted(None, reply.status().as_u16());
-        reply
-    }
-
-    /// Like [`Self::refuse`] and [`Self::finish`], if the head of the request is not at hand.
-    fn refuse_without_head(&self, failure: Failure, request_id: Option<String>) -> Reply {
-        let (mut problem, headers) = failure.into_problem();
-        self.telemetry.worker().refused(problem.code, respond::is_limit(&problem));
-        self.telemetry.worker().counted(None, problem.status.as_u16());
-        problem.extra.extend(request_id.map(|id| ("request_id", id.into())));
-        let mut reply = respond::write(&problem, headers);
-        respond::common(reply.headers_mut());
-        reply
-    }
-
-    /// The response after a panic of a handler. Changes submitted before the panic may have been
-    /// applied.
-    pub(crate) fn panicked(&self) -> Reply {
-        let request_id = new_request_id();
-        tracing::error!(request_id, "a request handler panicked");
-        let mut reply = self.refuse_without_head(Failure::panicked(), Some(request_id));
-        if self.config.cors.is_open() {
-            let any = HeaderValue::from_static("*");
-            reply.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, any);
-        }
-        // It is unknown how much of the request was read.
-        reply.headers_mut().insert(header::CONNECTION, CLOSE);
-        reply
-    }
 }
 
-/// The bucket in the path of a request.
-fn bucket_of(head: &Parts) -> Option<BucketId> {
-    BucketId::parse(path::parse(head.uri.path()).ok()?.bucket()?).ok()
-}
-
-/// The response if a file could not be opened for lack of file descriptors. This is temporary.
-fn no_descriptor(fault: &EngineError) -> Option<Failure> {
-    fault.cause.as_ref().filter(|cause| descriptors::ran_out(cause))?;
-    let detail = "The server or the system has too many open files. Nothing was changed.";
-    let failure = Failure::busy(detail, descriptors::limit().unwrap_or(u64::MAX));
-    Some(failure.named("ulimit -n").with_effect(Effect::NotApplied))
-}
-
-/// Turns a response to GET into one to HEAD: the same headers, no body. A known `Content-Length`
-/// stays. If the handler made no body for HEAD, the header is left out, as no length is better than
-/// a wrong one (RFC 9110 §8.6).
-fn keep_head_only(reply: &mut Reply) {
-    let body = std::mem::replace(reply.body_mut(), Body::empty());
-    if let Body::Full(bytes) = body
-        && !bytes.is_empty()
-        && reply.status() != StatusCode::NO_CONTENT
-        && reply.status() != StatusCode::NOT_MODIFIED
-        && !reply.headers().contains_key(header::CONTENT_LENGTH)
-    {
-        respond::insert(reply.headers_mut(), header::CONTENT_LENGTH, bytes.len());
+impl Routing {
+    /// For a request whose head does not have the address of its connection yet.
+    pub(crate) fn from_peer(peer: Option<Peer>) -> Self {
+        Self { peer, route: None }
     }
-    if reply.status().is_client_error() || reply.status().is_server_error() {
-        reply.headers_mut().remove(header::CONTENT_TYPE);
+
+    /// For a request that is refused without [`App::serve`].
+    pub(crate) fn of(route: RouteNo) -> Self {
+        Self { peer: None, route: Some(route) }
     }
 }

@@ -186,7 +186,7 @@ impl Routed<'_> {
         }
         let mut routing = Routing::default();
         let answer =
-            owner.app.route(self.head, body, &mut routing, |route| owner.bind(route)).await;
+            owner.app.serve(self.head, body, &mut routing, |route| owner.bind(route)).await;
         if is_repeatable
             && let Err(failure) = &answer
             && let Some(attempt) = self.refused_by_split(engine, failure)

@@ -41,13 +41,13 @@ impl OwnerService {
         let began = Instant::now();
         // Not an `async fn`: that would store its arguments twice in the future.
         async move {
-            let mut routing = Routing { peer, route: None };
+            let mut routing = Routing::from_peer(peer);
             let answer = match validation::validate(&mut head) {
                 Ok(()) if head.method == Method::OPTIONS => {
                     Ok(options(&head.headers, self.owner.engine.remote()))
                 }
                 Ok(()) => {
-                    self.app.route(&mut head, &mut body, &mut routing, |it| self.bind(it)).await
+                    self.app.serve(&mut head, &mut body, &mut routing, |it| self.bind(it)).await
                 }
                 Err(failure) => Err(failure),
             };
@@ -73,20 +73,22 @@ impl OwnerService {
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
+
     use futures_util::FutureExt as _;
     use headwater_core::audit_log::AuditStream;
-    use headwater_core::wire::path;
     use headwater_engine::Dependencies;
     use headwater_engine::clock::SystemClock;
     use headwater_storage::{MemDisk, Options};
     use tokio::sync::watch;
 
     use super::*;
+    use crate::api::route::Handler;
     use crate::api::route_names;
-    use crate::api::table;
     use crate::common::metrics::Metrics;
     use crate::config::Config;
     use crate::config::descriptors::DescriptorLimits;
+    use crate::http::Body;
     use crate::http::{Shutdown, Telemetry, Traces};
     use crate::node::audit_log::AuditLog;
     use crate::node::held_batches::HeldBatches;
@@ -114,10 +116,12 @@ mod tests {
     async fn the_response_of_a_handler_that_passes_no_record_waits_for_one() {
         let (service, mut body) = (service(), RequestBody::empty());
         let OwnerService { app, owner, .. } = &*service;
-        let (mut head, ()) = http::Request::get("/-/version").body(()).unwrap().into_parts();
-        let route = table::find(&head.method, &path::parse("/-/version").unwrap()).unwrap();
-        let Serve::Owner(handler) = &route.route().serve else { panic!("not the owner's route") };
-        let mut answer = app.route_recorded(handler, owner, &mut head, &mut body, "show_version");
+        // A recorded route, with a handler that records nothing.
+        let (mut head, ()) = http::Request::put("/demo").body(()).unwrap().into_parts();
+        let handler = Handler::Server(|_, _| Box::pin(ready(Ok(Reply::new(Body::empty())))));
+        let mut routing = Routing::default();
+        let bind = |_| Bound::Owner(&handler, owner);
+        let mut answer = Box::pin(app.serve(&mut head, &mut body, &mut routing, bind));
         assert!((&mut answer).now_or_never().is_none());
         owner.engine.commit().unwrap();
         assert!(answer.await.is_ok());

@@ -39,7 +39,7 @@ use crate::http::request::validation;
 use crate::http::{Failure, Peer, Reply, RequestBody};
 use crate::node::cluster::Cluster;
 use crate::node::owner_handle::OwnerState;
-use crate::pipeline::{Routing, found};
+use crate::pipeline::Routing;
 
 /// What a worker needs as a standby.
 pub(super) struct Standby {
@@ -110,8 +110,8 @@ impl Standby {
                         route.and_then(|no| self.own_handler(&head, no.route())) =>
                 {
                     let node = self.node();
-                    let bind = found(Bound::ThisNode(handler, &node));
-                    Box::pin(app.route(&mut head, &mut body, &mut routing, bind)).await
+                    let bind = |_| Bound::ThisNode(handler, &node);
+                    Box::pin(app.serve(&mut head, &mut body, &mut routing, bind)).await
                 }
                 Ok(route) => {
                     if let Some(reply) = self.ask_owner(&mut head, &mut body, route, began).await {

@@ -23,7 +23,7 @@ use crate::http::request::head::is_read;
 use crate::http::{Failure, HandlerResult, RequestBody};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::uplink::{Retry, UplinkRequest};
-use crate::pipeline::{Routing, found};
+use crate::pipeline::Routing;
 
 /// If the keys change during this many attempts, the request is proxied.
 const ATTEMPTS_MAX: usize = 3;
@@ -85,8 +85,8 @@ impl Standby {
         *memory = None;
         body.begin_attempt();
         let engine = EngineHandle::over(Arc::clone(&uplink));
-        let bind = found(Bound::AnyNode(handler, &engine));
-        let mut answer = self.app.route(head, body, &mut Routing::default(), bind).await;
+        let bind = |_| Bound::AnyNode(handler, &engine);
+        let mut answer = self.app.serve(head, body, &mut Routing::default(), bind).await;
         // The owner names the other cluster. A key that has ended after the admission may be there.
         if self.app.config.store.forward_moved
             && let Err(failure) = &answer

@@ -38,6 +38,10 @@ pub(crate) struct RecordedRequest {
 }
 
 impl RecordedRequest {
+    pub(crate) fn new(action: &'static str, address: Option<IpAddr>) -> Arc<Self> {
+        Arc::new(Self { action, address, recording: OnceLock::new() })
+    }
+
     pub(crate) fn of(head: &Parts) -> Option<&Self> {
         head.extensions.get::<Arc<Self>>().map(Arc::as_ref)
     }
@@ -54,21 +58,6 @@ impl RecordedRequest {
 }
 
 impl OwnerHandle {
-    /// Marks a request as one that gets a record with `action`.
-    pub(crate) async fn begin_record(
-        &self,
-        config: &Config,
-        head: &mut Parts,
-        action: &'static str,
-    ) -> Arc<RecordedRequest> {
-        let address = self.client_address(config, head).await;
-        let request = Arc::new(RecordedRequest { action, address, recording: OnceLock::new() });
-        head.extensions.insert(Arc::clone(&request));
-        let ids = RequestIds::of_request(head);
-        head.extensions.insert(ids);
-        request
-    }
-
     /// The address of the client, also behind a standby or a node of another cluster.
     pub(crate) async fn client_address(&self, config: &Config, head: &Parts) -> Option<IpAddr> {
         let policy = config.store.peer_policy();
