@@ -12,6 +12,7 @@
 mod algorithm_name;
 mod api_keys;
 mod credential_watch;
+mod decision;
 mod denied;
 mod jwt;
 mod key_name;
@@ -35,6 +36,7 @@ use tokio::sync::watch;
 
 use api_keys::ApiKeys;
 pub(crate) use credential_watch::CredentialWatch;
+pub(crate) use decision::Decision;
 pub(crate) use denied::{Denied, ForbiddenReason, InvalidReason, TokenGaps};
 pub use headwater_core::access::{
     BadScope, LABEL_BYTES_MAX, Scope, ScopeStreamTemplate, ScopeTemplate,
@@ -196,7 +198,7 @@ impl Auth {
 
     /// Authorizes `action` on `subject`, and returns the sender of the request. `wall` is the
     /// current time. If a request has both a credential and a signed link, one that permits the
-    /// action is enough.
+    /// action is enough. Scope streams do not count.
     pub(crate) fn admit(
         self: &Arc<Self>,
         head: &Parts,
@@ -204,7 +206,7 @@ impl Auth {
         action: Action,
         subject: Subject<'_>,
     ) -> Result<Principal, Denied> {
-        self.admit_if(head, wall, |principal| principal.check(action, subject))
+        self.admit_if(head, wall, |principal| principal.decide(action, subject).without_unread())
     }
 
     /// Like [`Auth::admit`], with any check.

@@ -2,6 +2,7 @@
 //!
 //! An [`EngineHandle`] has the calls that work on each node, because a standby can make them over
 //! its uplink. An [`OwnerHandle`] has the others, and exists only on a node with an engine.
+//! [`Permissions`] says what the request may do beyond its route.
 
 pub(crate) mod audit_log;
 pub(crate) mod cluster;
@@ -15,3 +16,4 @@ pub(crate) mod wake;
 
 pub(crate) use engine_handle::EngineHandle;
 pub(crate) use owner_handle::OwnerHandle;
+pub(crate) use permissions::Permissions;

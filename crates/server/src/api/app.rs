@@ -3,8 +3,6 @@
 
 use std::sync::Arc;
 
-use headwater_core::access::{Action, Subject};
-use headwater_core::ids::StreamName;
 use http::request::Parts;
 use parking_lot::Mutex;
 
@@ -14,11 +12,11 @@ use crate::common::blocking::WorkerLoad;
 use crate::config::Config;
 use crate::config::descriptors::DescriptorLimits;
 use crate::http::access::ClockAndBuckets;
-use crate::http::{Access, Bodies, Budgets, Encoders, Failure, Shutdown, Telemetry};
-use crate::node::EngineHandle;
+use crate::http::{Access, Bodies, Budgets, Encoders, Shutdown, Telemetry};
 use crate::node::cluster::Occupancy;
 use crate::node::permissions::scope_streams::ScopeStreamReader;
 use crate::node::snapshot_cache::SnapshotCache;
+use crate::node::{EngineHandle, Permissions};
 
 pub(crate) struct App {
     pub(crate) config: Arc<Config>,
@@ -63,36 +61,13 @@ impl App {
         })
     }
 
-    /// Checks a permission on a stream that the request needs beyond that of its route. Reads scope
-    /// streams if it depends on them.
-    pub(crate) async fn require(
-        &self,
-        engine: &EngineHandle,
-        head: &Parts,
-        action: Action,
-        name: &StreamName,
-    ) -> Result<(), Failure> {
-        let subject = Subject::Stream(name);
-        if let Some(read) = self.scope_streams.read_for(engine, head, [(action, subject)]) {
-            read.await?;
-        }
-        self.access.check(head, action, subject)
-    }
-
-    /// Reads the scope streams that the check of a close of these streams depends on.
-    pub(crate) async fn prepare_close(
-        &self,
-        engine: &EngineHandle,
-        head: &Parts,
-        names: &[&StreamName],
-    ) -> Result<(), Failure> {
-        let permissions = names.iter().map(|name| (Action::Create, Subject::Stream(name)));
-        let Some(read) = self.scope_streams.read_for(engine, head, permissions) else {
-            return Ok(());
-        };
-        // Without the level, only a warning depends on them.
-        read.await
-            .or_else(|failure| if self.config.close_needs_create { Err(failure) } else { Ok(()) })
+    /// What the request may do beyond its route.
+    pub(crate) fn permissions<'a>(
+        &'a self,
+        engine: &'a EngineHandle,
+        head: &'a Parts,
+    ) -> Permissions<'a> {
+        Permissions::new(&self.access, &self.scope_streams, engine, head)
     }
 
     /// The parts of another worker. Only its metrics, encoders and cached events are its own.

@@ -7,7 +7,7 @@ use headwater_core::access::{Action, KeyId, Scope, ScopeList, Scopes, Subject};
 use headwater_core::ids::{BucketId, StreamName, WallTime};
 use headwater_engine::token::ROOT;
 
-use super::{Auth, Credential, Denied, ForbiddenReason, Shares, TokenGaps, link};
+use super::{Auth, Credential, Decision, Denied, ForbiddenReason, Shares, TokenGaps, link};
 use crate::common::limits::RateKey;
 
 /// The authenticated sender of a request, and when the credential expires.
@@ -37,7 +37,26 @@ pub(super) enum CredentialKind {
 impl Principal {
     /// Checks a permission. Whatever anonymous requests may do is permitted to all credentials. If
     /// only a scope stream permits it, a long request ends when that changes.
-    pub(crate) fn check(&self, action: Action, subject: Subject<'_>) -> Result<(), Denied> {
+    pub(crate) fn decide(&self, action: Action, subject: Subject<'_>) -> Decision {
+        Decision::of(self.check(action, subject), || self.needs_lists(action, subject))
+    }
+
+    /// Like [`Self::decide`], for `action` on some stream of `bucket`.
+    pub(crate) fn decide_within(&self, action: Action, bucket: &BucketId) -> Decision {
+        Decision::of(self.check_within(action, bucket), || {
+            self.has_unread_lists_in(bucket.as_str())
+        })
+    }
+
+    /// Like [`Self::decide`], for a permission that decides only what a response shows. The request
+    /// does not end if it loses that.
+    pub(crate) fn decide_to_show(&self, action: Action, subject: Subject<'_>) -> Decision {
+        let hidden = Denied::Forbidden(ForbiddenReason::Scopes);
+        let checked = if self.may(action, subject) { Ok(()) } else { Err(hidden) };
+        Decision::of(checked, || self.needs_lists(action, subject))
+    }
+
+    fn check(&self, action: Action, subject: Subject<'_>) -> Result<(), Denied> {
         let needed = self.auth.needed(action, subject);
         if self.has_own(needed, subject) {
             return Ok(());
@@ -49,8 +68,7 @@ impl Principal {
         Err(self.denial(needed, subject))
     }
 
-    /// Like [`Self::check`], for a permission that decides only what a response shows.
-    pub(crate) fn may(&self, action: Action, subject: Subject<'_>) -> bool {
+    fn may(&self, action: Action, subject: Subject<'_>) -> bool {
         let needed = self.auth.needed(action, subject);
         self.has_own(needed, subject)
             || self.shares_with(subject, |list| list.allow(needed, subject)).is_some()
@@ -91,8 +109,7 @@ impl Principal {
         }
     }
 
-    /// Checks that `action` is permitted on some stream of `bucket`.
-    pub(crate) fn check_within(&self, action: Action, bucket: &BucketId) -> Result<(), Denied> {
+    fn check_within(&self, action: Action, bucket: &BucketId) -> Result<(), Denied> {
         let (own, anonymous) = (&self.holder.scopes, &self.auth.anonymous.scopes);
         let allows = |scopes: &Scopes| scopes.allow_within(action, bucket);
         let (is_known, is_allowed) = match &self.link {
@@ -219,8 +236,8 @@ impl Principal {
         (self.auth.created_at)(&bucket).is_some_and(|at| at > made_at).then_some(bucket)
     }
 
-    /// The scopes for which [`Self::check`] succeeds.
-    pub(crate) fn scopes(&self) -> Vec<Scope> {
+    /// The scopes of the credential, and those of the scope streams that were read.
+    pub(crate) fn scopes_without_unread(&self) -> Vec<Scope> {
         let is_valid = |scope: &&Scope| {
             scope.bucket().is_none_or(|bucket| self.successor(Subject::Bucket(&bucket)).is_none())
         };

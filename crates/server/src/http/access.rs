@@ -99,6 +99,11 @@ impl Access {
         Self { worker_metrics: Arc::clone(worker_metrics), ..self.clone() }
     }
 
+    /// Whether closing an existing stream needs the action `create` as well as `append`.
+    pub(crate) fn close_needs_create(&self) -> bool {
+        self.config.close_needs_create
+    }
+
     pub(crate) fn auth(&self) -> Option<&Arc<Auth>> {
         self.auth.as_ref()
     }

@@ -83,8 +83,7 @@ async fn read(
         .then(|| AppendHeaders::read(fields, head.uri.query(), engine.salt()))
         .transpose()?;
     if headers.as_ref().is_some_and(|headers| headers.close) {
-        Box::pin(app.prepare_close(engine, head, &[&stream_ref.name])).await?;
-        app.access.check_close(head, &stream_ref.name)?;
+        Box::pin(app.permissions(engine, head).require_close(&stream_ref.name)).await?;
     }
     check_encoding(fields)?;
     let (taken, incarnation) =

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use headwater_core::access::{Action, Subject};
+use headwater_core::access::Action;
 use headwater_core::ids::Boundary as Position;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
@@ -29,7 +29,6 @@ use crate::api::App;
 use crate::api::stream::metadata::stream_headers;
 use crate::common::limits::{SMALL_BYTES, Tenant};
 use crate::common::metrics::WorkerMetrics;
-use crate::http::access::admission::principal;
 use crate::http::response::blocking::next;
 use crate::http::response::encode::{encode, rest_of_gzip, set_coding};
 use crate::http::response::encoders::Candidate;
@@ -60,12 +59,7 @@ pub(crate) async fn get(
     for _ in 0..ATTEMPTS_MAX {
         let metadata = engine.requested_stream(&stream_ref).await?;
         refuse_live(head.uri.query())?;
-        let to_append = (Action::Append, Subject::Stream(&metadata.name));
-        let permission = head.headers.contains_key(h::PRODUCER_ID).then_some(to_append);
-        if let Some(read) = app.scope_streams.read_for(engine, head, permission) {
-            read.await?;
-        }
-        let expected_seq = match requested_producer(head, &metadata) {
+        let expected_seq = match requested_producer(engine, app, head, &metadata).await? {
             // Boxed, since few requests name one.
             Some(producer) => Some(Box::pin(engine.expected_seq(metadata.id, producer)).await?),
             None => None,
@@ -81,11 +75,15 @@ pub(crate) async fn get(
 }
 
 /// The ids of producers can name users or events, so only writers may ask for one.
-fn requested_producer<'a>(head: &'a Parts, metadata: &StreamMetadata) -> Option<&'a str> {
-    let producer = head.headers.get(h::PRODUCER_ID)?.to_str().ok()?;
-    let subject = Subject::Stream(&metadata.name);
-    let is_writer = principal(head).is_none_or(|it| it.may(Action::Append, subject));
-    (is_writer && !producer.is_empty()).then_some(producer)
+async fn requested_producer<'a>(
+    engine: &EngineHandle,
+    app: &App,
+    head: &'a Parts,
+    metadata: &StreamMetadata,
+) -> Result<Option<&'a str>, Failure> {
+    let Some(producer) = head.headers.get(h::PRODUCER_ID) else { return Ok(None) };
+    let is_writer = app.permissions(engine, head).may(Action::Append, &metadata.name).await?;
+    Ok(producer.to_str().ok().filter(|producer| is_writer && !producer.is_empty()))
 }
 
 /// The response. `None` if the data of `metadata` was discarded before it could be opened.

@@ -15,7 +15,6 @@ use serde_json::{Value, json};
 
 use crate::api::App;
 use crate::config::Config;
-use crate::http::access::admission::readable_path;
 use crate::http::request::client::absolute;
 use crate::http::{Failure, HandlerResult, Telemetry, respond};
 use crate::node::OwnerHandle;
@@ -109,9 +108,10 @@ async fn not_empty(
     refusal: Refusal,
 ) -> Result<Failure, Failure> {
     let found = owner.engine.holders(bucket, HOLDERS_MAX).wait().await??;
-    let holding: Vec<_> = found.soft_deleted.iter().flat_map(|(_, forks)| forks).collect();
-    app.scope_streams.read_to_show(&owner.handle, head, &holding).await?;
-    let path = |name: &StreamName| readable_path(head, name);
+    let deleted = found.soft_deleted.iter().flat_map(|(name, forks)| forks.iter().chain([name]));
+    let names: Vec<_> = deleted.chain(&found.listed).collect();
+    let paths = app.permissions(&owner.handle, head).paths(&names).await?;
+    let path = |name: &StreamName| paths.get(name).cloned();
     let streams: Vec<String> = found.listed.iter().filter_map(path).collect();
     let (mut held, mut forks) = (Vec::new(), Vec::new());
     for (name, holding) in &found.soft_deleted {

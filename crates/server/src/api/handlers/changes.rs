@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
-use headwater_core::access::{Action, Subject};
+use headwater_core::access::Action;
 use headwater_core::ids::BucketId;
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
@@ -46,13 +46,7 @@ pub(crate) async fn get(
 ) -> HandlerResult {
     let mut query = ChangesQuery::parse(&bucket, head.uri.query())?;
     if let Selection::Streams(names) = &query.selection {
-        let permissions = names.iter().map(|name| (Action::Read, Subject::Stream(name)));
-        if let Some(read) = app.scope_streams.read_for(&owner.handle, head, permissions) {
-            read.await?;
-        }
-        names
-            .iter()
-            .try_for_each(|name| app.access.check(head, Action::Read, Subject::Stream(name)))?;
+        app.permissions(&owner.handle, head).require_all(Action::Read, names).await?;
     }
     match query.live.filter(|_| head.method == Method::GET) {
         None => {

@@ -46,7 +46,7 @@ pub(crate) async fn create(
         // A fork of a scope stream would keep its name from being used again after a delete.
         let is_scope_stream = app.access.auth().is_some_and(|it| it.is_scope_stream(&fork.source));
         let action = if is_scope_stream { Action::Admin } else { Action::Read };
-        let allowed = app.require(&owner.handle, head, action, &fork.source).await;
+        let allowed = app.permissions(&owner.handle, head).require(action, &fork.source).await;
         allowed.map_err(|failure| match failure {
             // If the credential may not see the source, the response is the same as for a missing
             // one.

@@ -7,7 +7,6 @@ use http::request::Parts;
 use serde_json::json;
 
 use crate::api::App;
-use crate::http::access::admission::readable_path;
 use crate::http::{HandlerResult, StreamRef};
 use crate::node::OwnerHandle;
 
@@ -27,9 +26,9 @@ pub(crate) async fn list(
     let has_more = forks.len() > limit;
     forks.truncate(limit);
     let names: Vec<_> = forks.iter().filter_map(|fork| fork.name.as_ref()).collect();
-    app.scope_streams.read_to_show(&owner.handle, head, &names).await?;
+    let paths = app.permissions(&owner.handle, head).paths(&names).await?;
     let entry = |fork: &Relative| {
-        let path = readable_path(head, fork.name.as_ref()?)?;
+        let path = paths.get(fork.name.as_ref()?)?;
         let incarnation = owner.handle.incarnation(fork.id).to_string();
         Some(json!({ "path": path, "incarnation": incarnation, "offset": fork.offset.0 }))
     };

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::api::App;
 use crate::api::stream::metadata;
-use crate::http::access::admission::{principal, readable_path};
+use crate::http::access::admission::principal;
 use crate::http::{HandlerResult, StreamRef};
 use crate::node::OwnerHandle;
 
@@ -20,7 +20,8 @@ pub(crate) async fn get(
     let stream = owner.handle.requested_stream(&stream_ref).await?;
     let details = owner.engine.details(stream.id).wait().await??;
     let source = details.source.as_ref().and_then(|source| source.name.as_ref());
-    app.scope_streams.read_to_show(&owner.handle, head, source.as_slice()).await?;
+    let paths = app.permissions(&owner.handle, head).paths(source.as_slice()).await?;
+    let source_path = paths.into_values().next();
     let name = metadata::name_member(&stream.name.bucket());
     let mut info =
         metadata::entry(owner, principal(head), &stream, name, &owner.clock_steps().await?);
@@ -40,7 +41,7 @@ pub(crate) async fn get(
         "placeholder": snapshot.is_placeholder(),
     })));
     info["source"] = json!(details.source.map(|source| json!({
-        "path": source.name.and_then(|name| readable_path(head, &name)),
+        "path": source_path,
         "offset": source.offset.0,
     })));
     info["has_forks"] = details.has_forks.into();

@@ -5,18 +5,14 @@ use http::request::Parts;
 use serde_json::json;
 
 use crate::api::App;
-use crate::auth::{Principal, Scopes};
+use crate::auth::Principal;
 use crate::http::access::admission::principal;
 use crate::http::{HandlerResult, respond};
 use crate::node::OwnerHandle;
 
 pub(crate) async fn get(owner: &OwnerHandle, app: &App, head: &Parts) -> HandlerResult {
     let principal = principal(head);
-    if let Some(sender) = principal {
-        app.scope_streams.read_all(&owner.handle, sender).await?;
-    }
-    let scopes =
-        principal.map_or_else(|| Scopes::all().iter().cloned().collect(), Principal::scopes);
+    let scopes = app.permissions(&owner.handle, head).scopes().await?;
     // Anybody may have a link, and does not learn about its key.
     let id = principal.filter(|it| !it.is_link()).and_then(Principal::key_id);
     let key = id.and_then(|id| owner.engine.key_now(id));

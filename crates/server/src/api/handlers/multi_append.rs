@@ -3,7 +3,6 @@
 use std::collections::HashSet;
 
 use bytes::Bytes;
-use headwater_core::access::{Action, Subject};
 use headwater_core::command::{MultiReceipt, Receipt};
 use headwater_core::content::Mode;
 use headwater_core::ids::{BucketId, Offset, RecordRange, StreamId, StreamName};
@@ -28,13 +27,17 @@ use crate::http::access::rate::{above_burst, counts_for_client};
 use crate::http::bodies::BufferedBody;
 use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::blocking;
-use crate::http::response::stream_failure::{header_members, stream_failure};
+use crate::http::response::stream_failure::stream_failure;
 use crate::http::{Access, Body, Failure, HandlerResult, Telemetry, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::append::Sent;
+use crate::node::permissions::{CheckedAppends, of_append};
 
 /// About how many bytes the result of an accepted append has.
 const RESULT_BYTES: usize = 160;
+
+/// For each append, the members of its result if it has failed before it was submitted.
+type Failures = Vec<Option<Map<String, Value>>>;
 
 pub(crate) async fn append(
     engine: &EngineHandle,
@@ -49,22 +52,18 @@ pub(crate) async fn append(
     let is_framed = fields.content_type()?.is_some_and(|it| it.media_type() == frames);
     let check_bucket = engine.same_bucket(&bucket);
     let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;
-    let mut request = parse(engine, bucket.clone(), bytes, is_framed).await?;
+    let request = parse(engine, bucket.clone(), bytes, is_framed).await?;
     engine.bucket_must_exist(&bucket).await?;
     for append in &request.appends {
         let received = append.append().body.size().bytes as u64;
         app.telemetry.count_part(append.name(), Traffic { requests: 1, received, sent: 0 });
     }
-    if let Some(read) = app.scope_streams.read_for(engine, head, permissions(&request)) {
-        read.await?;
-    }
-    let closes = request.appends.iter().filter(|append| append.append().close);
-    let closed: Vec<_> = closes.map(StreamAppend::name).collect();
-    app.prepare_close(engine, head, &closed).await?;
-    let mut denied = admit(engine, &app.access, &app.telemetry, head, &mut request).await?;
-    wait_for_predecessors(engine, app, head, &mut request, &mut denied).await?;
-    let sent: Vec<Sent> = request.appends.iter().map(Sent::of).collect();
-    let outcome = engine.multi_append(request, &sent, check_bucket).await?;
+    let mut failures = vec![None; request.appends.len()];
+    let (mut appends, denials) = app.permissions(engine, head).appends(request).await?;
+    admit(engine, app, head, &mut appends, denials, &mut failures).await?;
+    wait_for_predecessors(engine, app, head, &mut appends, &mut failures).await?;
+    let sent: Vec<Sent> = appends.request().appends.iter().map(Sent::of).collect();
+    let outcome = appends.submit(engine, &sent, check_bucket).await?;
     drop(share);
     match outcome {
         MultiOutcome::Refused(index, refusal) => {
@@ -73,7 +72,7 @@ pub(crate) async fn append(
         MultiOutcome::Results(results, error) => {
             let unapplied = error.map(|error| stream_failure(app.telemetry.worker(), error.into()));
             let decided = sent.iter().zip(results);
-            let text = report(engine, &app.telemetry, denied, decided, unapplied.as_ref())?;
+            let text = report(engine, &app.telemetry, failures, decided, unapplied.as_ref())?;
             Ok(respond::json_body(StatusCode::OK, Body::Full(text.into())))
         }
     }
@@ -93,59 +92,37 @@ async fn parse(
     Ok(parse(&bucket, &body, salt)?)
 }
 
-/// The permissions that [`admit`] checks, except for those of a close.
-fn permissions(request: &MultiAppend) -> impl Iterator<Item = (Action, Subject<'_>)> {
-    request.appends.iter().flat_map(|append| {
-        let actions = [Some(Action::Append), append.may_create().then_some(Action::Create)];
-        actions.into_iter().flatten().map(|action| (action, Subject::Stream(append.name())))
-    })
-}
-
-/// Checks the permissions of each append, and the rate limit of the permitted ones. Removes the
-/// others, and returns for each position in the request its failure, if it has one.
+/// Records the denials, and applies the rate limits to the permitted appends.
 async fn admit(
     engine: &EngineHandle,
-    access: &Access,
-    telemetry: &Telemetry,
+    app: &App,
     head: &Parts,
-    request: &mut MultiAppend,
-) -> Result<Vec<Option<Map<String, Value>>>, Failure> {
-    let check = |append: &StreamAppend| {
-        let stream = Subject::Stream(append.name());
-        access.check(head, Action::Append, stream)?;
-        if append.may_create() {
-            access.check(head, Action::Create, stream)
-        } else if append.append().close {
-            access.check_close(head, append.name())
-        } else {
-            Ok(())
+    appends: &mut CheckedAppends,
+    denials: Vec<(usize, Failure)>,
+    failures: &mut Failures,
+) -> Result<(), Failure> {
+    let App { access, telemetry, .. } = app;
+    let request = appends.request();
+    for (index, denial) in denials {
+        if request.is_atomic {
+            Box::pin(engine.count_as_denied(access, head, &request.bucket)).await?;
+            return Err(denial);
         }
-    };
-    let MultiAppend { bucket, appends, is_atomic, .. } = &*request;
-    let mut denied = Vec::with_capacity(appends.len());
-    for (index, append) in appends.iter().enumerate() {
-        denied.push(match check(append) {
-            Ok(()) => None,
-            Err(failure) if *is_atomic => {
-                Box::pin(engine.count_as_denied(access, head, bucket)).await?;
-                return Err(of_append(failure, index, append.name()));
-            }
-            Err(failure) => Some(stream_failure(telemetry.worker(), failure)),
-        });
+        failures[index] = Some(stream_failure(telemetry.worker(), denial));
     }
-    if denied.iter().all(Option::is_some) {
-        Box::pin(engine.count_as_denied(access, head, bucket)).await?;
+    if request.appends.is_empty() {
+        return Box::pin(engine.count_as_denied(access, head, &request.bucket)).await;
+    }
+    let limited = vec![None; request.appends.len()];
+    let mut rates = Rates { engine, access, telemetry, head, request, limited };
+    if counts_for_client(head) {
+        Box::pin(rates.count_with_scope_streams()).await?;
     } else {
-        let mut rates = Rates { engine, access, telemetry, head, request, denied: &mut denied };
-        if counts_for_client(head) {
-            Box::pin(rates.count_with_scope_streams()).await?;
-        } else {
-            rates.count(Some(bucket), |_| true).await?;
-        }
+        rates.count(Some(&request.bucket), |_| true).await?;
     }
-    let mut positions = denied.iter();
-    request.appends.retain(|_| positions.next().is_some_and(Option::is_none));
-    Ok(denied)
+    let limited = rates.limited;
+    remove_failed(appends, limited, failures);
+    Ok(())
 }
 
 /// Waits for the earlier batches of producers. An append that a scope stream no longer allows is
@@ -154,23 +131,32 @@ async fn wait_for_predecessors(
     engine: &EngineHandle,
     app: &App,
     head: &Parts,
-    request: &mut MultiAppend,
-    denied: &mut [Option<Map<String, Value>>],
+    appends: &mut CheckedAppends,
+    failures: &mut Failures,
 ) -> Result<(), Failure> {
-    while let Err(failure) = engine.wait_for_predecessors(&app.access, head, &request.appends).await
+    while let Err(failure) =
+        engine.wait_for_predecessors(&app.access, head, &appends.request().appends).await
     {
+        let request = appends.request();
         let removed: HashSet<_> = principal(head).iter().flat_map(|it| it.take_removed()).collect();
         if request.is_atomic || removed.is_empty() {
             return Err(failure);
         }
         let members = stream_failure(app.telemetry.worker(), failure);
-        let permitted = denied.iter_mut().filter(|failure| failure.is_none());
-        for (result, append) in permitted.zip(&request.appends) {
-            *result = removed.contains(append.name()).then(|| members.clone());
-        }
-        request.appends.retain(|append| !removed.contains(append.name()));
+        let denial = |it: &StreamAppend| removed.contains(it.name()).then(|| members.clone());
+        let denied = request.appends.iter().map(denial).collect();
+        remove_failed(appends, denied, failures);
     }
     Ok(())
+}
+
+/// Removes the appends that have a failure in `of_appends`, and moves those into `of_request`.
+fn remove_failed(appends: &mut CheckedAppends, of_appends: Failures, of_request: &mut Failures) {
+    appends.retain(|index| of_appends[index].is_none());
+    let remaining = of_request.iter_mut().filter(|failure| failure.is_none());
+    for (place, failure) in remaining.zip(of_appends) {
+        *place = failure;
+    }
 }
 
 /// Applies the rate limits to the permitted appends of a request.
@@ -180,8 +166,7 @@ struct Rates<'a> {
     telemetry: &'a Telemetry,
     head: &'a Parts,
     request: &'a MultiAppend,
-    /// The failure of each append, if it has one.
-    denied: &'a mut [Option<Map<String, Value>>],
+    limited: Failures,
 }
 
 impl Rates<'_> {
@@ -242,37 +227,29 @@ impl Rates<'_> {
         selects: impl Fn(&StreamName) -> bool,
     ) {
         for index in self.permitted(selects).skip(admitted).collect::<Vec<_>>() {
-            self.denied[index] = Some(stream_failure(self.telemetry.worker(), limited.into()));
+            self.limited[index] = Some(stream_failure(self.telemetry.worker(), limited.into()));
         }
     }
 
     /// The positions of the selected appends that have no failure.
     fn permitted(&self, selects: impl Fn(&StreamName) -> bool) -> impl Iterator<Item = usize> {
-        (0..self.denied.len()).filter(move |index| {
-            self.denied[*index].is_none() && selects(self.request.appends[*index].name())
+        (0..self.limited.len()).filter(move |index| {
+            self.limited[*index].is_none() && selects(self.request.appends[*index].name())
         })
     }
 }
 
-/// The failure of an atomic request by its append at `index`.
-fn of_append(failure: Failure, index: usize, name: &StreamName) -> Failure {
-    let (mut problem, headers) = failure.into_problem();
-    problem.extra.extend([("index", index.into()), ("stream", name.local().into())]);
-    problem.extra.extend(header_members(&headers));
-    Failure::Problem(problem, headers)
-}
-
-/// The body of the response. `decided` has the appends that were not `denied`, up to an error.
+/// The body of the response. `decided` has the appends without one of `failures`, up to an error.
 fn report<'a>(
     engine: &EngineHandle,
     telemetry: &Telemetry,
-    denied: Vec<Option<Map<String, Value>>>,
+    failures: Failures,
     mut decided: impl Iterator<Item = (&'a Sent, Result<Receipt, Refusal>)>,
     unapplied: Option<&Map<String, Value>>,
 ) -> Result<Vec<u8>, EngineError> {
-    let mut out = Vec::with_capacity(denied.len() * RESULT_BYTES);
+    let mut out = Vec::with_capacity(failures.len() * RESULT_BYTES);
     out.extend_from_slice(b"{\"results\":[");
-    for failure in denied {
+    for failure in failures {
         let failure = match failure.is_none().then(|| decided.next()) {
             None => failure,
             Some(Some((sent, Ok(receipt)))) => {

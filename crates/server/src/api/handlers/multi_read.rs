@@ -14,7 +14,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
-use headwater_core::access::{Action, Subject};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::multi::{live, parse_read};
@@ -60,19 +59,8 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
     let check_bucket = engine.same_bucket(&bucket);
     let reads = parse_read(&bucket, &app.bodies.take(body, BODY).await?.bytes, engine.salt())?;
     engine.bucket_must_exist(&bucket).await?;
-    let permissions = reads.iter().map(|read| (Action::Read, Subject::Stream(&read.name)));
-    if let Some(read) = app.scope_streams.read_for(engine, head, permissions) {
-        read.await?;
-    }
-    check_bucket()?;
-    let source = |read| {
-        let mut source = Source::new(read);
-        if let Err(denied) = app.access.check(head, Action::Read, Subject::Stream(source.name())) {
-            source.fail(&app.telemetry, denied);
-        }
-        source
-    };
-    let sources = Sources::new(reads.into_iter().map(source).collect());
+    let reads = app.permissions(engine, head).reads(reads, check_bucket).await?;
+    let sources = Sources::new(reads.map(|read| Source::new(&app.telemetry, read)).collect());
     let mut reader =
         Reader { engine: engine.clone(), app: Arc::clone(app), bucket: bucket.clone(), sources };
     if reader.permitted() == 0 {

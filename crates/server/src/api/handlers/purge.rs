@@ -7,7 +7,7 @@ use http::StatusCode;
 use http::request::Parts;
 use serde_json::{Value, json};
 
-use crate::http::access::admission::readable_path;
+use crate::api::App;
 use crate::http::{HandlerResult, Reply, respond};
 use crate::node::OwnerHandle;
 
@@ -27,12 +27,15 @@ pub(crate) fn start(owner: &OwnerHandle) -> Reply {
 }
 
 /// `GET /-/purge/forks`.
-pub(crate) async fn forks(owner: &OwnerHandle, head: &Parts) -> HandlerResult {
+pub(crate) async fn forks(owner: &OwnerHandle, app: &App, head: &Parts) -> HandlerResult {
     let limit = ListingQuery::parse(head.uri.query())?.limit as usize;
     let holds = owner.scan("", move |engine| engine.scan_fork_holds(limit)).await?.wait().await??;
+    let names = holds.first.iter().flat_map(|hold| hold.forks.iter().chain([&hold.name]));
+    let names: Vec<_> = names.collect();
+    let paths = app.permissions(&owner.handle, head).paths(&names).await?;
     let entry = |hold: &ForkHold| {
-        let path = readable_path(head, &hold.name);
-        let forks: Vec<_> = hold.forks.iter().map(|fork| readable_path(head, fork)).collect();
+        let path = paths.get(&hold.name);
+        let forks: Vec<_> = hold.forks.iter().map(|fork| paths.get(fork)).collect();
         json!({
             "path": path,
             "deleted": hold.is_deleted,

@@ -23,7 +23,7 @@ pub(crate) async fn set(
     owner.handle.must_exist(&stream_ref).await?;
     let rule = requested(head)?;
     if rule.delete_after.is_some() {
-        app.require(&owner.handle, head, Action::Delete, &stream_ref.name).await?;
+        app.permissions(&owner.handle, head).require(Action::Delete, &stream_ref.name).await?;
     }
     let conditions = Fields::of(&head.headers).conditions(owner.handle.salt())?;
     let command = Command::SetRule(stream_ref.name.clone(), rule);

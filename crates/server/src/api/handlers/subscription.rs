@@ -27,7 +27,7 @@ use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::{Value, json};
 
-use self::access::{check_config, check_streams, is_operator, may_see, visible_subscription};
+use self::access::{check_config, check_streams, may_see, visible_subscription};
 use crate::api::{App, Call};
 use crate::config::Config;
 use crate::http::bodies::SizeLimit;
@@ -48,17 +48,18 @@ pub(crate) async fn create(
     name: SubscriptionName,
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
+    let permissions = app.permissions(&owner.handle, head);
     let check_bucket = owner.handle.same_bucket(name.bucket());
     let (config, paused) =
         read_body(owner, &mut call, &name, |body| Ok((body.config()?, body.unapplied("paused"))))
             .await?;
-    check_config(&app.access, head, &name, &config)?;
+    check_config(permissions, &name, &config)?;
     let existing = owner.engine.subscriptions.status_now(&name);
     let is_paused = existing.is_ok_and(|found| found.progress.is_paused);
     or_refuse(owner, paused.check(is_paused).map_err(Into::into)).await?;
     match &config.destination {
         Destination::WakeStream(stream) => {
-            app.access.check(head, Action::Append, Subject::Stream(stream))?;
+            permissions.require_own(Action::Append, Subject::Stream(stream))?;
         }
         Destination::Webhook(url) => {
             app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
@@ -152,8 +153,9 @@ async fn with_links(
     name: &SubscriptionName,
     query: ListingQuery,
 ) -> HandlerResult {
-    let (App { config, access, .. }, head) = (&**call.app, call.head);
-    let status = visible_subscription(owner, access, head, name).await?;
+    let Call { app, head, .. } = *call;
+    let permissions = app.permissions(&owner.handle, head);
+    let status = visible_subscription(owner, permissions, name).await?;
     let limit = query.limit as usize;
     let (mut links, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
     while let Some(after) = next.as_ref().filter(|_| links.len() <= limit) {
@@ -166,8 +168,8 @@ async fn with_links(
     let has_more = links.len() > limit;
     links.truncate(limit);
     // Links may have been added since the check above.
-    check_streams(access, head, links.iter().map(|link| &link.name))?;
-    let mut shown = Describer::new(owner, config, head, name.bucket()).await?.describe(&status);
+    check_streams(permissions, links.iter().map(|link| &link.name))?;
+    let mut shown = Describer::new(owner, app, head, name.bucket()).await?.describe(&status);
     shown["streams"] = json!(links_json(&links, owner.handle.salt()));
     shown["next_cursor"] = links.last().filter(|_| has_more).map(|link| link.name.local()).into();
     shown["has_more"] = has_more.into();
@@ -177,10 +179,11 @@ async fn with_links(
 /// `GET {subscriptions}`.
 pub(crate) async fn list(
     owner: &OwnerHandle,
-    config: &Config,
+    app: &App,
     head: &Parts,
     bucket: BucketId,
 ) -> HandlerResult {
+    let permissions = app.permissions(&owner.handle, head);
     let ListingQuery { prefix, after, limit } = ListingQuery::parse(head.uri.query())?;
     let (mut after, limit, mut found) = (after.unwrap_or_default(), limit as usize, Vec::new());
     while found.len() <= limit {
@@ -191,13 +194,13 @@ pub(crate) async fn list(
         for status in
             names.iter().filter_map(|name| owner.engine.subscriptions.status_now(name).ok())
         {
-            found.extend(may_see(owner, head, &status).await.then_some(status));
+            found.extend(may_see(owner, permissions, &status).await.then_some(status));
         }
         tokio::task::yield_now().await;
     }
     let has_more = found.len() > limit;
     found.truncate(limit);
-    let describer = Describer::new(owner, config, head, &bucket).await?;
+    let describer = Describer::new(owner, app, head, &bucket).await?;
     let entries: Vec<_> = found.iter().map(|status| describer.describe(status)).collect();
     let quotas = owner.engine.subscriptions.quotas(&bucket);
     let [subscriptions, links] = quotas.map(|it| json!({ "used": it.used, "max": it.limit }));
@@ -232,7 +235,7 @@ pub(crate) async fn link(
     let (streams, pattern) =
         read_body(owner, &mut call, &name, |body| Ok((body.streams()?, body.unapplied("pattern"))))
             .await?;
-    check_streams(&call.app.access, call.head, &streams)?;
+    check_streams(call.app.permissions(&owner.handle, call.head), &streams)?;
     if let Ok(found) = owner.engine.subscriptions.status_now(&name) {
         let stored = found.definition.config.pattern.as_ref().map(Glob::as_str);
         or_refuse(owner, pattern.check(stored).map_err(Into::into)).await?;
@@ -342,10 +345,11 @@ struct Describer {
 impl Describer {
     async fn new(
         owner: &OwnerHandle,
-        config: &Config,
+        app: &App,
         head: &Parts,
         bucket: &BucketId,
     ) -> Result<Self, Failure> {
+        let (config, permissions) = (&app.config, app.permissions(&owner.handle, head));
         let keys = owner.engine.subscriptions.webhook_keys().wait().await??;
         let kid = keys.last().map(|key| SigningKey::new(key).id());
         let mut url = absolute(config, head, path::JWKS);
@@ -358,7 +362,7 @@ impl Describer {
             steps: owner.clock_steps().await?,
             signing,
             is_server_paused: config.paused,
-            shows_responses: is_operator(head),
+            shows_responses: permissions.has_own(Action::Admin, Subject::Node),
         })
     }
 

@@ -71,7 +71,7 @@ pub(super) const ROUTES: &[Route] = &[
         .returns(&server::PURGE)
         .success(&[(202, Some(JSON))]),
     get("/-/purge/forks", RouteName::PurgeForks, Permission::Node(Action::Admin))
-        .owner(Server(|owner, call| Box::pin(purge::forks(owner, call.head))))
+        .owner(Server(|owner, call| Box::pin(purge::forks(owner, call.app, call.head))))
         .docs("PurgeForks", "The streams whose forks keep deleted data")
         .returns(&server::FORK_HOLDS)
         .query(&[("limit", "Maximum number of streams, 1 to 1000.")]),

@@ -15,7 +15,7 @@ use crate::http::access::permission::Permission;
 pub(super) const ROUTES: &[Route] = &[
     get("{subscriptions}", RouteName::ListSubscriptions, Permission::Subscribe)
         .owner(Bucket(|owner, call, _, id| {
-            Box::pin(subscription::list(owner, &call.app.config, call.head, id))
+            Box::pin(subscription::list(owner, call.app, call.head, id))
         }))
         .docs("Subscriptions", "List the subscriptions")
         .returns(&subscriptions::LISTING)

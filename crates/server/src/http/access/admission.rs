@@ -3,10 +3,9 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use headwater_core::access::{Action, Subject};
-use headwater_core::ids::{BucketId, StreamName};
+use headwater_core::access::Subject;
 use headwater_core::refusal::Refusal;
-use headwater_core::wire::path::{self, Resource, Surface, Target};
+use headwater_core::wire::path::Target;
 use headwater_core::wire::{headers, incarnation};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
@@ -14,7 +13,8 @@ use http::{HeaderValue, StatusCode};
 use super::Access;
 use super::permission::Permission;
 use crate::auth::{
-    CredentialWatch, Denied, ForbiddenReason, InvalidReason, KeyName, Principal, SharesEnd, link,
+    CredentialWatch, Decision, Denied, ForbiddenReason, InvalidReason, KeyName, Principal,
+    SharesEnd, link,
 };
 use crate::common::limits::RequestPermit;
 use crate::common::metrics::worker::Denial;
@@ -100,11 +100,13 @@ impl Access {
     ) -> Result<Admitted<'_>, Failure> {
         let principal = match (permission, target) {
             (Permission::Within(action), Target::BucketResource { bucket, .. }) => {
-                let check = |it: &Principal| it.check_within(action, bucket);
+                let check = |it: &Principal| it.decide_within(action, bucket).without_unread();
                 self.sender_or_link(head, sender, Subject::Bucket(bucket), check).map(Some)
             }
             _ => permission.check(target, head.uri.query(), |action, subject| {
-                self.sender_or_link(head, sender, subject, |it| it.check(action, subject))
+                self.sender_or_link(head, sender, subject, |it| {
+                    it.decide(action, subject).without_unread()
+                })
             }),
         };
         self.take_permit(head, target, permission, is_live, principal, &mut KeyFetch::Forbidden)
@@ -195,12 +197,12 @@ impl Access {
         if let (Permission::Within(action), Target::BucketResource { bucket, .. }) =
             (permission, target)
         {
-            let principal =
-                auth.admit_if(head, now, |it| precheck_within(it, action, bucket, is_undecided));
+            let principal = auth
+                .admit_if(head, now, |it| precheck(it.decide_within(action, bucket), is_undecided));
             return admitted(principal, Subject::Bucket(bucket)).map(Some);
         }
         permission.check(target, head.uri.query(), |action, subject| {
-            let check = |it: &Principal| precheck(it, action, subject, is_undecided);
+            let check = |it: &Principal| precheck(it.decide(action, subject), is_undecided);
             admitted(auth.admit_if(head, now, check), subject)
         })
     }
@@ -218,11 +220,11 @@ impl Access {
         if let (Permission::Within(action), Target::BucketResource { bucket, .. }) =
             (permission, target)
         {
-            let check = |it: &Principal| precheck_within(it, action, bucket, is_undecided);
+            let check = |it: &Principal| precheck(it.decide_within(action, bucket), is_undecided);
             return auth.admit_if(head, now, check).is_ok();
         }
         let admit = |action, subject: Subject<'_>| {
-            let check = |it: &Principal| precheck(it, action, subject, is_undecided);
+            let check = |it: &Principal| precheck(it.decide(action, subject), is_undecided);
             auth.admit_if(head, now, check).map_err(|denied| denied_on(denied, subject))
         };
         permission.check(target, head.uri.query(), admit).is_ok()
@@ -243,18 +245,6 @@ impl Access {
             Denied::Forbidden(_) | Denied::Concealed | Denied::ConcealedBucket => Denial::Forbidden,
         });
         denied_on(denied, subject)
-    }
-
-    /// Checks a permission that the request needs beyond that of its route. Scope streams count
-    /// only if they were read for the request before.
-    pub(crate) fn check(
-        &self,
-        head: &Parts,
-        action: Action,
-        subject: Subject<'_>,
-    ) -> Result<(), Failure> {
-        let Some(principal) = principal(head) else { return Ok(()) };
-        principal.check(action, subject).map_err(|denied| self.deny(denied, subject))
     }
 
     /// The refusal of a request whose credential has ended while it waited.
@@ -313,28 +303,13 @@ impl Access {
     }
 }
 
-/// Like [`Principal::check`]. If scope streams have to decide, it succeeds and sets `is_undecided`.
-fn precheck(
-    sender: &Principal,
-    action: Action,
-    subject: Subject<'_>,
-    is_undecided: &Cell<bool>,
-) -> Result<(), Denied> {
-    let checked = sender.check(action, subject);
-    is_undecided.set(checked.is_err() && sender.needs_lists(action, subject));
-    if is_undecided.get() { Ok(()) } else { checked }
-}
-
-/// The same for [`Principal::check_within`].
-fn precheck_within(
-    sender: &Principal,
-    action: Action,
-    bucket: &BucketId,
-    is_undecided: &Cell<bool>,
-) -> Result<(), Denied> {
-    let checked = sender.check_within(action, bucket);
-    is_undecided.set(checked.is_err() && sender.has_unread_lists_in(bucket.as_str()));
-    if is_undecided.get() { Ok(()) } else { checked }
+/// Lets a credential pass if scope streams still have to decide, and sets `is_undecided` then.
+fn precheck(decision: Decision, is_undecided: &Cell<bool>) -> Result<(), Denied> {
+    is_undecided.set(matches!(decision, Decision::Unread(_)));
+    match decision {
+        Decision::Granted | Decision::Unread(_) => Ok(()),
+        Decision::Denied(denied) => Err(denied),
+    }
 }
 
 /// The authenticated principal of a request, if authentication is on.
@@ -353,14 +328,6 @@ pub(crate) fn with_access_of(head: &Parts, path: String) -> String {
     present
         .zip(['?', '&'])
         .fold(path, |url, ((name, value), mark)| format!("{url}{mark}{name}={value}"))
-}
-
-/// The path of a stream for a response. `None` if the credential of the request may not read it.
-/// Scope streams count only if they were read for the request before.
-pub(crate) fn readable_path(head: &Parts, name: &StreamName) -> Option<String> {
-    let may_read = |it: &Principal| it.may(Action::Read, Subject::Stream(name));
-    let surface = if name.bucket().is_base() { Surface::Base } else { Surface::Root };
-    principal(head).is_none_or(may_read).then(|| path::encode(surface, name, &Resource::Stream))
 }
 
 /// The response to a denied request.

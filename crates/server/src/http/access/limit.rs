@@ -39,7 +39,7 @@ impl Access {
         let auth = self.auth.as_ref().filter(|_| head.uri.path() == "/-/links");
         let sender = auth.and_then(|it| it.admit_if(head, self.source.now().wall, |_| Ok(())).ok());
         let sender = sender.filter(|it| !it.is_anonymous() && !it.is_link());
-        let bucket = sender.and_then(|it| it.scopes().first()?.bucket());
+        let bucket = sender.and_then(|it| it.scopes_without_unread().first()?.bucket());
         self.tenant(bucket.as_ref().map_or("", BucketId::as_str))
     }
 
@@ -55,7 +55,9 @@ impl Access {
             if it.has_unread_lists_in(bucket.as_str()) {
                 return Ok(());
             }
-            let mut checks = Action::ALL.into_iter().map(|action| it.check_within(action, &bucket));
+            let mut checks = Action::ALL
+                .into_iter()
+                .map(|action| it.decide_within(action, &bucket).without_unread());
             checks.find(Result::is_ok).unwrap_or(Err(Denied::Forbidden(ForbiddenReason::Scopes)))
         };
         auth.admit_if(head, self.source.now().wall, permits_any).is_ok().then_some(bucket)

@@ -151,8 +151,8 @@ impl EngineHandle {
         Ok(())
     }
 
-    /// Appends to many streams. On the owner, it calls `check_bucket` first.
-    pub(crate) async fn multi_append(
+    /// See `CheckedAppends::submit`, which is the only way for a handler to call this.
+    pub(in crate::node) async fn multi_append(
         &self,
         request: MultiAppend,
         sent: &[Sent],

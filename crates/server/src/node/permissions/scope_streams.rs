@@ -11,16 +11,9 @@ mod reader;
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use headwater_core::access::{Action, Subject};
-use headwater_core::ids::StreamName;
-use headwater_core::refusal::Refusal;
-use http::request::Parts;
-
 use self::follow::Followers;
 use self::reader::ListReader;
 use crate::auth::{Principal, Shares};
-use crate::http::access::admission::principal;
 use crate::http::{Budgets, Failure};
 use crate::node::EngineHandle;
 
@@ -48,49 +41,6 @@ impl ScopeStreamReader {
         self.lists.free_unused();
     }
 
-    /// Prepares checks beyond that of the route. Returns the read of the scope streams, if one of
-    /// the permissions depends on them. They are all in one bucket.
-    pub(crate) fn read_for<'a, 'b>(
-        &'a self,
-        engine: &'a EngineHandle,
-        head: &'a Parts,
-        permissions: impl IntoIterator<Item = (Action, Subject<'b>)>,
-    ) -> Option<BoxFuture<'a, Result<(), Failure>>> {
-        let sender = principal(head).filter(|it| it.unread_scope_streams().next().is_some())?;
-        let mut permissions = permissions.into_iter();
-        let (_, subject) = permissions.find(|(action, it)| sender.needs_lists(*action, *it))?;
-        let bucket = subject.bucket_str()?.to_owned();
-        Some(Box::pin(async move { self.read(engine, sender, &bucket).await }))
-    }
-
-    /// Prepares a response that names only those of the streams that the credential may read.
-    pub(crate) async fn read_to_show(
-        &self,
-        engine: &EngineHandle,
-        head: &Parts,
-        names: &[&StreamName],
-    ) -> Result<(), Failure> {
-        let Some(sender) = principal(head) else { return Ok(()) };
-        for name in names {
-            if sender.needs_lists(Action::Read, Subject::Stream(name)) {
-                unless_moved(Box::pin(self.read(engine, sender, name.bucket_str())).await)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Reads all scope streams of `sender` that are in this cluster.
-    pub(crate) async fn read_all(
-        &self,
-        engine: &EngineHandle,
-        sender: &Principal,
-    ) -> Result<(), Failure> {
-        for name in sender.unread_scope_streams() {
-            unless_moved(Box::pin(self.read(engine, sender, name.bucket_str())).await)?;
-        }
-        Ok(())
-    }
-
     /// Reads the scope streams of `sender` in one bucket, so that their scopes count in its checks.
     pub(crate) async fn read(
         &self,
@@ -108,12 +58,5 @@ impl ScopeStreamReader {
             sender.shares_or(new_shares).add(stream);
         }
         Ok(())
-    }
-}
-
-fn unless_moved(read: Result<(), Failure>) -> Result<(), Failure> {
-    match read {
-        Err(Failure::Refused(Refusal::BucketMoved { .. })) => Ok(()),
-        other => other,
     }
 }

@@ -15,6 +15,7 @@ use crate::http::{Failure, Telemetry};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::lookup;
 use crate::node::engine_handle::watch::Watch;
+use crate::node::permissions::CheckedRead;
 
 /// The state of one stream during a response.
 pub(super) struct Source {
@@ -54,8 +55,14 @@ pub(super) enum Found {
 }
 
 impl Source {
-    pub(super) fn new(read: StreamRead) -> Self {
-        Self { read, record: None, phase: Phase::New, is_due: true, watch: None }
+    /// A read that is not permitted has failed from the start.
+    pub(super) fn new(telemetry: &Telemetry, read: CheckedRead) -> Self {
+        let (read, denial) = read.into_parts();
+        let mut source = Self { read, record: None, phase: Phase::New, is_due: true, watch: None };
+        if let Some(denial) = denial {
+            source.fail(telemetry, denial);
+        }
+        source
     }
 
     pub(super) fn name(&self) -> &StreamName {

@@ -1,55 +1,48 @@
 //! Who may see a subscription. The routes require the action `subscribe`. A subscription reveals
 //! the names and tails of its streams, so each route that shows one also requires `read` on those.
+//! Scope streams do not count here.
 
 use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::values::SubscriptionConfig;
 use headwater_core::wire::subscription::STREAMS_MAX;
 use headwater_engine::SubscriptionStatus;
-use http::request::Parts;
 
 use super::or_refuse;
-use crate::http::access::admission::principal;
+use crate::http::Failure;
 use crate::http::access::subscription::subjects;
-use crate::http::{Access, Failure};
-use crate::node::OwnerHandle;
+use crate::node::{OwnerHandle, Permissions};
 
 /// A subscription, if the credential may see it.
 pub(super) async fn visible_subscription(
     owner: &OwnerHandle,
-    access: &Access,
-    head: &Parts,
+    permissions: Permissions<'_>,
     name: &SubscriptionName,
 ) -> Result<SubscriptionStatus, Failure> {
     let status = or_refuse(owner, owner.engine.subscriptions.status_now(name)).await?;
-    check_all(owner, head, &status, |subject| access.check(head, Action::Read, subject)).await?;
+    check_all(owner, permissions, &status, |it| permissions.require_own(Action::Read, it)).await?;
     Ok(status)
 }
 
 /// The same check for a listing, which omits a subscription instead of refusing the request.
 pub(super) async fn may_see(
     owner: &OwnerHandle,
-    head: &Parts,
+    permissions: Permissions<'_>,
     status: &SubscriptionStatus,
 ) -> bool {
-    let Some(principal) = principal(head) else { return true };
-    check_all(owner, head, status, |subject| principal.check(Action::Read, subject)).await.is_ok()
-}
-
-/// Whether the credential may administer the server.
-pub(super) fn is_operator(head: &Parts) -> bool {
-    principal(head).is_none_or(|principal| principal.check(Action::Admin, Subject::Node).is_ok())
+    let check = |it: Subject<'_>| permissions.has_own(Action::Read, it).then_some(()).ok_or(());
+    check_all(owner, permissions, status, check).await.is_ok()
 }
 
 /// Calls `check` for all that a subscription links or can link.
 async fn check_all<E>(
     owner: &OwnerHandle,
-    head: &Parts,
+    permissions: Permissions<'_>,
     SubscriptionStatus { name, definition, .. }: &SubscriptionStatus,
     check: impl Fn(Subject<'_>) -> Result<(), E>,
 ) -> Result<(), E> {
     let bucket = Subject::Listing(name.bucket(), "");
-    if principal(head).is_none_or(|principal| principal.check(Action::Read, bucket).is_ok()) {
+    if permissions.has_own(Action::Read, bucket) {
         return Ok(());
     }
     subjects(name, &definition.config).try_for_each(&check)?;
@@ -64,18 +57,18 @@ async fn check_all<E>(
 
 /// Checks that the credential may read all streams that a configuration can link.
 pub(super) fn check_config(
-    access: &Access,
-    head: &Parts,
+    permissions: Permissions<'_>,
     name: &SubscriptionName,
     config: &SubscriptionConfig,
 ) -> Result<(), Failure> {
-    subjects(name, config).try_for_each(|subject| access.check(head, Action::Read, subject))
+    subjects(name, config).try_for_each(|subject| permissions.require_own(Action::Read, subject))
 }
 
 pub(super) fn check_streams<'a>(
-    access: &Access,
-    head: &Parts,
+    permissions: Permissions<'_>,
     names: impl IntoIterator<Item = &'a StreamName>,
 ) -> Result<(), Failure> {
-    names.into_iter().try_for_each(|name| access.check(head, Action::Read, Subject::Stream(name)))
+    names
+        .into_iter()
+        .try_for_each(|name| permissions.require_own(Action::Read, Subject::Stream(name)))
 }

@@ -20,8 +20,9 @@ pub(crate) async fn update(
     name: SubscriptionName,
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
+    let permissions = app.permissions(&owner.handle, head);
     let update = read_body(owner, &mut call, &name, SubscriptionBody::update).await?;
-    visible_subscription(owner, &app.access, head, &name).await?;
+    visible_subscription(owner, permissions, &name).await?;
     if let Some(url) = &update.url {
         app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
     }
@@ -38,14 +39,15 @@ pub(crate) async fn seek(
     name: SubscriptionName,
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
+    let permissions = app.permissions(&owner.handle, head);
     let (cursors, incarnations, paused) = read_body(owner, &mut call, &name, |body| {
         Ok((body.cursors()?, body.incarnations("cursors")?, body.unapplied("paused")))
     })
     .await?;
     let check_bucket = owner.handle.same_bucket(name.bucket());
-    let status = visible_subscription(owner, &app.access, head, &name).await?;
+    let status = visible_subscription(owner, permissions, &name).await?;
     or_refuse(owner, paused.check(status.progress.is_paused).map_err(Into::into)).await?;
-    check_streams(&app.access, head, cursors.iter().map(|(stream, _)| stream))?;
+    check_streams(permissions, cursors.iter().map(|(stream, _)| stream))?;
     let (positions, replaced) =
         locate(owner, &name, owner.engine.subscriptions.prepare_seek(&cursors), incarnations)
             .await?;

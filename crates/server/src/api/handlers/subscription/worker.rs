@@ -28,18 +28,19 @@ pub(crate) async fn claim(
     name: SubscriptionName,
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
+    let permissions = app.permissions(&owner.handle, head);
     let (worker, lease_ttl) = read_body(owner, &mut call, &name, |body| {
         Ok((body.worker()?.to_owned(), body.unapplied("lease_ttl_ms")))
     })
     .await?;
-    let status = visible_subscription(owner, &app.access, head, &name).await?;
+    let status = visible_subscription(owner, permissions, &name).await?;
     let stored = status.definition.config.lease_ttl_ms;
     or_refuse(owner, lease_ttl.check(stored).map_err(Into::into)).await?;
     settle_pending(owner, &name).await;
     let claim = || owner.engine.subscriptions.claim(&name, &worker);
     let lease = wait_for_disk(claim).await?.wait().await??;
     // Links may have been added since the check above.
-    check_streams(&app.access, head, lease.links.iter().map(|link| &link.name))?;
+    check_streams(permissions, lease.links.iter().map(|link| &link.name))?;
     let parent = principal(head).map(Principal::reference);
     let claimed = json!({
         "wake_id": lease.fence.wake_id,

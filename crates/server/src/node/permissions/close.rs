@@ -1,0 +1,48 @@
+//! The permission to close an existing stream. A close cannot be undone, so from the level 0.11 of
+//! `--defaults` on, it needs `create` as well as `append`.
+//!
+//! The request alone decides, and not the state of its stream. So no other request can change the
+//! result, and a repeated close needs the same permissions as the first one.
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::ids::StreamName;
+use http::StatusCode;
+
+use super::Permissions;
+use crate::http::Failure;
+
+impl Permissions<'_> {
+    /// Checks a request that may append to the stream `name`, and closes it.
+    pub(crate) async fn require_close(self, name: &StreamName) -> Result<(), Failure> {
+        self.read_for_close(self.unread_bucket(Action::Create, [name])).await?;
+        self.check_close(name)
+    }
+
+    pub(super) async fn read_for_close(self, bucket: Option<&str>) -> Result<(), Failure> {
+        let read = self.read_for(bucket).await;
+        // Without the level, only a warning depends on the scope streams.
+        if self.access.close_needs_create() { read } else { Ok(()) }
+    }
+
+    pub(super) fn check_close(self, name: &StreamName) -> Result<(), Failure> {
+        if self.access.close_needs_create() {
+            return self.check(Action::Create, Subject::Stream(name)).map_err(with_reason);
+        }
+        if let Some(sender) = self.sender
+            && !self.shows(Action::Create, name)
+        {
+            self.access.warn_of_close(sender, name);
+        }
+        Ok(())
+    }
+}
+
+/// Tells a client that may append why this append is forbidden.
+fn with_reason(mut failure: Failure) -> Failure {
+    if let Failure::Problem(problem, _) = &mut failure
+        && problem.status == StatusCode::FORBIDDEN
+    {
+        problem.detail.push_str(" Closing a stream needs the action create as well as append.");
+    }
+    failure
+}
