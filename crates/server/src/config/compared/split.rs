@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use headwater_core::ids::BucketId;
 use headwater_replication::split::RunningNode;
 
+use super::published;
 pub(crate) use super::published::to_publish;
-use super::{published, weaker};
+use super::table::FORWARD_MOVED;
+use super::values::Settings;
 use crate::config::Config;
-use crate::config::compared::published::{FORWARD_MOVED, Settings};
 
 /// The most nodes that one sentence names.
 const NAMED_NODES_MAX: usize = 8;
@@ -43,8 +44,8 @@ impl<'a> Comparison<'a> {
                 continue;
             };
             comparison.is_strict |= Settings(settings).is_set(FORWARD_MOVED);
-            let weaker = weaker::settings(Settings(&own), Settings(settings), buckets);
-            for name in Settings(&own).differences(Settings(settings)) {
+            let weaker = published::weaker(Settings(&own), Settings(settings), buckets);
+            for name in published::differing(Settings(&own), Settings(settings)) {
                 if name != FORWARD_MOVED && !weaker.contains(&name) {
                     comparison.different.entry(name.to_owned()).or_default().insert(url);
                 }

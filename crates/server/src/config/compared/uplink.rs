@@ -3,32 +3,37 @@
 
 use headwater_uplink::Protocol;
 
+use super::released;
+use super::table::ROWS;
 use crate::config::Config;
-use crate::config::compared::table::{self, ComparedBy, ROOT_KEY};
 
-/// The BLAKE3 context of the hashes.
-const CONTEXT: &str = "headwater 2026 shared setting";
+/// The name of a setting, and the hash of its text.
+type Shared = (String, [u8; 32]);
 
-/// The names of the owner's settings that a standby does not share.
-pub(crate) fn differing<'a>(
-    own: &'a [(String, [u8; 32])],
-    of_standby: &'a [(String, [u8; 32])],
-) -> Vec<&'a str> {
-    let unshared = own.iter().filter(|setting| !of_standby.contains(setting));
-    let names = unshared.map(|(name, _)| {
-        // A node with a newer setting adds its name to that of an older one.
-        let start = format!("{name} or ");
-        let mut others = of_standby.iter().map(|(other, _)| other);
-        others.find(|other| other.starts_with(&start)).unwrap_or(name).as_str()
-    });
-    names.collect()
+/// What a standby sends to its owner.
+pub(crate) fn shared_settings(config: &Config, protocol: Protocol) -> Vec<Shared> {
+    let hash = |text: String| blake3::derive_key(released::UPLINK_CONTEXT, text.as_bytes());
+    texts(config, protocol).map(|(name, text)| (name.to_owned(), hash(text))).collect()
 }
 
-/// Their names and hashes.
-pub(crate) fn shared_settings(config: &Config, protocol: Protocol) -> Vec<(String, [u8; 32])> {
-    table::texts(config, ComparedBy::Uplink)
-        .into_iter()
-        .filter(|(name, _)| protocol == Protocol::V1 || *name != ROOT_KEY)
-        .map(|(name, text)| (name.to_owned(), blake3::derive_key(CONTEXT, text.as_bytes())))
-        .collect()
+/// The names of the owner's settings that a standby does not share. A standby that is too old to
+/// know a setting has its default.
+pub(crate) fn differing(config: &Config, protocol: Protocol, of_standby: &[Shared]) -> Vec<String> {
+    let defaults = shared_settings(&Config::default(), protocol);
+    let differs = |own: Shared| {
+        let is_the_same = |other: &str| other == own.0 || released::replaces(other, &own.0);
+        match of_standby.iter().find(|(other, _)| is_the_same(other)) {
+            Some(other) => (*other != own).then(|| other.0.clone()),
+            None => (!defaults.contains(&own)).then_some(own.0),
+        }
+    };
+    shared_settings(config, protocol).into_iter().filter_map(differs).collect()
+}
+
+pub(super) fn texts(
+    config: &Config,
+    protocol: Protocol,
+) -> impl Iterator<Item = (&'static str, String)> {
+    let rows = ROWS.iter().filter_map(|row| Some((row.name, row.uplink_text(config)?)));
+    rows.filter_map(move |row| released::for_uplink(row, config, protocol))
 }

@@ -23,7 +23,7 @@ use crate::api::App;
 use crate::auth::Rules;
 use crate::common::blocking;
 use crate::config::Config;
-use crate::config::compared::uplink::{differing, shared_settings};
+use crate::config::compared::uplink::differing;
 use crate::node::OwnerHandle;
 use crate::node::cluster::{Cluster, Successor};
 
@@ -121,8 +121,7 @@ async fn check_hello(
     };
     let admit = node.members().admit(owner, config.store.peer_policy(), hello.member, hello.proof);
     let proof = admit.await.ok_or("it has not found this node in the store")?;
-    let own = shared_settings(config, protocol);
-    match differing(&own, &hello.settings).join(", ") {
+    match differing(config, protocol, &hello.settings).join(", ") {
         names if names.is_empty() => Ok((owner.epoch(), proof)),
         names => Err(format!("its settings differ: {names}")),
     }

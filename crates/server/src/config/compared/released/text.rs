@@ -1,4 +1,4 @@
-//! The text by which nodes compare a setting (`compared_settings.rs`), for the standard types.
+//! The text by which nodes compare a setting, for the standard types.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

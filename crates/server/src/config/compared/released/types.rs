@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::text::{ComparedText, joined};
 use crate::auth::{ClaimCondition, JwtRules, ScopeClaim, ScopeTemplate, Source};
 use crate::common::limits::Rate;
 use crate::config::Allowed;
-use crate::config::compared::released::text::{ComparedText, joined};
 use crate::config::cors::{Cors, Origins};
 use crate::config::hosts::Hosts;
 use crate::config::trusted_proxies::{Network, Proxies};

@@ -152,7 +152,7 @@ fn the_settings_for_reads_are_noted_and_an_older_node_is_without_them() {
 #[test]
 fn a_node_that_is_older_than_the_level_0_11_is_without_it() {
     let mut older = [node("auth")];
-    older[0].settings.as_mut().unwrap().remove(published::CLOSE_NEEDS_CREATE);
+    older[0].settings.as_mut().unwrap().remove("defaults of 0.11");
     assert_eq!(compare("auth", &older).notes(), [""; 0]);
     assert_eq!(compare("auth", &older).weaknesses(), None);
     let objection = compare("auth level forward", &older).objection().unwrap();

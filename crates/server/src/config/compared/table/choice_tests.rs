@@ -3,10 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ComparedBy, texts};
-use crate::auth::{JwtRules, Rules};
-use crate::config::Config;
-use crate::config::compared::split::to_publish;
+use super::ROWS;
 
 /// The settings that no nodes compare, separated by spaces.
 const NOT_COMPARED: [&str; 6] = [
@@ -43,15 +40,10 @@ fn settings(page: &str) -> BTreeSet<&str> {
     rows.filter_map(|row| Some(row.split_once("` | `HEADWATER_")?.0)).collect()
 }
 
-/// The names that an uplink or a split compares, on a node that accepts JWTs.
+/// The flags that an uplink or a split compares.
 fn compared() -> BTreeSet<String> {
-    let rules = Rules { jwt: Some(JwtRules::minimal()), ..Rules::default() };
-    let mut config = Config { auth: Some(rules), ..Config::default() };
-    config.store.forward_moved = true;
-
-    let published = to_publish(&config).expect("a node that forwards publishes its settings");
-    let mut names: BTreeSet<String> = published.into_keys().collect();
-    names.extend(texts(&config, ComparedBy::Uplink).into_iter().map(|(name, _)| name.to_owned()));
+    let mut names: BTreeSet<String> =
+        ROWS.iter().filter(|row| row.is_compared()).map(|row| row.flag.to_owned()).collect();
     for (part, whole) in PART_OF {
         assert!(names.contains(whole), "--{part} is a part of --{whole}, which is not compared");
         names.insert(part.to_owned());
@@ -72,8 +64,8 @@ fn each_setting_is_compared_or_listed_as_not_compared() {
     for name in settings {
         assert!(
             compared.contains(name) || listed.contains(name),
-            "must nodes agree on --{name}? Add it to `texts` in compared_settings.rs, or else to \
-             NOT_COMPARED"
+            "must nodes agree on --{name}? Add a row to config/compared/table.rs, or else add it \
+             to NOT_COMPARED"
         );
     }
 }

@@ -3,18 +3,37 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use headwater_uplink::Protocol;
+
 use super::*;
 use crate::auth::{
     ClaimCondition, JwtRules, Rules, Scope, ScopeClaim, ScopeStreamTemplate, ScopeTemplate, Source,
 };
 use crate::common::limits::Rate;
 use crate::config::Allowed;
+use crate::config::compared::{published, uplink};
 use crate::config::cors::{Cors, Rule};
 use crate::config::hosts::{Host, Hosts};
 use crate::config::trusted_proxies::{Network, Proxies};
 
+#[derive(Clone, Copy)]
+enum ComparedBy {
+    Uplink,
+    Split,
+}
+
+/// A split compares by name, so its texts are in the order of `OF_BOTH`, and then of the alphabet.
 fn lines(config: &Config, by: ComparedBy) -> Vec<String> {
-    texts(config, by).iter().map(|(name, text)| format!("{name} = {text}")).collect()
+    let texts: Vec<_> = match by {
+        ComparedBy::Uplink => uplink::texts(config, Protocol::V1).collect(),
+        ComparedBy::Split => {
+            let texts = ROWS.iter().filter_map(|row| Some((row.name, row.split_text(config)?)));
+            let mut texts: Vec<_> = texts.collect();
+            texts[OF_BOTH.len()..].sort();
+            texts
+        }
+    };
+    texts.iter().map(|(name, text)| format!("{name} = {text}")).collect()
 }
 
 fn config() -> Config {
@@ -172,4 +191,32 @@ fn the_rules_for_jwts_name_a_newer_setting_only_if_it_is_used() {
         r#"scope_streams: {"/a/{sub}", "/b/{org}"} }"#,
     );
     assert_eq!(newest.text(), expected);
+}
+
+#[test]
+fn the_hashes_of_a_text_are_the_released_ones() {
+    let shared = uplink::shared_settings(&config(), Protocol::V1);
+    let of_uplink = blake3::Hash::from(shared[0].1).to_string();
+    assert_eq!((&*shared[0].0, &of_uplink[..16]), ("auth", "e0b05f19e257459e"));
+    let of_split = published::values(&config()).remove("paused").unwrap().pop_first().unwrap();
+    assert_eq!(&of_split[..16], "082da075fced90a4");
+}
+
+#[test]
+fn a_standby_that_does_not_know_a_setting_has_its_default() {
+    let mut of_standby = uplink::shared_settings(&Config::default(), Protocol::V1);
+    of_standby.retain(|(name, _)| name != "max-append-size");
+    assert_eq!(uplink::differing(&Config::default(), Protocol::V1, &of_standby), [""; 0]);
+    let in_use = Config { append_bytes_max: 1, ..Config::default() };
+    assert_eq!(uplink::differing(&in_use, Protocol::V1, &of_standby), ["max-append-size"]);
+}
+
+#[test]
+fn a_setting_that_replaces_a_name_differs_in_both_directions() {
+    let (usual, with_level) =
+        (Config::default(), Config { close_needs_create: true, ..Config::default() });
+    for (owner, standby) in [(&usual, &with_level), (&with_level, &usual)] {
+        let of_standby = uplink::shared_settings(standby, Protocol::V1);
+        assert_eq!(uplink::differing(owner, Protocol::V1, &of_standby), ["jwt-* or defaults"]);
+    }
 }
