@@ -18,8 +18,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use smallvec::SmallVec;
 
 use crate::ids::{Record, WallTime};
+pub use raw::RawJson;
 use scan::Scan;
 
+mod raw;
 mod scan;
 pub mod state_offsets;
 #[cfg(test)]

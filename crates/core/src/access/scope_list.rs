@@ -7,11 +7,11 @@
 mod tests;
 
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use super::scope::Pattern;
 use super::{Action, Scope, Subject};
 use crate::ids::BucketId;
+use crate::json::RawJson;
 
 /// The longest message of a scope stream that grants anything, in bytes.
 pub const SCOPE_LIST_BYTES_MAX: usize = 256 * 1024;
@@ -65,7 +65,7 @@ struct Actions(u8);
 #[derive(Deserialize)]
 struct Message<'a> {
     #[serde(borrow)]
-    scopes: Vec<&'a RawValue>,
+    scopes: Vec<RawJson<&'a str>>,
 }
 
 impl ScopeList {
@@ -81,8 +81,8 @@ impl ScopeList {
         }
         let Message { scopes } =
             serde_json::from_slice(message).map_err(|_invalid| NoScopeList::Malformed)?;
-        let parse = |entry: &RawValue| {
-            let text: String = serde_json::from_str(entry.get()).ok()?;
+        let parse = |RawJson(entry): RawJson<&str>| {
+            let text: String = serde_json::from_str(entry).ok()?;
             Scope::parse(&text).ok()
         };
         let mut names = String::new();

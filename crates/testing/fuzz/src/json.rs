@@ -2,9 +2,8 @@
 
 use bytes::BytesMut;
 use headwater_core::ids::Record;
-use headwater_core::json::{self, DEPTH_MAX, JsonError, MESSAGES_MAX};
+use headwater_core::json::{self, DEPTH_MAX, JsonError, MESSAGES_MAX, RawJson};
 use headwater_model::json::depth;
-use serde_json::value::RawValue;
 
 /// Both parsers must accept the same bodies, with the same messages.
 pub(crate) fn run(data: &[u8]) {
@@ -43,12 +42,12 @@ pub(crate) fn run(data: &[u8]) {
 
 /// The messages of a body as strings, by `serde_json`.
 fn reference(text: &str) -> Option<Vec<String>> {
-    let whole: Box<RawValue> = serde_json::from_str(text).ok()?;
-    if !whole.get().starts_with('[') {
-        return Some(vec![whole.get().to_owned()]);
+    let RawJson::<&str>(whole) = serde_json::from_str(text).ok()?;
+    if !whole.starts_with('[') {
+        return Some(vec![whole.to_owned()]);
     }
-    let elements: Vec<Box<RawValue>> = serde_json::from_str(whole.get()).expect("it is an array");
-    Some(elements.iter().map(|element| element.get().to_owned()).collect())
+    let elements: Vec<RawJson<String>> = serde_json::from_str(whole).expect("it is an array");
+    Some(elements.into_iter().map(|RawJson(element)| element).collect())
 }
 
 fn check(messages: &json::Messages, wanted: &[String]) {

@@ -3,12 +3,12 @@
 use headwater_core::command::{Body, Command, Decision, Logged, Receipt, View};
 use headwater_core::entry::Entry;
 use headwater_core::ids::{BucketId, NodeTime, ShardNo, WallTime};
+use headwater_core::json::RawJson;
 use headwater_core::multi_append::{self, MultiAppend, MultiDecision, StreamAppend};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Now, State};
 use headwater_core::wire::multi::{STREAMS_MAX, parse_append, parse_framed_append, parse_read};
 use headwater_core::wire::problem::Problem;
-use serde_json::value::RawValue;
 
 /// The longest detail of an error, in bytes.
 const DETAIL_BYTES_MAX: usize = 600;
@@ -50,7 +50,7 @@ fn check_messages(append: &StreamAppend, body: &[u8]) {
         let stored = rest.split_off(..*len as usize).expect("the lengths cover the bytes");
         let message = &stored[..stored.len() - separator];
         assert!(body.windows(message.len()).any(|part| part == message));
-        assert!(separator == 0 || serde_json::from_slice::<&RawValue>(message).is_ok());
+        assert!(separator == 0 || serde_json::from_slice::<RawJson<&str>>(message).is_ok());
     }
     assert!(rest.is_empty());
 }

@@ -19,6 +19,7 @@ fn granted(id: &str, message: &str) -> Result<Vec<String>, NoScopeList> {
 fn an_entry_that_cannot_hold_is_ignored_and_the_others_hold() {
     let message = r#"{"names": {"a": "\ud83d"}, "scopes": [
         "demo/z:read", 7, null, ["demo/x:read"], "\ud83d", "openid", "demo/x:read demo/y:read",
+        {"$serde_json::private::RawValue": 1},
         "*:read", "other:read", "demo2/x:read", "/x:read", "demo/x:admin", "demo/x:read,subscribe",
         "demo\/a*:append,read", "demo:publish", "demo/z:read"
     ]}"#;

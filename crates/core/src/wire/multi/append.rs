@@ -9,14 +9,13 @@ use std::borrow::Cow;
 
 use bytes::{Buf as _, Bytes};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
 use super::{Limited, invalid, invalid_at, message, request, stream_name, too_many};
 use crate::command::Body;
 use crate::content::{ContentType, Mode};
 use crate::ids::BucketId;
 use crate::invalid::{Invalid, code};
-use crate::json::{self, MESSAGES_MAX, Messages, Splitter};
+use crate::json::{self, MESSAGES_MAX, Messages, RawJson, Splitter};
 use crate::lifetime::{ExpiresAt, Lifetime, Ttl};
 use crate::multi_append::{MultiAppend, NewStream, StreamAppend};
 use crate::position::OffsetToken;
@@ -43,14 +42,16 @@ struct Request<'a> {
 struct Element<'a> {
     #[serde(borrow)]
     stream: Cow<'a, str>,
-    messages: Option<&'a RawValue>,
+    #[serde(borrow)]
+    messages: Option<RawJson<&'a str>>,
     frames: Option<usize>,
     content_type: Option<String>,
     producer: Option<Producer<'a>>,
     expected_offset: Option<String>,
     incarnation: Option<String>,
     close: Option<bool>,
-    create: Option<&'a RawValue>,
+    #[serde(borrow)]
+    create: Option<RawJson<&'a str>>,
 }
 
 #[derive(Deserialize)]
@@ -70,7 +71,7 @@ struct Configuration<'a> {
     expires_at: Option<String>,
     retention_rule: Option<String>,
     #[serde(borrow)]
-    attrs: Option<&'a RawValue>,
+    attrs: Option<RawJson<&'a str>>,
 }
 
 /// Parses a body of JSON. `salt` is the one in incarnations.
@@ -162,7 +163,7 @@ impl Element<'_> {
         rest: Option<&mut &[u8]>,
     ) -> Result<Body, Invalid> {
         let is_json = content.mode() == Mode::Json;
-        let body = match (self.messages.map(RawValue::get), self.frames, rest) {
+        let body = match (self.messages.map(|RawJson(text)| text), self.frames, rest) {
             (None, None, _) => return Ok(Body::Empty),
             (Some(_), Some(_), _) => return Err(bad("an append has messages or frames, not both")),
             (None, Some(_), None) => {
@@ -191,7 +192,7 @@ impl Element<'_> {
     }
 
     fn new_stream(&self) -> Result<Option<NewStream>, Invalid> {
-        match self.create.map(RawValue::get) {
+        match self.create.map(|RawJson(text)| text) {
             None | Some("false") => Ok(None),
             Some("true") => Ok(Some(NewStream::default())),
             Some(text) => match serde_json::from_str::<Configuration<'_>>(text) {
@@ -231,7 +232,7 @@ impl Configuration<'_> {
                 return Err(Invalid::new(code::INVALID_LIFETIME, detail));
             }
         };
-        let attributes = self.attrs.map(|attrs| match json::object(attrs.get().as_bytes()) {
+        let attributes = self.attrs.map(|attrs| match json::object(attrs.0.as_bytes()) {
             Ok(text) if text.len() <= ATTRIBUTES_BYTES_MAX => Ok(Bytes::from(text.to_owned())),
             _ => Err(Invalid::new(
                 code::INVALID_ATTRIBUTES,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::value::RawValue;
+use crate::json::RawJson;
 
 /// The conditions of a search. A stream has to meet both.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -58,25 +58,25 @@ fn lower_case(text: &str) -> String {
 
 impl Attribute {
     fn is_in(&self, object: &[u8]) -> bool {
-        let members: BTreeMap<String, &RawValue> =
+        let members: BTreeMap<String, RawJson<&str>> =
             serde_json::from_slice(object).unwrap_or_default();
         let mut named =
             members.iter().filter(|(name, _)| self.name.as_ref().is_none_or(|it| it == *name));
-        named.any(|(_, value)| {
-            if !value.get().starts_with('[') {
+        named.any(|(_, RawJson(value))| {
+            if !value.starts_with('[') {
                 return self.equals(value);
             }
-            let elements: Vec<&RawValue> = serde_json::from_str(value.get()).unwrap_or_default();
-            elements.into_iter().any(|element| self.equals(element))
+            let elements: Vec<RawJson<&str>> = serde_json::from_str(value).unwrap_or_default();
+            elements.into_iter().any(|RawJson(element)| self.equals(element))
         })
     }
 
     /// Numbers are compared as they were written, so that long ids stay exact.
-    fn equals(&self, value: &RawValue) -> bool {
-        if value.get().starts_with('"') {
-            serde_json::from_str::<String>(value.get()).is_ok_and(|text| text == self.value)
+    fn equals(&self, value: &str) -> bool {
+        if value.starts_with('"') {
+            serde_json::from_str::<String>(value).is_ok_and(|text| text == self.value)
         } else {
-            value.get() == self.value
+            value == self.value
         }
     }
 }
