@@ -248,7 +248,7 @@ class Operation:
         await result(self.stream.close())
 
     async def do_delete(self):
-        await result(self.stream.delete())
+        await result(self.stream.delete(expect_offset=self.expect_offset))
 
     async def do_head(self):
         return (await result(self.stream.head())).offset

@@ -29,7 +29,7 @@ export class HeadwaterError extends FetchError {
   }
 }
 
-/** The condition of an append did not hold, because another writer came first. */
+/** The condition of an append or a delete did not hold, because another writer came first. */
 export class Conflict extends HeadwaterError {
   /** The name of the class. */
   override name = "Conflict"

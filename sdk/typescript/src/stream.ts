@@ -335,9 +335,23 @@ export class Stream<T = unknown> {
     }
   }
 
-  /** Also succeeds if the stream does not exist. */
-  async delete({ signal }: CallOptions = {}): Promise<void> {
-    await this.#send("DELETE", "", { signal }).catch(ignore("STREAM_NOT_FOUND", "STREAM_DELETED"))
+  /**
+   * Deletes the stream. Also succeeds if the stream does not exist.
+   *
+   * With `expectOffset`, it throws `Conflict` and deletes nothing if the stream ends at another
+   * offset. A re-created stream of equal length matches too, unless this handle has an
+   * incarnation: see `withIncarnation`.
+   *
+   * @example
+   * ```ts
+   * const { offset, incarnation } = await stream.head()
+   * await stream.withIncarnation(incarnation).delete({ expectOffset: offset })
+   * ```
+   */
+  async delete(options: Pick<AppendOptions, "expectOffset" | "signal"> = {}): Promise<void> {
+    const { expectOffset, signal } = options
+    const request = { headers: { "stream-expected-offset": expectOffset }, signal }
+    await this.#send("DELETE", "", request).catch(ignore("STREAM_NOT_FOUND", "STREAM_DELETED"))
   }
 
   #send(method: string, resource = "", request: Request = {}) {

@@ -166,7 +166,7 @@ function operations(request, signal, emit) {
     },
     fork: async () => void (await stream.fork(request.to, { offset: request.offset })),
     close: () => stream.close(),
-    delete: () => stream.delete(),
+    delete: () => stream.delete({ expectOffset: request.expect_offset }),
     head: async () => (await stream.head()).offset,
     link: async () => (await stream.link()).url,
     async bootstrap() {

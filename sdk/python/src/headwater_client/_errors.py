@@ -27,7 +27,7 @@ class HeadwaterError(Exception):
 
 
 class Conflict(HeadwaterError):
-    """The stream does not end at the expected offset. Nothing was appended."""
+    """The stream does not end at the expected offset. Nothing was appended or deleted."""
 
 
 class Cancelled(Exception):

@@ -344,10 +344,15 @@ class AsyncStream:
         else:
             await self._request("POST", headers={"Stream-Closed": "true"})
 
-    async def delete(self) -> None:
-        """Deletes the stream, if it exists."""
+    async def delete(self, *, expect_offset: str | None = None) -> None:
+        """Deletes the stream, if it exists.
+
+        With `expect_offset`, it raises `Conflict` if the stream ends at another offset. A
+        re-created stream of equal length matches too, unless this handle has an incarnation.
+        """
+        headers = {} if expect_offset is None else {"Stream-Expected-Offset": expect_offset}
         with ignoring("STREAM_NOT_FOUND", "STREAM_DELETED"):
-            await self._request("DELETE")
+            await self._request("DELETE", headers=headers)
 
     @property
     def _endpoint(self) -> Endpoint:

@@ -352,9 +352,17 @@ class Stream:
         """Ends the stream for all writers and readers, in one step with any last messages."""
         run(self._stream.close(*last_messages))
 
-    def delete(self) -> None:
-        """Deletes the stream, if it exists."""
-        run(self._stream.delete())
+    def delete(self, *, expect_offset: str | None = None) -> None:
+        """Deletes the stream, if it exists.
+
+        Args:
+            expect_offset: The offset at which the stream must end. A re-created stream of equal
+                length matches too, unless this handle has an incarnation: see `with_incarnation`.
+
+        Raises:
+            Conflict: The stream ends at another offset, and was not deleted.
+        """
+        run(self._stream.delete(expect_offset=expect_offset))
 
 
 def _messages(start: OpenBootstrap, owner: Threads) -> Iterator[Any]:
