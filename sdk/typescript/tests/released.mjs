@@ -292,13 +292,20 @@ function extract(release) {
   return folder
 }
 
+/** A helper without `openRoute` and the imports for it. A change of a proxy affects no package. */
+const withoutProxy = (text) =>
+  text
+    .replace(/^export async function openRoute\(.*?^\}\n/ms, "")
+    .replace(/^import .* from "(node:.*|.*\/proxy\.mjs)"\n/gm, "")
+
 /** Whether today's tests have the helpers of this code. `support.mjs` calls only the constructor. */
 function hasCurrentHelpers(folder, code) {
   const helpers = [...code.matchAll(/from "\.\/(.+)"/g)].map(([, name]) => name)
   return helpers.every((name) => {
     if (name === "support.mjs") return true
     const text = read(folder, TESTS, name)
-    const isSame = existsSync(join(ROOT, TESTS, name)) && text === read(ROOT, TESTS, name)
+    if (!existsSync(join(ROOT, TESTS, name))) return false
+    const isSame = withoutProxy(text) === withoutProxy(read(ROOT, TESTS, name))
     return isSame && hasCurrentHelpers(folder, text)
   })
 }
