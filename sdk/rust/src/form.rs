@@ -7,11 +7,11 @@ use std::collections::HashMap;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, Method, Response, StatusCode};
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use crate::error::{HeadwaterError, Result};
 use crate::foreign::{BODY_BYTES, error_code_in, has_messages};
 use crate::message::{FRAMES, JSON};
+use crate::page::RawMessage;
 use crate::response::{PROBLEM, broken_off, has_protocol_header, has_type, header};
 
 const OFFSET_DIGITS: usize = 20;
@@ -41,7 +41,7 @@ enum Form {
     Any,
 }
 
-type Members<'a> = HashMap<String, &'a RawValue>;
+type Members<'a> = HashMap<String, RawMessage<'a>>;
 
 impl ResponseForm {
     /// That of a read of a stream, whatever its path is.
@@ -295,4 +295,16 @@ fn of_server(method: &str, route: &[&str]) -> Form {
         ("GET", ["stats"]) => "samples",
         _ => return Form::NotHtml,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_may_have_the_name_that_serde_json_reserves() {
+        let body = br#"{"streams":[{"messages":[{"$serde_json::private::RawValue":"{}"}]}]}"#;
+        let response = Response::builder().header(CONTENT_TYPE, JSON).body(()).unwrap();
+        ResponseForm::of(&Method::POST, "/-/read/demo").check(&response, body).unwrap();
+    }
 }

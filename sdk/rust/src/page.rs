@@ -1,10 +1,12 @@
 //! The response to a read of one stream.
 
+mod raw_message;
+
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Response, StatusCode};
 use serde::Deserialize;
-use serde_json::value::RawValue;
 
+pub(crate) use self::raw_message::RawMessage;
 use crate::error::Result;
 use crate::message::{Message, split_frame};
 use crate::response::{self, broken_off, header, incarnation, next_offset};
@@ -64,7 +66,7 @@ pub struct Batch {
 struct Record<'a> {
     time_ms: Option<u64>,
     #[serde(borrow)]
-    value: &'a RawValue,
+    value: RawMessage<'a>,
 }
 
 impl Batch {
@@ -109,7 +111,7 @@ impl Batch {
         if has_times {
             for line in body.split(|&byte| byte == b'\n').filter(|line| !line.is_empty()) {
                 let Record { time_ms, value } = response::json(line)?;
-                batch.messages.push(value.get().into());
+                batch.messages.push(value.0.into());
                 batch.times.push(time_ms);
             }
         } else {
@@ -143,5 +145,19 @@ impl Batch {
         };
         let bytes: usize = self.messages.iter().map(|message| message.0.len()).sum();
         Some((bytes as u64) < self.offset.parse::<u64>().ok()?.checked_sub(start)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_with_a_time_may_have_the_name_that_serde_json_reserves() {
+        let message = r#"{"a": {"$serde_json::private::RawValue": 1.0}}"#;
+        let line = format!("{{\"record\":0,\"time_ms\":7,\"value\":{message}}}\n");
+        let response = Response::builder().header("stream-next-offset", "47").body(line.into());
+        let batch = Batch::of_page(&response.unwrap(), None, true).unwrap();
+        assert_eq!((batch.messages, batch.times), (vec![message.into()], vec![Some(7)]));
     }
 }

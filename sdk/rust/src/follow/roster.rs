@@ -6,13 +6,12 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
 
 use super::inbox::{Inbox, News};
 use crate::error::{HeadwaterError, Result};
 use crate::message::Message;
-use crate::page::Batch;
+use crate::page::{Batch, RawMessage};
 use crate::response;
 
 pub(crate) const MAX_STREAMS: usize = 1000;
@@ -62,7 +61,7 @@ struct RawEntry<'a> {
     stream: String,
     status: u16,
     #[serde(borrow)]
-    messages: Vec<&'a RawValue>,
+    messages: Vec<RawMessage<'a>>,
     next_offset: Option<String>,
     incarnation: Option<String>,
     encoding: Option<String>,
@@ -82,11 +81,11 @@ impl Entry {
         let Some(offset) = raw.next_offset.filter(|_| status == 200) else {
             return Ok(Self { stream, batch: None });
         };
-        let decode = |text: &&RawValue| {
+        let decode = |&RawMessage(text): &RawMessage<'_>| {
             if raw.encoding.is_none() {
-                return Ok(text.get().into());
+                return Ok(text.into());
             }
-            let text: String = response::json(text.get().as_bytes())?;
+            let text: String = response::json(text.as_bytes())?;
             STANDARD.decode(text).map(Message).map_err(HeadwaterError::bad_connection)
         };
         let messages = raw.messages.iter().map(decode).collect::<Result<_>>()?;
@@ -207,5 +206,20 @@ impl Followed {
             }
             stays && is_open
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_of_a_shared_connection_may_have_the_name_that_serde_json_reserves() {
+        let message = r#"[{"$serde_json::private::RawValue": "{}"}]"#;
+        let entry =
+            format!(r#"{{"stream":"a","status":200,"messages":[{message}],"next_offset":"43"}}"#);
+        let mut entries =
+            Entry::parse_all(format!(r#"{{"streams":[{entry}]}}"#).as_bytes()).unwrap();
+        assert_eq!(entries.remove(0).batch.unwrap().messages, [message.into()]);
     }
 }
