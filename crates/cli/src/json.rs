@@ -4,9 +4,9 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use headwater_core::json::RawJson;
 use headwater_server::text_file;
 use serde::de::IgnoredAny;
-use serde_json::value::RawValue;
 
 /// Whether `content_type` is `application/json`, with or without parameters.
 pub(crate) fn is_json(content_type: &str) -> bool {
@@ -51,14 +51,14 @@ pub(crate) fn messages(text: &[u8]) -> Result<Vec<&[u8]>, serde_json::Error> {
     if !is_array(text) {
         return Ok(vec![text]);
     }
-    let elements: Vec<&RawValue> = serde_json::from_slice(text)?;
-    Ok(elements.into_iter().map(|element| element.get().as_bytes()).collect())
+    let elements: Vec<RawJson<&str>> = serde_json::from_slice(text)?;
+    Ok(elements.into_iter().map(|element| element.0.as_bytes()).collect())
 }
 
 /// The values in `text`, if it is nothing but JSON values, one after the other.
 pub(crate) fn values(text: &[u8]) -> Option<Vec<&[u8]>> {
-    let values = serde_json::Deserializer::from_slice(text).into_iter::<&RawValue>();
-    values.map(|value| Some(value.ok()?.get().as_bytes())).collect()
+    let values = serde_json::Deserializer::from_slice(text).into_iter::<RawJson<&str>>();
+    values.map(|value| Some(value.ok()?.0.as_bytes())).collect()
 }
 
 /// The body that appends the JSON values in `text`. Other text is returned as it is, so that the
@@ -81,9 +81,9 @@ pub(crate) fn body(text: &[u8], keep_arrays: bool) -> Cow<'_, [u8]> {
 
 /// Appends each element of the JSON array `text` to `out`, one per line.
 pub(crate) fn array_to_lines(text: &[u8], out: &mut Vec<u8>) -> Result<(), serde_json::Error> {
-    let elements: Vec<&RawValue> = serde_json::from_slice(text)?;
+    let elements: Vec<RawJson<&str>> = serde_json::from_slice(text)?;
     for element in elements {
-        push_line(element.get().as_bytes(), out);
+        push_line(element.0.as_bytes(), out);
     }
     Ok(())
 }

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use headwater_core::json::RawJson;
 use serde::Deserializer as _;
 use serde::de::Visitor;
-use serde_json::value::RawValue;
 
 /// The text of a JSON value. It is empty for a missing one.
 #[derive(Debug, Clone, Copy, Default)]
@@ -29,9 +29,9 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn get(self, name: &str) -> Self {
-        let members: BTreeMap<String, &'a RawValue> =
+        let members: BTreeMap<String, RawJson<&'a str>> =
             serde_json::from_str(self.0).unwrap_or_default();
-        Self(members.get(name).map_or("", |&value| value.get()))
+        Self(members.get(name).map_or("", |value| value.0))
     }
 
     /// The member `type`.
@@ -40,8 +40,8 @@ impl<'a> Node<'a> {
     }
 
     pub(super) fn elements(self) -> Vec<Self> {
-        let elements: Vec<&'a RawValue> = serde_json::from_str(self.0).unwrap_or_default();
-        elements.into_iter().map(|element| Self(element.get())).collect()
+        let elements: Vec<RawJson<&'a str>> = serde_json::from_str(self.0).unwrap_or_default();
+        elements.into_iter().map(|element| Self(element.0)).collect()
     }
 
     /// The text of a string.

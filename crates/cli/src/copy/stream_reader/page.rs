@@ -2,7 +2,7 @@
 
 use std::io::{BufRead as _, BufReader, Read};
 
-use serde_json::value::RawValue;
+use headwater_core::json::RawJson;
 
 use crate::client::page::{FRAMES, read_frame};
 use crate::client::{Response, json_body};
@@ -36,7 +36,7 @@ pub(crate) fn frames<R: Read>(
 }
 
 pub(super) fn array(response: Response, each: Each<'_>) -> Outcome {
-    json_body::elements(response, |element: Box<RawValue>| each(element.get().as_bytes()))
+    json_body::elements(response, |element: RawJson<String>| each(element.0.as_bytes()))
 }
 
 pub(super) fn has_lines(response: &Response) -> bool {
@@ -73,10 +73,10 @@ pub(super) fn json_line(line: &[u8], each: Each<'_>) -> Outcome {
     if line.trim_ascii().is_empty() {
         return Ok(());
     }
-    let value: &RawValue = serde_json::from_slice(line).map_err(|error| {
+    let value: RawJson<&str> = serde_json::from_slice(line).map_err(|error| {
         Failure::because(Exit::Failed, "a line of the source is not one JSON value", &error)
     })?;
-    each(value.get().as_bytes())
+    each(value.0.as_bytes())
 }
 
 pub(super) fn pieces(response: Response, each: Each<'_>) -> Outcome {
