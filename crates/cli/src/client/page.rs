@@ -87,9 +87,19 @@ impl Pages<'_> {
         if !page.is_framed {
             return Ok(page.response.promised("content-type")?.to_owned());
         }
+        Ok(self.read_at_tail()?.promised("content-type")?.to_owned())
+    }
+
+    /// The offset at which the stream ends now, if the server tells it. `HEAD` would not do: a cache
+    /// can turn that into a read of the first page.
+    pub(crate) fn tail(&self) -> Option<String> {
+        let response = self.read_at_tail().ok().filter(|it| it.flag("stream-up-to-date"))?;
+        response.header("stream-next-offset").map(str::to_owned)
+    }
+
+    fn read_at_tail(&self) -> Result<Response, Failure> {
         let call = self.client.stream_call(Method::GET, self.stream, None, self.what);
-        let at_end = call.pinned(self.pin).query("offset", "now").send()?;
-        Ok(at_end.promised("content-type")?.to_owned())
+        call.pinned(self.pin).query("offset", "now").send()
     }
 }
 
@@ -112,13 +122,23 @@ impl Page {
 
     /// Prints a page of bytes or lines. Other servers send a whole stream as one page, so it need
     /// not fit into memory.
-    pub(crate) fn print(mut self) -> Outcome {
+    pub(crate) fn print(self) -> Outcome {
+        self.print_after(|| ())
+    }
+
+    /// Like [`Self::print`]. `first` runs before the output can block, and does not hold up the
+    /// download.
+    pub(crate) fn print_after(mut self, first: impl FnOnce()) -> Outcome {
         if self.is_framed {
-            return print(&self.receive(false)?);
+            let bytes = self.receive(false)?;
+            first();
+            return print(&bytes);
         }
         let lost = self.response.on_lost();
         let mut received = Received::default();
-        pump(&mut self.response.into_spool(), &lost, |piece| received.add(piece))?;
+        let mut spool = self.response.into_spool();
+        first();
+        pump(&mut spool, &lost, |piece| received.add(piece))?;
         received.check(self.length).map_err(|error| lost(&error))
     }
 
@@ -193,6 +213,14 @@ pub(crate) fn offset_number(offset: &str) -> Option<u64> {
         return Some(0);
     }
     offset.strip_prefix(FIRST_GENERATION).unwrap_or(offset).parse().ok()
+}
+
+/// Whether `offset` is at or after `tail`. Offsets of equal length sort as text on all servers.
+pub(crate) fn reaches(offset: &str, tail: &str) -> bool {
+    match offset_number(offset).zip(offset_number(tail)) {
+        Some((offset, tail)) => offset >= tail,
+        None => offset.len() == tail.len() && offset >= tail,
+    }
 }
 
 /// Reads the next frame into `message`. Returns `false` at the end of `body`.

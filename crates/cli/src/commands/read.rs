@@ -1,5 +1,6 @@
 //! `headwater read`: reads a stream up to its current end.
 
+use std::cell::LazyCell;
 use std::num::ParseIntError;
 use std::str::FromStr;
 
@@ -9,7 +10,7 @@ use crate::address::StreamAddress;
 use crate::answer::{Chat, Joiner};
 use crate::client::incarnation::Pin;
 use crate::client::link::OrLink;
-use crate::client::page::{NDJSON, Page, Pages};
+use crate::client::page::{NDJSON, Page, Pages, reaches};
 use crate::client::server_args::ServerArgs;
 use crate::client::{Client, EARLIEST, snapshot};
 use crate::failure::hint::shell;
@@ -21,7 +22,9 @@ use crate::source::point_in_time::time;
 /// Read a stream up to its current end.
 ///
 /// Prints the stored bytes. A JSON stream is printed as one array, or with --json as one message
-/// per line. If the beginning was discarded, the output starts at the retained offset.
+/// per line. If the beginning was discarded, the output starts at the retained offset. The
+/// command ends even if a writer is faster than the reader of its output. Its last page can include
+/// messages that were appended after it began.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -144,13 +147,22 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
     let mut joiner = (args.join && is_json(&content_type)).then(|| Joiner::new(&args.stream));
     // The arrays of all pages are joined into one, without changing the messages.
     let (is_array, mut has_begun) = (!args.json && is_json(&content_type), false);
+    // Behind a faster writer, no page is up to date. If the first page is not the last, the tail
+    // must be beyond it; any other is an old response from a cache.
+    let first_end = page.response.promised("stream-next-offset")?.to_owned();
+    let tail = LazyCell::new(|| pages.tail().filter(|tail| !reaches(&first_end, tail)));
     loop {
         let next = page.response.promised("stream-next-offset")?.to_owned();
-        let at_tail = page.response.flag("stream-up-to-date");
+        let mut is_last = page.response.flag("stream-up-to-date");
+        let mut compare_with_tail =
+            || is_last = is_last || tail.as_deref().is_some_and(|tail| reaches(&next, tail));
         if let Some(joiner) = &mut joiner {
-            joiner.print(&page.receive(true)?)?;
+            let body = page.receive(true)?;
+            compare_with_tail();
+            joiner.print(&body)?;
         } else if is_array {
             let body = page.receive(true)?;
+            compare_with_tail();
             let inner = elements(&body).ok_or_else(|| {
                 page.response.protocol_error("a page of a JSON stream is not an array")
             })?;
@@ -160,9 +172,9 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
                 has_begun = true;
             }
         } else {
-            page.print()?;
+            page.print_after(compare_with_tail)?;
         }
-        if at_tail {
+        if is_last {
             break;
         }
         page = pages.request(&[("offset", &next)])?;

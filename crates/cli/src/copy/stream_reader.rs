@@ -17,12 +17,12 @@ use headwater_core::values::Properties;
 use headwater_core::wire::headers::Fields;
 use http::Method;
 
-use self::length::{LengthCheck, reaches};
+use self::length::LengthCheck;
 use self::page::Each;
 use self::resume::Resume;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
-use crate::client::page::{FRAMES, FRAMES_OR_PLAIN, OFFSET_DIGITS, has_frames};
+use crate::client::page::{FRAMES, FRAMES_OR_PLAIN, OFFSET_DIGITS, has_frames, reaches};
 use crate::client::snapshot_body::SnapshotBody;
 use crate::client::{Call, Client, EARLIEST, Response, retry, snapshot};
 use crate::copy::copy_of::{CopyOf, SourcePath};

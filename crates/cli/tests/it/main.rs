@@ -38,6 +38,7 @@ mod otel;
 mod partial_damage;
 mod pipelines;
 mod portable;
+mod read_end;
 mod reserved_names;
 mod restores;
 mod retention;

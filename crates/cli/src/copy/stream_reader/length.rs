@@ -44,14 +44,6 @@ impl LengthCheck {
     }
 }
 
-/// Whether `offset` is at or after `tail`. Offsets of equal length sort as text on all servers.
-pub(super) fn reaches(offset: &str, tail: &str) -> bool {
-    match number(offset).zip(number(tail)) {
-        Some((offset, tail)) => offset >= tail,
-        None => offset.len() == tail.len() && offset >= tail,
-    }
-}
-
 /// Fails if the last page ends at `end`, before `tail`.
 pub(super) fn check_end(end: &str, tail: &str) -> Outcome {
     if number(end).zip(number(tail)).is_some_and(|(end, tail)| end < tail) {

@@ -10,8 +10,8 @@ use headwater_core::wire::headers::NUMBER_MAX;
 use http::{Method, StatusCode};
 use serde_json::{Map, Value};
 
-use super::length::reaches;
 use super::{ATTRIBUTES_BYTES_MAX, Marker, Snapshot, StreamReader, head};
+use crate::client::page::reaches;
 use crate::client::snapshot_body::SnapshotBody;
 use crate::client::{EARLIEST, Response, retry, snapshot};
 use crate::failure::{Exit, Failure};
