@@ -4,10 +4,11 @@ mod buffer;
 mod mistakes;
 mod read_ahead;
 
-use std::fs::File;
+use std::fs::{File, FileType};
 use std::io::{self, Cursor, IsTerminal as _, Read, Seek as _, SeekFrom};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
+use std::time::Duration;
 
 use headwater_os::stdio;
 
@@ -48,11 +49,19 @@ pub(crate) fn has_writer(data: Option<&str>) -> bool {
     data.is_none_or(|data| data == "-") && is_stdin_piped()
 }
 
+/// Whether the input is neither an argument nor a file.
+pub(crate) fn may_be_endless(data: Option<&str>) -> bool {
+    data.is_none_or(|data| data == "-") && !stdin_type().is_ok_and(|kind| kind.is_file())
+}
+
 /// Whether stdin comes from another program. Some runtimes start their children with sockets.
 fn is_stdin_piped() -> bool {
-    let stdin = io::stdin().as_fd().try_clone_to_owned().map(File::from);
-    let kind = stdin.and_then(|stdin| stdin.metadata()).map(|found| found.file_type());
-    kind.is_ok_and(|kind| kind.is_fifo() || kind.is_socket())
+    stdin_type().is_ok_and(|kind| kind.is_fifo() || kind.is_socket())
+}
+
+fn stdin_type() -> io::Result<FileType> {
+    let stdin = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    Ok(stdin.metadata()?.file_type())
 }
 
 /// If stdin is a file, lets `read` read all of it, then seeks back to the start.
@@ -106,6 +115,11 @@ impl<R: Read> Lines<R> {
 impl Lines<ReadAhead> {
     pub(crate) fn control(&self) -> InputControl {
         self.input.control()
+    }
+
+    /// Whether the input ends within `timeout`, without another line.
+    pub(crate) fn ends_within(&mut self, timeout: Duration) -> bool {
+        self.rest.is_empty() && self.input.ends_within(timeout)
     }
 }
 

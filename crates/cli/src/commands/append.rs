@@ -7,6 +7,7 @@ mod retry;
 mod signals;
 
 use std::borrow::Cow;
+use std::time::Duration;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
@@ -38,8 +39,12 @@ use crate::output::screen::{Field, Screen, say};
 ///
 /// With these flags, the command keeps reading for up to 10 s after Ctrl-C or SIGTERM to store a
 /// job's last output, and --close then leaves the stream open. --lines and --batch keep reading
-/// only from a pipe, and drop an unfinished last line. A job that takes longer gets SIGPIPE. To
-/// avoid that, ignore the signals: `job | (trap '' INT TERM; exec headwater append …)`.
+/// only from a pipe, and drop an unfinished last line. If more than 1 MiB of input is waiting when
+/// the signal arrives, they drop it and stop at once. A job that outlasts the command can get
+/// SIGPIPE. To avoid that, ignore the signals: `job | (trap '' INT TERM; exec headwater append …)`.
+///
+/// If the reader of the --json output exits, --lines and --batch still store the rest of a file.
+/// With a pipe, they stop, and exit with 1 unless they have stored all input.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -139,6 +144,9 @@ impl Pieces {
 const NOT_FENCED: [&str; 4] =
     ["PRODUCER_GAP", "PRODUCER_EPOCH_START", "PRODUCER_LIMIT", "STREAM_CLOSED"];
 
+/// When the reader of stdout has gone, the command waits this long for the end of a quiet pipe.
+const INPUT_END_DELAY_MAX: Duration = Duration::from_secs(1);
+
 const EXAMPLES: &str = "\
 Examples:
   headwater append demo/hello 'hello'
@@ -163,7 +171,6 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
 /// Appends the input as a whole, or by lines.
 fn append(args: &Args, screen: Screen, job: Option<&Job>) -> Outcome {
     let mut appender = Appender::open(args, screen, None)?;
-    let what = appender.what.clone();
     let is_json = json::is_json(&appender.content_type);
     if let Some(argument) = args.data.as_deref().filter(|data| !is_json && *data != "-") {
         warn_of_charset(argument, &appender.content_type);
@@ -180,6 +187,15 @@ fn append(args: &Args, screen: Screen, job: Option<&Job>) -> Outcome {
         })?;
         return appender.finish();
     }
+    append_lines(&mut appender, job)?;
+    interrupt::check_at_once()?;
+    appender.finish()
+}
+
+/// Appends the input with --lines or --batch, and closes the stream if that was asked for.
+fn append_lines(appender: &mut Appender<'_>, job: Option<&Job>) -> Outcome {
+    let (args, what) = (appender.args, appender.what.clone());
+    let is_json = json::is_json(&appender.content_type);
     let reads_stdin = args.data.as_deref().is_none_or(|data| data == "-");
     if is_json && reads_stdin {
         // A file is checked as a whole before anything is sent.
@@ -187,9 +203,11 @@ fn append(args: &Args, screen: Screen, job: Option<&Job>) -> Outcome {
     }
     let mut checked = Checked::new(&what, args.keep_arrays);
     let mut warns_of_arrays = is_json && !args.keep_arrays;
-    let mut lines = job.map_or_else(|| input::lines(args.data.as_deref()), Job::lines);
+    let mut input = job.map_or_else(|| input::lines(args.data.as_deref()), Job::lines);
     let check_finished = || job.map_or(Ok(()), Job::check_finished);
-    while let Some(block) = lines.next_block()? {
+    let set_stored = |bytes| job.into_iter().for_each(|job| job.set_stored(bytes));
+    let mut block_start = 0;
+    while let Some(block) = input.next_block()? {
         if !block.ends_with(b"\n") {
             check_finished().inspect_err(|_| say("the unfinished last line is not stored"))?;
         }
@@ -205,26 +223,36 @@ fn append(args: &Args, screen: Screen, job: Option<&Job>) -> Outcome {
             say("each element of an array becomes a message; --keep-arrays stores lines unchanged");
             warns_of_arrays = false;
         }
-        if args.pieces.batch {
-            for batch in batch::split(&lines) {
-                appender.batch(batch)?;
-            }
+        let requests: Vec<&[&[u8]]> = if args.pieces.batch {
+            batch::split(&lines).collect()
         } else {
-            lines.chunks(APPENDS_MAX).try_for_each(|lines| appender.each(lines))?;
+            lines.chunks(APPENDS_MAX).collect()
+        };
+        let mut stored = block_start;
+        for lines in requests {
+            appender.check_reader()?;
+            if args.pieces.batch { appender.batch(lines) } else { appender.each(lines) }?;
+            stored += lines.iter().map(|line| line.len()).sum::<usize>();
+            set_stored(stored);
         }
+        // This also counts the blank lines.
+        block_start += block.len();
+        set_stored(block_start);
         if let Some(producer) = &mut appender.producer {
             producer.unconfirmed_since = None;
         }
         if let Some(wrong) = wrong {
             return Err(appender.progress(wrong));
         }
+        if appender.has_to_stop() && !input.ends_within(INPUT_END_DELAY_MAX) {
+            appender.check_reader()?;
+        }
     }
     if args.close {
         check_finished()?;
         appender.close()?;
     }
-    interrupt::check_at_once()?;
-    appender.finish()
+    Ok(())
 }
 
 /// Whether `failure` is about a limit of one append, and no line of `data` exceeds that.
@@ -285,6 +313,8 @@ struct Appender<'a> {
     sent: u64,
     /// Result fields of the last append.
     last: Vec<Field>,
+    /// Set when the reader of stdout has gone.
+    has_lost_reader: bool,
     args: &'a Args,
     screen: Screen,
 }
@@ -301,6 +331,7 @@ impl<'a> Appender<'a> {
             buffer,
             sent: 0,
             last: Vec::new(),
+            has_lost_reader: false,
             args,
             screen,
         };
@@ -519,14 +550,36 @@ impl<'a> Appender<'a> {
     }
 
     fn appended(&mut self, fields: Vec<Field>) -> Outcome {
-        if self.args.json {
+        if !self.args.json {
+            self.last = fields;
+        } else if !self.has_lost_reader {
             let printed = self.screen.record(&fields, true);
-            // Ctrl-C also ends the reader of stdout, but the job's last lines are still to come.
-            let is_interrupted = interrupt::check_at_once().is_err();
-            return if is_interrupted { unless_broken_pipe(printed) } else { printed };
+            self.has_lost_reader = matches!(printed, Err(Failure::BrokenPipe));
+            unless_broken_pipe(printed)?;
         }
-        self.last = fields;
         Ok(())
+    }
+
+    /// Whether the reader of stdout has gone, and nothing else may ever end the command. Ctrl-C
+    /// also ends that reader, but then the job's last lines are still to come.
+    fn has_to_stop(&self) -> bool {
+        self.has_lost_reader
+            && input::may_be_endless(self.args.data.as_deref())
+            && interrupt::check_at_once().is_ok()
+    }
+
+    /// Before more input is stored: fails if the command has to stop.
+    fn check_reader(&self) -> Outcome {
+        if !self.has_to_stop() {
+            return Ok(());
+        }
+        let open = if self.args.close { ", and the stream stays open" } else { "" };
+        let failure = Failure::new(Exit::Failed, format!("cannot {}", self.what))
+            .causes([format!(
+                "the reader of the output has gone, so the rest of the input is dropped{open}"
+            )])
+            .hint("omit --json, or read all of its output");
+        Err(self.progress(failure))
     }
 
     fn refused(&self, status: StatusCode, result: &Value) -> Failure {

@@ -3,10 +3,11 @@
 
 use std::io::{self, Cursor, Read};
 use std::ops::Range;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, OnceLock};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The most bytes of one read, and the most reads that are kept.
 const PIECE_BYTES: usize = 64 << 10;
@@ -26,11 +27,12 @@ pub(crate) struct ReadAhead {
     error: Option<io::Error>,
 }
 
-/// Lets other threads end the input of a [`ReadAhead`], and see when it has ended.
+/// Lets other threads end the input of a [`ReadAhead`], and see how far it was read.
 #[derive(Debug, Clone)]
 pub(crate) struct InputControl {
     sender: SyncSender<Piece>,
     times: Arc<OnceLock<Range<Instant>>>,
+    bytes_read: Arc<AtomicUsize>,
 }
 
 impl InputControl {
@@ -45,6 +47,11 @@ impl InputControl {
         self.times.get()
     }
 
+    /// The number of bytes that were read from the input so far.
+    pub(crate) fn bytes_read(&self) -> usize {
+        self.bytes_read.load(Ordering::Relaxed)
+    }
+
     fn fill(&self, mut input: impl Read) {
         let begun_at = Instant::now();
         let mut buffer = vec![0; PIECE_BYTES];
@@ -53,7 +60,9 @@ impl InputControl {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 read => read.map(|len| buffer[..len].to_vec()),
             };
-            let is_last = piece.as_ref().map_or(true, Vec::is_empty);
+            let len = piece.as_ref().map_or(0, Vec::len);
+            self.bytes_read.fetch_add(len, Ordering::Relaxed);
+            let is_last = len == 0;
             if is_last {
                 self.times.get_or_init(|| begun_at..Instant::now());
             }
@@ -74,12 +83,37 @@ impl ReadAhead {
 
     fn empty() -> Self {
         let (sender, pieces) = mpsc::sync_channel(PIECES_MAX);
-        let control = InputControl { sender, times: Arc::default() };
+        let control = InputControl { sender, times: Arc::default(), bytes_read: Arc::default() };
         Self { pieces, control, begun: Cursor::default(), has_ended: false, error: None }
     }
 
     pub(super) fn control(&self) -> InputControl {
         self.control.clone()
+    }
+
+    /// Whether the input ends within `timeout`, with nothing left to read.
+    pub(super) fn ends_within(&mut self, timeout: Duration) -> bool {
+        if self.is_drained()
+            && !self.has_ended
+            && let Ok(piece) = self.pieces.recv_timeout(timeout)
+        {
+            self.begin(piece);
+        }
+        self.is_drained() && self.has_ended
+    }
+
+    fn is_drained(&self) -> bool {
+        self.begun.position() >= self.begun.get_ref().len() as u64
+    }
+
+    fn begin(&mut self, piece: Piece) {
+        match piece {
+            Ok(bytes) if !bytes.is_empty() => self.begun = Cursor::new(bytes),
+            last => {
+                self.has_ended = true;
+                self.error = last.err();
+            }
+        }
     }
 }
 
@@ -88,11 +122,7 @@ impl Read for ReadAhead {
         let mut len = self.begun.read(out)?;
         while len < out.len() && !self.has_ended {
             match if len == 0 { self.pieces.recv().ok() } else { self.pieces.try_recv().ok() } {
-                Some(Ok(piece)) if !piece.is_empty() => self.begun = Cursor::new(piece),
-                Some(last) => {
-                    self.has_ended = true;
-                    self.error = last.err();
-                }
+                Some(piece) => self.begin(piece),
                 None => break,
             }
             len += self.begun.read(&mut out[len..])?;

@@ -1,7 +1,7 @@
 //! The commands in a shell's pipeline: readers that leave, and signals.
 
 use std::fs::{self, File};
-use std::io::{BufReader, Read as _};
+use std::io::{self, BufReader, Read as _, Write as _};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt as _;
@@ -114,7 +114,7 @@ fn after_a_signal_whole_lines_are_stored_and_the_signal_ends_the_command() {
     for (flag, name, number) in [("--lines", "INT", SIGINT), ("--batch", "TERM", SIGTERM)] {
         let mut job = started_job(&server, &[flag, "--close", "--json"]);
         signal(&job.append, name);
-        job.await_note("interrupted");
+        job.await_note("a second Ctrl-C stops at once");
         // The signal has also ended the reader of the output.
         drop(job.append.stdout.take());
         expected += "first\n";
@@ -147,6 +147,83 @@ fn a_deadline_or_a_second_ctrl_c_ends_lines_although_the_input_stays_open() {
     assert_eq!(await_end(&mut once.append).signal(), Some(SIGTERM));
     assert_eq!(stored(&server), b"first\nfirst\n");
     assert!(!is_closed(&server));
+}
+
+#[test]
+fn a_signal_drops_a_backlog_at_once() {
+    let directory = Directory::new();
+    let server = with_log(&directory, &[]);
+    for (flag, name, number) in [("--lines", "INT", SIGINT), ("--batch", "TERM", SIGTERM)] {
+        // Nobody reads the results, so the command gets no further than a few thousand lines.
+        let mut job = Job::of(server.client(&["append", LOG, flag, "--close", "--json"]));
+        job.write(numbered(100_000, |n| format!("{n:019}")));
+        signal(&job.append, name);
+        job.await_note("dropped the rest of the input");
+        assert_eq!(await_end(&mut job.append).signal(), Some(number));
+        assert!(!is_closed(&server));
+    }
+}
+
+#[test]
+fn input_that_is_stored_does_not_count_as_a_backlog() {
+    let directory = Directory::new();
+    let server = with_log(&directory, &[]);
+    let output = numbered(30, |_| "x".repeat(100_000));
+    let mut job = Job::of(server.client(&["append", LOG, "--lines"]));
+    job.write(&output);
+    await_stored(&server, &output);
+    // The command sends this line only when it has the responses for the others.
+    job.write("stopping\n");
+    await_stored(&server, output.clone() + "stopping\n");
+    signal(&job.append, "TERM");
+    job.await_note("reading the rest");
+    job.write("done\n");
+    assert_eq!(job.append.wait().expect("it ends").signal(), Some(SIGTERM));
+    assert!(stored(&server) == (output + "stopping\ndone\n").as_bytes());
+}
+
+/// Starts `append --json --close` with an output whose reader has gone.
+fn append_without_reader(server: &Server, flag: &str, input: impl Into<Stdio>) -> Child {
+    let (_, output) = io::pipe().expect("a pipe");
+    let mut command = server.client(&["append", LOG, flag, "--json", "--close"]);
+    command.stdin(input).stdout(output).stderr(Stdio::piped()).spawn().expect("it starts")
+}
+
+#[test]
+fn without_a_reader_of_its_output_append_stores_a_whole_file() {
+    let work = Directory::new();
+    let (path, text) = (work.path().join("lines"), numbered(5_000, |n| n.to_string()));
+    fs::write(&path, &text).expect("a file");
+    for flag in ["--lines", "--batch"] {
+        let directory = Directory::new();
+        let server = with_log(&directory, &[]);
+        let mut append = append_without_reader(&server, flag, File::open(&path).expect("a file"));
+        assert_eq!(await_end(&mut append).code(), Some(0), "{flag}");
+        assert!(stored(&server) == text.as_bytes() && is_closed(&server), "{flag}");
+    }
+}
+
+#[test]
+fn without_a_reader_of_its_output_append_succeeds_only_if_its_pipe_is_stored_and_has_ended() {
+    let many = "x\n".repeat(5_000);
+    for (flag, text, has_ended, is_complete) in [
+        ("--lines", "a\nb\n", true, true),
+        ("--batch", "a\nb\n", true, true),
+        ("--batch", "a\nb\n", false, false),
+        ("--lines", many.as_str(), true, false),
+    ] {
+        let directory = Directory::new();
+        let server = with_log(&directory, &[]);
+        let (input, mut job) = io::pipe().expect("a pipe");
+        job.write_all(text.as_bytes()).expect("room in the pipe");
+        let _running_job = (!has_ended).then_some(job);
+        let mut append = append_without_reader(&server, flag, input);
+        assert_eq!(await_end(&mut append).code(), Some(i32::from(!is_complete)), "{flag}");
+        let notes = io::read_to_string(append.stderr.take().expect("a pipe")).expect("UTF-8");
+        assert_eq!(notes.contains("the rest of the input is dropped"), !is_complete, "{notes}");
+        assert_eq!(is_closed(&server), is_complete);
+        assert!(!is_complete || stored(&server) == text.as_bytes());
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use http::StatusCode;
 use super::{Appender, Args, charset, is_utf8, signals};
 use crate::client::Response;
 use crate::copy::cut;
-use crate::failure::{Exit, Failure, Outcome, unless_broken_pipe};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::input::{self, Buffer};
 use crate::interrupt::{Ending, SIGNAL_DELAY_MAX};
 use crate::output::screen::Screen;
@@ -64,7 +64,7 @@ fn append(args: &Args, screen: Screen, output: &JobOutput) -> Outcome {
     if args.close {
         thread::sleep(SIGNAL_DELAY_MAX);
         interrupt::check_at_once()?;
-        unless_broken_pipe(appender.close())?;
+        appender.close()?;
     }
     interrupt::check_at_once()?;
     appender.finish()
@@ -198,7 +198,7 @@ impl Sender<'_> {
         }
         let mut fields = response.receipt();
         fields.push(("duplicate", false.into()));
-        unless_broken_pipe(self.appender.appended(fields))
+        self.appender.appended(fields)
     }
 }
 
