@@ -7,6 +7,7 @@
 mod file;
 mod layers;
 mod lowered;
+mod named_files;
 #[cfg(test)]
 mod page;
 pub(crate) mod schema;
@@ -19,6 +20,7 @@ mod tests;
 pub(crate) use file::{Entry, File, PLACES, summary};
 pub(crate) use layers::{Layered, Layers, Origin};
 pub(crate) use lowered::{Lowered, lowered};
+pub(crate) use named_files::unreadable_files;
 pub(crate) use setting::{
     FILE, Setting, declared, flags_alone, settings, with_answerable_switches, without_environment,
 };

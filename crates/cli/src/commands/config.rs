@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use headwater_server::config::Config;
 
 use crate::commands::serve::log_unmet_settings;
-use crate::config::{File, Layers, PLACES, lowered, schema, show, template};
+use crate::config::{File, Layers, PLACES, lowered, schema, show, template, unreadable_files};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{print, say};
 use crate::settings::{ServeArgs, level, logging};
@@ -23,8 +23,8 @@ pub(crate) enum Verb {
     /// Check a configuration file and print every mistake with its line.
     ///
     /// Exits with 0 if the file has no mistakes, and otherwise with 2. Prints the warnings that a
-    /// server would log if it started with only this file, and what `defaults` would change. Starts
-    /// no server and reads no data.
+    /// server would log if it started with only this file, and what `defaults` would change. Warns
+    /// of certificates and keys that this user cannot read. Starts no server and reads no data.
     #[command(after_help = "Example:\n  headwater config check /etc/headwater/config.toml")]
     Check(Check),
     /// Print the JSON Schema of the configuration file, for editors.
@@ -109,6 +109,10 @@ fn check(args: &Check) -> Outcome {
         Config { is_encoders_max_given: is_given("max-encoders"), ..settings.into_config() };
     logging::start_for_warnings();
     log_unmet_settings(&config, is_given);
+    // The server may run as another user, or on another machine.
+    for (key, path, error) in unreadable_files(&config) {
+        say(format_args!("warning: cannot read {}, which {key} names: {error}", path.display()));
+    }
     // Flags or the environment can add what the file lacks.
     if let Err(reason) = headwater_server::check_settings(&config) {
         say(format_args!("warning: the server does not start with this file alone: {reason}"));

@@ -121,6 +121,20 @@ pub(super) fn log_unmet_settings(config: &Config, is_given: impl Fn(&str) -> boo
     }
     log_late_erasure(config, is_given("purge-within"));
     warn_of_many_commits(config);
+    warn_of_commas(config);
+}
+
+/// Other lists are separated by commas, but here a comma is a valid part of a stream's name.
+fn warn_of_commas(config: &Config) {
+    let jwt = config.auth.iter().filter_map(|rules| rules.jwt.as_ref());
+    let templates = jwt.flat_map(|jwt| &jwt.scope_streams).map(ToString::to_string);
+    for template in templates.filter(|template| template.ends_with(',')) {
+        tracing::warn!(
+            "--jwt-scope-stream `{template}` ends with a comma, which becomes part of the stream's \
+             name, so the streams without it are not protected as scope streams; separate \
+             templates by spaces only"
+        );
+    }
 }
 
 /// Each commit is an object in one folder, and stays for `--store-delete-after`.

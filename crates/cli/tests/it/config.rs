@@ -365,3 +365,60 @@ fn the_server_warns_only_of_a_lowered_size_that_is_given() {
     assert!(warning.contains("WARN"), "{warning}");
     assert!(warning.contains("--max-body-memory is lowered to 16MiB, to fit --memory"), "{log}");
 }
+
+#[test]
+fn check_warns_of_each_named_file_that_it_cannot_read_and_succeeds() {
+    let keys = [
+        "tls-cert",
+        "tls-key",
+        "tls-client-ca",
+        "tls-client-crl",
+        "jwt-keys",
+        "jwt-ca",
+        "webhook-ca",
+    ];
+    let settings = keys.map(|key| format!("{key} = '{key}.pem'\n")).concat();
+    let directory = with_file(&format!("auth = true\naudit-log = 'new'\n{settings}"));
+    let warnings = || {
+        let run = finish(&mut inside(&directory, &["config", "check"]));
+        assert_eq!(run.code, Some(0), "{run:?}");
+        run.stderr.lines().filter(|line| line.contains("cannot read")).map(String::from).collect()
+    };
+    std::fs::create_dir(directory.path().join("tls-key.pem")).expect("room");
+    let before: Vec<String> = warnings();
+    assert_eq!(before.len(), keys.len(), "{before:?}");
+    for (key, warning) in keys.iter().zip(before) {
+        assert!(warning.starts_with(&format!("warning: cannot read {key}.pem")), "{warning}");
+    }
+    std::fs::remove_dir(directory.path().join("tls-key.pem")).expect("it is empty");
+    for key in keys {
+        write(&directory, &format!("{key}.pem"), "");
+    }
+    assert_eq!(warnings(), [""; 0]);
+}
+
+#[test]
+fn check_asks_for_no_certificate_that_acme_will_get_and_names_a_missing_ca() {
+    let directory = with_file("acme-domain = ['a.test']\nacme-ca = 'ca.pem'");
+    let said = finish(&mut inside(&directory, &["config", "check"])).stderr;
+    assert!(said.matches("cannot read").count() == 1 && said.contains("acme-ca"), "{said}");
+}
+
+#[test]
+fn a_scope_stream_that_ends_with_a_comma_gets_a_warning_from_check_and_at_the_start() {
+    const WARNING: &str = "`team/a.{sub},` ends with a comma";
+    for (comma, warnings) in [(",", 1), ("", 0)] {
+        let directory = with_file(&format!(
+            "auth = true\njwt-keys = 'keys.json'\n\
+             jwt-scope-stream = ['team/a.{{sub}}{comma}', 'team/b.{{sub}}']"
+        ));
+        let checked = finish(&mut inside(&directory, &["config", "check"]));
+        assert_eq!((checked.code, checked.stderr.matches(WARNING).count()), (Some(0), warnings));
+        // Without its keys, the server ends after the warnings.
+        let mut serve = inside(&directory, &["serve", "--listen=127.0.0.1:0"]);
+        serve.env("HEADWATER_JWT_SCOPE_STREAM", format!("team/a.{{sub}}{comma} team/b.{{sub}}"));
+        let started = finish(&mut serve).stderr;
+        assert_eq!(started.matches(WARNING).count(), warnings, "{started}");
+        assert_eq!(started.matches("ends with a comma").count(), warnings, "{started}");
+    }
+}
