@@ -53,6 +53,9 @@ pub(crate) struct BackupArgs {
 /// the next run starts over. The new directory gets a new id. A store may be in use, and is not
 /// changed.
 ///
+/// Scope streams also return to their earlier state, so a restore readmits members who were removed
+/// after the backup. Remove them again before users can reach the server.
+///
 /// A server that starts on the new directory immediately sends webhooks, applies retention rules
 /// and expires streams. The command prints how many are affected. `headwater serve --paused` does
 /// none of this.

@@ -38,6 +38,9 @@ use crate::source::point_in_time::PointInTimeArgs;
 /// undoes a rollback to an older backup. A note names each such stream. No other existing stream
 /// gets messages. To leave all existing streams as they are, restore under a new name with --as.
 ///
+/// A restored scope stream grants what it granted in the backup, even if it was deleted since. So a
+/// restore readmits members who were removed after the backup, until you remove them again.
+///
 /// With the scope `*:admin`, the messages do not count as appended, and the bucket's limits do not
 /// apply to them.
 #[derive(Debug, clap::Args)]

@@ -105,8 +105,8 @@ pub(crate) struct LimitArgs {
     )]
     max_subscriptions: usize,
 
-    /// Maximum linked streams across a bucket's subscriptions (else 409, and new streams cause no
-    /// wake).
+    /// Maximum links between a bucket's subscriptions and streams (else 409, and new streams cause
+    /// no wake). A stream counts once for each subscription that links it.
     #[arg(
         long, env = "HEADWATER_MAX_SUBSCRIPTION_LINKS", value_name = "COUNT",
         default_value_t = DEFAULTS.limits.subscriptions.links_max, help_heading = LIMITS
