@@ -1,7 +1,7 @@
 //! Takes the text of a value from a document that `serde_json` parses.
 //!
-//! `serde_json`'s own type for this, `RawValue`, refuses valid JSON since version 1.0.158: any value
-//! with an object whose first member is named [`RAW_VALUE`]. Users choose the names in their JSON.
+//! `serde_json`'s own type for this, `RawValue`, refuses valid JSON since version 1.0.158: any
+//! value with an object whose first member is named [`RAW_VALUE`]. Users choose the names in JSON.
 
 use std::fmt;
 use std::marker::PhantomData;
