@@ -4,6 +4,7 @@
 """
 
 import itertools
+import json
 import re
 import textwrap
 import unittest
@@ -29,7 +30,7 @@ class Guides(Terminal):
         program = ["sh", "js", "sh", "text"]
         # recipes.test.mjs and document-recipes.test.mjs in tests/editing run these.
         recipes = ["js"] * 4
-        self.assertEqual(others, ["diff", "diff", *program, *recipes, *program])
+        self.assertEqual(others, ["diff", "diff", *program, *recipes, *program, "sh"])
         for page, language in itertools.product([*PAGES, LOGS, SHARING], EXCERPTS):
             for code in code_blocks(page, language):
                 comment, excerpt = code.split("\n", 1)
@@ -101,12 +102,24 @@ class Guides(Terminal):
     def test_the_guide_for_events_begins_with_a_program_and_its_output(self):
         self.run_first_program("docs/guides/events.md")
 
+    def test_the_request_for_an_order_across_streams_stores_both_events_or_neither(self):
+        *_, request = code_blocks("docs/guides/events.md", "sh")
+        self.leave_open(DEV, "listening on")
+        requests = [request, request, request.replace("order-7", "order-8")]
+        self.assertEqual([self.ask(f"{it.strip()} -i")[0] for it in requests], [200, 409, 200])
+
+        def read(stream):
+            return json.loads(self.type(f"curl -sS --fail http://127.0.0.1:4437/demo/{stream}"))
+
+        self.assertEqual(read("order-7"), [{"type": "placed"}])
+        self.assertEqual([event["stream"] for event in read("all-events")], ["order-7", "order-8"])
+
     def test_the_guide_for_documents_begins_with_a_program_and_its_output(self):
         self.run_first_program("docs/guides/documents.md")
 
     def run_first_program(self, page):
         text = (ROOT / page).read_text()
-        (install,), (run,) = blocks(page)
+        (install,), (run,), *_ = blocks(page)
         # The examples have installed the same packages.
         client, libraries = re.fullmatch(r'npm install (".*")(.*)', install).groups()
         self.assertIn(client.replace("../headwater/", "../"), (ROOT / "examples/test").read_text())
