@@ -17,6 +17,7 @@ from tests.docs.terminal import ROOT, Terminal, block, code_blocks, set_up
 README = (ROOT / "README.md").read_text()
 START = "cargo run --profile trial -- dev"
 GREETINGS = "curl -X PUT http://127.0.0.1:4437/demo/greetings"
+INSTALL = "npm install "
 
 
 def setUpModule():
@@ -26,7 +27,12 @@ def setUpModule():
 class Readme(Terminal):
     def test_no_block_is_forgotten(self):
         everything = "./test"  # These tests are a part of it.
-        self.assert_all_blocks_are("README.md", [START, everything, GREETINGS])
+        self.assert_all_blocks_are("README.md", [START, GREETINGS, INSTALL, everything])
+
+    def test_it_installs_the_package_as_the_examples_do(self):
+        (install,) = block("README.md", INSTALL)
+        package = install.removeprefix(INSTALL).replace("../headwater/", "../")
+        self.assertIn(package, (ROOT / "examples/test").read_text())
 
     def test_the_quick_start_shows_what_it_says(self):
         (start,) = block("README.md", START)
