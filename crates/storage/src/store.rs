@@ -293,6 +293,11 @@ impl<T: Send> Store<T> {
         self.log_writer.wait_for_work(timeout)
     }
 
+    /// Ends the current [`Self::wait_for_work`]. If no thread waits, the next wait ends at once.
+    pub fn interrupt_wait(&self) {
+        self.log_writer.interrupt_wait();
+    }
+
     /// The newest group that is durable and readable.
     pub fn durable(&self) -> Lsn {
         self.log_writer.durable()

@@ -20,7 +20,7 @@ use self::file_check::FileCheck;
 use self::window::CommitWindow;
 use crate::common::metrics::{Commits, Metrics};
 
-/// How long the log writer waits for work before it checks whether to stop.
+/// How long the log writer waits for work, and between its attempts on a full disk.
 const LOG_WRITER_WAIT: Duration = Duration::from_millis(200);
 
 /// How long the maintenance thread sleeps when there is no work.
@@ -92,6 +92,7 @@ impl Threads {
     pub(crate) fn stop(self) -> Result<(), Error> {
         self.stop.store(true, Ordering::Release);
         self.maintenance.thread().unpark();
+        self.engine.store().interrupt_wait();
         for thread in [self.maintenance, self.log_writer] {
             if thread.join().is_err() {
                 tracing::error!("an engine thread has panicked");

@@ -81,6 +81,8 @@ struct Queue<T> {
     touched: Box<[Lsn; SHARD_COUNT]>,
     /// Whether a thread waits for `work` and has to be woken when a group is queued.
     sleeping: bool,
+    /// Whether the current wait for work has to end, or else the next one.
+    is_interrupted: bool,
     /// How often the first frame could not be written for lack of space.
     attempts: u32,
     /// The size of the last frame, as an estimate for the next one.
@@ -131,6 +133,7 @@ impl<T> LogWriter<T> {
             enqueued: last,
             touched,
             sleeping: false,
+            is_interrupted: false,
             attempts: 0,
             frame_bytes: 0,
             frame_groups: 0,
@@ -219,13 +222,20 @@ impl<T> LogWriter<T> {
     /// See [`crate::Store::wait_for_work`].
     pub(crate) fn wait_for_work(&self, timeout: Duration) -> bool {
         let mut queue = self.queue.lock();
-        if queue.frames.is_empty() || queue.attempts > 0 {
+        if !queue.is_interrupted && (queue.frames.is_empty() || queue.attempts > 0) {
             // More groups do not help a frame for which there is no space.
             queue.sleeping = queue.attempts == 0;
             self.work.wait_for(&mut queue, timeout);
             queue.sleeping = false;
         }
+        queue.is_interrupted = false;
         !queue.frames.is_empty()
+    }
+
+    /// See [`crate::Store::interrupt_wait`].
+    pub(crate) fn interrupt_wait(&self) {
+        self.queue.lock().is_interrupted = true;
+        self.work.notify_one();
     }
 
     /// Lets the calling thread commit instead of the waiting one, if there is one and the queue is

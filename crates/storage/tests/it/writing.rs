@@ -182,6 +182,22 @@ fn the_log_writer_waits_until_a_group_is_queued() {
 }
 
 #[test]
+fn a_stop_interrupts_the_wait_of_the_log_writer_whichever_comes_first() {
+    let (store, _) = open(&MemDisk::new(), 1);
+    store.interrupt_wait();
+    assert!(!store.wait_for_work(Duration::from_hours(1)));
+
+    let waiter = {
+        let store = std::sync::Arc::clone(&store);
+        std::thread::spawn(move || store.wait_for_work(Duration::from_hours(1)))
+    };
+    // Only a waiting log writer gives up its turn.
+    headwater_testkit::eventually("the log writer waits", || store.take_commit_turn().is_some());
+    store.interrupt_wait();
+    assert!(!waiter.join().unwrap());
+}
+
+#[test]
 fn a_live_reader_is_served_from_memory() {
     let (store, _) = open(&MemDisk::new(), 1);
     let mut model = Model::default();
