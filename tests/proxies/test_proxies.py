@@ -18,6 +18,7 @@ import tempfile
 import threading
 import time
 import unittest
+import zlib
 
 from tests.support import network
 from tests.support.proxy import HOST, UPSTREAM, Proxy, install_certificate
@@ -144,7 +145,7 @@ class Behind:
         cls.proxy = Proxy(cls.name, cls.folder)
         cls.addClassCleanup(cls.proxy.stop)
 
-    def serve(self, is_kept=False):
+    def serve(self, *flags, is_kept=False):
         """A server behind the proxy, on a socket that is kept over a restart, or on its own."""
         listener = None
         if is_kept:
@@ -152,10 +153,38 @@ class Behind:
             self.addCleanup(listener.close)
         folder = tempfile.mkdtemp(dir=self.folder)
         # A busy machine needs longer than a moment to let go of its connections.
-        flags = ["--trusted-proxies", "127.0.0.1/32", "--shutdown-delay", "3s"]
+        flags = ["--trusted-proxies", "127.0.0.1/32", "--shutdown-delay", "3s", *flags]
         server = Server(f"{folder}/data", *flags, port=UPSTREAM, listener=listener)
         self.addCleanup(server.kill)
         return server
+
+    def test_a_change_arrives_at_once_after_the_compressed_listing_of_the_feed(self):
+        # A later event, or the end of the response, would release what a proxy holds back.
+        self.serve("--sse-keep-alive", "1h", "--sse-max-duration", "1h")
+        appends = [{"stream": f"note-{n}", "messages": [n], "create": True} for n in range(500)]
+        body, headers = json.dumps({"appends": appends}), {"Content-Type": "application/json"}
+        self.assertEqual(ask("POST", "/-/append/demo", body, headers).status, 200)
+
+        connection = Connection()
+        self.addCleanup(connection.close)
+        browser = {"Accept-Encoding": "gzip", "Sec-Fetch-Mode": "cors"}
+        connection.request("GET", "/-/changes/demo?live=sse", None, browser)
+        response = connection.getresponse()
+        self.assertEqual(response.getheader("Content-Encoding"), "gzip")
+        decoder = zlib.decompressobj(wbits=31)
+
+        def next_event():
+            text = b""
+            while b"\nid:" not in text or not text.endswith(b"\n\n"):
+                piece = response.read1()
+                self.assertTrue(piece, "the response has ended")
+                text += decoder.decompress(piece)
+            return text
+
+        self.assertEqual(next_event().count(b"stream_id"), len(appends))
+        for name in ["first", "second"]:
+            self.assertEqual(ask("PUT", f"/demo/{name}").status, 201)
+            self.assertIn(f'"stream_id":"{name}"'.encode(), next_event())
 
     def test_a_restart_under_load_is_noticed_by_nobody(self):
         """Tails, appends, uploads, and refusals beside them, while the server is restarted."""

@@ -1,13 +1,15 @@
 //! Compressed answers (RFC 9110 §8.4, §12.5.3): which bodies are compressed for whom, and that
 //! caches and clients can tell them apart.
 
+mod listings;
+
 use std::io::{Read as _, Write as _};
 
 use headwater_server::config::Config;
 use headwater_server::forwarded::{Network, Proxies};
 use headwater_testkit::Rng;
 
-use crate::support::{Answer, Headwater, Request, SURFACES, get, head, post, put};
+use crate::support::{Answer, Connection, Headwater, Request, SURFACES, get, head, post, put};
 
 /// A server that compresses for the tests, although they are nearby clients.
 fn compressing(change: impl FnOnce(&mut Config)) -> Headwater {
@@ -227,32 +229,53 @@ fn events_after_a_compressed_backlog_arrive_at_once_and_hold_no_encoder() {
     let request = get("/demo/s?offset=-1&live=sse").header("Via", "1.1 proxy");
     live.send(&fetched(request, "gzip"));
     live.answer_head().has(&[("content-encoding", "gzip")]);
-    let mut decoder = flate2::write::GzDecoder::new(Vec::new());
-    let mut flushed = 0;
-    let mut read_until = |end: &str| {
-        while !String::from_utf8_lossy(&decoder.get_ref()[..flushed]).contains(end) {
-            let chunk = live.chunk().unwrap().unwrap();
-            decoder.write_all(&chunk).unwrap();
-            // Like Go's decoder, this one hands data on only at a sync flush.
-            if chunk.ends_with(&[0, 0, 0xff, 0xff]) {
-                decoder.flush().unwrap();
-                flushed = decoder.get_ref().len();
-            }
-        }
-    };
-    read_until("upToDate");
+    let mut events = CompressedEvents::new(live);
+    events.read_until("upToDate");
     let page = server.send(get("/demo/s").header("Accept-Encoding", "gzip"));
     page.has(&[("content-encoding", "gzip")]);
     for len in [1, 100_000] {
         let end = server.append("/demo/s", "application/octet-stream", vec![7; len]);
-        read_until(&format!(r#""streamNextOffset":"{end}""#));
+        events.read_until(&format!(r#""streamNextOffset":"{end}""#));
     }
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
-    while let Some(chunk) = live.chunk().unwrap() {
-        decoder.write_all(&chunk).unwrap();
+    assert!(events.finish().contains("streamClosed"));
+}
+
+/// The body of an SSE response in gzip.
+struct CompressedEvents {
+    connection: Connection,
+    decoder: flate2::write::GzDecoder<Vec<u8>>,
+    /// The decoded bytes up to the last sync flush. Go's decoder hands on only these.
+    flushed: usize,
+    /// The bytes that have arrived.
+    received: usize,
+}
+
+impl CompressedEvents {
+    fn new(connection: Connection) -> Self {
+        let decoder = flate2::write::GzDecoder::new(Vec::new());
+        Self { connection, decoder, flushed: 0, received: 0 }
     }
-    // This verifies the length and the checksum.
-    assert!(String::from_utf8(decoder.finish().unwrap()).unwrap().contains("streamClosed"));
+
+    fn read_until(&mut self, end: &str) {
+        while !String::from_utf8_lossy(&self.decoder.get_ref()[..self.flushed]).contains(end) {
+            let chunk = self.connection.chunk().unwrap().unwrap();
+            self.received += chunk.len();
+            self.decoder.write_all(&chunk).unwrap();
+            if chunk.ends_with(&[0, 0, 0xff, 0xff]) {
+                self.decoder.flush().unwrap();
+                self.flushed = self.decoder.get_ref().len();
+            }
+        }
+    }
+
+    /// The whole text. This verifies the length and the checksum.
+    fn finish(mut self) -> String {
+        while let Some(chunk) = self.connection.chunk().unwrap() {
+            self.decoder.write_all(&chunk).unwrap();
+        }
+        String::from_utf8(self.decoder.finish().unwrap()).unwrap()
+    }
 }
 
 #[test]

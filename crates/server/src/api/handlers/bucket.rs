@@ -16,7 +16,8 @@ use serde_json::{Value, json};
 use crate::api::App;
 use crate::config::Config;
 use crate::http::request::client::absolute;
-use crate::http::{Failure, HandlerResult, Telemetry, respond};
+use crate::http::response::encode;
+use crate::http::{Encoders, Failure, HandlerResult, Telemetry, respond};
 use crate::node::OwnerHandle;
 
 pub(crate) async fn create(
@@ -136,7 +137,11 @@ async fn not_empty(
 }
 
 /// `GET /-/buckets`.
-pub(crate) async fn list_buckets(owner: &OwnerHandle, head: &Parts) -> HandlerResult {
+pub(crate) async fn list_buckets(
+    owner: &OwnerHandle,
+    encoders: &Encoders,
+    head: &Parts,
+) -> HandlerResult {
     let query = ListingQuery::parse(head.uri.query())?;
     let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
     let after = query.after.as_deref().unwrap_or("");
@@ -164,7 +169,7 @@ pub(crate) async fn list_buckets(owner: &OwnerHandle, head: &Parts) -> HandlerRe
         "next_cursor": next_cursor,
         "has_more": has_more,
     });
-    Ok(respond::json(StatusCode::OK, &page))
+    Ok(encode::whole_listing(encoders, head, page.to_string()))
 }
 
 fn entry(bucket: &BucketId, metadata: &BucketMetadata, steps: &[ClockStep]) -> Value {

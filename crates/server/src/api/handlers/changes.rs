@@ -22,16 +22,18 @@ use http::{Method, StatusCode};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{long_poll, sse};
+use super::long_poll;
+use super::sse::{self, Piece};
 use crate::api::App;
 use crate::api::stream::metadata;
 use crate::auth::{CredentialWatch, Principal};
 use crate::common::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::common::metrics::{LiveKind, OpenGuard};
 use crate::http::access::admission::principal;
-use crate::http::response::PIECE_BYTES_MAX;
+use crate::http::response::encoders::Candidate;
 use crate::http::response::signals::ConnectionSignals;
-use crate::http::{Body, Budgets, Failure, HandlerResult, Reply, Telemetry, respond};
+use crate::http::response::{PIECE_BYTES_MAX, encode};
+use crate::http::{Body, Budgets, Failure, HandlerResult, Reply, Telemetry};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::usage::BucketReader;
 
@@ -55,7 +57,7 @@ pub(crate) async fn get(
             check_listing(owner, &scan, max_listing(head)?).await?;
             let changes =
                 Changes::begin(owner, &app.budgets, principal(head).cloned(), &bucket, scan);
-            Ok(changes.await?.into_reply(owner, &app.telemetry))
+            Ok(changes.await?.into_reply(owner, app, head))
         }
         Some(Live::LongPoll) => {
             let follower =
@@ -67,8 +69,8 @@ pub(crate) async fn get(
             if let Some(last) = last_event_id(&head.headers, head.uri.query(), is_token)? {
                 query.after = After::Token(ChangeToken::parse(&last)?);
             }
-            Box::pin(Follower::new(owner, app, head, bucket, query, LiveKind::Sse).await?.events())
-                .await
+            let follower = Follower::new(owner, app, head, bucket, query, LiveKind::Sse).await?;
+            Box::pin(follower.events(head)).await
         }
     }
 }
@@ -192,16 +194,17 @@ impl Changes {
         Ok(Some(std::mem::take(&mut self.text)).filter(|text| !text.is_empty()))
     }
 
-    fn into_reply(self, owner: &OwnerHandle, telemetry: &Telemetry) -> Reply {
+    fn into_reply(self, owner: &OwnerHandle, app: &App, head: &Parts) -> Reply {
         if self.scan.is_finished() {
-            return respond::json_body(StatusCode::OK, Body::Full(self.text.into()));
+            return encode::whole_listing(&app.encoders, head, self.text);
         }
+        let first_bytes = self.text.len();
         let pieces =
-            stream::try_unfold((self, owner.clone(), telemetry.clone()), |mut state| async {
+            stream::try_unfold((self, owner.clone(), app.telemetry.clone()), |mut state| async {
                 let (changes, owner, telemetry) = &mut state;
                 Ok(changes.piece(owner, telemetry).await?.map(|piece| (piece.into(), state)))
             });
-        respond::json_body(StatusCode::OK, Body::pieces(pieces))
+        encode::listing(&app.encoders, head, Body::pieces(pieces), first_bytes)
     }
 }
 
@@ -301,20 +304,22 @@ impl Follower {
                 Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => {}
             }
         }
-        Ok(wait.confirm(changes.into_reply(&self.owner, &self.app.telemetry)))
+        Ok(wait.confirm(changes.into_reply(&self.owner, &self.app, head)))
     }
 
-    async fn events(mut self) -> HandlerResult {
-        let event = Some(self.poll().await?);
-        let events =
-            Events { until: sse::deadline(&self.app.config), follower: self, event, is_new: true };
-        let pieces = stream::unfold(events, |mut events| async {
-            Some((Ok(events.piece().await?.into()), events))
+    /// Only the first event is compressed, which may be a whole listing.
+    async fn events(mut self, head: &Parts) -> HandlerResult {
+        let first = self.poll().await?;
+        let backlog = Candidate { bytes: first.text.len() as u64, compressible: true };
+        let gzip = sse::Gzip::for_backlog(&self.app.encoders, head, &backlog);
+        let until = sse::deadline(&self.app.config);
+        let events = Events { until, follower: self, event: Some(first), is_new: true };
+        let later = stream::unfold(events, |mut events| async {
+            let text = events.piece().await?.into();
+            Some((Piece { text, is_up_to_date: events.event.is_none() }, events))
         });
-        let retry = stream::iter([Ok(Bytes::from_static(RETRY))]);
-        let mut reply = sse::reply();
-        *reply.body_mut() = Body::Live(Box::pin(retry.chain(pieces)));
-        Ok(reply)
+        let retry = Piece { text: Bytes::from_static(RETRY), is_up_to_date: false };
+        Ok(sse::reply_with(gzip, stream::iter([retry]).chain(later)))
     }
 }
 

@@ -6,21 +6,26 @@ use bytes::Bytes;
 use headwater_core::ids::BucketId;
 use headwater_core::wire::query::{self, ListingQuery, StreamListingQuery};
 use headwater_engine::Ranked;
-use http::StatusCode;
 use http::request::Parts;
 use serde_json::{Value, json};
 
 use self::pager::{Page, Pager};
 use crate::api::stream::metadata;
 use crate::http::access::admission::principal;
-use crate::http::{Body, HandlerResult, respond};
+use crate::http::response::encode;
+use crate::http::{Encoders, HandlerResult};
 use crate::node::OwnerHandle;
 
 /// The most bytes of attributes on a page. A page with more ends early.
 const ATTRIBUTE_BYTES_MAX: usize = 256 * 1024;
 
 /// `GET /{bucket}/streams` and `GET /-/streams`.
-pub(crate) async fn list(owner: &OwnerHandle, head: &Parts, bucket: BucketId) -> HandlerResult {
+pub(crate) async fn list(
+    owner: &OwnerHandle,
+    encoders: &Encoders,
+    head: &Parts,
+    bucket: BucketId,
+) -> HandlerResult {
     if !bucket.is_base() {
         owner.engine.lookup_bucket(&bucket).wait().await??;
     }
@@ -65,8 +70,7 @@ pub(crate) async fn list(owner: &OwnerHandle, head: &Parts, bucket: BucketId) ->
             page[name] = value.into();
         }
     }
-    let page = with_member(&page, "streams", &entries);
-    Ok(respond::json_body(StatusCode::OK, Body::Full(page.into())))
+    Ok(encode::whole_listing(encoders, head, with_member(&page, "streams", &entries)))
 }
 
 /// A non-empty JSON object with one more member, whose value is encoded already. Attributes thus

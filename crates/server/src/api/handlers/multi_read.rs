@@ -178,12 +178,7 @@ impl Follower {
         let begin = [Piece { text: Bytes::from_static(RETRY), is_up_to_date: false }]
             .into_iter()
             .chain(first);
-        let (events, mut reply) = (stream::iter(begin).chain(later), sse::reply());
-        match gzip {
-            Some(gzip) => gzip.set_body(&mut reply, events),
-            None => *reply.body_mut() = Body::Live(Box::pin(events.map(|it| Ok(it.text)))),
-        }
-        Ok(reply)
+        Ok(sse::reply_with(gzip, stream::iter(begin).chain(later)))
     }
 
     /// The next event, which has no streams if it is a keep-alive. `None` ends the response.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use headwater_core::content::Mode;
 use headwater_core::ids::{Boundary, Offset, Record};
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
@@ -251,6 +251,19 @@ enum Step {
 
 fn events(reader: LiveReader) -> impl futures_util::Stream<Item = io::Result<Bytes>> + Send {
     stream::unfold(reader, |mut reader| async move { Some((Ok(reader.next().await?), reader)) })
+}
+
+/// An SSE response with these events, whose backlog `gzip` compresses.
+pub(super) fn reply_with(
+    gzip: Option<Gzip>,
+    events: impl futures_util::Stream<Item = Piece> + Send + 'static,
+) -> Reply {
+    let mut reply = reply();
+    match gzip {
+        Some(gzip) => gzip.set_body(&mut reply, events),
+        None => *reply.body_mut() = Body::Live(Box::pin(events.map(|piece| Ok(piece.text)))),
+    }
+    reply
 }
 
 /// Like [`events`], each with whether it reaches the tail.

@@ -39,7 +39,9 @@ pub(super) const ROUTES: &[Route] = &[
         .success(NO_CONTENT)
         .response_headers("stream-retention"),
     get("{bucket}/streams", RouteName::List, Permission::Listing)
-        .owner(Bucket(|owner, call, _, id| Box::pin(listing::list(owner, call.head, id))))
+        .owner(Bucket(|owner, call, _, id| {
+            Box::pin(listing::list(owner, &call.app.encoders, call.head, id))
+        }))
         .docs("Listing", "List the streams of a bucket")
         .returns(&streams::LISTING)
         .query(LISTINGS),
@@ -66,12 +68,16 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Bucket", "Delete an empty bucket")
         .success(NO_CONTENT),
     get("/-/buckets", RouteName::ListBuckets, Permission::Node(Action::Read))
-        .owner(Server(|owner, call| Box::pin(bucket::list_buckets(owner, call.head))))
+        .owner(Server(|owner, call| {
+            Box::pin(bucket::list_buckets(owner, &call.app.encoders, call.head))
+        }))
         .docs("Buckets", "List the buckets")
         .returns(&buckets::LISTING)
         .query(&[PREFIX, AFTER, LIMIT, BYTES]),
     get("/-/streams", RouteName::ListBase, Permission::Listing)
-        .owner(Server(|owner, call| Box::pin(listing::list(owner, call.head, BucketId::base()))))
+        .owner(Server(|owner, call| {
+            Box::pin(listing::list(owner, &call.app.encoders, call.head, BucketId::base()))
+        }))
         .docs("BaseStreams", "List the streams of the base surface")
         .returns(&streams::LISTING)
         .query(LISTINGS),

@@ -1,17 +1,18 @@
-//! Compression of responses (RFC 9110 §8.4): pages of catch-up reads, and bootstraps. They are
-//! compressed in small steps while the client reads, in constant memory.
+//! Compression of responses (RFC 9110 §8.4): pages of catch-up reads, bootstraps and listings. They
+//! are compressed in small steps while the client reads, in constant memory.
 
 use std::io;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, stream};
-use http::{HeaderMap, HeaderValue, header};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
 
 use super::body::Body;
-use super::encoders::{Compressor, EncoderPermit};
+use super::encoders::{Candidate, Compressor, EncoderPermit, Encoders};
 use super::gzip::{GzipWriter, SMALL_STEP_BYTES};
-use super::respond::Reply;
+use super::respond::{self, Reply};
 use super::rounds::STEP_BYTES;
 use super::zstd::ZstdWriter;
 
@@ -27,6 +28,26 @@ pub(crate) fn encode(reply: &mut Reply, compressor: Compressor) {
     set_coding(reply.headers_mut(), coding);
     let body = std::mem::replace(reply.body_mut(), Body::empty());
     *reply.body_mut() = Body::pieces(encoded(body, encoder));
+}
+
+/// The response with a listing in JSON, which has at least `bytes`. It is compressed as a page
+/// would be. `HEAD` tells the uncompressed length.
+pub(crate) fn listing(encoders: &Encoders, head: &Parts, body: Body, bytes: usize) -> Reply {
+    let mut reply = respond::json_body(StatusCode::OK, body);
+    let candidate = Candidate { bytes: bytes as u64, compressible: true };
+    if head.method != Method::HEAD
+        && let Some(compressor) = encoders.compressor(encoders.coding(head, &candidate))
+    {
+        encode(&mut reply, compressor);
+        reply.headers_mut().insert(header::VARY, HeaderValue::from_static("accept-encoding"));
+    }
+    reply
+}
+
+/// Like [`listing`], if the text is complete.
+pub(crate) fn whole_listing(encoders: &Encoders, head: &Parts, json: String) -> Reply {
+    let bytes = json.len();
+    listing(encoders, head, Body::Full(json.into()), bytes)
 }
 
 /// Sets `Content-Encoding` and removes `Content-Length`.
