@@ -6,6 +6,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::sync::Arc;
+
 use serde::Deserialize;
 
 use super::scope::Pattern;
@@ -15,6 +17,9 @@ use crate::json::RawJson;
 
 /// The longest message of a scope stream that grants anything, in bytes.
 pub const SCOPE_LIST_BYTES_MAX: usize = 256 * 1024;
+
+/// The most characters that are kept of an ignored entry.
+const IGNORED_CHARS_MAX: usize = 100;
 
 /// Why a scope stream grants nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,6 +44,8 @@ pub struct ScopeList {
     prefix_lens: Box<[u16]>,
     /// The actions of all entries together.
     actions: Actions,
+    /// See [`Self::first_ignored`].
+    first_ignored: Option<Arc<str>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,16 +88,15 @@ impl ScopeList {
         }
         let Message { scopes } =
             serde_json::from_slice(message).map_err(|_invalid| NoScopeList::Malformed)?;
-        let parse = |RawJson(entry): RawJson<&str>| {
-            let text: String = serde_json::from_str(entry).ok()?;
-            Scope::parse(&text).ok()
-        };
-        let mut names = String::new();
-        let mut entries: Vec<Entry> = scopes
-            .into_iter()
-            .filter_map(parse)
-            .filter_map(|scope| Entry::add(&scope, bucket, &mut names))
-            .collect();
+        let (mut names, mut entries, mut first_ignored) = (String::new(), Vec::new(), None);
+        for RawJson(json) in scopes {
+            let text = serde_json::from_str::<String>(json).ok();
+            let scope = text.and_then(|text| Scope::parse(&text).ok());
+            match scope.and_then(|scope| Entry::add(&scope, bucket, &mut names)) {
+                Some(entry) => entries.push(entry),
+                None => first_ignored = first_ignored.or(Some(json)),
+            }
+        }
         entries.sort_by_key(|entry| (entry.key(&names), entry.actions));
         entries.dedup_by_key(|entry| (entry.key(&names), entry.actions));
 
@@ -104,7 +110,13 @@ impl ScopeList {
             names: names.into(),
             entries: entries.into(),
             prefix_lens: prefix_lens.into(),
+            first_ignored: first_ignored.map(shortened),
         })
+    }
+
+    /// The JSON text of the first entry that was left out, shortened and on one line.
+    pub fn first_ignored(&self) -> Option<&Arc<str>> {
+        self.first_ignored.as_ref()
     }
 
     /// Whether any scope allows `action` on `subject`.
@@ -143,7 +155,8 @@ impl ScopeList {
 
     /// The memory that it has allocated, in bytes.
     pub fn heap_bytes(&self) -> usize {
-        self.names.len() + size_of_val(&*self.entries) + size_of_val(&*self.prefix_lens)
+        let ignored = self.first_ignored.as_deref().map_or(0, str::len);
+        self.names.len() + size_of_val(&*self.entries) + size_of_val(&*self.prefix_lens) + ignored
     }
 
     /// The actions of all scopes that cover `subject`.
@@ -171,6 +184,13 @@ impl ScopeList {
         let equal = self.entries[first..].iter().take_while(|entry| entry.key(&self.names) == key);
         equal.map(|entry| entry.actions).collect()
     }
+}
+
+fn shortened(json: &str) -> Arc<str> {
+    let mut chars = json.chars().map(|char| if char.is_control() { ' ' } else { char });
+    let mut text: String = chars.by_ref().take(IGNORED_CHARS_MAX).collect();
+    text.extend(chars.next().map(|_| '…'));
+    text.into()
 }
 
 impl Entry {

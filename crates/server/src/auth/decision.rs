@@ -3,7 +3,7 @@
 use super::Denied;
 
 /// This is no `Result`, so that no caller can overlook [`Decision::Unread`] with `?` or `is_ok`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Decision {
     Granted,

@@ -1,6 +1,7 @@
 //! The reasons for which a request is denied.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use headwater_core::access::NoScopeList;
 
@@ -8,7 +9,7 @@ use super::algorithm_name::AlgorithmName;
 use super::key_name::KeyName;
 
 /// Why a request is denied.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Denied {
     /// It has no credential.
     Missing,
@@ -65,12 +66,15 @@ impl InvalidReason {
 }
 
 /// Why a valid credential does not permit a request.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ForbiddenReason {
     /// None of its scopes does.
     Scopes,
     /// Like [`ForbiddenReason::Scopes`], for a JWT that has fewer scopes than its user may expect.
     Token(TokenGaps),
+    /// Like [`ForbiddenReason::Token`], if an entry of its scope stream was ignored too. The text
+    /// of that entry is missing if it has to be concealed.
+    IgnoredEntry(TokenGaps, Option<Arc<str>>),
     /// The request changes or forks a scope stream without the action `admin`.
     ScopeStream,
     /// A scope stream allowed the request when it began, but no longer does.
@@ -81,12 +85,20 @@ pub(crate) enum ForbiddenReason {
 
 impl ForbiddenReason {
     /// The reason for the client.
-    pub(crate) fn detail(self) -> Cow<'static, str> {
+    pub(crate) fn detail(&self) -> Cow<'static, str> {
         match self {
             Self::Scopes => "The credential is valid, but its scopes do not allow this.".into(),
-            Self::Token(gaps) => {
-                let first = "The token is valid, but its scopes do not allow this.";
-                [first].into_iter().chain(gaps.sentences()).collect::<Vec<_>>().join(" ").into()
+            Self::Token(gaps) => gaps.detail().into(),
+            Self::IgnoredEntry(gaps, entry) => {
+                let entry =
+                    entry.as_ref().map_or("an entry".into(), |it| format!("the entry {it}"));
+                format!(
+                    "{} The server has ignored {entry} of its scope stream: each entry must be one \
+                     scope within that stream's bucket, such as BUCKET/STREAM:read,append, without \
+                     the actions admin and subscribe.",
+                    gaps.detail()
+                )
+                .into()
             }
             Self::ScopeStream => {
                 "--jwt-scope-stream can name this stream, so each change of it and each fork from \
@@ -117,6 +129,11 @@ pub(crate) struct TokenGaps {
 }
 
 impl TokenGaps {
+    fn detail(self) -> String {
+        let first = "The token is valid, but its scopes do not allow this.";
+        [first].into_iter().chain(self.sentences()).collect::<Vec<_>>().join(" ")
+    }
+
     fn sentences(self) -> impl Iterator<Item = &'static str> {
         let unfit_scope = self.has_unfit_scope.then_some(
             "A template of --jwt-scope grants it nothing: a claim is missing, empty, no string or \

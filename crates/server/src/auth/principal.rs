@@ -151,11 +151,22 @@ impl Principal {
         let gaps = TokenGaps { scope_stream, ..of_token };
         Denied::Forbidden(if is_in_scope && !self.auth.rules.conceal {
             ForbiddenReason::NewerBucket
+        } else if let Some(entry) = self.ignored_entry(subject) {
+            // The entry may name another stream, of which the user knows nothing.
+            let may_quote = !self.auth.rules.conceal || names_only(&entry, subject);
+            ForbiddenReason::IgnoredEntry(gaps, may_quote.then_some(entry))
         } else if gaps != TokenGaps::default() {
             ForbiddenReason::Token(gaps)
         } else {
             ForbiddenReason::Scopes
         })
+    }
+
+    /// The first entry that the lists in the bucket of `subject` have ignored. A bucket that is
+    /// newer than the token may belong to somebody else.
+    fn ignored_entry(&self, subject: Subject<'_>) -> Option<Arc<str>> {
+        let entry = self.shares.get()?.first_ignored(subject.bucket_str()?)?;
+        self.successor(subject).is_none().then_some(entry)
     }
 
     /// Whether `test` holds for the list of a scope stream that was read.
@@ -327,6 +338,13 @@ impl Principal {
     pub(crate) fn is_link(&self) -> bool {
         self.link.is_some()
     }
+}
+
+/// Whether the JSON text of an entry is the name of the stream `subject`, followed only by words.
+fn names_only(entry: &str, subject: Subject<'_>) -> bool {
+    let Subject::Stream(name) = subject else { return false };
+    let actions = entry.strip_prefix(&format!("\"{}:", name.key()));
+    actions.is_some_and(|it| it.chars().all(|c| c.is_ascii_alphabetic() || ", \"".contains(c)))
 }
 
 /// This contains secrets, which must not be printed.

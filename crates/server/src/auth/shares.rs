@@ -125,6 +125,13 @@ impl Shares {
         gaps.max_by_key(|gap| *gap != NoScopeList::Missing)
     }
 
+    /// The first entry that a list of this bucket has ignored.
+    pub(super) fn first_ignored(&self, bucket: &str) -> Option<Arc<str>> {
+        let state = self.state.lock();
+        let in_bucket = state.streams.iter().filter(|stream| stream.name.bucket_str() == bucket);
+        in_bucket.filter_map(|stream| stream.granted.as_ref().ok()?.first_ignored()).next().cloned()
+    }
+
     /// Records that the request has this permission only from the lists.
     pub(super) fn rely_on(&self, action: Action, subject: Subject<'_>) {
         self.state.lock().used.extend(match subject {

@@ -31,6 +31,21 @@ fn an_entry_that_cannot_hold_is_ignored_and_the_others_hold() {
 }
 
 #[test]
+fn the_first_ignored_entry_is_kept_shortened_and_on_one_line() {
+    let ignored = |entries: &str| {
+        let message = format!(r#"{{"scopes": ["demo/a:read"{entries}]}}"#);
+        let list = ScopeList::parse(&bucket("demo"), message.as_bytes()).unwrap();
+        list.first_ignored().map(ToString::to_string)
+    };
+    assert_eq!(ignored(r#", "demo/a:read""#), None);
+    assert_eq!(ignored(r#", "demo/a:write", 7"#).unwrap(), r#""demo/a:write""#);
+    assert_eq!(ignored(r#", "other/a:read""#).unwrap(), r#""other/a:read""#);
+    assert_eq!(ignored(", {\"stream\":\n\"a\"}").unwrap(), r#"{"stream": "a"}"#);
+    let long = ignored(&format!(r#", "{}""#, "é".repeat(5_000))).unwrap();
+    assert_eq!(long, format!("\"{}…", "é".repeat(IGNORED_CHARS_MAX - 1)));
+}
+
+#[test]
 fn a_message_without_the_array_is_malformed() {
     for message in
         ["", "7", "{}", r#"[["demo:read"]]"#, r#"{"scopes":"demo:read"}"#, r#"{"scopes":[]"#]

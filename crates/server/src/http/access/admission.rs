@@ -121,7 +121,8 @@ impl Access {
         check: impl Fn(&Principal) -> Result<(), Denied>,
     ) -> Result<Arc<Principal>, Failure> {
         let Err(denied) = check(&sender) else { return Ok(sender) };
-        let check_link = |it: &Principal| if it.is_link() { check(it) } else { Err(denied) };
+        let check_link =
+            |it: &Principal| if it.is_link() { check(it) } else { Err(denied.clone()) };
         let now = self.source.now().wall;
         let link = self.auth.as_ref().and_then(|auth| auth.admit_if(head, now, check_link).ok());
         link.map(Arc::new).ok_or_else(|| self.deny(denied, subject))
