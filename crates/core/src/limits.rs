@@ -115,6 +115,13 @@ impl EffectiveLimit {
 /// bucket needs both to discard messages.
 pub const OVERFILL_FACTOR: u64 = 2;
 
+/// The stored bytes at which a bucket with this `limit` is full for its scope streams too. A
+/// backend has to be able to take a share back in a full bucket, even one that snapshots have
+/// overfilled. The fixed part is for small limits, which one write can exceed many times over.
+pub fn limit_for_scope_streams(limit: u64) -> u64 {
+    limit.saturating_mul(OVERFILL_FACTOR + 1).saturating_add(16 << 20)
+}
+
 /// What a new snapshot means for the stored bytes of its bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotGrowth {

@@ -51,9 +51,9 @@ pub struct Growth {
     pub bytes: u64,
 }
 
-/// Returns the refusal of a write by a quota. Its arguments are whether the write creates a stream,
-/// its entries, and the growth before it.
-pub type QuotaCheck<'a> = &'a dyn Fn(bool, &[Logged], Growth) -> Option<Refusal>;
+/// Returns the refusal of a write by a quota. Its arguments are the stream, whether the write
+/// creates it, the entries of the write, and the growth before it.
+pub type QuotaCheck<'a> = &'a dyn Fn(&StreamName, bool, &[Logged], Growth) -> Option<Refusal>;
 
 /// The decision on several appends.
 #[derive(Debug, Clone, PartialEq)]
@@ -200,7 +200,7 @@ impl Draft<'_> {
         };
         let creates = matches!(receipt, Receipt::Created(_));
         if (creates || !append.append().is_close_only())
-            && let Some(refusal) = (self.over_quota)(creates, &entries, self.growth)
+            && let Some(refusal) = (self.over_quota)(&append.name, creates, &entries, self.growth)
         {
             return Err(refusal.into());
         }

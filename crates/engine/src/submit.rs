@@ -306,15 +306,21 @@ impl Writer {
             (Receipt::Appended(appended), _) if self.usage.has_byte_limit() => {
                 let id = appended.tag.stream;
                 let counters = self.usage.of_stream(locked.shard(id.shard()), id)?;
-                self.usage.refuse_bytes(counters, Growth::default())
+                self.usage.refuse_bytes(
+                    counters,
+                    command.unconditional().stream()?,
+                    Growth::default(),
+                )
             }
             (Receipt::Published(published), _) => {
                 self.usage.refuse_published(locked.get(published.stream.shard())?, published)
             }
             (_, Command::Create(create)) => {
                 let (bucket, growth) = (create.name.bucket(), Growth::default());
-                let is_full =
-                    || self.usage.refuse_bytes(&*self.usage.counters(bucket.as_str())?, growth);
+                let is_full = || {
+                    let counters = self.usage.counters(bucket.as_str())?;
+                    self.usage.refuse_bytes(&counters, &create.name, growth)
+                };
                 self.refuse_create(locked, &bucket, growth).or_else(is_full).or_else(|| {
                     self.usage.refuse_inherited_snapshot(&bucket, inherited_snapshot_len(group)?)
                 })

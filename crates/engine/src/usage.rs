@@ -14,6 +14,7 @@ mod stream_memory;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use headwater_core::access::ScopeStreamTemplate;
 use headwater_core::entry::{Effects, Entry};
 use headwater_core::ids::{BucketId, StreamId};
 use headwater_core::limits::{BucketLimits, Limit};
@@ -37,6 +38,8 @@ use super::shard::Shard;
 pub struct Usage {
     clock: Arc<NodeClock>,
     quotas: OnceLock<Quotas>,
+    /// See [`Self::set_scope_streams`].
+    scope_streams: OnceLock<Vec<ScopeStreamTemplate>>,
     memory_quota: CurrentMemoryQuota,
     table: CountersTable,
     reads: UnloggedReads,
@@ -83,6 +86,7 @@ impl Usage {
         Self {
             clock,
             quotas,
+            scope_streams: OnceLock::new(),
             memory_quota: CurrentMemoryQuota::default(),
             table,
             reads,

@@ -183,7 +183,7 @@ impl World {
         let (states, now) = (ShardNo::all().zip(&self.states).collect::<Vec<_>>(), self.now);
         let MultiAppend { appends, is_atomic, .. } = request;
         let decision =
-            multi_append::decide(appends, *is_atomic, &View(&states), now, &|_, _, _| None)
+            multi_append::decide(appends, *is_atomic, &View(&states), now, &|_, _, _, _| None)
                 .unwrap();
         if let MultiDecision::Write(group, _) = &decision {
             self.write(group);

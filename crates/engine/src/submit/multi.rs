@@ -7,7 +7,7 @@
 use std::sync::atomic::Ordering;
 
 use headwater_core::command::{Logged, Receipt};
-use headwater_core::ids::{BucketId, SHARD_COUNT, ShardNo};
+use headwater_core::ids::{BucketId, SHARD_COUNT, ShardNo, StreamName};
 use headwater_core::multi_append::{
     self, MultiAppend, MultiDecision, PartialRepetition, StreamAppend,
 };
@@ -138,10 +138,10 @@ impl Writer {
             let decide = |locked: &Locked<'_>| {
                 let counters =
                     self.usage.has_byte_limit().then(|| self.usage.counters(bucket.as_str()));
-                let over_quota = |creates: bool, entries: &[Logged], growth| {
+                let over_quota = |name: &StreamName, creates: bool, entries: &[Logged], growth| {
                     let too_many = creates.then(|| self.refuse_create(locked, bucket, growth));
                     let too_large =
-                        || self.usage.refuse_bytes(counters.as_ref()?.as_ref()?, growth);
+                        || self.usage.refuse_bytes(counters.as_ref()?.as_ref()?, name, growth);
                     too_many
                         .flatten()
                         .or_else(too_large)

@@ -3,9 +3,12 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use headwater_core::access::ScopeStreamTemplate;
 use headwater_core::command::{Logged, PublishReceipt};
-use headwater_core::ids::BucketId;
-use headwater_core::limits::{EffectiveLimit, Limit, OVERFILL_FACTOR, SnapshotGrowth};
+use headwater_core::ids::{BucketId, StreamName};
+use headwater_core::limits::{
+    EffectiveLimit, Limit, OVERFILL_FACTOR, SnapshotGrowth, limit_for_scope_streams,
+};
 use headwater_core::multi_append::Growth;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Bucket, Now, State, StreamMemory};
@@ -118,6 +121,12 @@ impl Usage {
         if self.quotas.set(quotas).is_ok() {
             self.set_memory_quota(quotas.memory);
         }
+    }
+
+    /// Sets the names of the scope streams, for which [`limit_for_scope_streams`] holds. Must be
+    /// called at most once, before the first change.
+    pub fn set_scope_streams(&self, templates: &[ScopeStreamTemplate]) {
+        self.scope_streams.get_or_init(|| templates.to_vec());
     }
 
     /// Replaces [`Quotas::memory`], at any time.
@@ -324,11 +333,22 @@ impl Usage {
         self.has_byte_limit.load(Ordering::Relaxed)
     }
 
-    /// The refusal of a create or an append, if the bucket is full after `growth`.
-    pub(crate) fn refuse_bytes(&self, bucket: &BucketCounters, growth: Growth) -> Option<Refusal> {
+    /// The refusal of a create or an append, if the bucket is full for `stream` after `growth`.
+    pub(crate) fn refuse_bytes(
+        &self,
+        bucket: &BucketCounters,
+        stream: &StreamName,
+        growth: Growth,
+    ) -> Option<Refusal> {
         let limit = self.byte_limit(bucket)?;
         let bytes = bucket.stored_bytes().saturating_add(growth.bytes);
-        (bytes >= limit.value).then_some(Refusal::BucketBytesLimit(limit))
+        let is_full = bytes >= limit.value
+            && (bytes >= limit_for_scope_streams(limit.value) || !self.is_scope_stream(stream));
+        is_full.then_some(Refusal::BucketBytesLimit(limit))
+    }
+
+    fn is_scope_stream(&self, name: &StreamName) -> bool {
+        self.scope_streams.get().into_iter().flatten().any(|template| template.can_name(name))
     }
 
     fn refuse_growth(&self, bucket: &str, growth: SnapshotGrowth) -> Option<Refusal> {

@@ -119,6 +119,9 @@ impl Starter {
             .rules
             .set_snapshot_grace(config.snapshot_grace.as_millis().try_into().unwrap_or(u64::MAX));
         engine.usage.set_quotas(config.limits.quotas);
+        if let Some(jwt) = config.auth.as_ref().and_then(|rules| rules.jwt.as_ref()) {
+            engine.usage.set_scope_streams(&jwt.scope_streams);
+        }
         engine.writer.set_refuses_partial_repetitions(config.refuses_partial_repetitions);
         container::update_quota(&engine, &config);
         let mut limits = config.limits.subscriptions;

@@ -98,7 +98,7 @@ impl Shards {
         is_atomic: bool,
     ) -> Option<Vec<Result<Receipt, Refusal>>> {
         let decided = self
-            .view(|view| multi_append::decide(appends, is_atomic, view, now(), &|_, _, _| None));
+            .view(|view| multi_append::decide(appends, is_atomic, view, now(), &|_, _, _, _| None));
         let MultiDecision::Write(group, results) = decided.expect("the view has all shards") else {
             return None;
         };

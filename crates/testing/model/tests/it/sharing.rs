@@ -1,5 +1,6 @@
 //! A model of access for users with scope streams. A backend writes random lists, and users send
 //! random requests. The model says which of these are forbidden, and which live reads have to end.
+//! At times the bucket is full, which refuses appends to all streams but the scope streams.
 
 #![expect(clippy::unwrap_used, reason = "a test that panics has failed")]
 
@@ -94,6 +95,8 @@ struct Case {
     tokens: BTreeMap<&'static str, String>,
     model: Model,
     readers: Vec<Reader>,
+    /// Whether the bucket `demo` has reached its limit of bytes.
+    is_full: bool,
     /// The node of this step.
     address: SocketAddr,
     /// How often each kind of check has had each result.
@@ -139,6 +142,7 @@ impl Case {
             host,
             model: Model::default(),
             readers: Vec::new(),
+            is_full: false,
             seen: BTreeMap::new(),
             _keys: keys,
         };
@@ -168,10 +172,17 @@ impl Case {
         assert!(response.status < 300, "{}", response.brief());
     }
 
+    fn set_full(&mut self, is_full: bool) {
+        let limits = json!({ "max_bytes": is_full.then_some(0) });
+        self.backend(request("PUT", "-/limits/demo").json(&limits));
+        self.is_full = is_full;
+    }
+
     fn change_list(&mut self, rng: &mut Rng<'_>) {
         let name = rng.pick(&SCOPE_STREAMS);
         self.backend(request("PUT", name).json(&json!([])));
         self.model.0.remove(name);
+        *self.seen.entry(("list in a full bucket", self.is_full)).or_default() += 1;
         match rng.below(8) {
             0 => self.backend(request("DELETE", name)),
             1 => self.backend(request("POST", name).json(&json!({ "scopes": "demo:read" }))),
@@ -258,7 +269,13 @@ impl Case {
         let of_entry =
             body["streams"][0]["status"].as_u64().or(body["results"][0]["status"].as_u64());
         let status = of_entry.unwrap_or(response.status.into());
-        assert!(status != 401 && status < 500, "{}", response.brief());
+        if kind.starts_with("append") && is_allowed {
+            assert_eq!(status == 507, self.is_full, "{}", response.brief());
+            *self.seen.entry(("append in a full bucket", self.is_full)).or_default() += 1;
+        } else {
+            assert_ne!(status, 507, "{}", response.brief());
+        }
+        assert!(status != 401 && (status < 500 || status == 507), "{}", response.brief());
         assert_eq!(status != 403, is_allowed, "{user}: {kind} {needs:?} with {:?}", self.model.0);
         *self.seen.entry((kind, is_allowed)).or_default() += 1;
     }
@@ -270,7 +287,7 @@ fn request(method: &str, path: &str) -> Request {
 
 #[test]
 fn server_and_model_agree_on_what_scope_streams_allow() {
-    const KINDS: usize = 9;
+    const KINDS: usize = 11;
     let mut case = Case::start();
     for step in 0..1_500 {
         let rng = &mut Rng::of(1, 0, step);
@@ -282,7 +299,9 @@ fn server_and_model_agree_on_what_scope_streams_allow() {
             }
             1..25 => {
                 case.change_list(rng);
+                case.set_full(false);
                 case.check_readers(&format!("after step {step}."));
+                case.set_full(rng.one_in(3));
             }
             25..50 => case.follow(rng),
             _ => case.ask(rng),

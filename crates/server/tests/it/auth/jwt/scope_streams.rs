@@ -1,6 +1,8 @@
 //! Scopes from the last message of a scope stream (`--jwt-scope-stream`).
 
 mod admin;
+mod full_bucket;
+mod ignored_entry;
 mod removal;
 
 use std::time::Duration;
