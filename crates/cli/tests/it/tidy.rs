@@ -19,16 +19,17 @@ const LINE_CHARS_MAX: usize = 100;
 /// Files that may be longer, each with its reason.
 const LONG_FILES: [(&str, &str); 0] = [];
 
-/// Where the two seams are: nothing else may open a file or read a clock.
+/// Where the two seams are: nothing else may open a file or read the wall clock.
 const DISK: &str = "crates/format/src/disk/";
 /// Use files that operators name, outside the data directory.
-const HANDED_OVER: [&str; 7] = [
+const HANDED_OVER: [&str; 8] = [
     "crates/store-client/src/connector/trust.rs",
     "crates/store-client/src/s3/profile.rs",
     "crates/server/src/api/handlers/static_files.rs",
     "crates/server/src/node/audit_log/file.rs",
     "crates/server/src/auth/jwt/source.rs",
     "crates/server/src/common/certificates",
+    "crates/server/src/common/text_file.rs",
     "crates/server/src/http/telemetry/otel/collector.rs",
 ];
 const CLOCK: &str = "crates/engine/src/clock.rs";
@@ -124,10 +125,36 @@ fn sources_have_no_todo_markers_or_stubs() {
     nothing(&violations);
 }
 
+/// The first line that imports or calls something that opens files, such as `fs::read`.
+fn line_that_opens_files(code: &str) -> Option<&str> {
+    let calls_fs = |line: &str| {
+        line.match_indices("fs::").any(|(at, found)| {
+            !line[..at].ends_with(|before: char| before.is_alphanumeric() || before == '_')
+                && line[at + found.len()..].starts_with(char::is_lowercase)
+        })
+    };
+    let names = ["std::fs", "tokio::fs", "fs::File", "OpenOptions"];
+    code.lines().find(|line| calls_fs(line) || names.iter().any(|name| line.contains(name)))
+}
+
 #[test]
-fn only_designated_modules_open_files_or_read_clocks() {
-    let files = ["std::fs::", "fs::File", "OpenOptions"];
-    let clocks = ["SystemTime::now", "std::time::Instant::now"];
+fn a_call_that_opens_a_file_is_found_however_it_is_imported() {
+    for code in [
+        "std::fs::read(path)",
+        "use std::{fs, io};\nfs::read(path)",
+        "use std::fs::read;",
+        "use std::fs as files;",
+        "use std::{fs::read, io};",
+    ] {
+        assert!(line_that_opens_files(code).is_some(), "{code}");
+    }
+    for code in ["use std::os::unix::fs::MetadataExt;", "refs::read(path)"] {
+        assert_eq!(line_that_opens_files(code), None);
+    }
+}
+
+#[test]
+fn only_designated_modules_open_files_or_read_the_wall_clock() {
     let mut violations = Vec::new();
     for source in sources().iter().filter(|source| source.ships()) {
         let engine =
@@ -137,12 +164,11 @@ fn only_designated_modules_open_files_or_read_clocks() {
         let of_system = SYSTEM.iter().any(|path| source.path.starts_with(path));
         let exempt = source.path.starts_with(DISK) || of_system || handed_over;
         if engine && !exempt {
-            let used = files.iter().filter(|name| source.code().contains(**name));
-            violations.extend(used.map(|name| format!("{}: {name}", source.path)));
+            let line = line_that_opens_files(source.code());
+            violations.extend(line.map(|line| format!("{}: {}", source.path, line.trim())));
         }
-        if engine && source.path != CLOCK {
-            let used = clocks.iter().filter(|name| source.code().contains(**name));
-            violations.extend(used.map(|name| format!("{}: {name}", source.path)));
+        if engine && source.path != CLOCK && source.code().contains("SystemTime::now") {
+            violations.push(format!("{}: SystemTime::now", source.path));
         }
     }
     nothing(&violations);
