@@ -1,5 +1,5 @@
-//! Gathers the facts for [`Occupancy`](crate::node::cluster::Occupancy), also after the promotion. Only a
-//! full node sends requests for that.
+//! Gathers the facts for [`Occupancy`](crate::node::cluster::Occupancy), also after the promotion.
+//! Only a full node sends requests for that.
 
 use std::io;
 use std::time::Duration;
