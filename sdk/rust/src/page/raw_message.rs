@@ -5,8 +5,8 @@ use std::fmt;
 use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-/// Like `&RawValue`, which since `serde_json` 1.0.158 refuses a message if one of its objects begins
-/// with a member named [`RESERVED_NAME`].
+/// Like `&RawValue`, which since `serde_json` 1.0.158 refuses a message if one of its objects
+/// begins with a member named [`RESERVED_NAME`].
 pub(crate) struct RawMessage<'a>(pub(crate) &'a str);
 
 /// Asks `serde_json` for the text of a value, which comes as the only member of a map.
