@@ -3,12 +3,11 @@
 import { randomUUID } from "node:crypto"
 import { serve } from "@hono/node-server"
 import { serveStatic } from "@hono/node-server/serve-static"
-import { Headwater } from "headwater-client"
+import { Headwater, writeScopes } from "headwater-client"
 import { Hono } from "hono"
 import { bodyLimit } from "hono/body-limit"
 import { csrf } from "hono/csrf"
 import { HTTPException } from "hono/http-exception"
-import { writeScopes } from "./scopes"
 import { type SignedIn, signIn, users } from "./sign-in"
 import { sharesOf, type TeamEvent, team } from "./team"
 
@@ -18,9 +17,11 @@ const bucket = new Headwater(STREAM_URL, STREAM_KEY).bucket("team")
 /** Stands in for your database. */
 const database = bucket.stream<TeamEvent>("members").state(team, { create: true, snapshots: true })
 
-const loadShares = async (user: string) => sharesOf((await database.load()).state, user)
-const share = (users: string[]) =>
-  Promise.all([...new Set(users)].map((user) => writeScopes(bucket, user, loadShares)))
+const loadTeam = async () => (await database.load()).state
+
+/** Call it after each change of the user's rights. */
+const share = (user: string) =>
+  writeScopes(bucket.stream(`scopes.${user}`), async () => sharesOf(await loadTeam(), user))
 
 const app = new Hono<SignedIn>().use(csrf()).route("/", signIn)
 
@@ -29,13 +30,19 @@ app.get("/session", (context) => context.json({ server: STREAM_URL, user: contex
 app.post("/channels", bodyLimit({ maxSize: 100 }), async (context) => {
   const name = (await context.req.text()).trim()
   if (!name) return context.text("A channel needs a name.", 400)
-  // Only this id goes into scopes. A name could be `*`, or be used again.
+  // Only this id goes into scopes. A name could be used again, and would admit former members.
   const id = randomUUID()
   const owner = context.var.user
   await bucket.stream(`channel.${id}`).create()
   await database.update(() => [{ type: "created", id, name, owner }])
-  await share([owner])
+  await share(owner)
   return context.text(id, 201)
+})
+
+app.get("/channels/:id/members", async (context) => {
+  const members = (await loadTeam())[context.req.param("id")]?.members
+  if (!members?.includes(context.var.user)) throw refusal("You are not in this channel.")
+  return context.json(members)
 })
 
 app.on(["PUT", "DELETE"], "/channels/:id/members/:user", async (context) => {
@@ -47,8 +54,8 @@ app.on(["PUT", "DELETE"], "/channels/:id/members/:user", async (context) => {
     if (!users.includes(user)) throw refusal(`Nobody is called ${user}.`)
     return [{ type, id, user }]
   })
-  // The other members only get the new list of members.
-  await share([user, ...(state[id]?.members ?? [])])
+  // The other members get an unchanged list, which makes their pages load the members again.
+  await Promise.all([user, ...(state[id]?.members ?? [])].map(share))
   return context.body(null, 204)
 })
 
@@ -57,7 +64,7 @@ const refusal = (message: string) => new HTTPException(403, { message })
 app.use(serveStatic({ root: `${import.meta.dirname}/channels` }))
 
 // A crash can have come between a change of the database and its scopes.
-await share(users).catch(console.error)
+await Promise.all(users.map((user) => share(user).catch(console.error)))
 
 serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(PORT) }, ({ port }) =>
   console.log(`running on http://127.0.0.1:${port}`),

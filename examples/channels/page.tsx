@@ -4,7 +4,7 @@ import { useStream } from "headwater-client/react"
 import { StrictMode, useEffect, useState } from "react"
 import { createRoot } from "react-dom/client"
 import { ask, bucket, streamOf, user } from "./session"
-import { useOutbox, useStored } from "./storage"
+import { type Outbox, useOutbox, useReadCount, useStored } from "./storage"
 import type { Channel, Message, Shares } from "./team"
 
 type Report = (error: Error) => void
@@ -24,11 +24,12 @@ function App() {
     const timer = status === "gone" ? setTimeout(restart, 1000) : undefined
     return () => clearTimeout(timer)
   }, [status, restart])
-  const [openId, open] = useStored(sessionStorage, "open", "")
+  const [openId, open] = useStored("open", "")
   const channel = channels.find(({ id }) => id === openId)
   const [error, setError] = useState("")
   const report: Report = ({ message }) => setError(message)
-  const { unsent, send } = useOutbox(setError)
+  const outbox = useOutbox(setError)
+  const hint = openId ? "You are not in this channel." : "Open or create a channel."
   return (
     <>
       <header>
@@ -50,16 +51,12 @@ function App() {
         </nav>
         {channel ? (
           <section key={channel.id}>
-            <Members {...channel} report={report} />
-            <History
-              id={channel.id}
-              unsent={unsent.filter((message) => message.channel === channel.id)}
-              report={report}
-            />
-            <Entry label="Message" onEnter={(text) => send(channel.id, text)} />
+            <Members {...channel} version={shares.offset} report={report} />
+            <History id={channel.id} outbox={outbox} report={report} />
+            <Entry label="Message" onEnter={(text) => outbox.send(channel.id, text)} />
           </section>
         ) : (
-          <p id="hint">{openId ? "You are not in this channel." : "Open or create a channel."}</p>
+          <p id="hint">{shares.offset === undefined ? "Loading…" : hint}</p>
         )}
       </main>
     </>
@@ -71,8 +68,7 @@ function Link({ id, name, isOpen, open }: Channel & { isOpen: boolean; open(id: 
   const newest = { last: 1, maxMessages: 1, skipGaps: true }
   const { record = 0, messages } = useStream(streamOf(id), newest)
   const total = record + messages.length
-  const [read, setRead] = useStored(localStorage, `read.${id}`, 0)
-  if (isOpen && total > read) setRead(total)
+  const read = useReadCount(id, isOpen ? total : 0)
   return (
     <button type="button" aria-current={isOpen} onClick={() => open(id)}>
       {total > read ? <b>{`${name} (${total - read})`}</b> : name}
@@ -80,15 +76,26 @@ function Link({ id, name, isOpen, open }: Channel & { isOpen: boolean; open(id: 
   )
 }
 
-function History({ id, unsent, report }: { id: string; unsent: Message[]; report: Report }) {
+function History({ id, outbox, report }: { id: string; outbox: Outbox; report: Report }) {
   const history = useStream(streamOf(id), { last: 50, maxMessages: 500 })
-  const { messages, record = 0, hasOlder, loadOlder } = history
+  const { messages, record = 0, offset = "", hasOlder, loadOlder } = history
   const stored = messages.map((message, index) => ({ message, number: record + index }))
-  const waiting = unsent.filter(({ id }) => !messages.some((message) => message?.id === id))
+  const own = outbox.messages.filter(({ channel }) => channel === id)
+  const waiting = own.filter(({ id }) => !messages.some((message) => message?.id === id))
+  useEffect(() => {
+    // After an outage, the response to an append can arrive before the list has reconnected.
+    for (const { id, storedAt } of own) if (storedAt && storedAt <= offset) outbox.remove(id)
+  })
   return (
     <div className="scroll">
       <div>
-        <button type="button" hidden={!hasOlder} onClick={() => loadOlder().catch(report)}>
+        <button
+          type="button"
+          hidden={!hasOlder}
+          // The browser then keeps the messages in place, instead of this button.
+          style={{ overflowAnchor: "none" }}
+          onClick={() => loadOlder().catch(report)}
+        >
           Load older messages
         </button>
         {stored.map(({ message, number }) => (
@@ -113,9 +120,25 @@ function Line({ message, className }: { message: Message; className: string }) {
   )
 }
 
-function Members({ id, name, owner, members, report }: Channel & { report: Report }) {
+type MembersProps = Channel & { version: string | undefined; report: Report }
+
+/** Asks the backend for the members, and again for each new `version` of the user's shares. */
+function Members({ id, name, owner, version, report }: MembersProps) {
+  const path = `/channels/${id}/members`
+  const [members, setMembers] = useState<string[]>([])
+  useEffect(() => {
+    if (version === undefined) return
+    let isCurrent = true
+    ask("GET", path)
+      .then((text) => isCurrent && setMembers(JSON.parse(text)))
+      // While the backend restarts, the page keeps the members that it has.
+      .catch(console.error)
+    return () => {
+      isCurrent = false
+    }
+  }, [path, version])
   const change = (method: string, member: string) =>
-    ask(method, `/channels/${id}/members/${encodeURIComponent(member)}`).catch(report)
+    ask(method, `${path}/${encodeURIComponent(member)}`).catch(report)
   return (
     <div className="bar">
       <h2>{name}</h2>

@@ -1,34 +1,67 @@
 // What the page remembers across a reload.
 
-import { useEffect, useState } from "react"
+import { useCallback, useEffect, useState } from "react"
 import { streamOf, user } from "./session"
 import type { Message } from "./team"
 
-export function useStored<V>(storage: Storage, name: string, initial: V) {
+/** A state that belongs to this tab. */
+export function useStored<V>(name: string, initial: V) {
   const key = `${user}.${name}`
-  const [value, setValue] = useState<V>(() => JSON.parse(storage.getItem(key) ?? "null") ?? initial)
-  useEffect(() => storage.setItem(key, JSON.stringify(value)), [storage, key, value])
+  const [value, setValue] = useState<V>(
+    () => JSON.parse(sessionStorage.getItem(key) ?? "null") ?? initial,
+  )
+  useEffect(() => sessionStorage.setItem(key, JSON.stringify(value)), [key, value])
   return [value, setValue] as const
 }
 
-export type Unsent = Message & { channel: string }
+/** How many of a channel's messages the user has read in any tab. This tab shows `shown` now. */
+export function useReadCount(channel: string, shown: number) {
+  const key = `${user}.read.${channel}`
+  const [count, setCount] = useState(() => Number(localStorage.getItem(key)))
+  useEffect(() => {
+    if (shown > Number(localStorage.getItem(key))) localStorage.setItem(key, `${shown}`)
+    const update = () => setCount(Number(localStorage.getItem(key)))
+    update()
+    addEventListener("storage", update)
+    return () => removeEventListener("storage", update)
+  }, [key, shown])
+  return Math.max(count, shown)
+}
 
-/** Sends the tab's messages in order, and keeps each until the server has responded. */
+/** `storedAt` is the offset after the message, once the server has responded. */
+type Outgoing = Message & { channel: string; storedAt?: string }
+
+export type Outbox = ReturnType<typeof useOutbox>
+
+/** Sends the tab's messages in order, and keeps each until it is refused or removed. */
 export function useOutbox(onError: (text: string) => void) {
-  const [unsent, setUnsent] = useStored<Unsent[]>(sessionStorage, "unsent", [])
-  const [next] = unsent
+  const [messages, setMessages] = useStored<Outgoing[]>("unsent", [])
+  const remove = useCallback(
+    (id: string) => setMessages((all) => all.filter((message) => message.id !== id)),
+    [setMessages],
+  )
+  const next = messages.find(({ storedAt }) => !storedAt)
   useEffect(() => {
     if (!next) return
     const { channel, ...message } = next
     // The key stores the message once, even if it had arrived before a reload.
     streamOf(channel)
       .append([message], { key: message.id })
-      .catch((error) => onError(`“${message.text}” was not sent. ${error.message}`))
-      .then(() => setUnsent((all) => all.filter(({ id }) => id !== message.id)))
-  }, [next, setUnsent, onError])
+      .then((storedAt) =>
+        setMessages((all) => all.map((each) => (each === next ? { ...next, storedAt } : each))),
+      )
+      .catch((error) => {
+        onError(`“${message.text}” was not sent. ${error.message}`)
+        remove(message.id)
+      })
+    // Unsent messages are lost when the tab closes, so the browser asks the user first.
+    const warn = (event: Event) => event.preventDefault()
+    addEventListener("beforeunload", warn)
+    return () => removeEventListener("beforeunload", warn)
+  }, [next, setMessages, remove, onError])
   const send = (channel: string, text: string) => {
     const message = { channel, id: crypto.randomUUID(), author: user, text }
-    setUnsent((all) => [...all, message])
+    setMessages((all) => [...all, message])
   }
-  return { unsent, send }
+  return { messages, send, remove }
 }

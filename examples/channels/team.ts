@@ -1,10 +1,10 @@
 // The channels of a team, and who is in them. The backend and the page share this file.
 
-import type { StateDefinition } from "headwater-client"
+import type { Share, StateDefinition } from "headwater-client"
 import { produce } from "immer"
 
-export type Channel = { id: string; name: string; owner: string; members: string[] }
-export type Team = Record<string, Channel>
+export type Channel = { id: string; name: string; owner: string }
+export type Team = Record<string, Channel & { members: string[] }>
 export type TeamEvent =
   | { type: "created"; id: string; name: string; owner: string }
   | { type: "added" | "removed"; id: string; user: string }
@@ -13,7 +13,7 @@ export type TeamEvent =
 export type Message = { id: string; author: string; text: string }
 
 /** The message of a scope stream. The server reads `scopes`, and the page reads `channels`. */
-export type Shares = { scopes: string[]; channels: Channel[] }
+export type Shares = { scopes: Share[]; channels: Channel[] }
 
 export const team: StateDefinition<TeamEvent, Team> = {
   name: "team",
@@ -33,7 +33,12 @@ export const team: StateDefinition<TeamEvent, Team> = {
 }
 
 export function sharesOf(team: Team, user: string): Shares {
-  const channels = Object.values(team).filter(({ members }) => members.includes(user))
-  const scopes = channels.map(({ id }) => `team/channel.${id}:read,append`)
+  const channels = Object.values(team)
+    .filter(({ members }) => members.includes(user))
+    // The message is limited to 256 KiB, which the members of large channels would soon fill.
+    .map(({ id, name, owner }) => ({ id, name, owner }))
+  const scopes = channels.map(
+    ({ id }): Share => ({ stream: `channel.${id}`, actions: ["read", "append"] }),
+  )
   return { scopes, channels }
 }

@@ -4,9 +4,10 @@ import { once } from "node:events"
 import { createServer } from "node:http"
 import { test } from "node:test"
 import { Headwater } from "headwater-client"
-import { becomes, screenshot, setUp, shows, startBackend } from "./support.mjs"
+import { becomes, screenshot, setUp, shows, startBackend, until } from "./support.mjs"
 
 const PASSWORDS = { ada: "first", bob: "second" }
+const USERS = "ada:first bob:second cleo:third"
 const numbers = (from, to) => Array.from({ length: to - from }, (_, index) => from + index)
 
 async function startChannels(t) {
@@ -28,7 +29,7 @@ async function startChannels(t) {
   const root = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY)
   const scopes = ["team:read,create,append,publish", "team/scopes.*:admin"]
   const { token } = await root.keys.create({ scopes })
-  const env = { STREAM_URL: server.url, STREAM_KEY: token, USERS: "ada:first bob:second" }
+  const env = { STREAM_URL: server.url, STREAM_KEY: token, USERS }
   const start = async (PORT) => {
     backend = await startBackend(t, [process.execPath, "dist/channels.js"], { ...env, PORT })
   }
@@ -43,8 +44,9 @@ async function startChannels(t) {
   const clientOf = async (user) =>
     new Headwater(server.url, await (await ask(user, "GET", "/token")).text()).bucket("team")
 
-  async function signIn(username) {
-    const page = await open("about:blank")
+  /** Opens the page in a new browser profile, or as a tab of `context`. */
+  async function signIn(username, context) {
+    const page = await open("about:blank", context)
     await page.context().setHTTPCredentials({ username, password: PASSWORDS[username] })
     await page.goto(url)
     await shows(page, "header output", "live")
@@ -68,6 +70,7 @@ async function enter(page, label, text) {
 const openChannel = (page, name) => page.locator("nav button", { hasText: name }).click()
 const lastLines = async (page, count) =>
   (await page.locator(".stored").allTextContents()).slice(-count)
+const outboxOf = (page) => page.evaluate(() => JSON.parse(sessionStorage.getItem("bob.unsent")))
 
 test("two users in private channels", async (t) => {
   const { server, bucket, ask, clientOf, signIn, restartBackend } = await startChannels(t)
@@ -98,6 +101,17 @@ test("two users in private channels", async (t) => {
       await shows(page, "nav button", "lunch", "*")
     }
     await screenshot(ada, "channels")
+  })
+
+  await t.test("the members come from the backend, and are not in the scope list", async () => {
+    for (const page of [ada, bob]) await shows(page, ".bar button", "ada", "bob")
+    await enter(ada, "Add a member", "cleo")
+    for (const page of [ada, bob]) await shows(page, ".bar button", "ada", "bob", "cleo")
+    await ada.getByTitle("Remove cleo").click()
+    for (const page of [ada, bob]) await shows(page, ".bar button", "ada", "bob")
+    const { value } = await bucket.stream("scopes.ada").read({ last: 1 }).next()
+    assert.deepEqual(value.messages[0].channels[0], { id: lunch, name: "lunch", owner: "ada" })
+    assert.doesNotMatch(JSON.stringify(value.messages), /bob/)
   })
 
   await t.test("only the owner changes the members, and a member cannot close", async () => {
@@ -131,10 +145,28 @@ test("two users in private channels", async (t) => {
     assert.ok(await older.isHidden())
   })
 
+  await t.test("loading older messages does not move those that the user sees", async () => {
+    await bob.reload()
+    const older = bob.getByText("Load older messages")
+    await older.waitFor()
+    for (const oldest of ["ada 60", "ada 10"]) {
+      await bob.locator(".scroll").evaluate((list) => list.scrollBy(0, -list.scrollHeight))
+      const line = bob.getByText(oldest, { exact: true })
+      const before = await line.boundingBox()
+      await older.click()
+      await becomes(
+        async () => (await bob.locator(".stored").first().innerText()) === oldest,
+        false,
+      )
+      const moved = (await line.boundingBox()).y - before.y
+      assert.ok(Math.abs(moved) < before.height, `${oldest} has moved by ${moved} pixels`)
+    }
+  })
+
   await t.test("unsent messages survive a reload, and are stored once", async () => {
     const { nextRecord } = await stream.head()
     // The server stores the first message, but its response is lost.
-    await bob.route(/channel\./, async (route) => {
+    await bob.route(/channel\.|\/-\/append/, async (route) => {
       if (route.request().method() !== "POST") return route.fallback()
       await route.fetch()
       await route.abort()
@@ -157,6 +189,64 @@ test("two users in private channels", async (t) => {
     assert.equal((await stream.head()).nextRecord, nextRecord + 3)
   })
 
+  await t.test("a member is not called an outsider while their list is loading", async () => {
+    await bob.route(`${server.url}/**`, (route) => route.abort())
+    await bob.reload()
+    await shows(bob, "header output", "retrying")
+    assert.equal(await bob.locator("#hint").innerText(), "Loading…")
+    await bob.unrouteAll({ behavior: "ignoreErrors" })
+    await shows(bob, "h2", "lunch")
+  })
+
+  await t.test("a message that is read in one tab counts as read in another", async () => {
+    await openChannel(bob, "*")
+    const second = await signIn("bob", bob.context())
+    await stream.append([null, null])
+    await second.getByText(/^lunch \(\d+\)$/).waitFor()
+    await openChannel(bob, "lunch")
+    await shows(second, "nav button", "lunch", "*")
+    await second.close()
+  })
+
+  await t.test("closing a tab asks first, but only while a message is unsent", async () => {
+    const tab = await signIn("bob", bob.context())
+    await openChannel(tab, "lunch")
+    await tab.route(/channel\./, (route) => route.abort())
+    await enter(tab, "Message", "four")
+    await shows(tab, ".unsent", "bob four")
+    const dialogs = []
+    tab.on("dialog", (dialog) => dialog.dismiss().then(() => dialogs.push(dialog.type())))
+    const close = async (count) => {
+      await tab.close({ runBeforeUnload: true })
+      await until(() => tab.isClosed() || dialogs.length === count)
+    }
+    await close(1)
+    assert.deepEqual(dialogs, ["beforeunload"])
+    await tab.unrouteAll({ behavior: "ignoreErrors" })
+    await becomes(() => outboxOf(tab), [])
+    await close(2)
+    assert.ok(tab.isClosed())
+  })
+
+  await t.test("a sent message stays visible until the list has it", async () => {
+    await openChannel(bob, "*")
+    // Appends reach the server, but the list of the channel does not load.
+    await bob.route(/channel\./, (route) =>
+      route.request().method() === "GET" ? route.abort() : route.fallback(),
+    )
+    await bob.route(/\/-\/read\/(?!.*live=)/, (route) => route.abort())
+    await openChannel(bob, "lunch")
+    for (const text of ["five", "six"]) await enter(bob, "Message", text)
+    // The page sends a message only after the response to the previous one.
+    await becomes(() => lastLines(ada, 1), ["bob six"])
+    assert.deepEqual(await bob.locator(".unsent").allTextContents(), ["bob five", "bob six"])
+    // The list begins after both messages, so it will never have them.
+    await stream.append(numbers(0, 50).map((n) => ({ id: `later ${n}`, author: "ada", text: "…" })))
+    await bob.unrouteAll({ behavior: "ignoreErrors" })
+    await becomes(() => lastLines(bob, 1), ["ada …"])
+    await shows(bob, ".unsent")
+  })
+
   await t.test("a removal closes the open channel, and leaves the other one live", async () => {
     const following = asBob.stream(`channel.${lunch}`).follow({ last: 1 })
     await following.next()
@@ -169,13 +259,15 @@ test("two users in private channels", async (t) => {
     await ada.getByTitle("Remove bob").click()
     await shows(bob, "#hint", "You are not in this channel.")
     await ended
+    await shows(ada, ".bar button", "ada")
+    assert.equal((await ask("bob", "GET", `/channels/${lunch}/members`)).status, 403)
     await assert.rejects(asBob.stream(`channel.${lunch}`).append([{}]), { status: 403 })
     await openChannel(ada, "*")
     await enter(ada, "Message", "Still there?")
     await shows(bob, "nav button", "* (1)")
 
     await ask("ada", "PUT", `/channels/${lunch}/members/bob`)
-    await becomes(() => lastLines(bob, 1), ["bob three"])
+    await becomes(() => lastLines(bob, 1), ["ada …"])
   })
 
   await t.test("a message that waits during a removal is reported, not sent", async () => {

@@ -1,4 +1,5 @@
-// Runs the guide "Sharing": its server, the backend's function, and a document with three roles.
+// Runs the guide "Sharing": its server, a document with three roles, and the backend, also
+// with the function that backends have copied from 0.11.0.
 //
 //   HEADWATER_BINARY=PATH node --test sharing.test.mjs
 
@@ -11,7 +12,7 @@ import { after, test } from "node:test"
 import { Window } from "happy-dom"
 import { startServer, until } from "../support/server.mjs"
 import { Headwater } from "./client.mjs"
-import { importExample, importRecipes } from "./guides.mjs"
+import { importRecipes } from "./guides.mjs"
 
 const BINARY = { contentType: "application/octet-stream" }
 
@@ -19,7 +20,8 @@ const window = new Window()
 for (const name of ["window", "document", "navigator", "Node", "requestAnimationFrame"]) {
   Object.defineProperty(globalThis, name, { value: window[name], configurable: true })
 }
-const { writeScopes } = await importExample("channels/scopes.ts")
+const { writeScopes } = await import("headwater-client")
+const copied = await import("./copied-write-scopes.mjs")
 const [sharing] = await importRecipes("docs/guides/sharing.md")
 const [worker, versions] = await importRecipes("docs/guides/documents.md")
 const [tiptap] = await importRecipes("docs/guides/tiptap.md")
@@ -48,6 +50,7 @@ async function withKey(...scopes) {
   return new Headwater(server.url, token).bucket("team")
 }
 const backend = await withKey("team:read,create", "team/scopes.*:admin")
+const secondBackend = await withKey("team/scopes.*:admin")
 
 /** A new user with one fixed token. */
 function newUser() {
@@ -57,7 +60,8 @@ function newUser() {
     .map((part) => Buffer.from(JSON.stringify(part)).toString("base64url"))
     .join(".")
   const token = `${text}.${sign(null, Buffer.from(text), privateKey).toString("base64url")}`
-  const share = (...documents) => writeScopes(backend, name, () => sharing.scopesFor(documents))
+  const share = (...documents) =>
+    writeScopes(backend.stream(`scopes.${name}`), () => sharing.scopesFor(documents))
   return { name, share, bucket: new Headwater(server.url, token).bucket("team") }
 }
 
@@ -157,61 +161,130 @@ test("no editor can close a document or discard its history", async (t) => {
   assert.equal(first.getXmlFragment("default").toString(), "<paragraph>Agenda</paragraph>")
 })
 
-test("a slow writer does not bring a removed right back", async () => {
-  const [id, user] = [await sharing.createDocument(backend), newUser()]
-  let documents = [{ id, role: "editor" }]
-  await writeScopes(backend, user.name, async () => {
-    const loaded = documents
-    documents = []
-    // The removal writes the same empty list that the user had before.
-    if (loaded.length > 0) await user.share()
-    return sharing.scopesFor(loaded)
-  })
-  await assert.rejects(user.bucket.stream(`doc-${id}`).head(), { status: 403 })
-})
-
-/** Fills the bucket, and returns a function that makes room again. */
-async function fillBucket(t) {
-  await root
-    .stream(`/team/${randomUUID()}`)
-    .create()
-    .then((stream) => stream.append(["x".repeat(2000)]))
-  const headers = { "content-type": "application/json" }
-  const limits = (method, body) => root.request("/-/limits/team", { method, headers, body })
-  await limits("PUT", Buffer.from('{"max_bytes":1000}'))
-  t.after(() => limits("DELETE"))
-  return () => limits("DELETE")
-}
-
-/** The list of these documents, as a message of exactly `bytes` bytes. */
-function padded(bytes, ...documents) {
-  const list = { ...sharing.scopesFor(documents), padding: "ü".repeat(1000) }
-  list.padding += "x".repeat(bytes - Buffer.byteLength(JSON.stringify(list)))
-  return list
-}
-
+const MIB = 1024 * 1024
 const MAX_LIST_BYTES = 256 * 1024
 const newShare = async () => ({ id: await sharing.createDocument(backend), role: "editor" })
 const headOf = (user, { id }) => user.bucket.stream(`doc-${id}`, BINARY).head()
 
-test("a full bucket does not block a removal, and takes no other right away", async (t) => {
-  const [first, second, user] = [await newShare(), await newShare(), newUser()]
-  await user.share(first)
-  const makeRoom = await fillBucket(t)
-  for (const documents of [[first], [first, second]]) {
-    await assert.rejects(user.share(...documents), { status: 507 })
+/** What `scopesFor` returned in the guide of 0.11.0. */
+function copiedScopesFor(documents) {
+  const scopes = documents.flatMap(({ id }) => [
+    `team/doc-${id}:read,append`,
+    `team/presence-${id}:read,append`,
+  ])
+  return { scopes, documents }
+}
+
+/** Each writes a user's list of the documents that `load` returns. */
+const BACKENDS = {
+  writeScopes: (user, load, bucket = backend) =>
+    writeScopes(bucket.stream(`scopes.${user.name}`), async () => sharing.scopesFor(await load())),
+  "the copied function": (user, load, bucket = backend) =>
+    copied.writeScopes(bucket, user.name, async () => copiedScopesFor(await load())),
+}
+
+/** Sets a limit below the bucket's 17 MiB, and returns a function that removes it. */
+async function limitBucket(t, maxBytes) {
+  const filler = await root.stream("/team/filler", BINARY).create()
+  while (Number((await filler.head()).offset) < 17 * MIB) await filler.append([new Uint8Array(MIB)])
+  const headers = { "content-type": "application/json" }
+  const limits = (method, body) => root.request("/-/limits/team", { method, headers, body })
+  await limits("PUT", Buffer.from(JSON.stringify({ max_bytes: maxBytes })))
+  t.after(() => limits("DELETE"))
+  return () => limits("DELETE")
+}
+
+/** Scope streams may take a bucket to three times its limit plus 16 MiB. This leaves no room. */
+const blockLists = (t) => limitBucket(t, 1000)
+
+for (const [name, write] of Object.entries(BACKENDS)) {
+  const share = (user, ...documents) => write(user, () => documents)
+
+  test(`${name}: in a full bucket, a user loses one document and keeps the other`, async (t) => {
+    const [first, second, user] = [await newShare(), await newShare(), newUser()]
+    await share(user, first, second)
+    await limitBucket(t, 8 * MIB)
+    const document = user.bucket.stream(`doc-${first.id}`, BINARY)
+    await assert.rejects(document.append([Uint8Array.of(0)]), { status: 507 })
+    await share(user, second)
+    await assert.rejects(headOf(user, first), { status: 403 })
+    await headOf(user, second)
+  })
+
+  test(`${name}: a 507 does not block a removal, and takes no other right away`, async (t) => {
+    const [first, second, user] = [await newShare(), await newShare(), newUser()]
+    await share(user, first)
+    const makeRoom = await blockLists(t)
+    for (const documents of [[first], [first, second]]) {
+      await assert.rejects(share(user, ...documents), { status: 507 })
+      await headOf(user, first)
+    }
+    await assert.rejects(share(user, second), { status: 507 })
+    await assert.rejects(headOf(user, first), { status: 403 })
+    await makeRoom()
+    await share(user, first)
     await headOf(user, first)
+  })
+}
+
+// Two processes write the same stream. During a deployment, they run different functions.
+for (const [slowName, writeSlowly] of Object.entries(BACKENDS)) {
+  for (const [fastName, write] of Object.entries(BACKENDS)) {
+    const writeFast = (user, load) => write(user, load, secondBackend)
+    const pair = `${slowName}, overtaken by ${fastName},`
+
+    test(`${pair} does not bring a removed right back`, async () => {
+      const [document, user] = [await newShare(), newUser()]
+      await writeFast(user, () => [])
+      let documents = [document]
+      await writeSlowly(user, async () => {
+        const loaded = documents
+        documents = []
+        // The removal writes the same empty list that the user had before.
+        if (loaded.length > 0) await writeFast(user, () => documents)
+        return loaded
+      })
+      await assert.rejects(headOf(user, document), { status: 403 })
+    })
+
+    test(`${pair} does not delete the newer list after a 507`, async (t) => {
+      const [first, second, user] = [await newShare(), await newShare(), newUser()]
+      let documents = [first]
+      await writeFast(user, () => documents)
+      const slow = writeSlowly(user, async () => {
+        const loaded = documents
+        if (loaded.length === 1) {
+          documents = [first, second]
+          await writeFast(user, () => documents)
+          await blockLists(t)
+        }
+        return loaded
+      })
+      await assert.rejects(slow, { status: 507 })
+      await headOf(user, second)
+    })
   }
-  await assert.rejects(user.share(second), { status: 507 })
-  await assert.rejects(headOf(user, first), { status: 403 })
-  await makeRoom()
-  await user.share(first)
-  await headOf(user, first)
+}
+
+test("both backends store the same list", async () => {
+  const [document, user] = [await newShare(), newUser()]
+  for (const write of Object.values(BACKENDS)) {
+    await write(user, () => [document])
+    const { value } = await backend.stream(`scopes.${user.name}`).read({ last: 1 }).next()
+    assert.deepEqual(value.messages, [copiedScopesFor([document])])
+  }
 })
 
-test("a list that is too large is refused, but does not block a removal", async () => {
+/** The list of these documents, as a message of exactly `bytes` bytes. */
+function padded(bytes, ...documents) {
+  const list = { ...copiedScopesFor(documents), padding: "ü".repeat(1000) }
+  list.padding += "x".repeat(bytes - Buffer.byteLength(JSON.stringify(list)))
+  return list
+}
+
+test("the copied function refuses a list that is too large, but still removes", async () => {
   const [first, second, user] = [await newShare(), await newShare(), newUser()]
-  const write = (...list) => writeScopes(backend, user.name, () => padded(...list))
+  const write = (...list) => copied.writeScopes(backend, user.name, () => padded(...list))
   await assert.rejects(write(MAX_LIST_BYTES + 1, first), RangeError)
   await write(MAX_LIST_BYTES, first)
   await assert.rejects(write(MAX_LIST_BYTES + 1, first, second), RangeError)
@@ -220,19 +293,11 @@ test("a list that is too large is refused, but does not block a removal", async 
   await assert.rejects(headOf(user, first), { status: 403 })
 })
 
-test("a slow writer without room does not delete a newer list", async (t) => {
-  const [first, second, user] = [await newShare(), await newShare(), newUser()]
-  let documents = [first]
-  await user.share(first)
-  const slow = writeScopes(backend, user.name, async () => {
-    const loaded = documents
-    if (loaded.length === 1) {
-      documents = [first, second]
-      await user.share(...documents)
-      await fillBucket(t)
-    }
-    return sharing.scopesFor(loaded)
-  })
-  await assert.rejects(slow, { status: 507 })
-  await headOf(user, second)
+test("a scope stream that was created without a rule keeps the history of rights", async () => {
+  const [document, user] = [await newShare(), newUser()]
+  const stream = await backend.stream(`scopes.${user.name}`).create({ inheritRule: false })
+  await user.share(document)
+  await user.share()
+  const { nextRecord, retentionRule } = await stream.head()
+  assert.deepEqual([nextRecord, retentionRule], [2, null])
 })

@@ -486,7 +486,6 @@ const GROUPS = {
         "docs/guides/agent-runs.md",
         "docs/guides/tanstack-ai.md",
         "examples/ag-ui/",
-        "examples/channels/scopes.ts",
       ],
       except: [NOT_SERVER],
       reads: ["sdk/typescript"],

@@ -1,14 +1,10 @@
-// All that the backend needs to share a stream with a user, and to take it back.
+// The function that the guide "Sharing" of 0.11.0 told backends to copy, without its types.
+// Those backends have to keep working, so do not change it.
 
-import { type Bucket, Conflict, HeadwaterError } from "headwater-client"
+import { Conflict, HeadwaterError } from "headwater-client"
 
-/** Call it after each change of the user's rights. `load` reads them from your database. */
-export async function writeScopes(
-  bucket: Bucket,
-  user: string,
-  load: (user: string) => Promise<{ scopes: string[] }>,
-) {
-  const stream = bucket.stream<{ scopes: string[] }>(`scopes.${user}`).withIncarnation()
+export async function writeScopes(bucket, user, load) {
+  const stream = bucket.stream(`scopes.${user}`).withIncarnation()
   await stream.create({ retentionRule: "max-messages=1", ifMissing: true })
   for (;;) {
     // The tail comes first, so that a slower writer cannot store an older list.
