@@ -90,8 +90,8 @@ impl Pages<'_> {
         Ok(self.read_at_tail()?.promised("content-type")?.to_owned())
     }
 
-    /// The offset at which the stream ends now, if the server tells it. `HEAD` would not do: a cache
-    /// can turn that into a read of the first page.
+    /// The offset at which the stream ends now, if the server tells it. `HEAD` would not do: a
+    /// cache can turn that into a read of the first page.
     pub(crate) fn tail(&self) -> Option<String> {
         let response = self.read_at_tail().ok().filter(|it| it.flag("stream-up-to-date"))?;
         response.header("stream-next-offset").map(str::to_owned)
@@ -121,12 +121,7 @@ impl Page {
     }
 
     /// Prints a page of bytes or lines. Other servers send a whole stream as one page, so it need
-    /// not fit into memory.
-    pub(crate) fn print(self) -> Outcome {
-        self.print_after(|| ())
-    }
-
-    /// Like [`Self::print`]. `first` runs before the output can block, and does not hold up the
+    /// not fit into memory. `first` runs before the output can block, and does not hold up the
     /// download.
     pub(crate) fn print_after(mut self, first: impl FnOnce()) -> Outcome {
         if self.is_framed {

@@ -113,7 +113,8 @@ fn an_answer_that_breaks_off_is_unavailable_and_not_the_end() {
 #[test]
 fn read_exits_with_1_when_the_offset_does_not_advance() {
     let page = answer("200 OK", "Content-Type: text/plain\r\nStream-Next-Offset: 7\r\n", "");
-    let (url, serving) = serve(vec![page.clone(), page]);
+    // The second request asks for the tail.
+    let (url, serving) = serve(vec![page; 3]);
     let output = run(&url, &["read", "demo/x"]).fails_with(1);
     assert!(output.contains("no progress at offset 7"), "{output}");
     serving.join().expect("it served");

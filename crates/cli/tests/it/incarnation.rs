@@ -99,12 +99,14 @@ fn readers_detect_a_replacement_by_incarnation_etag_or_length() {
             (page(9, old, ""), page(3, old, "\0\0\0\x03old"), page(end, new, "\0\0\0\x03new"));
         let mut opening = vec![head.clone(); if has_header { 1 } else { 2 }];
         opening.push(answer("200 OK", "", "{}"));
+        opening.push(first.clone());
+        let tail = page(9, &format!("{old}\r\n{at_end}"), "");
         for (command, mut answers) in [
-            (&["read", "demo/a"][..], vec![]),
-            (&["tail", "demo/a", "--offset=0"], vec![head]),
+            (&["read", "demo/a"][..], vec![first.clone(), tail]),
+            (&["tail", "demo/a", "--offset=0"], vec![head, first]),
             (&["export", "demo/a", out.text()], opening),
         ] {
-            answers.extend([first.clone(), second.clone()]);
+            answers.push(second.clone());
             let (url, serving) = serve(answers);
             let run = run(&[command, &["--url", &url]].concat());
             assert!(run.code == Some(4) && run.stderr.contains("was replaced"), "{old}: {run:?}");
