@@ -89,7 +89,11 @@ fn an_unknown_level_names_the_known_ones() {
 
 #[test]
 fn check_prints_the_warning_of_a_start_and_what_the_level_would_change() {
-    let check = |text: &str| finish(&mut inside(&with_file(text), &["config", "check"])).stderr;
+    let check = |text: &str| {
+        let directory = with_file(text);
+        std::fs::write(directory.path().join("keys.json"), "").expect("room");
+        finish(&mut inside(&directory, &["config", "check"])).stderr
+    };
     let said = check(JWTS);
     assert!(said.starts_with("warning: the claims scope and scp"), "{said}");
     assert!(said.contains("defaults = \"0.11\" is recommended"), "{said}");
