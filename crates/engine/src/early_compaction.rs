@@ -1,11 +1,15 @@
-//! Compacts log files before they are a whole batch, since a stream of short appends takes a read
-//! for each of them in a log file.
+//! In a log file, the appends of all streams are interleaved, so replaying a stream of short
+//! appends takes one read for each append. Compaction makes the stream contiguous, but normally
+//! waits for a whole batch of log files. This module decides when to compact sooner. That depends
+//! on whether the files are still in the tail cache, which has the newest part of the log in
+//! memory:
 //!
-//! - What the tail cache lacks is compacted after a start, and while the server is idle.
-//! - The cached log is compacted when enough of it waits. An idle server thereby returns memory.
-//!   A busy one does so only for short appends, and holds them in the cache until then.
+//! - Log files that are not in the cache are compacted after a start, and while the server is idle.
+//! - Cached log files are compacted once enough of them wait. An idle server thereby frees memory.
+//!   A busy one does so only if its appends are short, and keeps them cached until then.
 //!
-//! Both cost a checkpoint, so both need enough bytes. An idle server also looks for deleted data.
+//! Either case costs a checkpoint, so it needs enough bytes to be worth one. On an idle server,
+//! this module also lets storage look for deleted data.
 
 mod load;
 

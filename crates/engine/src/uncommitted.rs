@@ -1,12 +1,15 @@
-//! The durable state of a stream that has uncommitted entries. The state in a shard is ahead of the
-//! log, so a reader of it has to wait for the newest entry, and gets older messages late.
+//! A write changes the state in memory before it is durable, and clients may see only what is
+//! durable. A reader of that state therefore has to wait for the commit of the stream's newest
+//! write. On a busy stream, it would get messages late that are durable already.
 //!
-//! The durable state is put together from two parts. Storage knows where the durable messages end.
-//! The other metadata are saved before an entry changes them, and kept until its commit. So nothing
-//! is saved for an ordinary append.
+//! This module lets a reader use the stream's last durable state instead, which has two parts.
+//! Storage knows where the durable messages end. All other metadata are saved here before a log
+//! entry changes them, and kept until that entry is committed. An ordinary append only moves the
+//! end, so it saves nothing.
 //!
-//! Reading that state is linearizable, because no client has seen a later entry. Saving it only for
-//! streams with live readers would miss a long-poll between two requests.
+//! Reading the older state is linearizable, because no client has seen a later entry. The metadata
+//! are saved for all streams, not only for those with live readers, since a client that long-polls
+//! is not a live reader between two of its requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;

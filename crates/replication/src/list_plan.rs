@@ -1,11 +1,17 @@
-//! Divides the segments of a manifest among lists, so that few lists differ from the last ones.
+//! Each manifest version must name all segments in the store. A large store has very many, and few
+//! of them change from one version to the next, so uploading all their names each time would be
+//! wasteful.
+//!
+//! The names are therefore kept in *segment lists*: immutable objects that many versions share. The
+//! *body* of a version refers to these lists, and names only the last segments itself. This module
+//! divides the segments among lists so that most lists of the previous version can be kept.
 //!
 //! ```text
 //! before   │ list 1 │ list 2 │ list 3 │ body
 //! now      │ list 1 │ list 4 │ list 3 │ list 5 │ body      a segment of list 2 is gone
 //! ```
-//! A list that would be less than half full joins the next one. So the number of lists follows the
-//! segments that exist, not those that have ever existed.
+//! A list that would be less than half full is joined with the next one. So the number of lists
+//! depends on the segments that exist, not on all that have ever existed.
 
 use std::sync::Arc;
 

@@ -1,13 +1,19 @@
-//! The part of a split that is in the object store. The engine has the fence, and calls this.
+//! A split moves some buckets from one cluster, the *source*, to a new one, the *target*. The
+//! target needs their exact state, and the two must never both serve a bucket, even after a crash.
+//!
+//! This module does the work in the object store, and the engine calls it. The source copies its
+//! objects to the target's store while it serves. Then the engine sets the *fence*, from which on
+//! the source refuses requests for the moving buckets, and the rest is copied.
 //!
 //! ```text
 //! a node of the target:     reserve ─► follow the source ────────────────► take over ─► audit
 //! the owner of the source:      check ─► copy ─► (fence) ─► copy ─► decide
 //! ```
-//! The manifest versions of the target begin with some that are not *ready*: the reservation, and
-//! one for each abandoned fence. Each fence names the next version, and whoever creates that one
-//! decides. The ready version has the files and the log of the source, and looks like that of an
-//! owner that has stopped cleanly. So the target starts with an ordinary take-over.
+//! Each fence names the target's next manifest version. Only one node can create that version, and
+//! so decides the outcome. A *ready* version completes the move: it has the source's files and log,
+//! and looks like that of an owner that has stopped cleanly, so the target starts with an ordinary
+//! failover. The versions before it are not ready: one that reserves the store, and one for each
+//! fence that was abandoned.
 
 mod copies;
 mod cut;

@@ -1,8 +1,14 @@
-//! A start uploads the [`Copies`] of objects that the store has lost. Lost files follow with the
-//! first audit.
+//! An object store can lose objects while no owner is running to notice it, for example to a
+//! lifecycle rule. Without its newest manifest version or the end of its log, the next start would
+//! fail or lack acknowledged writes.
 //!
-//! A bucket that an operator has rolled back must stay so. Unlike a bucket that has lost objects,
-//! it has an older heartbeat than the copy.
+//! An owner keeps [`Copies`] of these objects on its disk. When that node starts again, this module
+//! uploads those that the store has lost. Lost files, such as segments, are uploaded later, by the
+//! first audit of the store.
+//!
+//! A store that an operator has rolled back on purpose also lacks the newest objects, but must stay
+//! as it is. The owner's heartbeat, an object that it keeps overwriting, tells the two cases apart:
+//! after a rollback, the store has an older heartbeat than the local copy.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

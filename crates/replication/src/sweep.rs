@@ -1,8 +1,13 @@
-//! The sweep: finds and deletes the objects that earlier owners have left behind.
+//! An owner deletes a replaced object only after a delay (`--store-delete-after`), since somebody
+//! may still be reading it. The queue of these deletions is in memory, so an owner that stops or
+//! crashes leaves unused objects in the store. Waiting a whole delay after each start is not enough
+//! to remove them, because a server may always restart sooner.
 //!
-//! Its *horizon* is the newest manifest version that is older than the delay of deletions. No
-//! reader needs an object from before the horizon's epoch, unless the horizon names it. So garbage
-//! is deleted even if no single run lasts as long as the delay.
+//! The *sweep* finds these objects by listing the store, one page in each step. It starts from the
+//! *horizon*: the newest manifest version that is older than the delay. An object that was written
+//! before the horizon's epoch (the term of one owner), and that the horizon does not name, has been
+//! unused for the whole delay. No reader needs it, so the sweep deletes it, however briefly this
+//! owner has run. Manifest versions and the seals that end old logs are never deleted.
 
 mod old_logs;
 

@@ -1,4 +1,14 @@
-//! The logs of other processes: finding the end of one, and sealing it.
+//! A node that takes over or restores must find the end of a log that another process wrote, and
+//! may still be writing. In the store, a log is a series of numbered objects, its *slots*. The
+//! first free number need not be the end: if a slot was deleted, stopping there would silently drop
+//! all later commits.
+//!
+//! So [`find_end`] also looks beyond a free slot. It uses a listing, or if that is slow, reads the
+//! next [`LOOK_AHEAD_SLOTS`] slots by number and checks the result against the owner's heartbeat.
+//!
+//! To stop the old writer, [`seal`] creates a *seal*, an object without data, in the slot at the
+//! end. A slot can be created only once, so the writer's next commit fails. A busy writer could win
+//! each race for that slot, so after a lost race another seal is placed some slots ahead.
 
 use std::ops::Range;
 

@@ -1,9 +1,14 @@
-//! Epoch guards: retired files and removed streams are freed only when no earlier reader needs
-//! them.
+//! Compaction and deletion *retire* files and streams that a running read may still need. Removing
+//! them at once would break that read. But a slow reader may take days, so waiting for all readers
+//! would keep disk space in use for as long.
 //!
-//! A reader may take days. So its guard protects only the files with bytes that it still has to
-//! read. All other retired files are removed without waiting for it. A purge waits for readers only
-//! until a deadline.
+//! Each reader therefore holds an [`EpochGuard`]. Guards are numbered in the order of their
+//! creation, and an object can be protected only by those from before it was retired. A reader's
+//! guard protects only the streams that it reads, and the files with bytes that it has yet to read.
+//! All other retired objects are removed without waiting for it. A purge, which must erase deleted
+//! data in time, waits for readers only until a deadline.
+//!
+//! These epochs are unrelated to those of an object store's owners.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};

@@ -1,10 +1,15 @@
-//! Lifetimes: `Stream-TTL` is a sliding window, `Stream-Expires-At` a fixed time (`protocol.md`
-//! §14). Expiry is a log entry, so that replay gives the state that clients saw.
+//! A stream can expire at a fixed time (`Stream-Expires-At`), or when it has not been used for some
+//! time (`Stream-TTL`); see `protocol.md` §14. A crash must neither bring an expired stream back,
+//! nor end one earlier than a response implied. But reads renew a TTL too, and logging each read
+//! would be too expensive.
 //!
-//! A read that logs a renewal waits for its commit, or a crash could end the stream earlier than
-//! the response implied. Restarting each TTL at recovery instead would bring back the streams that
-//! expired while the server was down. Live readers never wait: maintenance logs their renewals, at
-//! the same times for all streams, since an object store bills each commit.
+//! So an expiry is a log entry, and replay gives the state that clients saw. A read logs its
+//! renewal only if the last logged one is older than an eighth of the TTL, and then waits for that
+//! commit. Recovery adds that eighth to each TTL. Restarting each TTL at recovery instead would
+//! bring back the streams that expired while the server was down.
+//!
+//! Live readers never wait for a renewal. Maintenance logs theirs, at the same times for all
+//! streams, because an object store bills each commit.
 
 use crate::decision::{Decision, Receipt, Undecided};
 use crate::entry::{Effects, Entry};

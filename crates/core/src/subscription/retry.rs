@@ -1,7 +1,11 @@
-//! When a failed webhook is sent again (`protocol.md` §25.3).
+//! A failed webhook is sent again after a growing delay (`protocol.md` §25.3), which can go on
+//! without end. Many failing webhooks then have two needs that conflict. Their requests should be
+//! spread out, so that they do not reach the receiver together. But their log entries should be
+//! written together, because an object store bills each commit.
 //!
-//! Many retries must not reach their receiver together, but their entries should share commits. So
-//! the request leaves at its own time, and its entries are written at the shared times around it:
+//! This module separates the two. Each request leaves at its own random time, `retry_at`. Once the
+//! delay has reached its maximum, the entries are written at the *shared times* before and after
+//! the request, which are the multiples of [`SHARED_PERIOD_MS`] and the same for all webhooks:
 //!
 //! ```text
 //! shared time              retry_at                shared time

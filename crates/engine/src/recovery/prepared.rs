@@ -1,8 +1,13 @@
-//! The state that a standby prepares for a take-over: what recovery would build from the checkpoint
-//! and the complete log files of a manifest version. It follows later versions file by file, so a
-//! take-over applies only the tail, and visits no other stream.
+//! A standby that takes over has to recover the state of all streams before it can serve. With
+//! millions of streams, that would make a failover slow.
 //!
-//! It is a cache of a version, so it holds as long as the store has that version.
+//! A *prepared* standby does most of this work in advance. It builds what recovery would build from
+//! the checkpoint and the complete log files of a manifest version, and then applies the new log
+//! files of each later version. A failover only has to apply the commits after the last of these
+//! files, and visits no stream that they do not change.
+//!
+//! The prepared state is only a cache of one manifest version, and is valid as long as the store
+//! has that version. The standby drops it if the store was rolled back, or if it lacks the memory.
 
 mod compare;
 mod derived;

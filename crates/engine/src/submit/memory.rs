@@ -1,12 +1,16 @@
-//! Frees memory for a write that the quota has refused, by forgetting expired keys, and then idle
-//! temporary producers. The bucket with the most of them loses its producers first.
+//! Streams remember their producers and idempotency keys in memory. When the memory quota refuses a
+//! write, much of that memory may belong to writers that are long gone. This module frees it, so
+//! that the write can be tried again. It forgets expired keys, and then idle temporary producers
+//! (those whose id begins with `hw-tmp-`). The bucket that has the most loses them first.
 //!
-//! An expired key is the place of its stream's next key. So keys are forgotten only for a write
-//! that this can admit, and the maintenance thread only finishes what a write has begun.
+//! A stream that is at its limit of keys accepts a new key only in place of an expired one, so
+//! expired keys are not worthless. They are forgotten only if that can admit the write, and the
+//! maintenance thread only finishes what a write has begun.
 //!
-//! An index of idle producers would cost each finished chat memory on every server. Instead, a
+//! An index of idle producers would cost memory for each finished chat, on every server. Instead, a
 //! server whose memory is full scans its streams, and keeps the result for further writes. Expired
-//! keys are only in the few streams with many producers, which each shard knows.
+//! keys need no full scan: only the few streams with many producers lose them, and each shard knows
+//! these.
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};

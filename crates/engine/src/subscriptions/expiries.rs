@@ -1,12 +1,16 @@
-//! Keeps a message that kills its worker from blocking other streams (`protocol.md` §25.3).
+//! A poison message crashes each worker that processes it, so the worker's lease expires. If the
+//! next wake had the same streams in the same order, that one message would block the other streams
+//! of the subscription forever (`protocol.md` §25.3).
 //!
-//! The first stream that an expired lease has left unacknowledged is a *suspect*, and the next wake
-//! begins behind it. That helps a worker which acknowledges one stream after the other. One that
-//! runs streams side by side, or acknowledges only whole wakes, loses the others with the deadly
-//! one. So a second expiry makes the wakes *narrow*: each suspect gets a wake of its own.
+//! So the first stream that an expired lease has left unacknowledged becomes a *suspect*, and the
+//! next wake begins with the streams after it. That is enough for a worker that acknowledges one
+//! stream after the other. A worker that processes streams concurrently, or acknowledges only whole
+//! wakes, still loses the others in the crash. A second expiry therefore makes the wakes *narrow*:
+//! each suspect gets a wake of its own.
 //!
-//! Between two leases, the announced tails of a subscription store what the last one has left.
-//! The rest is in memory, and further expiries find it again after a restart.
+//! Only what the last lease has left unacknowledged is stored, until the next lease begins, in the
+//! subscription's list of announced tails. The rest is in memory, and after a restart further
+//! expiries find the suspects again.
 
 use std::collections::VecDeque;
 

@@ -1,9 +1,14 @@
-//! The webhooks whose last request has failed, and the pace at which they recover.
+//! While a receiver (a host and port) is down, the retry delays of its webhooks grow to a minute.
+//! When it is back, waiting out these delays is slow, but retrying all webhooks at once could
+//! overload it again.
 //!
-//! A retry that succeeds shows that its receiver is back. It earns a *turn* a second later, which
-//! ends the delay of another webhook of that receiver. The receiver thus gets as many requests in a
-//! second as it took in the last one, and extra turns find out whether it takes more. No delay
-//! grows here, so buckets that share a receiver cannot hold each other back.
+//! This module tracks the webhooks whose last request has failed, and paces their recovery. A retry
+//! that succeeds shows that its receiver is back. A second later, it earns a *turn*, which ends the
+//! delay of another webhook of that receiver. The receiver thus gets as many requests in a second
+//! as it accepted in the last one. Successes also earn extra turns, to find out whether it can take
+//! more, and they earn fewer after a turn has led to a failure.
+//!
+//! A turn only ever shortens a delay, so buckets that share a receiver cannot hold each other back.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, HashMap};

@@ -1,8 +1,14 @@
-//! The webhooks that wait for a free slot. The bucket with the fewest requests in flight is next,
-//! and in it the receiver with the fewest, while that has fewer than there are free slots. A
-//! receiver that never answers thus takes half of the slots, a second one a part of the rest, and
-//! some stay free for all others. A bucket with many receivers takes three quarters at most, and so
-//! does a receiver that many buckets have.
+//! Only a limited number of webhook requests can be in flight, each in a *slot*. If the slots went
+//! to webhooks in the order of arrival, one receiver (a host and port) that never responds would
+//! soon hold them all, and delay the webhooks of every bucket.
+//!
+//! This queue shares the slots fairly. It serves the bucket with the fewest requests in flight, and
+//! in that bucket the receiver with the fewest. That receiver gets a slot only while it holds fewer
+//! than are free. So one that never responds takes half of the slots, a second one a part of the
+//! rest, and some stay free for all others.
+//!
+//! Unless the server has only one bucket, a bucket with many receivers takes at most three quarters
+//! of the slots, and so does a receiver that many buckets use.
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::Hash;

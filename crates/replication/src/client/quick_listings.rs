@@ -1,6 +1,12 @@
-//! Listings for which GETs can substitute. The caller waits about as long for one as the GETs would
-//! take, and then reads objects by their numbers. So it needs at most twice the time of the better
-//! choice.
+//! A node often has to find the last of a series of numbered objects: the end of a log, or the
+//! newest manifest version. A listing does that in few requests, but on some stores it can take
+//! minutes. Reading the objects by their numbers takes many GETs, but a predictable time. Which way
+//! is faster is not known in advance.
+//!
+//! So this module tries the listing, and waits for it about as long as the GETs would take. If it
+//! has no result by then, the caller uses the GETs. That takes at most about twice the time of the
+//! better choice. After a timeout, that folder is not listed this way for five minutes, since an
+//! abandoned listing still loads the store.
 
 use std::time::Duration;
 

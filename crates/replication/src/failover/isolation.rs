@@ -1,10 +1,15 @@
-//! When an owner gives up: it reaches the store, but no standby and no client reaches it.
-//!
-//! Only the owner can know that. A standby that cannot reach it may be the one that is cut off.
+//! A network fault can cut an owner off from all clients and standbys while it still reaches the
+//! store. Its heartbeats in the store then go on, so no standby takes over, and nobody is served. A
+//! standby cannot detect this, since it may itself be the node that is cut off. Only the owner
+//! knows that nothing reaches it, so this module decides when the owner gives up the store.
 //!
 //! ```text
 //! nothing arrives ─► a standby waits ─► end live reads ─► still nothing arrives ─► give up
 //! ```
+//! When nothing has arrived for a while, the owner looks in the store for a standby that is running
+//! but has no connection to it. If there is one, the owner ends its live reads: these readers send
+//! nothing, but reconnect if they can reach it. If there is still no request, it gives up, and
+//! restarts as a standby.
 
 use std::time::Duration;
 

@@ -1,5 +1,13 @@
-//! What each node with `--durable-in` writes about itself. It admits the node's uplinks, and shows
-//! it to operators. An owner that nobody reaches looks here for a standby. No data rests on it.
+//! The nodes of a cluster have no configured list of each other, yet they and their operators need
+//! to know which nodes are running. So each node with `--durable-in` describes itself in a *member*
+//! object in the store, and rewrites it every 15 seconds. This module is the format of that object.
+//!
+//! The object has the node's URL, release, role and load, which operators see. It also has the hash
+//! of a secret of the node, by which the owner admits a standby's uplink (its connection to the
+//! owner). An owner that nobody reaches any more reads the members to learn whether a standby is
+//! running that could replace it.
+//!
+//! Members do not decide who owns the store, and no stream data depends on them.
 
 use std::time::Duration;
 

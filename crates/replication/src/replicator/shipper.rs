@@ -1,7 +1,14 @@
-//! Log shipping: copies the new frames from the local log files to the store, in batches.
+//! With `--replicate`, a commit waits only for the local disk, and the copy in the object store
+//! follows. That copy must be restorable at any time, so its log must not lead to a state whose
+//! snapshot files (blobs) the store lacks.
 //!
-//! The blobs of a batch are uploaded before it. After an outage, those that were removed meanwhile
-//! are skipped. A restore then takes only the whole batch.
+//! This module uploads the new frames of the local log files in *batches*, and the blobs of each
+//! batch before its frames. A blob that was removed before its upload, as happens during an outage
+//! of the store, is skipped. The states in the middle of that batch may need the blob, so the batch
+//! is marked as atomic: a restore takes all of it or none.
+//!
+//! If the unsent frames are too many, or their files are gone, a new log begins with the newest log
+//! file. The store then gets the older data as complete files.
 
 use std::sync::Arc;
 use std::time::Duration;

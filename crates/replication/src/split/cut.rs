@@ -1,5 +1,11 @@
-//! A cut: the objects from which a take-over gets the state of the owner at one moment. Their names
-//! come from the inventory, since a listing may be late.
+//! A split starts a new cluster from a copy of this owner's objects. The owner keeps writing during
+//! the copy, so it has to know which objects make up its whole state at one moment. A listing of
+//! the store cannot tell that, because it may lack the newest objects.
+//!
+//! A [`Cut`] is that set of objects, taken from the owner's own records in memory: the files of the
+//! newest manifest version, the log up to its current end, and the snapshot files (blobs) in use.
+//! They are all that a node needs to take over. A split copies in rounds, and each round takes a
+//! new cut and copies only what the earlier rounds have not.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,5 +1,11 @@
-//! Shortens a long walk through the files of a stream. After each step, it probes the segments
-//! halfway to the oldest file that may have the position.
+//! Memory has only the newest file of each stream, and each part of a stream names the file before
+//! it. To find an old position, a lookup walks back along this chain, which takes a read for each
+//! file of a long stream.
+//!
+//! This module shortens such a walk by a binary search. After each step, it *probes* the segments
+//! halfway between the current file and the oldest one that may have the position. If the stream's
+//! part there ends after the position, the walk jumps to it. Otherwise the next probe is at a newer
+//! file.
 //!
 //! A probe only ever moves the walk to a file that it would have reached anyway. So a segment that
 //! lacks the stream or is damaged costs a read, but does not change the result.

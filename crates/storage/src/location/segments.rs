@@ -1,9 +1,12 @@
-//! Finds segments by the log files that they replace. Commits wait for the lock of the index, so
-//! neither a lookup nor a change passes over all segments.
+//! A stream's data is addressed by the log file to which it was written. After compaction, a lookup
+//! must find the segments that replace that file. Each segment replaces a range of log files, and
+//! these ranges overlap and differ much in length. Commits wait for the lock of the index, so
+//! neither a lookup nor a change may scan all segments.
 //!
-//! The ranges of log files overlap, and differ much in length. They are ordered by the power of two
-//! of their length, and then by their start. For each such class, the ranges that contain a log
-//! file start shortly before it.
+//! This index divides the ranges into classes by the power of two of their length, and sorts each
+//! class by the start of the range. The class limits the length, so a range that contains a given
+//! log file starts at most that far before it. A lookup therefore scans only a short part of each
+//! class.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,13 @@
-//! Selects the segments to merge. The segments of one level that replace the same log files are a
-//! group, and a merge makes one group of the next level out of several.
+//! Each compaction of log files writes new segments, so a stream that grows slowly ends up in many
+//! small parts, and reading it takes a read for each. Merging segments joins these parts, but
+//! rewrites their bytes, so it must not happen too often. This module selects what to merge.
+//!
+//! The *level* of a segment says how often its bytes were merged. The segments of one level that
+//! replace the same log files are a *group*. When a level has [`MERGE_FAN`] groups, the oldest ones
+//! are merged into one group of the next level. Lower levels come first.
+//!
+//! Two kinds of segment are left alone: *final* ones, whose streams already have long contiguous
+//! parts, and those of a group that is larger than [`GROUP_BYTES_MAX`].
 
 use std::collections::{BTreeMap, BTreeSet};
 

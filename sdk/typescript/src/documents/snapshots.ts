@@ -1,10 +1,15 @@
 /**
- * Publishes the snapshots of a shared log. After the stream's snapshot, every `snapshotEvery`th
- * byte is a mark. The author of the newest mark publishes at once. Other writers wait for a random
- * time, and publish only if the stream still has the same snapshot.
+ * A shared document is a stream of updates, and needs snapshots so that it stays quick to load.
+ * Only a client can compute one. But its writers do not coordinate, and they should not all upload
+ * a snapshot at the same time.
  *
- * Short jobs close before either happens. So a client that loads a stream whose snapshot is due
- * already publishes with its first update.
+ * So the stream itself selects the writer. After the stream's snapshot, every `snapshotEvery`th
+ * byte is a mark, and the client whose update contains the newest mark publishes at once. In case
+ * that client is gone, the other writers wait for a random time, and publish only if the stream
+ * still has the same snapshot.
+ *
+ * A short job closes the document before either happens. So if a snapshot is already due when a
+ * client loads the stream, that client publishes one with its first update.
  */
 
 import { type Codec, formatOffset, utf8 } from "../codec.js"

@@ -1,5 +1,11 @@
-//! Counts the messages that their own stream has discarded, and that a fork can still read. A fork
-//! and its sources are in different shards, so this count is kept outside of them.
+//! A fork refers to the messages of its source instead of copying them. When the source discards
+//! messages that a fork can still read, they stay stored. They must then still count towards the
+//! stored bytes of the source's bucket, and only once, however many forks can read them.
+//!
+//! A fork and its sources can be in different shards, so no shard can compute that count.
+//! [`InheritedBytes`] keeps it outside of the shards. For each source, it has the range that the
+//! source has discarded, and the ranges that its forks, and their forks, can read. The overlap is
+//! what counts. It is updated when one of these streams changes, and rebuilt by recovery.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::{Bound, Range};

@@ -1,7 +1,12 @@
-//! Key rotation: which tokens with an unknown key make the server fetch the JWK set early.
+//! When an identity provider rotates its signing keys, tokens arrive with a key that the server
+//! does not know yet. The server should then fetch the provider's keys (the JWK set) ahead of
+//! schedule. Any client can send such a token, so these early fetches are limited. But after a
+//! rotation, most tokens with an unknown key have the old, withdrawn key. They must not use up the
+//! fetches, which the first token of the next key needs.
 //!
-//! After a rotation, most such tokens have the old key. They must not use up the fetches, which the
-//! first token of the next key needs.
+//! So this module remembers the keys that a fetch has already looked for, and has two separate
+//! limits per minute: one for keys that are named for the first time, and one for all others. Those
+//! still get some fetches, because a provider can publish a key late, or put a withdrawn one back.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};

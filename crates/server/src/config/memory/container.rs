@@ -1,7 +1,13 @@
-//! The memory for the state under the limit of a container or unit, without `--memory`.
+//! The state of all streams is in memory. If it outgrows the memory limit of a container or systemd
+//! unit, the kernel kills the server, and then each successor that loads the same state.
 //!
-//! The quota ends shortly before the kernel would kill this process and each successor. That moment
-//! is an estimate, and a server can run beyond it. So refusals need `--container-quota refuse`.
+//! For a server without `--memory`, this module derives a quota for the state from that limit. The
+//! quota is reached shortly before the kernel would kill the process. It is computed again each
+//! second, since an operator can resize a running container, and is raised if the process uses less
+//! memory than was estimated for the state.
+//!
+//! The point of the kill is only an estimate, and a server can run beyond it. So the quota refuses
+//! writes only with `--container-quota refuse`. Otherwise the server just warns.
 
 use std::time::Duration;
 

@@ -1,8 +1,12 @@
-//! Whether a node at `--max-connections` leaves the load balancer. It does so only while it knows
-//! of other nodes with room, so an overload of all nodes only makes clients wait.
+//! A node that has reached `--max-connections` makes new clients wait. If other nodes have room, it
+//! should fail its readiness check, so that the load balancer sends new clients to them. But if all
+//! nodes are full and all do that, an overload becomes an outage.
 //!
-//! The nodes cannot all be out at once: a report of room expires before its sender can have been
-//! full for long enough to leave.
+//! So a node leaves the load balancer only if it has been full for [`BURST_MAX`], and enough other
+//! nodes have just reported that they have room. An overload of all nodes only makes clients wait.
+//!
+//! The nodes cannot all be out at once: a report of room counts only for [`REPORT_LIFETIME`], so it
+//! expires before its sender can have been full for long enough to leave.
 
 use std::time::Duration;
 

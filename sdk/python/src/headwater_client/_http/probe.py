@@ -1,6 +1,13 @@
-"""Under strict writes, an invalid request follows a doubtful write.
+"""A write can get a success that does not look like Headwater's, such as `{"ok":true}`.
 
-The server refuses this probe, and a catch-all answers as before.
+That may come from a proxy that has passed the write on and replaced the response. It may also come
+from a fallback handler that accepts every request, and then the write is lost.
+
+With strict writes turned on, the client tells the two apart by a probe: a request without a body to
+the same URL. It is a POST that Headwater would refuse, or a HEAD if the write got 204. A refusal,
+or another kind of success than the write got, shows that the route does not accept everything
+alike, and the write counts as stored. The same kind of success, or a redirect, makes the write
+fail. So does a probe that gets no conclusive response after a few retries.
 """
 
 import asyncio
