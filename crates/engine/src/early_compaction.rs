@@ -6,10 +6,10 @@
 //!
 //! - Log files that are not in the cache are compacted after a start, and while the server is idle.
 //! - Cached log files are compacted once enough of them wait. An idle server thereby frees memory.
-//!   A busy one does so only if its appends are short, and keeps them cached until then.
+//!   A busy one does so only if its appends are short, and lets the cache grow until then.
 //!
 //! Either case costs a checkpoint, so it needs enough bytes to be worth one. On an idle server,
-//! this module also lets storage look for deleted data.
+//! this module also requests a *survey*, which finds the files whose deleted data can be freed.
 
 mod load;
 

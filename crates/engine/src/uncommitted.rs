@@ -4,8 +4,9 @@
 //!
 //! This module lets a reader use the stream's last durable state instead, which has two parts.
 //! Storage knows where the durable messages end. All other metadata are saved here before a log
-//! entry changes them, and kept until that entry is committed. An ordinary append only moves the
-//! end, so it saves nothing.
+//! entry changes them, and kept until that entry is committed. An append saves nothing, unless it
+//! closes the stream or is the first in a while to renew its TTL. Beyond [`SAVED_MAX`] saved
+//! states, readers wait for commits after all.
 //!
 //! Reading the older state is linearizable, because no client has seen a later entry. The metadata
 //! are saved for all streams, not only for those with live readers, since a client that long-polls

@@ -9,11 +9,12 @@
 //! a node of the target:     reserve ─► follow the source ────────────────► take over ─► audit
 //! the owner of the source:      check ─► copy ─► (fence) ─► copy ─► decide
 //! ```
-//! Each fence names the target's next manifest version. Only one node can create that version, and
-//! so decides the outcome. A *ready* version completes the move: it has the source's files and log,
-//! and looks like that of an owner that has stopped cleanly, so the target starts with an ordinary
-//! failover. The versions before it are not ready: one that reserves the store, and one for each
-//! fence that was abandoned.
+//! A fence can be abandoned, and set again later. Each fence names the target's next manifest
+//! version, which can be created only once and so decides the outcome. A *ready* version completes
+//! the move: it has the source's files and log, and looks like that of an owner that has stopped
+//! cleanly, so the target starts with an ordinary failover. The versions before it are not ready:
+//! one that reserves the store, and one for each abandoned fence. In the *audit*, the target checks
+//! that no copy is missing.
 
 mod copies;
 mod cut;

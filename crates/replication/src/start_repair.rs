@@ -3,12 +3,13 @@
 //! fail or lack acknowledged writes.
 //!
 //! An owner keeps [`Copies`] of these objects on its disk. When that node starts again, this module
-//! uploads those that the store has lost. Lost files, such as segments, are uploaded later, by the
-//! first audit of the store.
+//! uploads those that the store has lost. Other files, such as segments, are uploaded later, by the
+//! first *audit*, which checks the store for missing objects.
 //!
 //! A store that an operator has rolled back on purpose also lacks the newest objects, but must stay
 //! as it is. The owner's heartbeat, an object that it keeps overwriting, tells the two cases apart:
-//! after a rollback, the store has an older heartbeat than the local copy.
+//! after a rollback, the store has an older heartbeat than the local copy. If the heartbeat is lost
+//! too, a manifest version is uploaded only if the operator creates the file [`UPLOAD_AGAIN`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

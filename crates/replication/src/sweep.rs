@@ -8,6 +8,9 @@
 //! before the horizon's epoch (the term of one owner), and that the horizon does not name, has been
 //! unused for the whole delay. No reader needs it, so the sweep deletes it, however briefly this
 //! owner has run. Manifest versions and the seals that end old logs are never deleted.
+//!
+//! No manifest version names snapshot files (blobs). So each owner stores a list of the unused
+//! ones, and the sweep deletes them once the horizon has reached that owner's epoch.
 
 mod old_logs;
 

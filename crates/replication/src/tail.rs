@@ -3,8 +3,9 @@
 //! first free number need not be the end: if a slot was deleted, stopping there would silently drop
 //! all later commits.
 //!
-//! So [`find_end`] also looks beyond a free slot. It uses a listing, or if that is slow, reads the
-//! next [`LOOK_AHEAD_SLOTS`] slots by number and checks the result against the owner's heartbeat.
+//! So [`find_end`] also looks beyond a free slot, and the restore then reports the gap. It uses a
+//! listing. If that is slow, and the log is not from `--replicate`, it reads the next
+//! [`LOOK_AHEAD_SLOTS`] slots by number and checks the result against the owner's heartbeat.
 //!
 //! To stop the old writer, [`seal`] creates a *seal*, an object without data, in the slot at the
 //! end. A slot can be created only once, so the writer's next commit fails. A busy writer could win

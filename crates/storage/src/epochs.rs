@@ -8,7 +8,7 @@
 //! All other retired objects are removed without waiting for it. A purge, which must erase deleted
 //! data in time, waits for readers only until a deadline.
 //!
-//! These epochs are unrelated to those of an object store's owners.
+//! An *epoch* here is only the number of a guard, not the term of an object store's owner.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};

@@ -1,15 +1,15 @@
-//! Streams remember their producers and idempotency keys in memory. When the memory quota refuses a
-//! write, much of that memory may belong to writers that are long gone. This module frees it, so
-//! that the write can be tried again. It forgets expired keys, and then idle temporary producers
-//! (those whose id begins with `hw-tmp-`). The bucket that has the most loses them first.
+//! Streams remember their producers in memory, and an idempotency key is a producer too. When the
+//! memory quota refuses a write, much of that memory may belong to writers that are long gone. This
+//! module frees it, so that the write can be tried again. It forgets expired keys, and then idle
+//! temporary producers (id `hw-tmp-…`). The bucket that has the most loses them first. A write does
+//! one step of this work, and the maintenance thread does the rest.
 //!
-//! A stream that is at its limit of keys accepts a new key only in place of an expired one, so
-//! expired keys are not worthless. They are forgotten only if that can admit the write, and the
-//! maintenance thread only finishes what a write has begun.
+//! Low memory also lowers the limit of keys per stream. A stream beyond it accepts a new key only
+//! in place of an expired one. So expired keys are forgotten only if that can admit the write.
 //!
-//! An index of idle producers would cost memory for each finished chat, on every server. Instead, a
+//! An index of idle producers would cost memory for each idle stream, on every server. Instead, a
 //! server whose memory is full scans its streams, and keeps the result for further writes. Expired
-//! keys need no full scan: only the few streams with many producers lose them, and each shard knows
+//! keys need no full scan: only the few streams with very many keys lose them, and each shard knows
 //! these.
 
 use std::cmp::Reverse;

@@ -1,16 +1,16 @@
-//! A poison message crashes each worker that processes it, so the worker's lease expires. If the
-//! next wake had the same streams in the same order, that one message would block the other streams
-//! of the subscription forever (`protocol.md` §25.3).
+//! A subscription hands its streams with new messages to a worker in a *wake*, which the worker
+//! must acknowledge before its *lease* expires. A poison message crashes each worker that processes
+//! it. If the next wake had the same streams in the same order, that one message would block the
+//! other streams forever (`protocol.md` §25.3).
 //!
 //! So the first stream that an expired lease has left unacknowledged becomes a *suspect*, and the
 //! next wake begins with the streams after it. That is enough for a worker that acknowledges one
 //! stream after the other. A worker that processes streams concurrently, or acknowledges only whole
 //! wakes, still loses the others in the crash. A second expiry therefore makes the wakes *narrow*:
-//! each suspect gets a wake of its own.
+//! each suspect gets a wake of its own, and other wakes start at one stream and double in size.
 //!
-//! Only what the last lease has left unacknowledged is stored, until the next lease begins, in the
-//! subscription's list of announced tails. The rest is in memory, and after a restart further
-//! expiries find the suspects again.
+//! Only the streams that the last lease has left unacknowledged are stored, until the next lease
+//! begins. The rest is in memory, and after a restart further expiries find the suspects again.
 
 use std::collections::VecDeque;
 

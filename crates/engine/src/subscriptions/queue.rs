@@ -4,8 +4,8 @@
 //!
 //! This queue shares the slots fairly. It serves the bucket with the fewest requests in flight, and
 //! in that bucket the receiver with the fewest. That receiver gets a slot only while it holds fewer
-//! than are free. So one that never responds takes half of the slots, a second one a part of the
-//! rest, and some stay free for all others.
+//! for this bucket than are free. So one that never responds takes half of the slots, a second one
+//! a part of the rest, and some stay free for all others.
 //!
 //! Unless the server has only one bucket, a bucket with many receivers takes at most three quarters
 //! of the slots, and so does a receiver that many buckets use.

@@ -1,11 +1,11 @@
 //! A producer numbers its appends (*batches*), and may have several in flight. One can overtake its
-//! predecessor on the way, and the server refuses a gap in the numbers. After such a refusal, the
-//! client would send each of its requests twice, one commit apart.
+//! predecessor on the way, and the server refuses a gap in the numbers. The batches behind a
+//! refused one then have a gap too, so the client would have to send them all again.
 //!
 //! So this module holds an early batch until its predecessor has arrived (`protocol.md` §8). The
-//! wait ends if no missing batch arrives for `--producer-wait`, and after ten such periods in all,
-//! but is extended while writes wait for a slow disk. The caller then submits the batch, which is
-//! refused if there is still a gap.
+//! wait also ends if no missing batch arrives for `--producer-wait`, or after ten such periods in
+//! all, but is extended while writes wait for a slow disk. The caller then submits the batch, which
+//! is refused if there is still a gap.
 //!
 //! Held batches may take only a quarter of the limits on requests and on body memory, so that their
 //! predecessors and other clients still get in. Further batches are not held.

@@ -6,10 +6,11 @@
  * So the stream itself selects the writer. After the stream's snapshot, every `snapshotEvery`th
  * byte is a mark, and the client whose update contains the newest mark publishes at once. In case
  * that client is gone, the other writers wait for a random time, and publish only if the stream
- * still has the same snapshot.
+ * still has the same snapshot. By default, a large snapshot also waits for updates of a quarter of
+ * its size.
  *
- * A short job closes the document before either happens. So if a snapshot is already due when a
- * client loads the stream, that client publishes one with its first update.
+ * A client that only makes an edit and exits is gone before either happens. So if a snapshot is
+ * already due when a client loads the stream, that client publishes one with its first update.
  */
 
 import { type Codec, formatOffset, utf8 } from "../codec.js"

@@ -2,8 +2,9 @@
 //! should fail its readiness check, so that the load balancer sends new clients to them. But if all
 //! nodes are full and all do that, an overload becomes an outage.
 //!
-//! So a node leaves the load balancer only if it has been full for [`BURST_MAX`], and enough other
-//! nodes have just reported that they have room. An overload of all nodes only makes clients wait.
+//! So a node leaves the load balancer only if it has been full for [`BURST_MAX`], and at least half
+//! of the nodes have just reported that they have room. An overload of all nodes only makes clients
+//! wait.
 //!
 //! The nodes cannot all be out at once: a report of room counts only for [`REPORT_LIFETIME`], so it
 //! expires before its sender can have been full for long enough to leave.
