@@ -11,7 +11,8 @@ const IMPORT_POLL_MS = 250
 
 /**
  * Syncs a Loro document through a binary stream. Content that the document imports, before or
- * later, is sent if the stream lacks it.
+ * later, is sent if the stream lacks it. The log cannot see an import that waits for a dependency,
+ * so import saved updates after `whenLoaded`, or also pass them to `send`.
  *
  * @example
  * ```ts

@@ -9,7 +9,13 @@ import {
 import { Backlog } from "./documents/backlog.js"
 import type { Binding } from "./documents/binding.js"
 import { SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
-import { encodeIds, idsOfDocument, idsOfTransaction, idsOfUpdate } from "./documents/yjs-ids.js"
+import {
+  encodeIds,
+  idsHeldBack,
+  idsOfDocument,
+  idsOfTransaction,
+  idsOfUpdate,
+} from "./documents/yjs-ids.js"
 import type { Stream } from "./stream.js"
 
 export { syncPresence } from "./documents/presence.js"
@@ -17,7 +23,8 @@ export { type EditorSchema, type GuardOptions, guardSchema } from "./documents/s
 
 /**
  * Syncs a Yjs document through a binary stream, until `close` or `doc.destroy`. Content from a
- * local copy or another provider is sent if the stream lacks it.
+ * local copy or another provider is sent if the stream lacks it. That includes an update which Yjs
+ * holds back because its dependency is missing. The stream holds updates in Yjs's format V1.
  *
  * @example
  * ```ts
@@ -41,6 +48,16 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
   const backlog = new Backlog(log, (ids) => encodeIds(doc, ids))
   backlog.add(idsOfDocument(doc))
   watch(doc, log, backlog)
+
+  const lacksHeldBack = () => !backlog.lacking(idsHeldBack(doc)).isEmpty
+
+  /**
+   * Yjs has no event for an update that it holds back. Until the reader is live, the stream may
+   * still complete it, and only then is it known which of its deletions every client derives.
+   */
+  function findHeldBack() {
+    if (log.readerStatus === "live") backlog.add(idsHeldBack(doc))
+  }
 
   const apply = (update: Uint8Array) => {
     const ids = idsOfUpdate(update)
@@ -102,11 +119,25 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
         .flatMap((update) => (update ? convertUpdateFormatV2ToV1(update) : []))
         .filter((update) => !backlog.lacking(idsOfUpdate(update)).isEmpty),
     onSend: markStored,
-    onReaderStatus: (status) => backlog.onReaderStatus(status),
-    hasBacklog: () =>
-      log.signal.aborted ? !backlog.lacking(idsOfDocument(doc)).isEmpty : !backlog.isEmpty,
-    flushBacklog: () => backlog.flush(),
-    takeBacklog: (maxBytes) => backlog.take(maxBytes),
+    onReaderStatus(status) {
+      findHeldBack()
+      backlog.onReaderStatus(status)
+    },
+    hasBacklog() {
+      if (log.signal.aborted) return !backlog.lacking(idsOfDocument(doc)).isEmpty || lacksHeldBack()
+      findHeldBack()
+      return !backlog.isEmpty || lacksHeldBack()
+    },
+    async flushBacklog() {
+      if (log.readerStatus !== "live" && lacksHeldBack()) await backlog.whenLive()
+      findHeldBack()
+      await backlog.flush()
+    },
+    takeBacklog(maxBytes) {
+      if (!log.signal.aborted) backlog.add(idsHeldBack(doc))
+      return backlog.take(maxBytes)
+    },
+    commit: findHeldBack,
     watchEdits: (onEdit) => watchUpdates(doc, onEdit),
   }
 }
@@ -123,7 +154,7 @@ function watch(doc: Doc, log: SharedLog<Uint8Array>, backlog: Backlog) {
   doc.on("destroy", close)
   log.signal.addEventListener("abort", () => {
     // A log that closes within a transaction gets no event for it.
-    backlog.add(idsOfDocument(doc))
+    backlog.add(idsOfDocument(doc).addAll(idsHeldBack(doc)))
     unwatch()
     doc.off("destroy", close)
   })

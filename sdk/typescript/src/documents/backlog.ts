@@ -21,6 +21,7 @@ export class Backlog {
   #timer?: ReturnType<typeof setTimeout>
   #hasCompared = false
   readonly #flushes = new Set<{ ids: Ranges; resolve: () => void }>()
+  readonly #onLive: (() => void)[] = []
 
   /** `encode` returns an update that has at least `ids`. */
   constructor(log: SharedLog<Uint8Array>, encode: (ids: Ranges) => Uint8Array) {
@@ -55,6 +56,12 @@ export class Backlog {
     await new Promise<void>((resolve) => this.#flushes.add({ ids, resolve }))
   }
 
+  /** Waits until the reader has reached the stream's tail, or the log is closed. */
+  async whenLive(): Promise<void> {
+    if (this.#log.readerStatus === "live" || this.#log.signal.aborted) return
+    await new Promise<void>((resolve) => this.#onLive.push(resolve))
+  }
+
   /** Ends the waits: returns what the stream lacks, for the log's queue, unless it is too large. */
   take(maxBytes: number, due = this.#waiting): Uint8Array | undefined {
     const ids = this.lacking(due)
@@ -72,6 +79,8 @@ export class Backlog {
     if (status === "live" && !this.#hasCompared) this.#compare(AT_ONCE_BYTES)
     this.#endFlushes()
     this.#schedule(AUTHOR_AFTER_OUTAGE_MS)
+    if (status !== "live" && !this.#log.signal.aborted) return
+    for (const resolve of this.#onLive.splice(0)) resolve()
   }
 
   #compare(maxBytes: number) {
