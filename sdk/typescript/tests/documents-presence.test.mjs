@@ -112,3 +112,58 @@ test("the presence stream discards its history while people move", async (t) => 
   })
   await enter(t, stream, "Cleo").sees("Ada", "Ben", "Cleo")
 })
+
+const clockOf = ({ awareness }, observer = awareness) => observer.meta.get(awareness.clientID).clock
+
+function makeOlder({ awareness }, ms) {
+  awareness.meta.get(awareness.clientID).lastUpdated -= ms
+}
+
+test("a person without timers renews an old state, and no other, at an update", async (t) => {
+  const stream = await create()
+  const [ada, ben, cleo] = ["Ada", "Ben", "Cleo"].map((name) => enter(t, stream, name))
+  for (const one of [ada, ben, cleo]) await one.sees("Ada", "Ben", "Cleo")
+  cleo.awareness.setLocalState(null)
+  ben.awareness.setLocalState({ name: "Ben" })
+  await ada.sees("Ada", "Ben")
+  const [ofAda, ofBen, ofCleo] = [ada, ben, cleo].map((one) => clockOf(one))
+  // Even a slow machine must not make this state old.
+  makeOlder(ben, -600_000)
+  for (const one of [ada, cleo]) makeOlder(one, 10_000)
+  await stream.append([crashed("Dan")])
+  await ben.sees("Ada", "Ben", "Dan")
+  await cleo.sees("Ada", "Ben", "Dan")
+  await until(() => clockOf(ada, ben.awareness) > ofAda)
+  assert.deepEqual([clockOf(ben), clockOf(cleo)], [ofBen, ofCleo])
+})
+
+test("a person without a repeating timer renews the state even if nobody else sends", async (t) => {
+  const timers = t.mock.method(globalThis, "setTimeout")
+  const ada = enter(t, await create(), "Ada")
+  const renewal = () => timers.mock.calls.find(({ arguments: [run] }) => run.name === "renewIfOld")
+  await until(renewal)
+  const [renew, delayMs] = renewal().arguments
+  assert.ok(delayMs <= 20_000)
+  const before = clockOf(ada)
+  makeOlder(ada, 20_000)
+  timers.mock.resetCalls()
+  renew()
+  assert.equal(clockOf(ada), before + 1)
+  // The renewal comes back from the stream, and starts the next timer.
+  await until(renewal)
+})
+
+test("a person sends the next state even if the timer of the last pause is late", async (t) => {
+  const stream = await create()
+  const [ada, ben] = ["Ada", "Ben"].map((name) => enter(t, stream, name))
+  await ben.sees("Ada", "Ben")
+  const { setTimeout: start } = globalThis
+  const late = (run, ms, ...rest) => start(run, ms === 100 ? 600_000 : ms, ...rest)
+  t.mock.method(globalThis, "setTimeout", late)
+  for (const name of ["Ann", "Amy"]) {
+    await until(() => {
+      ada.awareness.setLocalState({ name })
+      return ben.awareness.getStates().get(ada.awareness.clientID).name === name
+    })
+  }
+})

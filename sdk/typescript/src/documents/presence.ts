@@ -18,6 +18,13 @@ const THROTTLE_MS = 100
 const SNAPSHOT_BYTES = 32 << 10
 /** A client that has not answered a greeting after this time is removed. */
 const ANSWER_MS = 5000
+/**
+ * Others remove a state after 30 s. `Awareness` renews it after 15 to 18 s, but Chromium runs a
+ * hidden tab's repeating timers only once a minute. So a received update renews one of this age.
+ */
+const RENEW_ON_UPDATE_MS = 10_000
+/** If nobody else sends. A timer that a response has started is not slowed down that much. */
+const RENEW_ALONE_MS = 20_000
 /** A greeting is an update and this byte. Updates end with JSON, which cannot end with it. */
 const GREETING = "?".charCodeAt(0)
 
@@ -40,7 +47,9 @@ function bind(awareness: Awareness, log: SharedLog<Uint8Array>): Binding<Uint8Ar
   let isPageHidden = false
   let hasChanged = false
   let throttle: ReturnType<typeof setTimeout> | undefined
+  let pausedAt = 0
   let answerTimer: ReturnType<typeof setTimeout> | undefined
+  let renewTimer: ReturnType<typeof setTimeout> | undefined
 
   const others = () => [...awareness.getStates().keys()].filter((id) => id !== clientID)
   const clockOf = (id: number) => awareness.meta.get(id)?.clock
@@ -48,10 +57,25 @@ function bind(awareness: Awareness, log: SharedLog<Uint8Array>): Binding<Uint8Ar
   const canSend = () => log.readerStatus === "live" && !log.isReadOnly && !isPageHidden
   /** A client that has removed this one accepts its state only with a higher clock. */
   const renew = () => log.guard(() => awareness.setLocalState(awareness.getLocalState()))
+  /** In a hidden tab, the timer of a pause can be a minute late. */
+  const isPaused = () => throttle !== undefined && performance.now() - pausedAt < THROTTLE_MS
+  const ownAgeMs = () => Date.now() - (awareness.meta.get(clientID)?.lastUpdated ?? 0)
+
+  function renewIfOld() {
+    if (canSend() && awareness.getLocalState() !== null && ownAgeMs() >= RENEW_ON_UPDATE_MS) renew()
+  }
+
+  /** Called for each batch of updates. The client's own renewal comes back as one. */
+  function stayPresent() {
+    if (log.signal.aborted) return
+    renewIfOld()
+    clearTimeout(renewTimer)
+    renewTimer = setTimeout(renewIfOld, Math.max(RENEW_ALONE_MS - ownAgeMs(), 0))
+  }
 
   /** Sends at once if it can, because a hidden tab's timers are slow. Queues one state at most. */
   function announce() {
-    if (throttle !== undefined || !hasChanged || !canSend()) return
+    if (isPaused() || !hasChanged || !canSend()) return
     if (log.unsent === 0) {
       hasChanged = false
       log.offer(encodeAwarenessUpdate(awareness, [clientID]))
@@ -60,8 +84,10 @@ function bind(awareness: Awareness, log: SharedLog<Uint8Array>): Binding<Uint8Ar
   }
 
   function pause() {
-    if (log.signal.aborted) return
-    throttle ??= setTimeout(() => {
+    if (log.signal.aborted || isPaused()) return
+    clearTimeout(throttle)
+    pausedAt = performance.now()
+    throttle = setTimeout(() => {
       throttle = undefined
       announce()
     }, THROTTLE_MS)
@@ -123,6 +149,7 @@ function bind(awareness: Awareness, log: SharedLog<Uint8Array>): Binding<Uint8Ar
     awareness.off("destroy", close)
     clearTimeout(throttle)
     clearTimeout(answerTimer)
+    clearTimeout(renewTimer)
     leave()
     remove(others())
   })
@@ -133,6 +160,7 @@ function bind(awareness: Awareness, log: SharedLog<Uint8Array>): Binding<Uint8Ar
       // The discarded updates can include a leave, a greeting or an answer.
       if (snapshot || gap) greet()
       for (const update of messages) log.guard(() => receive(update))
+      if (messages.length > 0) stayPresent()
     },
     // Only other implementations read it. It lets the history be discarded.
     makeSnapshot: () => encodeAwarenessUpdate(awareness, [...awareness.getStates().keys()]),
