@@ -32,7 +32,8 @@ export interface Replica<T> {
 }
 
 /**
- * Keeps a replica of your own in sync through a stream, until `close` is called.
+ * Keeps a replica of your own in sync through a stream, until `close` is called. The log stores
+ * only the updates that you pass to `send`.
  *
  * @example
  * ```ts
@@ -67,6 +68,12 @@ function applyOrSkip<T>(log: SharedLog<T>, updates: T[], apply: (updates: T[]) =
     const results = updates.map((update) => log.guard(() => apply([update])))
     if (results.every(Boolean)) log.report(error)
   }
+}
+
+function explainFullQueue(updateBytes: number, limit: number): string {
+  if (updateBytes <= limit) return `more than ${limit} bytes of updates wait for the server`
+  const advice = "store a large document with publishSnapshot, at offset 0 of a new stream"
+  return `an update of ${updateBytes} bytes is above the limit of ${limit}: ${advice}`
 }
 
 /** The running sync of a document or another replica. */
@@ -126,6 +133,7 @@ export class SharedLog<T> {
       producerId: null,
       allowsDuplicates: true,
       retryForMs: Infinity,
+      explainFull: explainFullQueue,
       prepare: this.#prepare as WriterOptions["prepare"],
       onRetrying: (isRetrying, cause) => this.#setWriterRetrying(isRetrying, cause),
     })
@@ -207,7 +215,10 @@ export class SharedLog<T> {
     writer.close({ timeoutMs: LAST_UPDATE_MS }).catch(() => {})
   }
 
-  /** Waits until the stream has all that the replica has now. Rejects if that cannot happen. */
+  /**
+   * Waits until the stream has all that `send` has got, and the present content of a Yjs or Loro
+   * document. Rejects if that cannot happen.
+   */
   async flush(): Promise<void> {
     await this.flushUpdates()
     // A job can end its process next.

@@ -31,6 +31,8 @@ export interface WriterOptions {
   signal?: AbortSignal
   /** Gets the writer's failure, and `UNSENT` if a browser tab closes with more than it can send. */
   onError?: (error: unknown) => void
+  /** @internal The text of `QUEUE_FULL`, for a caller that does not have the writer's options. */
+  explainFull?: (messageBytes: number, limit: number) => string
   /** @internal Whether a closing page may repeat messages although there is no producer. */
   allowsDuplicates?: boolean
   /** @internal Runs before the first append, in place of the request for the incarnation. */
@@ -107,8 +109,10 @@ export class Writer<T> {
     if (this.#failure) throw this.#failure.error
     if (this.#isClosed) throw new HeadwaterError(0, "WRITER_CLOSED", "close() was called")
     const bytes = this.#endpoint.codec.encode(message)
-    if (this.#unsentBytes + bytes.length > (this.#options.maxQueueBytes ?? QUEUE_BYTES)) {
-      throw new HeadwaterError(0, "QUEUE_FULL", "await flush(), or raise maxQueueBytes")
+    const { maxQueueBytes, explainFull = explainFullQueue } = this.#options
+    const limit = maxQueueBytes ?? QUEUE_BYTES
+    if (this.#unsentBytes + bytes.length > limit) {
+      throw new HeadwaterError(0, "QUEUE_FULL", explainFull(bytes.length, limit))
     }
     this.#queue.push(bytes)
     this.#unsent++
@@ -274,6 +278,12 @@ export class Writer<T> {
       console.error(thrown)
     }
   }
+}
+
+function explainFullQueue(messageBytes: number, limit: number): string {
+  if (messageBytes <= limit) return "await flush(), or raise maxQueueBytes"
+  // `relay` passes this one on to a caller who has no writer.
+  return `a message of ${messageBytes} bytes is larger than the whole queue of ${limit} bytes`
 }
 
 /** The server has not acknowledged some messages, and the client may never send them again. */
