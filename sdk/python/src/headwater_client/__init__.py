@@ -41,6 +41,8 @@ from ._results import (
 from ._runs.format import EndReason, RunEnd, RunEvent
 from ._runs.run import AsyncRun
 from ._runs.store import AsyncRunStore
+from ._scopes.functions import write_scopes
+from ._scopes.message import Share
 from ._state.definition import Loaded, StateDefinition, Updated, UpdatedAll
 from ._state.handle import AsyncStateHandle
 from ._stream import AsyncStream
@@ -82,6 +84,7 @@ __all__ = [
     "Response",
     "RunEnd",
     "RunEvent",
+    "Share",
     "StateDefinition",
     "StateHandle",
     "Stream",
@@ -98,4 +101,5 @@ __all__ = [
     "stop_answer",
     "update_all",
     "write_answer",
+    "write_scopes",
 ]

@@ -1,0 +1,1 @@
+"""Scope streams, which give a user access to further streams."""
