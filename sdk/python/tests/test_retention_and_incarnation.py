@@ -5,7 +5,7 @@ from operator import add
 
 import httpx
 import pytest
-from headwater_client import Appended, Gap, Headwater
+from headwater_client import Appended, Conflict, Gap, Headwater
 from test_stream import messages, refused
 
 ZERO = "0" * 20
@@ -146,3 +146,18 @@ def test_all_results_have_the_same_incarnation(client):
         listed = next(client.bucket("demo").list(prefix="identified"))
         for result in (stream.head(), next(stream.read()), start, listed):
             assert result.incarnation == appended.incarnation is not None
+
+
+def test_only_an_incarnation_protects_a_new_stream_of_equal_length_from_a_delete(stream):
+    seen = stream.append(1)
+    saved = stream.with_incarnation(seen.incarnation)
+    with pytest.raises(Conflict):
+        saved.delete(expect_offset="-1")
+    recreate(stream)
+    with refused("STREAM_REPLACED"):
+        saved.delete(expect_offset=seen.offset)
+    assert messages(stream.read()) == [7]
+    stream.delete(expect_offset=seen.offset)
+    with refused("STREAM_NOT_FOUND"):
+        next(stream.read())
+    saved.delete(expect_offset=seen.offset)

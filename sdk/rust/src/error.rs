@@ -39,7 +39,7 @@ pub type Result<T, E = HeadwaterError> = std::result::Result<T, E>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum HeadwaterError {
-    /// The stream does not end at the expected offset. Nothing was appended.
+    /// The stream does not end at the expected offset. Nothing was appended or deleted.
     Conflict,
     /// Any other error response.
     #[non_exhaustive]

@@ -158,8 +158,12 @@ impl Start {
 }
 
 impl AsyncStream {
-    /// The messages from an offset to the present end. `-1` is the beginning, and `oldest` is
-    /// the first message that retention has left.
+    /// The messages from an offset to the end. `-1` is the beginning, and `oldest` is the first
+    /// message that retention has left.
+    ///
+    /// It ends with the first batch that is `up_to_date`, so it includes messages that are appended
+    /// meanwhile, and does not end while a writer is faster than your loop. To set a limit, call
+    /// [`AsyncStream::head`] first, and leave the loop when a batch reaches that offset.
     ///
     /// Fails with `OFFSET_TRIMMED` if messages after the offset are discarded.
     ///

@@ -210,7 +210,21 @@ impl AsyncStream {
 
     /// Deletes the stream, if it exists.
     pub async fn delete(&self) -> Result<()> {
-        ignoring(&["STREAM_NOT_FOUND", "STREAM_DELETED"], self.request(Method::DELETE).send().await)
+        self.delete_at(None).await
+    }
+
+    /// Like [`AsyncStream::delete`], but fails with `Conflict` and deletes nothing if the stream
+    /// ends at another offset.
+    ///
+    /// A re-created stream of equal length matches too, unless this handle has an incarnation: see
+    /// [`AsyncStream::with_incarnation`].
+    pub async fn delete_expecting(&self, offset: &str) -> Result<()> {
+        self.delete_at(Some(offset)).await
+    }
+
+    async fn delete_at(&self, offset: Option<&str>) -> Result<()> {
+        let request = self.request(Method::DELETE).header("stream-expected-offset", offset);
+        ignoring(&["STREAM_NOT_FOUND", "STREAM_DELETED"], request.send().await)
     }
 
     pub(crate) fn incarnation(&self) -> Option<&str> {

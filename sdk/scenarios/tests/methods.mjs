@@ -121,6 +121,44 @@ export default {
     assert.deepEqual(await stored(`/${bucket}/whole`), [1, 2])
   },
 
+  async "a conditional delete spares a stream that has grown"({ client, stream, append, exists }) {
+    const [call, path] = [await client(), await stream()]
+    const seen = (await append(path, 1)).headers.get("stream-next-offset")
+    const tail = (await append(path, 2)).headers.get("stream-next-offset")
+    for (const expect_offset of [seen, "-1"]) {
+      await assert.rejects(call("delete", { path, expect_offset }), { code: "OFFSET_MISMATCH" })
+    }
+    await assert.rejects(call("delete", { path, expect_offset: "" }), { status: 400 })
+    assert.ok(await exists(path))
+    await call("delete", { path, expect_offset: tail })
+    assert.ok(!(await exists(path)))
+    // A missing stream is no conflict.
+    await call("delete", { path, expect_offset: seen })
+  },
+
+  async "a conditional delete succeeds even if its response is lost"(context) {
+    const { client, proxy, stream, append, exists } = context
+    const [call, path] = [await client(), await stream()]
+    const expect_offset = (await append(path, 1)).headers.get("stream-next-offset")
+    proxy.inject(/^DELETE/, afterServer(drop))
+    await call("delete", { path, expect_offset })
+    assert.equal(proxy.requests.filter(({ line }) => line.startsWith("DELETE")).length, 2)
+    assert.ok(!(await exists(path)))
+  },
+
+  async "the retry of a conditional delete spares a new stream of another length"(context) {
+    const { client, proxy, stream, append, stored } = context
+    const [call, path] = [await client(), await stream("note")]
+    const expect_offset = (await append(path, 1)).headers.get("stream-next-offset")
+    const createAgain = async (exchange) => {
+      await append(await stream("note"), "new")
+      drop(exchange)
+    }
+    proxy.inject(/^DELETE/, afterServer(createAgain))
+    await assert.rejects(call("delete", { path, expect_offset }), { code: "OFFSET_MISMATCH" })
+    assert.deepEqual(await stored(path), ["new"])
+  },
+
   async "the last records are read, over several pages"({ client, stream, append }) {
     const [call, path] = [await client(), await stream()]
     const messages = range(10).map((number) => `${number}`.padEnd(30_000))

@@ -258,6 +258,10 @@ export class Stream<T = unknown> {
   /**
    * Reads up to the tail. Throws `STREAM_NOT_FOUND`, or `OFFSET_TRIMMED` if messages are discarded.
    *
+   * It ends with the first batch that is `upToDate`, so it includes messages that are appended
+   * meanwhile, and does not end while a writer is faster than your loop. To set a limit, call `head`
+   * first, and leave the loop when a batch reaches that offset.
+   *
    * @example
    * ```ts
    * for await (const { messages } of stream.read({ last: 20 })) console.log(messages)

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { openSharedLog, writeAnswer } from "headwater-client"
+import { Conflict, openSharedLog, writeAnswer } from "headwater-client"
 import { ANY_REQUEST, afterServer, breakAfter, drop, pass } from "../../scenarios/tests/proxy.mjs"
 import {
   all,
@@ -135,4 +135,17 @@ test("a handle with an incarnation does not fork a later stream", async () => {
   const pinned = stream.withIncarnation((await stream.head()).incarnation)
   await recreate(stream)
   await assert.rejects(pinned.fork(newPath()), REPLACED)
+})
+
+test("only an incarnation protects a new stream of equal length from a conditional delete", async () => {
+  const stream = await client.stream(newPath()).create()
+  const expectOffset = await stream.append([1])
+  const saved = stream.withIncarnation((await stream.head()).incarnation)
+  await assert.rejects(saved.delete({ expectOffset: "-1" }), Conflict)
+  await recreate(stream)
+  await assert.rejects(saved.delete({ expectOffset }), REPLACED)
+  assert.equal((await stream.head()).offset, expectOffset)
+  await stream.delete({ expectOffset })
+  await assert.rejects(stream.head(), { status: 404 })
+  await saved.delete({ expectOffset })
 })

@@ -212,7 +212,11 @@ class AsyncStream:
         times: bool = False,
         bootstrap: bool = False,
     ) -> AsyncGenerator[Batch, None]:
-        """Yields the messages from an offset to the present end, in batches.
+        """Yields the messages from an offset to the end, in batches.
+
+        It ends with the first batch that is `up_to_date`, so it includes messages that are
+        appended meanwhile, and does not end while a writer is faster than your loop. To set a
+        limit, call `head` first, and leave the loop when a batch reaches that offset.
 
         ```python
         async for batch in stream.read():

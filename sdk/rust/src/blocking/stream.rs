@@ -156,8 +156,12 @@ impl Stream {
         self.runner.run(self.inner.close())
     }
 
-    /// The messages from an offset to the present end. `-1` is the beginning, and `oldest` is
-    /// the first message that retention has left.
+    /// The messages from an offset to the end. `-1` is the beginning, and `oldest` is the first
+    /// message that retention has left.
+    ///
+    /// It ends with the first batch that is `up_to_date`, so it includes messages that are appended
+    /// meanwhile, and does not end while a writer is faster than your loop. To set a limit, call
+    /// [`Stream::head`] first, and leave the loop when a batch reaches that offset.
     ///
     /// Fails with `OFFSET_TRIMMED` if messages after the offset are discarded.
     ///
@@ -249,6 +253,15 @@ impl Stream {
     /// Deletes the stream, if it exists.
     pub fn delete(&self) -> Result<()> {
         self.runner.run(self.inner.delete())
+    }
+
+    /// Like [`Stream::delete`], but fails with `Conflict` and deletes nothing if the stream ends at
+    /// another offset.
+    ///
+    /// A re-created stream of equal length matches too, unless this handle has an incarnation: see
+    /// [`Stream::with_incarnation`].
+    pub fn delete_expecting(&self, offset: &str) -> Result<()> {
+        self.runner.run(self.inner.delete_expecting(offset))
     }
 
     /// Creates the stream at the path `to`, with this one's messages up to `offset` or to its end.

@@ -73,3 +73,19 @@ fn all_results_have_the_same_incarnation() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn only_an_incarnation_protects_a_new_stream_of_equal_length_from_a_delete() -> Result<()> {
+    on_each_surface(|_, stream| {
+        stream.append("1")?;
+        let seen = stream.head()?;
+        let saved = stream.with_incarnation(seen.incarnation.as_deref());
+        assert!(matches!(saved.delete_expecting("-1"), Err(HeadwaterError::Conflict)));
+        recreate(stream)?;
+        assert_eq!(code(saved.delete_expecting(&seen.offset)), "STREAM_REPLACED");
+        assert_eq!(stream.head()?.offset, seen.offset);
+        stream.delete_expecting(&seen.offset)?;
+        assert_eq!(code(stream.read("-1").next().unwrap()), "STREAM_NOT_FOUND");
+        saved.delete_expecting(&seen.offset)
+    })
+}
