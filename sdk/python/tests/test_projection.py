@@ -108,6 +108,23 @@ def test_snapshots_gaps_and_bytes(server, name, bucket, route, missing):
     assert route.paths.count(f"/-/read/{name}") == (1 if missing else 4)
 
 
+def test_a_stream_that_is_only_a_snapshot_comes_once_and_an_empty_one_never(server, name, bucket):
+    append(server, name, {"other": [0]})
+    for stream_id in ("empty", "empty-snapshot", "imported"):
+        bucket.stream(stream_id).create()
+    bucket.stream("empty-snapshot").publish_snapshot("0", b"")
+    bucket.stream("imported").publish_snapshot("0", b"state")
+    batches = bucket.follow(bootstrap=True)
+    assert take(batches, 2) == ["imported snapshot", "other 0"]
+    assert take(bucket.follow(), 1) == ["other 0"]
+    assert take(bucket.follow(positions={"imported": "0"}, bootstrap=True), 1) == ["other 0"]
+
+    bucket.stream("empty").publish_snapshot("0", b"state")
+    assert take(batches, 1) == ["empty snapshot"]
+    bucket.stream("imported").append(1)
+    assert take(batches, 1) == ["imported 1"]
+
+
 def fill_with_snapshots(server, name, bucket, count, size):
     """Each stream has a snapshot of `size` bytes, and its number after it."""
     append(server, name, {f"s{number:02}": [0, number] for number in range(count)})

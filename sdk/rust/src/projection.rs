@@ -203,9 +203,14 @@ impl Follower {
     }
 
     async fn read_alone(&mut self, mut read: OwnRead) -> Result<Option<BucketBatch>> {
+        let is_bootstrap = read.unread.needs_snapshot;
         match read.next().await {
             Ok(batch) => {
                 self.snapshot_reader.on_batch(&batch);
+                // An empty snapshot only makes a retention rule wait.
+                if is_bootstrap && batch.is_of_empty_stream() {
+                    return Ok(None);
+                }
                 self.own_read = (!batch.up_to_date).then_some(read);
                 Ok(Some(batch))
             }

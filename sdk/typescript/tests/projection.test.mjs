@@ -149,6 +149,28 @@ test("snapshots for discarded positions are read ahead too", async (t) => {
   assert.equal(bootstraps(), 3)
 })
 
+test("a stream that is only a snapshot comes once, and an empty stream does not come", async (t) => {
+  const { bucket, follow } = await filled(t, 1)
+  const publish = async (id, ...bytes) =>
+    (await bucket.stream(id).create()).publishSnapshot("0", Uint8Array.from(bytes))
+  await bucket.stream("empty").create()
+  await publish("empty-snapshot")
+  await publish("imported", 7)
+  const batches = follow({ bootstrap: true })
+  const [imported, other] = await take(batches, 2)
+  assert.deepEqual([imported.id, [...imported.snapshot], other.id], ["imported", [7], idOf(0)])
+  for (const options of [{}, { bootstrap: true, positions: { imported } }]) {
+    assert.deepEqual(summary(await take(follow(options), 1)), [`${idOf(0)} 0`])
+  }
+
+  await publish("empty", 8)
+  const [later] = await take(batches, 1)
+  assert.deepEqual([later.id, [...later.snapshot]], ["empty", [8]])
+  await bucket.stream("imported").append([1])
+  const [next] = await take(batches, 1)
+  assert.deepEqual([next.id, next.snapshot, next.messages], ["imported", undefined, [1]])
+})
+
 test("fewer large snapshots are read at once", async (t) => {
   const { bootstraps, follow } = await filledWithSnapshots(t, 4, 6 << 20)
   for await (const { id } of follow({ bootstrap: true })) if (id === idOf(1)) break

@@ -81,9 +81,16 @@ class BucketBatch(Batch):
     stream_id: str
     """The name of the stream, without its bucket."""
     replaced: bool = False
-    """Marks the first batch of a new stream with this id. Drop the earlier stream's results."""
+    """Marks the first batch of a new stream with this id. Drop what you derived from the old one.
+
+    A restore of the server replaces every stream, so keep data of which you may have the only copy.
+    """
     deleted: bool = False
-    """The stream is gone. Drop its results and its position."""
+    """The stream is gone. Drop its position, and what you derived from it.
+
+    A restore of the server replaces every stream, and loses those that are newer than the backup,
+    so keep data of which you may have the only copy.
+    """
 
 
 @dataclass(frozen=True)

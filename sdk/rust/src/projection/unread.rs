@@ -14,9 +14,15 @@ use crate::page::{Batch, Gap};
 pub struct BucketBatch {
     /// The name of the stream.
     pub stream_id: String,
-    /// The first batch of a new stream with this name: drop the results of the earlier one.
+    /// The first batch of a new stream with this name: drop what you derived from the earlier one.
+    ///
+    /// A restore of the server replaces every stream, so keep data of which you may have the only
+    /// copy.
     pub replaced: bool,
-    /// The stream is gone: drop its results and its position. The batch is empty.
+    /// The stream is gone: drop its position, and what you derived from it. The batch is empty.
+    ///
+    /// A restore of the server replaces every stream, and loses those that are newer than the
+    /// backup, so keep data of which you may have the only copy.
     pub deleted: bool,
     /// Only with `bootstrap`. It stands for everything before the messages.
     pub snapshot: Option<Vec<u8>>,
@@ -38,6 +44,12 @@ impl BucketBatch {
     /// What to save with the results of this batch.
     pub fn position(&self) -> Position {
         Position { offset: self.offset.clone(), incarnation: self.incarnation.clone() }
+    }
+
+    /// Whether the stream has no message and no state, and replaces no other.
+    pub(super) fn is_of_empty_stream(&self) -> bool {
+        let has_content = self.snapshot.is_some() || bytes_before(&self.offset) != Some(0);
+        self.up_to_date && !has_content && !self.replaced
     }
 
     pub(super) fn deletion(stream_id: String) -> Self {
@@ -88,12 +100,13 @@ impl Unread {
     pub(super) fn of(entry: StreamEntry, resumption: Resumption, history: History) -> Option<Self> {
         let Resumption { offset, replaced } = resumption;
         let position = bytes_before(&offset);
-        if !replaced && position == bytes_before(&entry.offset) {
-            return None;
-        }
         let gap = Gap::between(&offset, entry.retained_offset);
         let lacks_history = offset == BEGINNING || gap.is_some();
         let needs_snapshot = history.bootstrap && lacks_history && entry.snapshot_offset.is_some();
+        // A stream without messages can have a snapshot.
+        if !replaced && !needs_snapshot && position == bytes_before(&entry.offset) {
+            return None;
+        }
         let start = match &gap {
             _ if needs_snapshot || position.is_none() => None,
             Some(gap) => (history.skip_gaps && !history.bootstrap).then(|| gap.to_offset.clone()),

@@ -100,6 +100,31 @@ fn snapshots_and_gaps_are_the_same_without_shared_requests() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_stream_that_is_only_a_snapshot_comes_once_and_an_empty_one_never() -> Result<()> {
+    let server = Server::new();
+    let bucket = fill(&server, 1, 1)?;
+    let publish = |id, state| bucket.stream(id)?.publish_snapshot("0", state, "text/plain");
+    for id in ["empty", "empty-snapshot", "imported"] {
+        bucket.stream(id)?.create()?;
+    }
+    publish("empty-snapshot", b"".as_slice())?;
+    publish("imported", b"state")?;
+    let plain = BucketFollowOptions { prefix: "", ..DELETIONS };
+    let bootstrap = BucketFollowOptions { bootstrap: true, ..plain };
+    let mut batches = bucket.follow([], bootstrap);
+    assert_eq!(take(&mut batches, 2), ["imported state", "s0 0"]);
+    assert_eq!(take(bucket.follow([], plain), 1), ["s0 0"]);
+    let saved = ("imported".to_owned(), Position { offset: "0".to_owned(), incarnation: None });
+    assert_eq!(take(bucket.follow([saved], bootstrap), 1), ["s0 0"]);
+
+    publish("empty", b"later")?;
+    assert_eq!(take(&mut batches, 1), ["empty later"]);
+    bucket.stream("imported")?.append("1")?;
+    assert_eq!(take(batches, 1), ["imported 1"]);
+    Ok(())
+}
+
 /// Gives each of `count` streams this snapshot, and one message after it.
 fn fill_with_snapshots(server: &Server, count: usize, snapshot: &[u8]) -> Result<Bucket> {
     let bucket = server.client().bucket("demo")?;

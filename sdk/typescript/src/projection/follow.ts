@@ -19,9 +19,16 @@ const MAX_GROUP_RETRIES = 3
 export interface BucketBatch<T> extends Batch<T> {
   /** The id of the stream in its bucket. */
   id: string
-  /** The first batch of a new stream with this id: drop the results of the earlier one. */
+  /**
+   * The first batch of a new stream with this id: drop what you derived from the earlier one.
+   * A restore of the server replaces every stream, so keep data of which you may have the only copy.
+   */
   replaced?: boolean
-  /** Only with `deletions`. The stream is gone: drop its results and its position. */
+  /**
+   * Only with `deletions`. The stream is gone: drop its position, and what you derived from it.
+   * A restore of the server replaces every stream, and loses those that are newer than the backup,
+   * so keep data of which you may have the only copy.
+   */
   deleted?: boolean
 }
 
@@ -119,8 +126,10 @@ export class BucketFollower<T> {
       if (entry.status === "Deleted") continue
       const { stream_id, tail_offset, incarnation } = entry
       const { offset, replaced } = this.#positions.resume(stream_id, tail_offset, incarnation)
-      if (!replaced && Number(offset ?? 0) === tail_offset) continue
-      yield { entry, offset, replaced, ...this.#beginning(entry, offset), batch: undefined }
+      const beginning = this.#beginning(entry, offset)
+      // A stream without messages can have a snapshot.
+      if (!replaced && !beginning.needsSnapshot && Number(offset ?? 0) === tail_offset) continue
+      yield { entry, offset, replaced, ...beginning, batch: undefined }
     }
   }
 
@@ -174,6 +183,7 @@ export class BucketFollower<T> {
     try {
       for await (const batch of this.#streamOf(unread).follow(options)) {
         this.#snapshots.onBatch(batch)
+        if (hasOnlyEmptySnapshot(unread, batch)) return
         yield [this.#advance(unread, batch)]
         if (batch.upToDate) return
       }
@@ -200,4 +210,10 @@ export class BucketFollower<T> {
     this.#hasReported = false
     return [{ id, deleted: true, messages: [], offset: "-1", upToDate: true, closed: false }]
   }
+}
+
+/** Such a snapshot only makes a retention rule wait, so the application lacks nothing. */
+function hasOnlyEmptySnapshot<T>({ offset, replaced }: Unread<T>, batch: Batch<T>): boolean {
+  const isEmpty = batch.upToDate && !batch.snapshot && Number(batch.offset) === 0
+  return offset === undefined && !replaced && isEmpty
 }

@@ -5,7 +5,7 @@ from contextlib import aclosing, closing
 from dataclasses import dataclass
 
 from .._errors import STREAM_ENDED, ignoring
-from .._results import BucketBatch, Gap
+from .._results import Batch, BucketBatch, Gap
 from .._session import Session
 from .._stream import AsyncStream
 from .feed import Entry, FeedPage, feed_pages
@@ -98,8 +98,11 @@ class BucketFollower:
             offset, replaced = self.positions.resume(entry["stream_id"], tail, incarnation)
             if not (offset == "-1" or offset.isdecimal()):
                 yield Unread(entry, offset, replaced)
-            elif replaced or max(int(offset), 0) != tail:
-                yield self._with_beginning(Unread(entry, offset, replaced))
+                continue
+            stream = self._with_beginning(Unread(entry, offset, replaced))
+            # A stream without messages can have a snapshot.
+            if replaced or stream.needs_snapshot or max(int(offset), 0) != tail:
+                yield stream
 
     def _with_beginning(self, stream: Unread) -> Unread:
         """A shared request has no snapshots."""
@@ -131,6 +134,8 @@ class BucketFollower:
             while True:
                 batch = await reader.next_batch()
                 self._snapshots.on_batch(batch)
+                if _has_only_empty_snapshot(unread, batch):
+                    return
                 yield [self._advance(unread, unread.to_bucket_batch(batch))]
                 if batch.up_to_date or batch.closed:
                     return
@@ -146,3 +151,9 @@ class BucketFollower:
         if not (self.positions.delete(stream_id) and self.deletions):
             return []
         return [BucketBatch([], "-1", True, False, stream_id=stream_id, deleted=True)]
+
+
+def _has_only_empty_snapshot(stream: Unread, batch: Batch) -> bool:
+    """Such a snapshot only makes a retention rule wait, so the application lacks nothing."""
+    is_empty = batch.up_to_date and not batch.snapshot and not batch.offset.strip("0")
+    return stream.offset == "-1" and not stream.replaced and is_empty
