@@ -312,7 +312,7 @@ const GROUPS = {
 
   timing: {
     conformance: {
-      purpose: "the public conformance suite passes, also with the settings that change reads",
+      purpose: "the public conformance suite passes, even with the settings that change reads",
       seconds: 50,
       run: [CONFORMANCE, `${CONFORMANCE} --settings`],
       needs: ["debug", "suite"],
@@ -377,7 +377,7 @@ const GROUPS = {
       except: [NOT_SERVER],
     },
     syscalls: {
-      purpose: "a response follows its sync, also if system calls fail",
+      purpose: "a response follows its sync, even if system calls fail",
       seconds: 8,
       run: "unittest tests/syscalls",
       needs: ["debug"],
@@ -489,6 +489,24 @@ const GROUPS = {
       ],
       except: [NOT_SERVER],
       reads: ["sdk/typescript"],
+    },
+    offline: {
+      purpose: "offline notes, pycrdt and the import of Yjs rooms work as the manual says",
+      seconds: 12,
+      run: [
+        "node --test tests/editing/offline.test.mjs",
+        "node --test tests/editing/pycrdt.test.mjs",
+        "node --test tests/editing/migrating-yjs.test.mjs",
+      ],
+      needs: ["debug", "editors", "typescript_package", "python_libraries"],
+      paths: [
+        "tests/editing/",
+        "docs/guides/offline.md",
+        "docs/migrating.md",
+        "examples/yjs-python/",
+      ],
+      except: [NOT_SERVER],
+      reads: ["sdk/typescript", "sdk/python"],
     },
     streamdb: {
       purpose: "StreamDB starts from a snapshot, and equals a full replay in Node and Chromium",
@@ -1066,7 +1084,12 @@ const GROUPS = {
       seconds: 140,
       run: "tests/openapi/run",
       needs: ["debug", "python_libraries"],
-      paths: ["tests/openapi/run", `${SERVER}/api/handlers/openapi`, `${SERVER}/api/route`, `${SERVER}/api/table`],
+      paths: [
+        "tests/openapi/run",
+        `${SERVER}/api/handlers/openapi`,
+        `${SERVER}/api/route`,
+        `${SERVER}/api/table`,
+      ],
     },
     tls_scan: {
       purpose: "testssl.sh finds no weakness",
