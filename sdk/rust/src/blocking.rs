@@ -5,6 +5,7 @@ mod bucket;
 mod client;
 mod handlers;
 mod raw;
+mod scopes;
 mod state;
 mod stream;
 mod subscription;

@@ -56,6 +56,7 @@ mod request_limit;
 mod response;
 mod retry;
 mod runtime;
+mod scopes;
 mod session;
 mod snapshot_info;
 mod sse;
@@ -90,6 +91,7 @@ pub use projection::{BucketBatch, BucketFollowOptions, BucketItem, Position};
 pub use read::{ReadOptions, Start};
 pub use redirect::Redirect;
 pub use retry::Backoff;
+pub use scopes::Share;
 pub use state::{
     AsyncStateCache, AsyncStateHandle, HandleSet, Loaded, State, Updated, VersionedState,
     update_all,

@@ -21,6 +21,7 @@ use crate::redirect::Trust;
 use crate::request::Request;
 use crate::request_limit::RequestLimit;
 use crate::retry::{Patience, Retry};
+use crate::scopes::ScopeQueues;
 use crate::subscription::{Delays, WebhookKeys};
 use crate::transport::{HttpClient, default_client};
 
@@ -97,6 +98,7 @@ pub(crate) struct SessionState {
     pub(crate) first_contact: FirstContact,
     pub(crate) pauses: Pauses,
     pub(crate) queues: Queues,
+    pub(crate) scope_queues: ScopeQueues,
     pub(crate) request_limit: RequestLimit,
     pub(crate) connections: Connections,
     pub(crate) delays: Delays,
@@ -147,6 +149,7 @@ impl Session {
             has_answered: AtomicBool::new(false),
             pauses: Pauses::default(),
             queues: Queues::default(),
+            scope_queues: ScopeQueues::default(),
             request_limit: RequestLimit::default(),
             connections: Connections::default(),
             delays: Delays::default(),

@@ -17,6 +17,7 @@ mod readme;
 mod readme_more;
 mod retention;
 mod runtimes;
+mod scopes;
 mod server;
 mod sharing;
 mod snapshot_reader;
