@@ -30,6 +30,7 @@ from headwater_client import (
     stop_answer,
     update_all,
     write_answer,
+    write_scopes,
 )
 from headwater_client._http import Request, Response
 from headwater_client._http.forms import has_form
@@ -287,6 +288,12 @@ class Operation:
 
     async def do_answer(self):
         return await result(write_answer(self.stream, self.model()))
+
+    async def do_write_scopes(self):
+        async def load():
+            return json.loads(await result(self.fetch(self.load_url)))
+
+        await result(write_scopes(self.stream, self.handler(load)))
 
     async def do_stop_answer(self):
         await result(stop_answer(self.stream))

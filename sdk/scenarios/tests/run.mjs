@@ -14,6 +14,7 @@ import methods from "./methods.mjs"
 import { newCertificate } from "./nginx.mjs"
 import records from "./records.mjs"
 import retries from "./retries.mjs"
+import scopes from "./scopes.mjs"
 import transactions from "./transactions.mjs"
 import workers from "./workers.mjs"
 import writers from "./writers.mjs"
@@ -28,6 +29,7 @@ const TABLE = {
   writers,
   workers,
   transactions,
+  scopes,
   credentials,
   records,
   callers,

@@ -7,6 +7,7 @@ import {
   stopAnswer,
   updateAll,
   writeAnswer,
+  writeScopes,
 } from "headwater-client"
 
 const clients = new Map()
@@ -197,6 +198,8 @@ function operations(request, signal, emit) {
       }
       return writeAnswer(stream, model(), { signal })
     },
+    write_scopes: () =>
+      writeScopes(stream, async () => (await fetch(request.load_url)).json(), { signal }),
     stop_answer: () => stopAnswer(stream),
     finish_interrupted() {
       const options = { silenceMs: request.limit_ms, signal }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::call::{Call, Events, Handles, Seats, fetch, show_updates, stream_ids};
+use crate::call::{Call, Events, Handles, Seats, fetch, load_scopes, show_updates, stream_ids};
 use crate::caller::{self, AsCaller};
 
 static HANDLES: Handles<AsyncStateHandle<Events>> = Handles::new(BTreeMap::new());
@@ -136,6 +136,13 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
                 .chain(silence);
             json!(stream()?.write_answer(tokens.map(Ok::<_, HeadwaterError>)).await?)
         }
+        "write_scopes" => {
+            let load = || {
+                let url = call.load_url.clone();
+                spawn_blocking(move || load_scopes(&url)).map(|list| list.expect("no panic"))
+            };
+            stream()?.write_scopes(load).await?.into()
+        }
         "stop_answer" => stream()?.stop_answer().await?.into(),
         "finish_interrupted" => client
             .bucket(&call.bucket)?
@@ -195,7 +202,10 @@ async fn run_request(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
     let offset = call.offset.as_deref().unwrap_or_default();
     Ok(match call.op.as_str() {
         "close" => stream()?.close().await?.into(),
-        "delete" => stream()?.delete().await?.into(),
+        "delete" => match call.append_options().expect_offset {
+            Some(offset) => stream()?.delete_expecting(offset).await?.into(),
+            None => stream()?.delete().await?.into(),
+        },
         "head" => stream()?.head().await?.offset.into(),
         "link" => stream()?.link(Duration::from_hours(1)).await?.url.into(),
         "bootstrap" => {

@@ -12,7 +12,7 @@ use headwater_client::{
 };
 use serde_json::{Value, json};
 
-use crate::call::{Call, Events, Handles, Seats, fetch, show_updates, stream_ids};
+use crate::call::{Call, Events, Handles, Seats, fetch, load_scopes, show_updates, stream_ids};
 use crate::caller::{self, AsCaller};
 
 static HANDLES: Handles<StateHandle<Events>> = Handles::new(BTreeMap::new());
@@ -132,6 +132,7 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
                 call.tokens.clone().into_iter().inspect(move |_| sleep(pause)).chain(silence);
             json!(stream()?.write_answer(tokens.map(Ok::<_, HeadwaterError>))?)
         }
+        "write_scopes" => stream()?.write_scopes(|| load_scopes(&call.load_url))?.into(),
         "stop_answer" => stream()?.stop_answer()?.into(),
         "finish_interrupted" => client
             .bucket(&call.bucket)?
@@ -173,7 +174,10 @@ fn run_request(client: &Headwater, call: &Call) -> Result<Value> {
     let offset = call.offset.as_deref().unwrap_or_default();
     Ok(match call.op.as_str() {
         "close" => stream()?.close()?.into(),
-        "delete" => stream()?.delete()?.into(),
+        "delete" => match call.append_options().expect_offset {
+            Some(offset) => stream()?.delete_expecting(offset)?.into(),
+            None => stream()?.delete()?.into(),
+        },
         "head" => stream()?.head()?.offset.into(),
         "link" => stream()?.link(Duration::from_hours(1))?.url.into(),
         "bootstrap" => {

@@ -9,12 +9,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_client::{
     AppendOptions, Batch, BoxError, BucketFollowOptions, BucketItem, Changes, CreateOptions,
-    Delivery, KeyOptions, Message, Result, Start, State, SubscriptionConfig, Updated,
-    VersionedState, Wake, WorkOptions,
+    Delivery, HeadwaterError, KeyOptions, Message, Result, Share, Start, State, SubscriptionConfig,
+    Updated, VersionedState, Wake, WorkOptions,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 #[derive(Clone, Default, Deserialize)]
 #[serde(default)]
@@ -56,6 +56,7 @@ pub(crate) struct Call {
     pub(crate) paths: Vec<String>,
     pub(crate) create: bool,
     pub(crate) concurrency: Option<usize>,
+    pub(crate) load_url: String,
     handler_url: Option<String>,
     events: Vec<Vec<Value>>,
     limit: Option<usize>,
@@ -255,6 +256,21 @@ pub(crate) fn fetch(url: &str) -> Result<String, BoxError> {
         return Err("the endpoint has failed".into());
     }
     Ok(response.into_body().read_to_string()?)
+}
+
+/// The shares and the further members of the list at a URL.
+pub(crate) fn load_scopes(url: &str) -> Result<(Vec<Share>, Map<String, Value>)> {
+    let text = fetch(url).map_err(|error| HeadwaterError::Invalid(error.to_string()))?;
+    let mut members: Map<String, Value> = serde_json::from_str(&text).expect("an object");
+    let share = |entry: &Value| {
+        let actions = entry["actions"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        match entry["prefix"].as_str() {
+            Some(prefix) => Share::prefix(prefix, actions),
+            None => Share::stream(entry["stream"].as_str().expect("a name"), actions),
+        }
+    };
+    let entries = members.remove("scopes").unwrap_or_default();
+    Ok((entries.as_array().into_iter().flatten().map(share).collect(), members))
 }
 
 #[derive(Default)]

@@ -47,7 +47,7 @@ const queues = new WeakMap<Session, Map<string, ScopeQueue>>()
  * No other flaw blocks a removal. The call stores what it can, and then throws:
  *
  * - `TypeError`: an entry was left out, for example for an unknown action or an empty name.
- * - `RangeError`: the list exceeds 256 KiB. Further members were left out, and then the last scopes.
+ * - `RangeError`: the list exceeds 256 KiB. Further members were left out, then the last scopes.
  * - Status 507: there was no room. If the list takes a right away, the stream was deleted, so the
  *   user has no shares. Otherwise nothing has changed.
  *
