@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use headwater_core::access::Scopes;
 use headwater_core::ids::{StreamName, WallTime};
+use headwater_core::json::RawJson;
 use serde::Deserialize;
-use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::condition::ClaimCondition;
@@ -30,15 +30,14 @@ pub(super) struct Grant {
 #[serde(from = "RawClaims")]
 pub(super) struct Claims(Map<String, Value>);
 
-type RawClaims = BTreeMap<String, Box<RawValue>>;
+type RawClaims = BTreeMap<String, RawJson<String>>;
 
 /// A claim that `Value` cannot hold, such as a display name that ends in half an emoji, must not
 /// invalidate the token. It becomes `{}`, which equals no value and fits no template.
 impl From<RawClaims> for Claims {
     fn from(raw: RawClaims) -> Self {
-        let parse =
-            |text: &RawValue| serde_json::from_str(text.get()).unwrap_or(Value::Object(Map::new()));
-        Self(raw.into_iter().map(|(name, text)| (name, parse(&text))).collect())
+        let parse = |text: &str| serde_json::from_str(text).unwrap_or(Value::Object(Map::new()));
+        Self(raw.into_iter().map(|(name, RawJson(text))| (name, parse(&text))).collect())
     }
 }
 

@@ -307,6 +307,15 @@ fn a_claim_with_a_lone_surrogate_invalidates_the_token_only_if_it_is_checked() {
 }
 
 #[test]
+fn a_claim_may_have_the_member_that_serde_json_reserves() {
+    let (server, [.., (id, signer)], _file) = with_keys();
+    let header = json!({ "alg": signer.algorithm(), "kid": id });
+    let mut claims = claims("demo:read");
+    claims["profile"] = json!({ "$serde_json::private::RawValue": 1 });
+    server.send(bearer(get("/demo/s"), &signer.sign(&header, &claims))).expect(200);
+}
+
+#[test]
 fn a_token_without_kid_needs_exactly_one_key_of_its_algorithm() {
     let (one, other, ed) = (Signer::p256(), Signer::p256(), Signer::ed());
     let keys = [one.jwk("1"), other.jwk("2"), ed.jwk("3")];
