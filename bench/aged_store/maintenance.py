@@ -67,7 +67,7 @@ class Maintenance(WaitRunner):
             wait_until("the expiry", lambda: client.get_json("/-/stats")["streams"] <= streams)
 
     def _erase(self) -> None:
-        """Follows a start or a take-over."""
+        """Follows a start or a failover."""
         first = self._begin_purge()
         with self._beside_appends("rest of the purge") as client:
             wait_for_purge(client)

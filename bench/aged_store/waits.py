@@ -41,9 +41,9 @@ class WaitRunner(Runner):
         old = self._running
         self._server = standby
         try:
-            with self._beside_appends("take-over") as client:
+            with self._beside_appends("failover") as client:
                 expect("the exit code of the old owner", old.stop(), 0)
-                wait_until("the take-over", lambda: client.ask("GET", "/-/readyz")[0] == 200)
+                wait_until("the failover", lambda: client.ask("GET", "/-/readyz")[0] == 200)
         finally:
             old.kill()
 
@@ -106,7 +106,7 @@ def _longest_wait(connection: closing[Client], is_done: threading.Event) -> floa
 
 
 def _succeeds(client: Client, method: str, path: str, body: bytes) -> bool:
-    """A slow take-over answers with 503, which clients repeat."""
+    """A slow failover answers with 503, which clients repeat."""
     status, answer = client.ask(method, path, body)
     if status >= 300:
         expect(f"{method} {path}: {answer!r}", status, 503)

@@ -1,4 +1,4 @@
-"""How long writers wait for a take-over by the number of streams, and what a standby pays."""
+"""How long writers wait for a failover by the number of streams, and what a standby pays."""
 
 import itertools
 import json

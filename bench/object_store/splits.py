@@ -32,7 +32,7 @@ class Wait:
 
 def pauses(store: Store, sizes: list[int], streams: int) -> None:
     relay = store.relay()
-    waits = ["planned take-over", "moving bucket", "other bucket"]
+    waits = ["planned failover", "moving bucket", "other bucket"]
     heading("data", *waits, "whole split")
     for megabytes in sizes:
         seconds = _pause(store, relay, megabytes, streams)
@@ -48,7 +48,7 @@ def _pause(store: Store, relay: Relay, megabytes: int, streams: int) -> list[flo
         with _delayed(relay, 0):
             last = _fill(first, megabytes, streams)
         _await_prepared(owner)
-        with _client(owner, f"/{MOVING}/take-over") as take_over:
+        with _client(owner, f"/{MOVING}/failover") as take_over:
             assert first.stop() == 0, "the old owner has failed"
             owner.await_ready()
         with _follower(relay, source, target) as new:

@@ -49,7 +49,7 @@ test("links, commands and reloads keep the prefix of a proxy", async (t) => {
   await shows(contents(page), "1", "2")
 })
 
-test("a standby serves the console, and a tail on it goes on after the take-over", async (t) => {
+test("a standby serves the console, and a tail on it goes on after the failover", async (t) => {
   const store = `${process.env.STORE_URL}/${randomUUID()}`
   const flags = [...AUTH, "--durable-in", store]
   const owner = await serve(...flags)

@@ -142,7 +142,7 @@ test("names and content stay text in the page and in the copied command", async 
   await sees(page.getByRole("alert"), "cannot use the names")
 })
 
-test("a title that is a string is shown as text, also in a search", async (t) => {
+test("a title that is a string is shown as text, even in a search", async (t) => {
   const { page, open, send } = await setUp(t)
   const titles = { a: "<b>Late</b> parcels", b: { not: "text" }, c: "x".repeat(500) }
   for (const [id, title] of Object.entries(titles)) {

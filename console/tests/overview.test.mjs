@@ -77,7 +77,7 @@ test("a limit that was reached replaces the good news, a wrong request does not"
   await shows(page.locator(".health"), "Limit reached")
 })
 
-inBothModes(test, "refusals are shown as text, also on an empty server", async (setting) => {
+inBothModes(test, "refusals are shown as text, even on an empty server", async (setting) => {
   const { page, open, send } = setting
   await assert.rejects(send("PUT", "/demo/runs%2F1?secret=1"))
   await open("/")

@@ -31,7 +31,7 @@ function remove(view: View, id: string) {
 
 /**
  * `save` must replace the whole view, with its positions, in one transaction. Each event then counts
- * once, also while two copies run. To save single rows, compare positions as projection.py does.
+ * once, even while two copies run. To save single rows, compare positions as projection.py does.
  */
 export async function project(
   bucket: Bucket,

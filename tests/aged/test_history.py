@@ -45,9 +45,9 @@ class ManySegments(Measured):
     def test_a_start_downloads_no_old_segments(self):
         self.assertLess(self.requests("start", "GET segment"), HISTORY.segments // 10)
 
-    def test_steady_writes_and_a_take_over_upload_no_intact_old_segments(self):
+    def test_steady_writes_and_a_failover_upload_no_intact_old_segments(self):
         rewritten = HISTORY.segments // 20
         new = HISTORY.segments // 10
-        for operation in ("first compaction", "steady writes", "take-over"):
+        for operation in ("first compaction", "steady writes", "failover"):
             with self.subTest(operation):
                 self.assertLess(self.requests(operation, "PUT segment"), rewritten + new)

@@ -212,7 +212,7 @@ class Alerts(unittest.TestCase):
             self.assertEqual(self.fires(series, minutes - 0.5), set())
             fired = self.fires(series, minutes + 1)
             self.assertEqual(fired, {(f"HeadwaterSplit{alert}", "a:4437")})
-        # Neither the next phase nor a take-over starts the two hours again.
+        # Neither the next phase nor a failover starts the two hours again.
         series = {**SERVERS, **phase("copy", "1x200 stale"), **phase("drop", "_x204 1x300", B)}
         self.assertEqual(self.fires(series, 115), set())
         self.assertEqual(self.fires(series, 122), {("HeadwaterSplitOpen", "")})

@@ -24,7 +24,7 @@ class AuditLog(ClusterTest):
             for it in page["records"]
         ]
 
-    def test_a_proxied_request_has_one_record_of_its_client_also_after_a_takeover(self):
+    def test_a_proxied_request_has_one_record_of_its_client_even_after_a_failover(self):
         owner, standby = self.pair_with_fast_failover(*AUTH)
         # Only a node of the cluster can name another address.
         claim = {"Headwater-Client": f"192.0.2.1 {'0' * 32} {'0' * 64}"}

@@ -42,7 +42,7 @@ class Bootstraps(ClusterTest):
         compressed = self.expect(200, node, "GET", BOOTSTRAP, None, FRAMES | PROXIED_GZIP)
         self.assertTrue(plain.body == gzip.decompress(compressed.body) == frames(*parts))
 
-    def test_each_change_shows_at_once_also_after_a_take_over(self):
+    def test_each_change_shows_at_once_even_after_a_failover(self):
         owner, standby = self.cluster(standbys=1, put_seconds=0)
         first, second, third, fourth = (text() for _ in range(4))
         self.document(owner, first)
@@ -59,7 +59,7 @@ class Bootstraps(ClusterTest):
         self.assertEqual((metric(standby, LOADS), metric(owner, LOADS)), (3, 0))
 
         self.assertEqual(owner.stop(), 0)
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         self.check(standby, third)
         self.expect(204, standby, "PUT", SNAPSHOT, fourth)
         self.check(standby, fourth)
@@ -129,7 +129,7 @@ class Bootstraps(ClusterTest):
         self.document(owner, b"x" * LONGEST)
         response = self.accepted(self.begin(standby, "GET", BOOTSTRAP))
         self.assertEqual(owner.stop(), 0)
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         self.assertGreater(len(response.read()), LONGEST)
 
     def test_a_response_is_cut_after_that_time_since_a_successor_may_purge(self):
@@ -137,5 +137,5 @@ class Bootstraps(ClusterTest):
         self.document(owner, b"x" * LONGEST)
         response = self.accepted(self.begin(standby, "GET", BOOTSTRAP))
         self.assertEqual(owner.stop(), 0)
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         self.assertRaises((http.client.IncompleteRead, ConnectionError), response.read)

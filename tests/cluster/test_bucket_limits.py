@@ -1,4 +1,4 @@
-"""The limits and the usage of a bucket hold for the whole cluster, and survive a take-over."""
+"""The limits and the usage of a bucket hold for the whole cluster, and survive a failover."""
 
 import itertools
 import json

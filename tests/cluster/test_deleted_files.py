@@ -185,7 +185,7 @@ class Replica(DeletionTest):
 
 
 class Durable(DeletionTest):
-    """The take-overs do not wait for `--takeover-after`, which is an hour."""
+    """The failovers do not wait for `--takeover-after`, which is an hour."""
 
     def wait_for_restart(self, node, count=1):
         wait_until("the restart", lambda: node.log().count(RESTARTING) == count)
@@ -210,7 +210,7 @@ class Durable(DeletionTest):
         wait_for_uplinks(standby)
         self.assertEqual(read_all(standby, STREAM), b"kept")
 
-    def test_a_standby_takes_over_also_if_its_own_directory_was_deleted_before(self):
+    def test_a_standby_takes_over_even_if_its_own_directory_was_deleted_before(self):
         gateway = self.gateway()
         owner, standby = self.node("owner", gateway=gateway), self.node("standby")
         self.expect(201, owner, "PUT", STREAM, "kept")
@@ -221,7 +221,7 @@ class Durable(DeletionTest):
         taken_over = threading.Event()
         gateway.fault = lambda _, path: None if taken_over.is_set() or "probe" not in path else 503
         apply(shutil.rmtree, owner)
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         taken_over.set()
         self.wait_for_restart(owner)
         self.expect(204, owner, "POST", STREAM, ", and more")

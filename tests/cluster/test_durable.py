@@ -1,4 +1,4 @@
-"""`--durable-in`: what one owner promises, also with a store that fails."""
+"""`--durable-in`: what one owner promises, even with a store that fails."""
 
 import concurrent.futures
 import contextlib
@@ -49,7 +49,7 @@ class Durable(ClusterTest):
         shutil.rmtree(first.data)
 
         second = self.durable("a", *fast, gateway=gateway)
-        wait_until("the take-over", lambda: is_ready(second))
+        wait_until("the failover", lambda: is_ready(second))
         self.assertEqual([produce(second, seq).status for seq in (39, 40)], [204, 200])
         self.assertEqual(read_all(second, "/demo/a"), produced(41))
         self.assertEqual(second.ask("GET", f"/demo/a/snapshot/{2:020}").body, b"state")

@@ -27,12 +27,12 @@ class Failover(ClusterTest):
             return readiness(standby, "?role=any")["status"] == "owner_unreachable"
 
         wait_until("the standby is not ready", is_unready)
-        wait_for_log(standby, "does not answer this standby")
+        wait_for_log(standby, "does not respond to this standby")
         self.assertRaises(http.client.IncompleteRead, list, proxied)
         self.assertEqual(readiness(standby)["epoch"], 1)
         self.assertEqual(list(reader), [])
         # Health checks do not keep the owner.
-        wait_until("the take-over", lambda: owner.ask("GET", "/-/healthz") and is_ready(standby))
+        wait_until("the failover", lambda: owner.ask("GET", "/-/healthz") and is_ready(standby))
         wait_for_log(owner, "no standby and no client reaches this owner")
         wait_until("a standby", lambda: readiness(owner, "?role=any")["status"] == "standby")
         self.assertEqual(self.expect(200, owner, "GET", STREAM).body, b"kept")
@@ -44,14 +44,14 @@ class Failover(ClusterTest):
         self.expect(201, standby, "PUT", STREAM, b"kept")
         relay.drops_responses = True
         wait_for_log(owner, "no standby and no client reaches this owner")
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
 
     def test_a_killed_owner_is_replaced_long_before_the_standbys_own_limit(self):
         owner, standby = self.node("owner", *FAST), self.node("standby")
         self.expect(201, standby, "PUT", STREAM, b"kept")
         wait_for_uplinks(standby)
         owner.kill()
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         self.assertEqual(self.expect(200, standby, "GET", STREAM).body, b"kept")
 
     def test_a_standby_with_a_shorter_limit_waits_for_four_heartbeats_of_the_owner(self):

@@ -85,7 +85,7 @@ class LongReads(ClusterTest):
         wait_for_log(owner, "draining")
         self.assertGreater(len(page.read()), LONG_BYTES // 2)
         self.assertGreater(len(bootstrap.read()), LONG_BYTES)
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         self.assertLess(len(http2.communicate(timeout=GUARD_SECONDS)[0]), LONG_BYTES - 1)
         self.assertNotEqual(http2.returncode, 0)
         for response in whole:

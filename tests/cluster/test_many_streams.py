@@ -1,4 +1,4 @@
-"""Requests and commands on many streams, with an object store: commits, standbys, take-overs."""
+"""Requests and commands on many streams, with an object store: commits, standbys, failovers."""
 
 import json
 import random
@@ -75,7 +75,7 @@ class ManyStreams(ClusterTest):
         post(standby, "/-/append/demo", appends=appends, atomic=True)
         self.assertTrue(any(b'"messages":[1,2]' in line for line in events))
         owner.kill()
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         again = post(standby, "/-/append/demo", appends=appends, atomic=True)["results"]
         self.assertEqual([result["duplicate"] for result in again], [True] * 1000)
         entries = post(standby, "/-/read/demo?live=long-poll", streams=offsets)["streams"]

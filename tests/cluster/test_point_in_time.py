@@ -123,7 +123,7 @@ class RandomMoments(StoreTest):
                 self.fail(f"at {at_ms}, expected one of {possible}, restored {equal or state}")
         node.kill()
 
-    def test_durable_restores_have_what_was_acknowledged_across_take_overs(self):
+    def test_durable_restores_have_what_was_acknowledged_across_failovers(self):
         small = ("--store-window", "5ms", "--store-cache-size", "1MiB")
         nodes = [self.durable(name, *FLAGS, *small, "--takeover-after", "20s") for name in "ab"]
         owner = find_owner(nodes)

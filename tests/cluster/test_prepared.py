@@ -1,4 +1,4 @@
-"""Standbys that prepare the state. The simulator compares their take-overs with cold ones."""
+"""Standbys that prepare the state. The simulator compares their failovers with cold ones."""
 
 import functools
 import json
@@ -53,13 +53,13 @@ class PreparedStandbys(ClusterTest):
             self.expect(204, owner, "POST", "/demo/long", os.urandom(3 * MIB))
 
     def check(self, node, count):
-        wait_until("the take-over", lambda: is_ready(node))
+        wait_until("the failover", lambda: is_ready(node))
         self.assertEqual(metric(node, "headwater_streams"), count)
         for number in (0, count - 1):
             answer = self.expect(200, node, "GET", f"/demo/chat{number}")
             self.assertEqual(answer.body, b"[%d]" % number)
 
-    def test_a_take_over_needs_no_checkpoint_and_a_clean_one_logs_no_warning(self):
+    def test_a_failover_needs_no_checkpoint_and_a_clean_one_logs_no_warning(self):
         owner, gateway = self.node("owner", *SMALL_FILES), self.gateway()
         self.create(owner, 0, 1000)
         wait_until("a checkpoint", lambda: ".ckpt" in self.tool("inspect", "dir", self.url).stdout)
@@ -130,7 +130,7 @@ class PreparedStandbys(ClusterTest):
             wait_for_uplinks(standby)
             self.assertEqual(owner.stop(), 0)
             owner = standby
-            wait_until("the take-over", functools.partial(is_ready, owner))
+            wait_until("the failover", functools.partial(is_ready, owner))
             for first in thousands:
                 self.assertEqual(statuses(owner, first), {204})
             self.assertEqual(statuses(owner, thousands.stop), {429})

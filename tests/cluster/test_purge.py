@@ -108,7 +108,7 @@ class Marks(PurgeTest):
             self.workload.run(owner, STEPS)
             self.kill_during_a_purge(owner)
             if number != 1:
-                wait_until("the take-over", lambda node=standby: is_ready(node))
+                wait_until("the failover", lambda node=standby: is_ready(node))
             owner.start()
             # The restarted node serves as a standby, or as the owner.
             self.workload.run(owner, STEPS // 4)

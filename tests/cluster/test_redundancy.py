@@ -58,7 +58,7 @@ class Redundancy(ClusterTest):
         self.assertEqual(self.expect(200, standby, "GET", STREAM).body, b"kept")
 
         (self.folder / "standby/other").unlink()
-        wait_until("the take-over", lambda: self.fill("owner") or is_ready(standby))
+        wait_until("the failover", lambda: self.fill("owner") or is_ready(standby))
         wait_for_log(standby, "the disk of the owner is full")
         wait_for_log(owner, "the disk of this standby is too full")
         wait_for_uplinks(owner)
@@ -89,10 +89,10 @@ class Redundancy(ClusterTest):
         # Only the old owner can take over again, after it has freed its own files.
         self.fill("owner")
         owner.restart()
-        wait_until("the take-over", lambda: metric(owner, "headwater_cluster_owner") == 1)
+        wait_until("the failover", lambda: metric(owner, "headwater_cluster_owner") == 1)
         self.assertEqual(self.expect(200, standby, "GET", STREAM).body, b"kept")
 
-    def test_a_full_standby_leaves_the_store_to_another_also_if_it_is_named(self):
+    def test_a_full_standby_leaves_the_store_to_another_even_if_it_is_named(self):
         owner, with_room = self.cluster(standbys=1, put_seconds=0)
         gateway = self.gateway()
         claim_times = []
@@ -111,7 +111,7 @@ class Redundancy(ClusterTest):
         earliest_claim = time.monotonic() + FULL_DELAY_SECONDS
         self.assertEqual(owner.stop(), 0)
         wait_for_log(full, "names this node")
-        wait_until("the take-over", lambda: is_ready(with_room))
+        wait_until("the failover", lambda: is_ready(with_room))
         self.assertEqual(metric(with_room, "headwater_cluster_epoch"), 2)
         self.assertEqual([at for at in claim_times if at < earliest_claim], [])
 
@@ -133,7 +133,7 @@ class Redundancy(ClusterTest):
         self.node("owner", "--advertise-url", f"http://127.0.0.1:{closed.getsockname()[1]}")
         wait_for_log(self.node("standby", wait=False), "Connection refused")
 
-    def test_heartbeats_are_a_second_apart_also_after_a_refusal(self):
+    def test_heartbeats_are_a_second_apart_even_after_a_refusal(self):
         self.cluster("--takeover-after", "8s", standbys=1, put_seconds=0)
         arrivals = []
 

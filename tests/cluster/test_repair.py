@@ -176,7 +176,7 @@ class Progress(StoreTest):
         never_silent = ("--takeover-after", "1h")
         owner, standby = (self.durable(name, *never_silent) for name in "ab")
         self.assertEqual(owner.ask("PUT", "/demo/a", b"kept").status, 201)
-        wait_until("the take-over", lambda: is_ready(standby) or owner.restart())
+        wait_until("the failover", lambda: is_ready(standby) or owner.restart())
         self.assertEqual(read_all(standby, "/demo/a"), b"kept")
 
     def test_an_owner_that_commits_without_heartbeats_is_not_replaced(self):
@@ -190,4 +190,4 @@ class Progress(StoreTest):
             self.assertEqual(owner.ask("POST", "/demo/a", b"x").status, 204)
             time.sleep(APPEND_PAUSE_SECONDS)
         self.assertEqual((readiness(standby)["status"], self.status()["epoch"]), ("standby", 1))
-        wait_until("the take-over from the idle owner", lambda: is_ready(standby))
+        wait_until("the failover from the idle owner", lambda: is_ready(standby))

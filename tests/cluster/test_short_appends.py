@@ -45,12 +45,12 @@ class ShortAppends(StoreTest):
         self.tool("restore", self.url, "restored")
         self.check(self.serve("restored"))
 
-    def test_a_standby_serves_them_before_and_after_its_take_over(self):
+    def test_a_standby_serves_them_before_and_after_its_failover(self):
         owner = self.durable("a", *SMALL)
         wait_until("the owner", lambda: is_ready(owner))
         standby = self.durable("b", "--takeover-after", "1h")
         wait_until("the standby", lambda: metric(standby, "headwater_standby_prepared") == 1)
         self.write_through_a_compaction(standby, owner)
         self.assertEqual(owner.stop(), 0)
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         self.check(standby)

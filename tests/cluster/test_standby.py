@@ -37,7 +37,7 @@ STREAM = "/demo/s"
 TEXT = {"Content-Type": "text/plain"}
 ORIGIN = {"Origin": "https://page.test"}
 #: Unless a test sets it, only a released store is taken over.
-NO_TAKEOVER = {"HEADWATER_TAKEOVER_AFTER": "1h"}
+NO_FAILOVER = {"HEADWATER_TAKEOVER_AFTER": "1h"}
 LONG_HOLD = ("--store-timeout", "1m")
 #: With a setting that differs from the owner's, a standby gets no uplink and proxies everything.
 NO_UPLINK = {"HEADWATER_MAX_REQUEST_RATE": "1000000"}
@@ -50,7 +50,7 @@ def read_until(response, text):
 
 class StandbyTest(StoreTest):
     def node(self, name, *flags, uplink=True, **options):
-        environment = NO_TAKEOVER if uplink else NO_TAKEOVER | NO_UPLINK
+        environment = NO_FAILOVER if uplink else NO_FAILOVER | NO_UPLINK
         return self.durable(name, *flags, environment=environment, **options)
 
     def hasty(self, name, *flags, **options):
@@ -438,7 +438,7 @@ class Identity(StandbyTest):
         self.run_tool(f"{curl} -d ab")
         self.assertEqual(peer.bodies, [b"ab"] * 6)
 
-        # A take-over during an attempt would leave its effect unknown, so the claim waits.
+        # A failover during an attempt would leave its effect unknown, so the claim waits.
         peer.script, gateway = [declined], self.gateway()
         gateway.fault = lambda verb, path: (
             503 if verb == "PUT" and "/manifest/" in path else hide_heartbeats(verb, path)
@@ -494,7 +494,7 @@ class Restart(StandbyTest):
         """Pauses `owner`, and returns its successor."""
         pause(owner)
         successor = self.node(name, "--takeover-after", "1s", gateway=self.without_heartbeats())
-        wait_until("the take-over", lambda: is_ready(successor))
+        wait_until("the failover", lambda: is_ready(successor))
         return successor
 
     def test_a_replaced_owner_becomes_a_standby_after_an_upgrade_of_its_file(self):
@@ -552,7 +552,7 @@ class Restart(StandbyTest):
         pause(first)
         gateway = self.without_heartbeats()
         second = self.node("b", "--takeover-after", "1s", wrap=piped, gateway=gateway)
-        wait_until("the take-over", lambda: is_ready(second))
+        wait_until("the failover", lambda: is_ready(second))
         self.replace(second, "c")
         for node, reason in [(first, "has lost durable-in"), (second, "cannot read a pipe")]:
             os.kill(node.pid, signal.SIGCONT)
@@ -567,7 +567,7 @@ class Restart(StandbyTest):
         # With 0 if its drain ends before it notices the successor.
         self.assertIn(owner.process.wait(GUARD_SECONDS), (0, 6))
 
-    def test_a_node_that_is_replaced_in_its_take_over_becomes_a_standby(self):
+    def test_a_node_that_is_replaced_in_its_failover_becomes_a_standby(self):
         owner, gateway, replaced = self.node("a"), self.gateway(), threading.Event()
         self.addCleanup(replaced.set)
         owner.ask("PUT", STREAM, b"kept")
@@ -603,7 +603,7 @@ class Promotion(StandbyTest):
         self.assertEqual(metric(standby, "headwater_cluster_owner"), 1)
         self.assertEqual(standby.stop(), 0)
 
-    def test_requests_to_a_paused_owner_end_at_the_take_over(self):
+    def test_requests_to_a_paused_owner_end_at_the_failover(self):
         owner, standby = self.pair(*LONG_HOLD, "--takeover-after", "10s", uplink=False)
         events, poll = self.live_reads(standby, owner)
         write = self.begin(standby, "POST", STREAM, {"Content-Length": 4, "Expect": "100-continue"})
@@ -615,7 +615,7 @@ class Promotion(StandbyTest):
         self.assertEqual(standby.ask("POST", STREAM, b"held").status, 204)
         self.assertEqual(poll.getresponse().read(), b"held")
 
-    def test_a_live_read_is_held_through_a_take_over(self):
+    def test_a_live_read_is_held_through_a_failover(self):
         owner = self.node("a", "--takeover-after", "10s")
         self.assertEqual(owner.ask("PUT", STREAM, b"kept").status, 201)
         standby = self.node("b", "--store-timeout", "3s", "--takeover-after", "10s")
@@ -673,7 +673,7 @@ class StartAndStop(StandbyTest):
         process.send_signal(signal.SIGINT)
         self.assertEqual(process.wait(GUARD_SECONDS), 0)
 
-    def test_a_node_that_stops_in_its_take_over_releases_the_store(self):
+    def test_a_node_that_stops_in_its_failover_releases_the_store(self):
         owner, gateway, stopped = self.node("a"), self.gateway(), threading.Event()
         self.addCleanup(stopped.set)
         owner.ask("PUT", STREAM, b"kept")

@@ -38,14 +38,14 @@ class Supervised(ClusterTest):
         self.addCleanup(event.set)
         return event
 
-    def test_a_full_cluster_refuses_streams_and_survives_a_take_over(self):
+    def test_a_full_cluster_refuses_streams_and_survives_a_failover(self):
         quota = ("--container-quota", "refuse")
         owner = self.node("owner", *quota, group=self.container("owner"))
         standby = self.node("standby", *quota, group=self.container("standby"))
         batches = next(batch for batch in range(200) if create(owner, batch) == 507)
         self.assertGreater(batches * BATCH_BYTES, 60 * MIB)
         self.assertEqual(owner.stop(), 0)
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         self.assert_problem(standby.ask("PUT", "/demo/more"), 507, code="MEMORY_FULL")
         self.expect(204, standby, "POST", "/demo/0-0", "1", JSON)
         self.assertEqual(self.expect(200, standby, "GET", "/demo/0-0").body, b"[1]")

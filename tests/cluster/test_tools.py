@@ -169,7 +169,7 @@ class Reading(ToolsTest):
         self.tool("inspect", "log", f"{self.url}/{log}", says="frame")
         self.tool("inspect", "log", f"{self.url}/log/{99:010}.log", code=USAGE, says="no such file")
 
-    def test_a_repeated_backup_is_right_after_take_overs(self):
+    def test_a_repeated_backup_is_right_after_failovers(self):
         node = self.durable("a", *SMALL_FILES)
         data = self.fill(node)
         for number in range(3):
@@ -179,7 +179,7 @@ class Reading(ToolsTest):
             self.assertEqual(self.restored("backup", f"copy{number}"), data)
             if number < 2:
                 node.restart()
-                wait_until("the take-over", lambda: is_ready(node))
+                wait_until("the failover", lambda: is_ready(node))
 
 
 class Faults(ToolsTest):
@@ -357,7 +357,7 @@ class Status(ToolsTest):
         wait_until("two missed beats", lambda: self.status(*hasty)["owner_state"] == "unresponsive")
 
         node.start()
-        wait_until("the take-over", lambda: is_ready(node))
+        wait_until("the failover", lambda: is_ready(node))
         self.assertEqual(node.stop(), 0)
         self.tool("cluster", "status", self.url, says="owner_state\tstopped\nepoch\t2\n")
         self.assertNotEqual(self.status()["owner_id"], first["owner_id"])

@@ -85,7 +85,7 @@ class Failures(ClusterTest):
         pause(owner)
         flags = ("--takeover-after", "1s")
         successor = self.node("successor", *flags, gateway=self.without_heartbeats())
-        wait_until("the take-over", lambda: is_ready(successor))
+        wait_until("the failover", lambda: is_ready(successor))
         self.expect(204, successor, "POST", STREAM, b"!")
         page = standby.ask("GET", STREAM)
         self.assertTrue(page.status == 503 or page.body == b"oldnew!", page.body)
@@ -133,7 +133,7 @@ class Failures(ClusterTest):
         wait_until("the drain", lambda: not listens(owner.port))
         released.set()
         self.assertEqual(owner.process.wait(GUARD_SECONDS), 0)
-        wait_until("the take-over", lambda: is_ready(standby))
+        wait_until("the failover", lambda: is_ready(standby))
         urls = [node["url"] for node in self.status()["nodes"]]
         self.assertEqual(urls, [f"http://127.0.0.1:{standby.port}"])
 

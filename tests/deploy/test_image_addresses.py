@@ -48,7 +48,7 @@ class Addresses(unittest.TestCase):
         check = subprocess.run([BINARY, *health[1:]], timeout=GUARD_SECONDS, **options)
         self.assertEqual(check.stdout, "ready\n")
 
-    def test_it_serves_ipv4_and_ipv6_also_where_sockets_default_to_ipv6_only(self):
+    def test_it_serves_ipv4_and_ipv6_even_where_sockets_default_to_ipv6_only(self):
         (SETTINGS / "bindv6only").write_text("1")
         self.assert_serves("http://[::]:4437", ["127.0.0.1", "::1"])
 

@@ -20,7 +20,7 @@ ITEM = re.compile(
 
 
 def needing_linux(source):
-    """The tests of a file that need Linux, also through its other items."""
+    """The tests of a file that need Linux, even through its other items."""
     items = list(ITEM.finditer(re.sub(r"\n+", "\n", source)))
     found = [it for it in items if NEEDS_LINUX.search(it["body"])]
     for used in found:

@@ -360,7 +360,7 @@ test("a live read that breaks in a response delivers each event once", async (t)
   }
 })
 
-test("an application's proxy with its own path works, also if it refuses the bootstrap", async (t) => {
+test("an application's proxy with its own path works, even if it refuses the bootstrap", async (t) => {
   const { stream } = await streamWith([insert("a"), insert("a")], "/v1/stream/proxied")
   await stream.state(stateProtocolRows, { snapshotEvery: 1 }).load()
   const proxy = await openProxy(t, server.url)

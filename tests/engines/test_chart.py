@@ -145,7 +145,7 @@ class Chart(unittest.TestCase):
             print(f"the Service drops the pod after {time.monotonic() - began:.0f} s")
         self.wait_for_pods()
 
-    def test_a_cluster_at_its_memory_limit_refuses_streams_and_survives_a_take_over(self):
+    def test_a_cluster_at_its_memory_limit_refuses_streams_and_survives_a_failover(self):
         memory = {"memory": "128Mi"}
         self.install(resources={"requests": memory, "limits": memory})
         first = self.owner()

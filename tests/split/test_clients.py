@@ -9,7 +9,7 @@ from tests.split.haproxy import HaproxyTest
 #: The first is routed before the split, the second only after it, and the third stays.
 BUCKETS = ["early", "late", "stay"]
 #: No standby replaces an owner that is only slow.
-NO_TAKE_OVER = "--takeover-after=1h"
+NO_FAILOVER = "--takeover-after=1h"
 
 
 class Clients(HaproxyTest):
@@ -32,8 +32,8 @@ class Clients(HaproxyTest):
         self.assertEqual(clients.stdout.readline(), f"{state}\n")
 
     def test_no_client_loses_a_message_or_reports_an_error(self):
-        nodes = {name: self.old_node(name, NO_TAKE_OVER) for name in ("a1", "a2")}
-        nodes |= {name: self.new_node(name, NO_TAKE_OVER) for name in ("b1", "b2")}
+        nodes = {name: self.old_node(name, NO_FAILOVER) for name in ("a1", "a2")}
+        nodes |= {name: self.new_node(name, NO_FAILOVER) for name in ("b1", "b2")}
         old = nodes["a1"]
         self.create(old, *(f"/{bucket}" for bucket in BUCKETS))
         keys = [self.create_key(old, f"{it}:read,append,create")["token"] for it in BUCKETS]

@@ -86,5 +86,5 @@ class Copies(SplitTest):
     def test_the_source_reports_a_loss_that_the_audit_of_the_target_finds(self):
         self.check_report_and_repair("blob", "has lost objects")
 
-    def test_the_source_reports_a_loss_that_stops_the_take_over(self):
+    def test_the_source_reports_a_loss_that_stops_the_failover(self):
         self.check_report_and_repair("checkpoint", "names a missing or damaged object")

@@ -229,7 +229,7 @@ class AfterASplit(ForwardingTest):
         self.check_that_one_cluster_checks_and_counts()
         self.check_client_addresses()
         self.check_a_second_split()
-        self.check_take_overs()
+        self.check_failovers()
         self.check_that_a_crash_ends_a_live_read_regularly()
 
     def check_each_kind_of_route(self, node):
@@ -319,14 +319,14 @@ class AfterASplit(ForwardingTest):
             via = {"Via": ", ".join(["1.1 headwater-cluster-0"] * hops)}
             self.expect(status, self.old[0], "GET", "/beta/news", None, via)
 
-    def check_take_overs(self):
+    def check_failovers(self):
         for entry, path, (owner, standby) in [
             (self.old[1], "/acme/news", self.new),
             (self.new[1], "/globex/news", self.old),
         ]:
             self.assertEqual(owner.stop(), 0)
             self.expect(200, entry, "GET", path)
-            wait_until("the take-over", lambda node=standby: is_ready(node))
+            wait_until("the failover", lambda node=standby: is_ready(node))
             self.expect(204, entry, "DELETE", path)
         self.create(self.old[1], "/acme/after-both")
 

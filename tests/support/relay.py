@@ -10,7 +10,7 @@ from concurrent.futures import Future
 from contextlib import closing, suppress
 
 CHUNK_BYTES = 256 << 10
-#: Enough for the largest object, also if it arrives in small pieces.
+#: Enough for the largest object, even if it arrives in small pieces.
 DELAYED_CHUNKS_MAX = 1024
 
 

@@ -1,4 +1,4 @@
-"""Webhooks reach Python's `http.server` with a certificate of OpenSSL, also through Apache.
+"""Webhooks reach Python's `http.server` with a certificate of OpenSSL, even through Apache.
 
 All addresses are those of the tests' own listeners, in a network that has only loopback.
 """

@@ -58,7 +58,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Flushes the server's log when the process ends, also after a panic.
+/// Flushes the server's log when the process ends, even after a panic.
 struct WrittenLog;
 
 impl Drop for WrittenLog {

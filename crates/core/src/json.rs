@@ -143,7 +143,7 @@ impl Splitter {
     pub(crate) fn split(&mut self, text: &str) -> Result<Messages, JsonError> {
         let checked = split_into(Scan::of_text(text), &mut self.0);
         let Builder { bytes, lens } = &mut self.0;
-        // Also after an error, so that the next text does not get these messages.
+        // Even after an error, so that the next text does not get these messages.
         let messages = Messages { bytes: bytes.split().freeze(), lens: std::mem::take(lens) };
         checked.map(|()| messages)
     }

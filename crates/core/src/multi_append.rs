@@ -123,7 +123,7 @@ impl StreamAppend {
         (conditions, self.create.as_deref().map(|create| &create.settings))
     }
 
-    /// The create, if the append has nothing else to do. It is then decided like `PUT`, also for an
+    /// The create, if the append has nothing else to do. It is then decided like `PUT`, even for an
     /// existing stream.
     fn create_only(&self) -> Option<&Create> {
         self.create.as_deref().filter(|create| create.body == Body::Empty && !create.closed)

@@ -22,7 +22,7 @@ pub const DURATIONS: Units =
 pub const COUNTS: Units = Units(&[("", 1)]);
 
 impl Units {
-    /// Parses digits followed by one of the units. `None` also if the product overflows.
+    /// Parses digits followed by one of the units. An overflow gives `None` too.
     pub fn parse(self, text: &str) -> Option<u64> {
         let (number, unit) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
         let (_, factor) = self.0.iter().find(|(name, _)| *name == unit)?;

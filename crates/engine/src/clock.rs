@@ -160,7 +160,7 @@ impl NodeClock {
 
     /// Continues after a restart: `newest` is the newest time in the log, `last` its newest step.
     ///
-    /// After a take-over, `inherited` is the time that the previous owner would have at least. The
+    /// After a failover, `inherited` is the time that the previous owner would have at least. The
     /// wall clock of another machine says nothing about the downtime then.
     pub(crate) fn resume(
         &self,

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_server_frees_less_than_a_log_file_also_if_it_was_deleted_before_the_start() {
+    fn an_idle_server_frees_less_than_a_log_file_even_if_it_was_deleted_before_the_start() {
         for restarts in [false, true] {
             let options = Options { disk_reserve: Some(0), ..Options::default() };
             let mut node = Node::open(MemDisk::with_capacity(1 << 30), options);

@@ -52,7 +52,7 @@ impl SnapshotUpload {
         self.writer.write(piece)
     }
 
-    /// Makes the body durable, also in the object store if there is one.
+    /// Makes the body durable, in the object store too if there is one.
     pub fn finish(self) -> Result<UploadedSnapshot, Error> {
         let Self { blob, writer, hasher, log, blob_uses } = self;
         let len = writer.finish()?;

@@ -176,7 +176,7 @@ impl Work {
         }
     }
 
-    /// Runs the benchmark and deletes its streams, also after an error.
+    /// Runs the benchmark and deletes its streams, even after an error.
     async fn measure(
         self,
         interrupted: watch::Receiver<bool>,

@@ -46,7 +46,7 @@ use store::OpenStore;
 pub use store::status;
 
 /// The most files that an engine or an export keeps open. A command needs no more than 256
-/// descriptors, also with its connections.
+/// descriptors, including its connections.
 const OPEN_FILES_MAX: usize = 64;
 
 /// The result of a scan of a data directory.

@@ -32,7 +32,7 @@ pub(crate) struct Audit {
     blobs_from: Bound<BlobId>,
     /// The last key of a page that has ended before the first pending key.
     listed: Option<String>,
-    /// Whether segment lists are downloaded, since a take-over fails if one is damaged. Before the
+    /// Whether segment lists are downloaded, since a failover fails if one is damaged. Before the
     /// first audit, this process has just read or written them.
     reads_lists: bool,
     pub(crate) pages: u32,

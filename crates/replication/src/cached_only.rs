@@ -24,7 +24,7 @@ thread_local! {
     static DOWNLOADS: Cell<Downloads> = const { Cell::new(Downloads::Allowed) };
 }
 
-/// Restores the mode of a thread, also after a panic.
+/// Restores the mode of a thread, even after a panic.
 struct Restore(Downloads);
 
 /// Runs `read` with local files and cached blocks only.

@@ -84,7 +84,7 @@ impl TieredDisk {
         }
     }
 
-    /// A local log file. One that is still open is found also if somebody has deleted it, so that
+    /// A local log file. One that is still open is found even if somebody has deleted it, so that
     /// its last commits reach the replica.
     pub(crate) fn open_log(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         let open = self.open_logs.lock().get(path).and_then(Weak::upgrade);

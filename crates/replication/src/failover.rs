@@ -10,7 +10,7 @@
 //! | [`Poll`] | a standby | whether it claims the store, by these two rules and its own disk |
 //! | [`Isolation`] | the owner | whether it gives up, because nobody reaches it |
 //!
-//! No data rests on these rules. A take-over is safe at any time, so a wrong guess costs a pause.
+//! No data rests on these rules. A failover is safe at any time, so a wrong guess costs a pause.
 
 mod contact;
 mod full_disk;

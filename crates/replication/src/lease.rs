@@ -101,7 +101,7 @@ impl Lease {
     }
 
     /// Whether a renewal is due. Of several threads that ask, only one gets true, except before the
-    /// first renewal: a take-over must not end without one.
+    /// first renewal: a failover must not end without one.
     pub(crate) fn begin_renewal(&self) -> bool {
         let now = self.now();
         let next = |due| (millis(now) >= due).then(|| millis(now + RENEW_AFTER));

@@ -43,7 +43,7 @@ const COMMIT_PAUSE: Duration = Duration::from_millis(500);
 /// Compaction pauses while this many of its segments wait for their upload.
 const QUEUED_SEGMENTS_MAX: usize = 2;
 
-/// A node that has claimed the store. After the [take-over](crate::takeover), its caller calls
+/// A node that has claimed the store. After the [failover](crate::takeover), its caller calls
 /// [`Owner::upload`] and [`Owner::collect_garbage`] regularly.
 ///
 /// Each call may fail as `Unavailable`, which is temporary, or as `Fenced`, which is final.
@@ -339,7 +339,7 @@ impl Owner {
     fn progress(&self) -> Progress {
         let since = self.opened_at.get().map(|opened_at| self.lease.begins_at().max(*opened_at));
         let serving = since.and_then(|since| self.client().now().checked_sub(since));
-        // If this take-over fails because slots are lost, the next one must fail too.
+        // If this failover fails because slots are lost, the next one must fail too.
         let inherited = self.last_heartbeat.map_or(Lsn::ZERO, |heartbeat| heartbeat.lag.stored);
         let stored = self.disk.inventory.lock().end.lsn.max(inherited);
         Progress {

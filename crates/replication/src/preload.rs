@@ -1,4 +1,4 @@
-//! What a take-over downloads before it serves: the files that recovery reads, and the indexes that
+//! What a failover downloads before it serves: the files that recovery reads, and the indexes that
 //! the first readers need. A standby that has prepared the state downloads them while it serves,
 //! since the audit repairs lost objects from the cache.
 

@@ -25,7 +25,7 @@ pub(crate) struct Restore<'a> {
     client: &'a Client,
     disk: &'a dyn Disk,
     body: &'a Body,
-    /// Replaces lost slots during a take-over.
+    /// Replaces lost slots during a failover.
     pub(crate) repair: Option<&'a StartRepair>,
     until: Option<Until>,
     next_no: FileNo,

@@ -41,7 +41,7 @@ pub struct Settings {
     pub memory_cache_bytes: u64,
     /// The cache shrinks to keep this many bytes of the local disk free.
     pub free_bytes_min: u64,
-    /// A log file ends after this many slots. A take-over needs one request for each slot of the
+    /// A log file ends after this many slots. A failover needs one request for each slot of the
     /// last file.
     pub file_slots_max: u64,
     /// A store gets segment lists once it has this many segments. Releases before 0.6.0 cannot read

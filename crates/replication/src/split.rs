@@ -49,7 +49,7 @@ impl Owner {
         newest.is_some_and(|(version, ..)| version.has_split())
     }
 
-    /// The first group that a take-over from the newest manifest version would replay.
+    /// The first group that a failover from the newest manifest version would replay.
     pub fn replays_from(&self) -> Lsn {
         self.uploader.published().map_or(Lsn::ZERO, |(_, full, _)| full.body.manifest.floor_lsn)
     }

@@ -1,6 +1,6 @@
 //! A standby watches the heartbeat of the owner, and takes over when it stops.
 //!
-//! A take-over is safe at any time, also while the owner is alive:
+//! A failover is safe at any time, even while the owner is alive:
 //!
 //! 1. Read the newest manifest version `v`.
 //! 2. Seal the last log of its tail. The old owner can commit nothing after the seal.
@@ -51,7 +51,7 @@ pub struct Standby {
 
 impl Standby {
     /// Reads the state of the store. `local` is the disk for the cache, which this process has
-    /// locked. A take-over removes the files of a data directory from it.
+    /// locked. A failover removes the files of a data directory from it.
     ///
     /// # Errors
     /// Like [`Self::poll`]. Also `Format` if the directory is the cache of another store.

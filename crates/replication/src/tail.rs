@@ -34,7 +34,7 @@ const SEAL_AHEAD_SLOTS: u64 = 8;
 /// an owner writes at most as many beyond both its heartbeat and its newest manifest version.
 pub(crate) const LOOK_AHEAD_SLOTS: u64 = 1_000;
 
-/// How many of these GETs are sent at a time, also with little memory: each has a few bytes.
+/// How many of these GETs are sent at a time, even with little memory: each has a few bytes.
 const LOOK_AHEAD_CONCURRENCY: usize = 32;
 
 /// Tests with short log files read only the slots of this many files.

@@ -1,4 +1,4 @@
-//! Reads a store without writing to it, also while it has an owner.
+//! Reads a store without writing to it, even while it has an owner.
 
 mod disk;
 mod files;
@@ -38,7 +38,7 @@ pub struct Status {
     pub version: Version,
     /// `None` if the owner has written none.
     pub heartbeat: Option<Heartbeat>,
-    /// The number of slots that a take-over or a restore would read.
+    /// The number of slots that a failover or a restore would read.
     pub tail_slots: u64,
     /// The moments that can be restored. `None` before the first version with a time.
     pub restorable: Option<RangeInclusive<WallTime>>,
@@ -172,7 +172,7 @@ impl StoreView {
     }
 
     /// `path` with a suffix that identifies the content in all views. The path alone does not,
-    /// because file numbers are used again after a take-over, and for the tail.
+    /// because file numbers are used again after a failover, and for the tail.
     pub fn unique_path(&self, path: &str) -> String {
         let Version { store_id, number, .. } = self.version;
         match self.disk.stored(path).map(|file| file.name) {

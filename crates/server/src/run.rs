@@ -286,7 +286,7 @@ impl Start {
         });
         drop(notifier);
         let stopped = backend.or_else(|| election?.finish(timeout)).map_or(Ok(()), Backend::stop);
-        // Last, so that it does not delay a take-over.
+        // Last, so that it does not delay a failover.
         if let Some(member) = member {
             runtime.block_on(membership::wait_for_removal(member));
         }

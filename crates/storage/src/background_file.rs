@@ -39,7 +39,7 @@ pub(crate) struct BackgroundFile {
 
 impl BackgroundFile {
     /// # Errors
-    /// `Io`, also if the file exists.
+    /// `Io`, which includes a file that exists already.
     pub(crate) fn create(
         disk: Arc<dyn Disk>,
         log: Arc<ReplayBacklog>,

@@ -54,7 +54,7 @@ impl Blobs {
     /// Starts a blob.
     ///
     /// # Errors
-    /// `Full` if only the disk reserve is free. `Io`, also if the id is taken.
+    /// `Full` if only the disk reserve is free. `Io`, which includes an id that is taken.
     pub fn create(&self, id: BlobId) -> Result<BlobWriter> {
         self.space.check(ROOM_BYTES, Use::Normal)?;
         let (disk, log) = (Arc::clone(&self.disk), Arc::clone(&self.log));
@@ -109,7 +109,7 @@ impl Blobs {
         }
     }
 
-    /// Removes a blob that is not needed. If that fails, upkeep tries again.
+    /// Removes a blob that is not needed. If that fails, maintenance tries again.
     pub fn discard(&self, id: BlobId) {
         if self.remove(id).is_err() {
             self.leftover.lock().push(path(id));

@@ -9,13 +9,14 @@
 //! The store creates no random numbers. Without [`Options::allocation_timeout`] it reads no clock,
 //! and only recovery starts a thread.
 //!
-//! Locks are taken in this order: upkeep → committing → end of the log → queue → capacity → index.
-//! The last three are never held during a disk operation. The lock of the next log file comes
-//! between upkeep and capacity.
+//! Locks are taken in this order: maintenance → committing → end of the log → queue → capacity →
+//! index. The last three are never held during a disk operation. The lock of the next log file
+//! comes between maintenance and capacity.
 
 mod commit;
 mod compact;
 mod deleted_files;
+mod maintenance;
 mod merges;
 mod mirrored;
 mod open;
@@ -27,7 +28,6 @@ mod selection;
 mod state;
 mod survey;
 mod turns;
-mod upkeep;
 mod waste;
 
 use std::sync::Arc;
@@ -180,7 +180,7 @@ pub struct Store<T> {
     retries: Retries,
     /// Held during all writes of footers, segments, checkpoints and the manifest, and during the
     /// removal of files.
-    upkeep: Mutex<ManifestState>,
+    maintenance: Mutex<ManifestState>,
 }
 
 impl<T: Send> Store<T> {
@@ -282,7 +282,7 @@ impl<T: Send> Store<T> {
     /// durable returns `done`.
     ///
     /// # Panics
-    /// If the group is empty or larger than its reservation, or if a message length is 0. Also if
+    /// If the group is empty or larger than its reservation, or if a message length is 0, or if
     /// the lengths do not add up to the length of the payload.
     pub fn enqueue(&self, reservation: Reservation, group: &[Entry], done: T) -> Lsn {
         self.log_writer.enqueue(reservation, group, done)

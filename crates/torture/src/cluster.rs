@@ -82,7 +82,7 @@ pub struct Cluster {
     addresses: Addresses,
     /// The node that was last seen as the owner.
     owner: Node,
-    /// After a take-over, the first one is the former owner.
+    /// After a failover, the first one is the former owner.
     standbys: [Node; 2],
     peers: Peers,
     /// The number of completed rotations of the root key.

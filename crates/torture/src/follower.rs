@@ -63,7 +63,7 @@ impl Follower {
         });
     }
 
-    /// Checks that its token, also from before a restart, leads to the listing.
+    /// Checks that its token, even from before a restart, leads to the listing.
     pub fn audit(&mut self, world: &World, client: &mut Client) {
         let who = format!("{}, audit", self.request("").brief());
         let polled = self.poll(world, client, "");

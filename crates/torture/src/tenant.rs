@@ -24,7 +24,7 @@ const BUCKETS_MAX: usize = 30;
 /// Maximum delay of an expiry.
 const SLACK: Duration = Duration::from_secs(3);
 
-/// A request that takes longer may have waited for a take-over.
+/// A request that takes longer may have waited for a failover.
 const TAKEOVER_MIN: Duration = Duration::from_secs(2);
 
 /// The worker.

@@ -1,5 +1,5 @@
 //! The messages. [`crate::codec`] has their bytes, which depend on the order of all fields and
-//! variants, also in the types of `core`. Any change needs a new [`crate::Protocol`].
+//! variants, including those in the types of `core`. Any change needs a new [`crate::Protocol`].
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ async def test_200_chats_are_complete_through_kill_9_without_a_thread(server, as
     with relay.backend("package", server.url, server.token) as url:
         async with relay.browsers() as http:
             threads = (await relay.usage(http, url))["threads"]
-            # The tokens take longer than the checks before the kill, also on a busy machine.
+            # The tokens take longer than the checks before the kill, even on a busy machine.
             chats = asyncio.gather(*(relay.chat(http, url, 30) for _ in range(relay.CHATS)))
             while not chats.done():
                 listed = async_client.bucket("demo").list(prefix="chat-")

@@ -1,4 +1,4 @@
-"""Streams on each surface, also through `kill -9` and lost answers."""
+"""Streams on each surface, even across `kill -9` and lost answers."""
 
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor

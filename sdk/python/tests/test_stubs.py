@@ -51,7 +51,7 @@ def test_a_raw_request_needs_no_member_but_a_method_needs_its_result():
 
 
 @pytest.mark.parametrize(("set_up", "warnings"), [("", 1), ("silence_write_warning()", 0)])
-def test_a_process_warns_at_most_once_also_if_warnings_are_errors(set_up, warnings):
+def test_a_process_warns_at_most_once_even_if_warnings_are_errors(set_up, warnings):
     command = [sys.executable, "-W", "error", "-c", PROGRAM.format(set_up=set_up, url=URL)]
     ran = subprocess.run(command, capture_output=True, text=True, timeout=GUARD_SECONDS, check=True)
     assert ran.stderr.count("writes may be lost") == warnings

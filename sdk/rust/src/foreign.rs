@@ -35,7 +35,7 @@ pub(crate) fn is_problem(headers: &HeaderMap, body: &[u8]) -> bool {
     has_type(headers, PROBLEM) || error_code_in(body).is_some()
 }
 
-/// The code of the server's refusal, also if a route has wrapped that in its own JSON.
+/// The code of the server's refusal, even if a route has wrapped that in its own JSON.
 pub(crate) fn error_code_in(body: &[u8]) -> Option<String> {
     let start = String::from_utf8_lossy(body.get(..BODY_BYTES).unwrap_or(body));
     let (_, rest) = start.split_once(PROBLEM_TYPE)?;

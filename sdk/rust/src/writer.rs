@@ -22,7 +22,7 @@ const MAX_QUEUED_BYTES: usize = 1 << 20;
 /// A frame's length, and the brackets around a JSON message.
 const FRAME_OVERHEAD: usize = 6;
 
-/// Stores messages in order and once. A task sends them, also after the writer is dropped.
+/// Stores messages in order and once. A task sends them, even after the writer is dropped.
 ///
 /// After a failed request, each call returns the error, and `unsent` has the remaining messages.
 /// If no call does, as when the runtime ends first, the loss is reported as a warning.

@@ -24,7 +24,7 @@ async function slowClient({ client, proxy, stall, stream }) {
   return call
 }
 
-/** Text streams whose writers start together, also if each first asks for its incarnation. */
+/** Text streams whose writers start together, even if each first asks for its incarnation. */
 async function streamsOfWriters({ proxy, bucket }, call) {
   const streams = range(10).map((number) => ({ path: `/${bucket}/${number}`, ...TEXT }))
   for (const stream of streams) await call("create", stream)

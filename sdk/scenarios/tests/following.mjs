@@ -126,7 +126,7 @@ export default {
     assert.ok(proxy.requests.length - before <= 2)
   },
 
-  async "50 streams share one connection, also if they join later"(context) {
+  async "50 streams share one connection, even if they join later"(context) {
     const { client, proxy, streams, isStreaming } = context
     const [call, paths] = [await client(), await streams(50)]
     const followers = []

@@ -258,7 +258,7 @@ if (PROGRAMS.includes(CLIENT)) {
     await assert.rejects(withWrongKey("create_bucket", { bucket: `${context.bucket}-other` }))
   }
 
-  scenarios["a hidden refusal fails, also if the route rejects the probe"] = async (context) => {
+  scenarios["a hidden refusal fails, even if the route rejects the probe"] = async (context) => {
     const call = await context.client(STRICT)
     const first = [passingBodies]
     intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy(500))(exchange))

@@ -186,7 +186,7 @@ export function useChatSync<C extends { id: string }>(
   const { id } = chat
   const latest = useLatest({ transport, chat, onError })
   const [state, setState] = useState<{ instance: unknown; status: ChatSyncStatus }>()
-  // `useChat` can replace its `Chat` in any render, also under the same id. Each `Chat` has its own
+  // `useChat` can replace its `Chat` in any render, even under the same id. Each `Chat` has its own
   // functions, and applications wrap `resumeStream` least often.
   const { resumeStream, stop, setMessages } = chat as RenderedChat
   const instance = resumeStream ?? stop ?? id

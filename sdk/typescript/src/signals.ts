@@ -68,11 +68,11 @@ export function childController(parent?: AbortSignal | null): AbortController {
   return child
 }
 
-/** Rejects with the signal's reason, also if `step` ignores the signal. */
+/** Rejects with the signal's reason, even if `step` ignores the signal. */
 export function unlessAborted<T>(step: Promise<T>, signal?: AbortSignal): Promise<T> {
   if (!signal) return step
   return new Promise((resolve, reject) => {
-    // A failure of `step` needs its handler also if `onAbort` throws.
+    // A failure of `step` needs its handler even if `onAbort` throws.
     const settled = step.then(resolve, reject)
     void settled.then(onAbort(signal, () => reject(reasonOf(signal))))
   })

@@ -34,7 +34,7 @@ for (const surface of SURFACES) {
   })
 }
 
-test("a reader renews a link that expires, also if the renewal fails at first", async () => {
+test("a reader renews a link that expires, even if the renewal fails at first", async () => {
   const path = newPath()
   const stream = await open(path, key).create()
   let calls = 0

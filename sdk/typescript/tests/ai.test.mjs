@@ -105,7 +105,7 @@ describe("chat", { concurrency: 5 }, () => {
     await shows([first], "ready", "Hi", "ab")
   })
 
-  test("resumeStream replays a running answer, also if it is called twice", async (t) => {
+  test("resumeStream replays a running answer, even if it is called twice", async (t) => {
     const { backend, open, ask } = await start(t)
     const first = open({ sync: false })
     const call = await ask(first, "Hi")

@@ -25,7 +25,7 @@ test("a bucket is created, listed in pages and deleted", async () => {
   await assert.rejects(list(), { code: "BUCKET_NOT_FOUND" })
 })
 
-test("changes report writes and deletions, also after kill -9", async () => {
+test("changes report writes and deletions, even after kill -9", async () => {
   const bucket = await client.bucket("changed").create()
   const stream = await bucket.stream("one").create()
   const feed = bucket.changes()

@@ -336,7 +336,7 @@ describe("a change of the page", { concurrency: 4 }, () => {
     await stores("1", "one")
   })
 
-  test("keeps the first result of a tool, also while the answer runs", async (t) => {
+  test("keeps the first result of a tool, even while the answer runs", async (t) => {
     const { open, openStale, ask, stores } = await begin(t)
     const [first, late] = [open(), openStale()]
     const call = await ask(first, "Pay")
@@ -542,7 +542,7 @@ describe("a change of the page", { concurrency: 4 }, () => {
   })
 })
 
-test("each page shows how each answer has ended, also after later turns", async (t) => {
+test("each page shows how each answer has ended, even after later turns", async (t) => {
   const { backend, id, open, ask, converse } = await begin(t)
   const [first, second] = [open(), open()]
   for (const end of [(call) => call.fail(new Error("overloaded")), () => first.stop()]) {

@@ -53,7 +53,7 @@ function documentWith(kind, text) {
 
 describe("a log that closes", { concurrency: true }, () => {
   for (const kind of [YJS, LORO, SET]) {
-    test(`${kind.name}: sends its queue, also after an outage`, async (t) => {
+    test(`${kind.name}: sends its queue, even after an outage`, async (t) => {
       const { route, far, storedText } = await create(t, kind)
       const ada = await joinLoaded(t, kind, far, PATIENT)
       route.setOnline(false)

@@ -106,7 +106,7 @@ test("older and live messages join, through a crash and after a close", async (t
   await assert.rejects(page.hook.loadOlder(-1), TypeError)
 })
 
-test("older messages that fill several pages arrive in one render, also from a fork's source", async (t) => {
+test("older messages that fill several pages arrive in one render, even from a fork's source", async (t) => {
   const large = (n) => ({ n, text: "x".repeat(20_000) })
   const fork = await (await filled(15, large)).fork(newPath())
   await fork.append(between(15, 25).map(large))

@@ -60,7 +60,7 @@ test("behind a 301, PUT and DELETE work, and a writer and an answer fail", async
   await assert.rejects(stream.head(), { status: 404 })
 })
 
-test("an application's fetch is called only for its URL, also behind a 307", async (t) => {
+test("an application's fetch is called only for its URL, even behind a 307", async (t) => {
   const front = await frontWith(t, redirect(307))
   const origins = new Set()
   const own = (url, init) => origins.add(url.origin) && fetch(url, init)

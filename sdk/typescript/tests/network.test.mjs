@@ -80,7 +80,7 @@ test("a bootstrap yields messages before its response has ended", async (t) => {
   await until(() => proxy.requests.at(-1).socket.destroyed)
 })
 
-test("follow ends on abort, also if the body ignores it", { timeout: 30_000 }, async (t) => {
+test("follow ends on abort, even if the body ignores it", { timeout: 30_000 }, async (t) => {
   const stop = new AbortController()
   const body = new ReadableStream({ pull: () => stop.abort() }, { highWaterMark: 0 })
   t.mock.method(globalThis, "fetch", async () => new Response(body))

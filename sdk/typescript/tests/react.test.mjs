@@ -231,7 +231,7 @@ test("useStreamState shows others while it retries, and takes refused events bac
   assert.deepEqual(await messagesOf(other.read()), ["a", "b"])
 })
 
-test("useStreamState sends events to their own stream, also after it has left that", async (t) => {
+test("useStreamState sends events to their own stream, even after it has left that", async (t) => {
   const { other, hook, page } = await mountList(t)
   const next = await openStream(server)
   const stored = [hook.append(["a"]), hook.append(["b"])]

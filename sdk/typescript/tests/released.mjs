@@ -236,7 +236,7 @@ const MENDS = [
     releases: ["2c10673", "1aee3da", "cf5cecd", "002d36a6", "0fbbb513"],
     file: "documents-snapshots.test.mjs",
     edits: [
-      // Today's test makes the same calls, and does not count the take-overs of a slow machine.
+      // Today's test makes the same calls, and does not count the failovers of a slow machine.
       [/^ {2}for [^\n]*\n[^\n]*of 20 writers.*?^ {2}\}\n/ms, ""],
       ["of logs) await log.flush()", "of logs) await Promise.all([log.whenLoaded, log.flush()])"],
     ],

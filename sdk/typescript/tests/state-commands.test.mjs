@@ -18,7 +18,7 @@ const refuse = () => {
 }
 
 for (const surface of SURFACES) {
-  test(`${surface}: the first accepted update creates the stream, also after a delete`, async (t) => {
+  test(`${surface}: the first accepted update creates the stream, even after a delete`, async (t) => {
     const stream = client.stream(newPath(surface))
     const handle = stream.state(SUM, { create: { attrs: { owner: "ada" } } })
     await assert.rejects(stream.state(SUM).update(deposit), MISSING)

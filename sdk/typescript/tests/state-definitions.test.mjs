@@ -42,7 +42,7 @@ test("a second state neither reads nor replaces the first one's snapshot", async
   })
 })
 
-test("a program adds its name in a rolling deploy, also without its history", async () => {
+test("a program adds its name in a rolling deploy, even without its history", async () => {
   const { stream, other, network } = await openStream(server)
   await other.state(SUM, EACH).update(() => [5, 5])
   assert.equal(await load(stream, COUNT), 2)
@@ -264,7 +264,7 @@ test("the copy of a large dictionary has all its members", async () => {
   }
 })
 
-test("snapshotEvery counts the events of all writers, also for new handles", async () => {
+test("snapshotEvery counts the events of all writers, even for new handles", async () => {
   for (const isKept of [true, false]) {
     const { stream, other } = await openStream(server)
     const open = () => stream.state(COUNT, { snapshotEvery: 4 })

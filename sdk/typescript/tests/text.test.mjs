@@ -24,7 +24,7 @@ async function appendChunks(stream, bytes, size) {
   return offsets
 }
 
-test("each way of reading joins characters, also across pages", async () => {
+test("each way of reading joins characters, even across pages", async () => {
   const text = "🐄".repeat(50_000)
   const stream = await create()
   await appendChunks(stream, Buffer.from(text), 40_001)

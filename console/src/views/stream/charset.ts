@@ -110,7 +110,7 @@ const withoutEscapes = (text: string) =>
 /** Removes the sequences by which a log sets the colours of a terminal. */
 export const withoutColours = (text: string): string => text.replace(COLOUR, "")
 
-/** Whether `text` has `part` in any case, also with colours or the escapes of JSON within it. */
+/** Whether `text` has `part` in any case, even with colours or the escapes of JSON within it. */
 export function contains(text: string, part: string): boolean {
   const has = (text: string) => comparable(withoutColours(text)).includes(comparable(part))
   return has(text) || (text.includes("\\") && has(withoutEscapes(text)))

@@ -56,7 +56,7 @@ export function Messages(stream: StreamProps) {
   }, [position, format, isLoading, reader.filter, isAnswer])
 
   useEffect(() => {
-    // The messages have to follow the snapshot that is shown, also after a publish.
+    // The messages have to follow the snapshot that is shown, even after a publish.
     const { snapshot = start } = extent
     if (state.hasSnapshot && snapshot !== start) reader.read(snapshot, true)
   }, [extent.snapshot])

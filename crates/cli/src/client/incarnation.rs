@@ -33,7 +33,7 @@ impl Pin {
         self.shared().get()
     }
 
-    /// The incarnation, also on older versions of Headwater, which ignore the parameter.
+    /// The incarnation, even on older versions of Headwater, which ignore the parameter.
     pub(crate) fn identity(&self) -> Option<&str> {
         self.incarnation().or(self.from_response.get().map(String::as_str))
     }

@@ -78,7 +78,7 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
         insecure: args.insecure,
         tls: own.as_ref().map(|own| own.tls.clone()),
         bucket: Some(BUCKET.to_owned()),
-        // Also without a level, and beyond loopback, where a level allows all hosts.
+        // Even without a level, and beyond loopback, where a level allows all hosts.
         allowed_hosts: Some(Hosts::of_this_machine(public_host)),
         cors: args.cors.rules(),
         dev: Some(Dev { static_dir: args.static_dir }),

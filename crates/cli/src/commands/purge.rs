@@ -106,7 +106,7 @@ fn purge(client: &Client) -> Result<Value, Failure> {
         let is_new = (is_running || !is_in_files) && progress.report(&status, is_in_files);
         pause = if is_new { POLL_INTERVALS[0] } else { POLL_INTERVALS[1].min(pause * 2) };
         thread::sleep(pause);
-        // A restart or a take-over forgets the request, but not the deletions.
+        // A restart or a failover forgets the request, but not the deletions.
         status = ask(if is_idle { Method::POST } else { Method::GET })?;
     }
     say(if status["other_clusters"].is_null() { "erased" } else { "erased in this cluster only" });

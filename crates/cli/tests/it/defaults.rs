@@ -46,7 +46,7 @@ fn the_level_0_9_adds_whole_reads_unless_they_are_turned_off() {
 }
 
 #[test]
-fn an_explicit_setting_wins_in_each_layer_also_with_the_former_default() {
+fn an_explicit_setting_wins_in_each_layer_even_with_the_former_default() {
     let file = format!("{LEVEL}container-quota = 'warn'\nallowed-hosts = []");
     let flags = "--durable-in s3://store --forward-moved=false";
     assert_eq!(of_level(&file, flags, &[("HEADWATER_STORE_DELETE_AFTER", "10m")]), json!({}));

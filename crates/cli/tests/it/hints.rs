@@ -36,7 +36,7 @@ fn a_hint_blames_only_given_flags_and_advises_only_flags_that_work() {
 }
 
 #[test]
-fn a_refusal_has_its_reason_also_in_copies_and_benchmarks() {
+fn a_refusal_has_its_reason_even_in_copies_and_benchmarks() {
     let directory = Directory::new();
     let out = Directory::new();
     let server = Server::start(&directory, &["--bucket=demo"]);

@@ -294,7 +294,7 @@ fn too_low_an_open_files_limit_exits_with_2_and_names_the_minimum() {
     let (needed, _) = needed.split_once(' ').expect("a number");
     let needed: u32 = needed.parse().expect("a number");
 
-    // With that much it works, also when all connections are taken.
+    // With that much it works, even when all connections are taken.
     let flags = ["serve", "--listen", "127.0.0.1:0", "--bucket", "demo"];
     let server = Server::of(with_open_files(needed), &directory, &flags);
     server.run(&["create", "demo/a", "--data", "text"]).ok();

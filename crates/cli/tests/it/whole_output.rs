@@ -253,7 +253,7 @@ fn the_offsets_of_another_server_say_nothing_about_a_length() {
 }
 
 #[test]
-fn frames_are_printed_like_a_plain_read_also_without_the_headers_of_records() {
+fn frames_are_printed_like_a_plain_read_even_without_the_headers_of_records() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket=demo", "--read-page-size=1KiB"]);
     let array = format!("[{}]", ["{\"a\":\n1.0}"; 300].join(","));

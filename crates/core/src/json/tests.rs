@@ -241,7 +241,7 @@ fn special_bytes_in_a_string_are_found_at_every_position() {
 }
 
 #[test]
-fn a_splitter_splits_each_text_on_its_own_also_after_an_error() {
+fn a_splitter_splits_each_text_on_its_own_even_after_an_error() {
     let mut splitter = Splitter::with_room_for(8);
     for text in ["[1, 2]", "[3, 4, x]", "[]", r#"[{"longer": "than its room"}]"#, "[5] 6", "[7]"] {
         assert_eq!(splitter.split(text), split(text.as_bytes()), "{text}");

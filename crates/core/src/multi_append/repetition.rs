@@ -18,7 +18,7 @@ pub struct PartialRepetition {
 }
 
 impl PartialRepetition {
-    /// Examines the `results` of `appends`. `None` also if the request only resumes: each new
+    /// Examines the `results` of `appends`. It is `None` too if the request only resumes: each new
     /// append follows a repetition of its producer on its stream, and no repetition has a
     /// condition.
     pub fn find(appends: &[StreamAppend], results: &[Result<Receipt, Refusal>]) -> Option<Self> {

@@ -57,7 +57,7 @@ pub struct Retry {
 }
 
 impl Progress {
-    /// The retry after a failure at `now`. It has its own jitter, also at the longest delay.
+    /// The retry after a failure at `now`. It has its own jitter, even at the longest delay.
     pub fn retry(&self, failure: &Failure, random: u64, now: NodeTime) -> Retry {
         let asked_ms = failure.retry_after_ms.unwrap_or(0).min(RETRY_AFTER_MS_MAX);
         let jitter_ms = random % (asked_ms / 5).clamp(1, SHARED_PERIOD_MS);

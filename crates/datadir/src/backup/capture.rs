@@ -82,7 +82,7 @@ impl<'a> Capture<'a> {
     ///
     /// # Errors
     /// `Format` if `out` has other files. `Corrupt` if the end of the log cannot be found. `Full`.
-    /// `Io`, also if the copy cannot catch up with the server.
+    /// `Io`, which includes a copy that cannot catch up with the server.
     pub fn copy_to(
         mut self,
         out: &Arc<dyn Disk>,

@@ -57,7 +57,7 @@ impl Writer {
         self.continue_multi(request, Vec::new())
     }
 
-    /// Like [`Self::submit_multi`] in [`crate::wait_for_disk`], also if some groups are applied.
+    /// Like [`Self::submit_multi`] in [`crate::wait_for_disk`], even if some groups are applied.
     pub async fn submit_multi_waiting(
         &self,
         request: &MultiAppend,

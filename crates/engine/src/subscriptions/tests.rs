@@ -1,7 +1,7 @@
 //! These tests commit by hand, so they see what waits for the disk. They send no request.
 
-mod deadly_streams;
 mod outages;
+mod poison_streams;
 
 use headwater_core::command::Body;
 use headwater_core::stream::create::Create;

@@ -74,7 +74,7 @@ fn an_acknowledged_append_is_present_at_its_offset() {
 fn an_append_that_ended_before_another_began_has_the_lower_offset() {
     passes(&[at(0, 3, append(1, Done(10))), at(1, 2, append(2, Done(0)))]);
     breaks(Rule::Order, &[1, 1, 0], &[at(0, 1, append(1, Done(10))), at(2, 3, append(2, Done(0)))]);
-    // Also if only a read tells where an append without an answer is.
+    // Even if only a read tells where an append without an answer is.
     let unknown = [
         at(0, 1, append(1, Done(10))),
         at(2, NEVER, append(2, Unknown)),

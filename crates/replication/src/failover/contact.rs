@@ -10,7 +10,7 @@ use crate::layout::Heartbeat;
 use crate::settings::Settings;
 
 /// A standby is ready for this long after an answer, unless it is cut off. That outlasts a
-/// take-over.
+/// failover.
 const READY_FOR: Duration = Duration::from_secs(30);
 
 /// A standby is cut off if the owner's heartbeat goes on after this long without an answer.
@@ -124,17 +124,17 @@ impl Contact {
         self.owner.is_cut_off
     }
 
-    /// Whether requests reach an owner, at the latest after a take-over.
+    /// Whether requests reach an owner, at the latest after a failover.
     pub fn is_ready(&self, now: Duration) -> bool {
         self.has_recent_answer(now) && !self.is_cut_off()
     }
 
-    /// The same for a node that cannot read the store, and so would miss a take-over.
+    /// The same for a node that cannot read the store, and so would miss a failover.
     pub fn is_ready_without_store(&self, now: Duration) -> bool {
         is_within(self.answered_at, CUT_OFF_AFTER, now)
     }
 
-    /// Whether this node has had a route to an owner within the time of a take-over.
+    /// Whether this node has had a route to an owner within the time of a failover.
     pub fn has_recent_answer(&self, now: Duration) -> bool {
         is_within(self.answered_at, READY_FOR, now)
     }

@@ -11,8 +11,8 @@ use super::turn::{Preparedness, Vacancy};
 /// How long the owner's disk must stay full. An upload or a compaction may free space in this time.
 const FULL_FOR: Duration = Duration::from_secs(4);
 
-/// The same for a cold standby, whose take-over ends all reads until it has loaded the streams. A
-/// prepared one comes first, also if it asks the owner up to one check later.
+/// The same for a cold standby, whose failover ends all reads until it has loaded the streams. A
+/// prepared one comes first, even if it asks the owner up to one check later.
 const FULL_FOR_IF_COLD: Duration = Duration::from_secs(7);
 
 /// How long a node that has lost the store leaves it to a full owner. The time doubles from the

@@ -12,7 +12,7 @@ use crate::settings::Settings;
 const INTERVALS_MIN: u32 = 4;
 
 /// A heartbeat is overdue when it is half an interval late, or this late. With the default interval
-/// and the wait for the old lease, the take-over then ends within 5 s.
+/// and the wait for the old lease, the failover then ends within 5 s.
 const LATENESS_MAX: Duration = Duration::from_millis(300);
 
 /// The early limit allows for the slowest of this many recent requests to the store.
@@ -85,7 +85,7 @@ impl Silence {
         self.length += elapsed.min(self.longer_interval());
     }
 
-    /// Whether this poll has to read the end of the log. An owner that commits is alive, also if
+    /// Whether this poll has to read the end of the log. An owner that commits is alive, even if
     /// the store refuses its heartbeats.
     pub fn needs_log_end(&self) -> bool {
         self.has_lost_uplink || self.length > self.longer_interval() * 3 / 2
@@ -132,7 +132,7 @@ mod tests {
 
     const POLL: Duration = Duration::from_millis(100);
 
-    /// The milliseconds from a heartbeat to the take-over. `before_poll` gets that time too.
+    /// The milliseconds from a heartbeat to the failover. `before_poll` gets that time too.
     fn limit(interval_ms: u64, before_poll: impl Fn(&mut Silence, u128)) -> Option<u128> {
         let mut silence = Silence::new(&Settings::default(), Duration::ZERO);
         silence.note_heartbeat(Duration::ZERO, Duration::from_millis(interval_ms));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn commits_prevent_an_early_take_over_also_if_the_heartbeat_was_overdue_before() {
+    fn commits_prevent_an_early_failover_even_if_the_heartbeat_was_overdue_before() {
         let commits = |silence: &mut Silence, ms: u128| {
             silence.set_uplink_lost(ms >= 2_000);
             if silence.needs_log_end() {

@@ -23,7 +23,7 @@ const DELAY_IF_UNPROVEN: Duration = Duration::from_millis(400);
 /// standby that waits for a named successor, or stops.
 const DELAY_IF_FULL: Duration = Duration::from_secs(4);
 
-/// How long a standby waits that is still loading the state. Its take-over would wait for that
+/// How long a standby waits that is still loading the state. Its failover would wait for that
 /// anyway. It comes after a prepared standby that waits for it as the named successor.
 const DELAY_WHILE_PREPARING: Duration = Duration::from_secs(2);
 
@@ -38,7 +38,7 @@ pub enum Preparedness {
     Off,
     /// It is loading the state.
     Preparing,
-    /// A take-over has to apply only the newest commits.
+    /// A failover has to apply only the newest commits.
     Prepared,
     /// Its settings forbid it, it lacks the memory, or it could not read the state.
     Cold,
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_node_that_gave_up_last_claims_last_also_if_it_reaches_an_owner() {
+    fn the_node_that_gave_up_last_claims_last_even_if_it_reaches_an_owner() {
         let mut contact = Contact::default();
         let delay = |epoch, it: &Contact| delay_ms(GiveUps { in_a_row: 1, epoch }, VACANT, it);
         assert_eq!([5, 4, 3].map(|epoch| delay(epoch, &contact)), [8_000, 4_000, 2_000]);

@@ -28,7 +28,7 @@ pub struct Heartbeat {
     pub has_stopped: bool,
     /// The time until the next heartbeat, in milliseconds.
     pub interval_ms: u64,
-    /// For how long the owner has been serving, in milliseconds. 0 during its take-over.
+    /// For how long the owner has been serving, in milliseconds. 0 during its failover.
     pub serving_ms: u64,
     /// The number of objects that the store has lost, and that were not uploaded again.
     pub missing_objects: u64,

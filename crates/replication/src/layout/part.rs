@@ -176,7 +176,7 @@ impl Part {
         Layout { part: self, index: self.parse_index(bytes) }
     }
 
-    /// The layout of a whole object, also if its first index is damaged.
+    /// The layout of a whole object, even if its first index is damaged.
     pub fn layout_of_object(self, object: &[u8]) -> Layout {
         let last = |pages| {
             let start = object.len().checked_sub(index(index_len(pages)))?;

@@ -31,7 +31,7 @@ const HEARTBEAT_DELAY_MAX: Duration = Duration::from_secs(10);
 pub enum AuditObstacle {
     /// Its owner has found that this many objects are lost.
     LostObjects(u64),
-    /// No node runs, or each take-over fails.
+    /// No node runs, or each failover fails.
     NoOwner,
 }
 
@@ -246,7 +246,7 @@ impl Target {
         Ok(self.client.get(Audited::KEY, Ok)? == Some(Audited { store_id }.encode()))
     }
 
-    /// What the heartbeat of the target says. An owner also writes it during a long take-over.
+    /// What the heartbeat of the target says. An owner also writes it during a long failover.
     pub fn audit_obstacle(&self) -> Result<Option<AuditObstacle>> {
         let Some(newest) = versions::newest_remaining(&self.client)? else {
             return Ok(Some(AuditObstacle::NoOwner));

@@ -1,4 +1,4 @@
-//! The room that a take-over needs on the disk of a standby, and what the standby can free for it.
+//! The room that a failover needs on the disk of a standby, and what the standby can free for it.
 
 use headwater_format::error::Result;
 use headwater_format::names::DIRS;
@@ -12,7 +12,7 @@ use crate::{parallel, tail};
 const SAMPLE_SLOTS: u64 = 16;
 
 impl Standby {
-    /// About how many bytes a take-over would copy to the disk now: the slots of the tail. They are
+    /// About how many bytes a failover would copy to the disk now: the slots of the tail. They are
     /// many if the store has refused the uploads of log files.
     pub fn tail_bytes(&self) -> Result<u64> {
         self.newest.iter().flat_map(|newest| &newest.tail).map(|log| self.bytes_of(*log)).sum()

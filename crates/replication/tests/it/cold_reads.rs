@@ -1,4 +1,4 @@
-//! What a read costs after a take-over: round trips, requests and bytes.
+//! What a read costs after a failover: round trips, requests and bytes.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -131,7 +131,7 @@ struct Cold {
     stored: &'static Stored,
     counting: Arc<Counting>,
     store: Store<()>,
-    /// The downloads of the take-over.
+    /// The downloads of the failover.
     before: (u64, u64),
 }
 
@@ -397,7 +397,7 @@ fn the_requests_of_a_prefetch_run_at_the_same_time() {
         Arc::new(Gate { world, missing: Arc::clone(&missing), opened: Condvar::new() }) as _
     };
     let cold = Cold::with(&LOGS, with_threads(), gate);
-    // Most of the 30 messages are in files that the take-over has not downloaded.
+    // Most of the 30 messages are in files that the failover has not downloaded.
     *missing.lock() = 16;
     cold.read_all(CHAT);
     assert_eq!(*missing.lock(), 0);

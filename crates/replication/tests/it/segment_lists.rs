@@ -88,7 +88,7 @@ fn a_store_gets_lists_only_with_many_segments_and_without_an_older_node_or_an_op
 }
 
 #[test]
-fn no_list_is_sent_for_a_log_file_to_a_standby_or_after_a_take_over() {
+fn no_list_is_sent_for_a_log_file_to_a_standby_or_after_a_failover() {
     let world = store_with_segments(1_010);
     let mut history = History::new();
     let (owner, store) = world.take_over(&MemDisk::new(), from_100_segments()).unwrap();

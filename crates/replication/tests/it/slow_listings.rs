@@ -33,7 +33,7 @@ fn slots_with_frames(world: &World) -> usize {
 }
 
 #[test]
-fn a_backup_and_a_take_over_wait_half_a_second_each_and_not_at_all_after_a_clean_stop() {
+fn a_backup_and_a_failover_wait_half_a_second_each_and_not_at_all_after_a_clean_stop() {
     for (is_clean, waited_ms) in [(false, 1_000), (true, 0)] {
         let (world, owner, history) = slow_store();
         if is_clean {
@@ -91,7 +91,7 @@ fn a_listing_in_the_background_finds_the_old_slots_after_a_gap() {
 }
 
 #[test]
-fn a_take_over_waits_for_a_listing_of_manifest_versions_only_if_many_are_deleted() {
+fn a_failover_waits_for_a_listing_of_manifest_versions_only_if_many_are_deleted() {
     for (deleted, waits) in [(0..0, false), (1..10, false), (1..25, true), (0..1, true)] {
         let (world, mut history) = (World::new(), History::new());
         let (owner, store) = world.owner();

@@ -100,7 +100,7 @@ fn a_start_repairs_a_version_that_its_owner_has_created_but_not_copied() {
 }
 
 #[test]
-fn a_start_repairs_a_log_that_a_failed_take_over_has_sealed_too_early() {
+fn a_start_repairs_a_log_that_a_failed_failover_has_sealed_too_early() {
     let ended = Ended::new(true);
     lose(&ended.world, "log/");
     let failed = ended.world.standby(&MemDisk::new(), settings()).unwrap().take_over();

@@ -59,7 +59,7 @@ fn an_owner_that_wins_each_race_for_a_slot_is_fenced_too() {
     let ((old, store), written) = (world.owner(), Arc::clone(&history));
     world.inject(move |method, _| {
         let mut written = written.lock();
-        assert!(written.lsn().0 < 1_000, "the take-over does not end");
+        assert!(written.lsn().0 < 1_000, "the failover does not end");
         let commits = if method == "create" { 20 } else { 0 };
         (0..commits).for_each(|_| drop(written.append(&store, 0, 10)));
         None
@@ -171,7 +171,7 @@ fn the_directory_of_a_standby_refuses_an_empty_store_and_another_one() {
 }
 
 #[test]
-fn each_take_over_fails_if_the_last_slots_are_lost() {
+fn each_failover_fails_if_the_last_slots_are_lost() {
     let (world, mut history) = (World::new(), History::new());
     let (owner, store) = world.owner();
     (0..3).for_each(|_| history.append(&store, 0, 10).unwrap());
@@ -188,7 +188,7 @@ fn each_take_over_fails_if_the_last_slots_are_lost() {
 }
 
 #[test]
-fn one_wrong_answer_at_any_point_of_a_take_over_costs_only_time() {
+fn one_wrong_answer_at_any_point_of_a_failover_costs_only_time() {
     let (world, mut history) = (World::new(), History::new());
     let (owner, store) = world.owner();
     history.publish(&store, 100).unwrap();

@@ -52,7 +52,7 @@ pub(crate) enum Serve {
     AnyNode(Handler<EngineHandle>),
     /// The owner. A standby proxies the request.
     Owner(Handler<OwnerHandle>),
-    /// The node that has got the request, also while there is no owner.
+    /// The node that has got the request, even while there is no owner.
     ThisNode(Handler<Node>),
 }
 

@@ -68,7 +68,7 @@ const LIMIT_BYTES_A_WAITING_WITH_TLS: u64 = 512 << 10;
 
 /// All sizes that follow the memory limit.
 ///
-/// The plan lowers a size that has its default value, also if the operator has given that value: a
+/// The plan lowers a size that has its default value, even if the operator has given that value: a
 /// file from `config show` names every default. Any other value is used as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryPlan {

@@ -147,7 +147,7 @@ impl Service {
         }
     }
 
-    /// Also after the promotion.
+    /// Even after the promotion.
     fn standby(&self) -> Option<&Arc<Standby>> {
         if let Serving::Standby(standby) = &self.serving { Some(standby) } else { None }
     }

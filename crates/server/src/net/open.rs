@@ -67,7 +67,7 @@ pub(super) async fn open(socket: TimeoutSocket, tls: Option<&Current>) -> Opened
     match tls {
         None => match begins_with(socket.socket(), &[(PREFACE, ())]).await {
             Ok(Some(())) => Opened::Http2(Plain(socket)),
-            // Also at the end of the input, which hyper handles.
+            // Even at the end of the input, which hyper handles.
             Ok(None) | Err(_) => Opened::Http1(Plain(socket)),
         },
         // Boxed, since an unencrypted connection does not need this memory.

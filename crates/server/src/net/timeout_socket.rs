@@ -289,7 +289,7 @@ impl AsyncWrite for TimeoutSocket {
             self.signals.set_behind(false);
             self.signals.flush();
         }
-        // hyper flushes whenever it is polled, also while it waits for the response.
+        // hyper flushes whenever it is polled, even while it waits for the response.
         if self.signals.is_waiting() && self.poll_gone(cx)? {
             self.signals.set_waiting(false);
             self.signals.close();

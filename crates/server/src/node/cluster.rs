@@ -316,7 +316,7 @@ impl Cluster {
             return;
         }
         if !was_cut_off {
-            tracing::warn!(epoch, "the owner serves, but does not answer this standby");
+            tracing::warn!(epoch, "the owner serves, but does not respond to this standby");
         }
         self.cut_off.notify_waiters();
     }

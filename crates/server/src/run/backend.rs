@@ -31,7 +31,7 @@ const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// in its task.
 const ALLOCATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The log file of a replicating server ends after this many slots. No take-over waits for them.
+/// The log file of a replicating server ends after this many slots. No failover waits for them.
 const REPLICA_FILE_SLOTS_MAX: u64 = 4_000;
 
 /// What it takes to open the engine.

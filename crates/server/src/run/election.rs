@@ -50,11 +50,11 @@ impl Election {
         }
     }
 
-    /// Waits after the drain until a take-over in progress has released the store. Returns a
+    /// Waits after the drain until a failover in progress has released the store. Returns a
     /// backend that [`Self::won`] has not returned.
     pub(super) fn finish(mut self, timeout: Duration) -> Option<Backend> {
         if self.claiming.try_lock_for(timeout).is_none() {
-            tracing::warn!("stopping in a take-over; the next take-over will be slower");
+            tracing::warn!("stopping in a failover; the next failover will be slower");
         }
         self.result.try_recv().ok()?.ok()
     }

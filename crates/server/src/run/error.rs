@@ -12,7 +12,7 @@ use super::restart;
 use crate::common::certificates::BadCertificate;
 use crate::run::own_process;
 
-/// The exit code after a failed write or sync of the log, or a take-over by another node that no
+/// The exit code after a failed write or sync of the log, or a failover by another node that no
 /// restart follows. Only a new start helps.
 const EXIT_STOPPED: u8 = 6;
 
@@ -65,7 +65,7 @@ impl RunError {
         matches!(self, Self::Store(_, error) if error.kind == Kind::Unavailable)
     }
 
-    /// Requests a restart if that helps against this error of a start or a take-over.
+    /// Requests a restart if that helps against this error of a start or a failover.
     pub(super) fn request_restart(&self) -> bool {
         match self {
             Self::Open(OpenError(error)) if is_temporary(error) => restart::request(error),

@@ -31,7 +31,7 @@ pub(super) async fn prepare(cluster: &Cluster) {
         }
     };
     if timeout(WAIT_MAX, preparing).await.is_err() {
-        tracing::warn!("stopping before the successor is ready; the take-over may be slower");
+        tracing::warn!("stopping before the successor is ready; the failover may be slower");
     }
 }
 

@@ -117,7 +117,7 @@ pub(super) fn request(error: &Error) -> bool {
     *state == State::Requested
 }
 
-/// Requests a restart when `giving_up` has ended. The next run gets `give_ups`, also if a successor
+/// Requests a restart when `giving_up` has ended. The next run gets `give_ups`, even if a successor
 /// fences this one before that.
 pub(super) async fn after_give_up(give_ups: GiveUps, giving_up: impl Future) {
     GIVEN_UP.get_or_init(|| give_ups);

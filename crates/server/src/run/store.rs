@@ -39,7 +39,7 @@ impl Store {
     pub(super) fn connect(url: &StoreUrl, local: &dyn Disk) -> Result<Self, RunError> {
         let objects = objects::connect(url).map_err(|it| RunError::store(url)(unusable(it)))?;
         if let Some(warning) = objects.consistency_warning() {
-            tracing::warn!("{warning}, or a take-over or a restore can lose acknowledged writes");
+            tracing::warn!("{warning}, or a failover or a restore can lose acknowledged writes");
         }
         let position = Position::load(local).map_err(RunError::open)?;
         let is_same = |known: &str| known == url.to_string();
@@ -71,7 +71,7 @@ impl Store {
     /// Checks that the store fences. On a store that is not known, tries each kind of request too.
     pub(super) fn probe_for_owner(&self) -> Result<(), Error> {
         if self.is_known {
-            // Clients may be waiting for this start, and a take-over needs no DELETE.
+            // Clients may be waiting for this start, and a failover needs no DELETE.
             return match objects::probe(&*self.objects, random::id(), 0) {
                 Err(error) if error.kind != ErrorKind::Unsupported => {
                     tracing::warn!(%error, "the object store has failed its check");
@@ -117,7 +117,7 @@ impl Store {
             Err(error) if self.has_data()? => {
                 tracing::warn!(
                     %error,
-                    "the object store fails a form of read; a take-over or a restore may fail"
+                    "the object store fails a form of read; a failover or a restore may fail"
                 );
                 Ok(())
             }

@@ -141,7 +141,7 @@ impl StoreTasks {
                 self.upload_rest(owner);
                 let missing = owner.health().missing_objects;
                 if let Err(error) = owner.release(shared.now()) {
-                    tracing::warn!(%error, "the hand-over has failed; a take-over will be slower");
+                    tracing::warn!(%error, "the handover has failed; a failover will be slower");
                 }
                 if missing > 0 {
                     return Err(Error::corrupt("", 0, format!("missing objects: {missing}")));
@@ -234,7 +234,7 @@ impl StoreTasks {
 pub(super) fn give_up_if_deleted(owner: &Owner, now: Now, error: &Error) {
     if error.is_missing_file() {
         tracing::error!(%error, "local files are deleted; giving up the object store");
-        // If the store does not take the last heartbeat, the take-over comes after the silence.
+        // If the store does not take the last heartbeat, the failover comes after the silence.
         drop(owner.give_up(now));
     }
 }

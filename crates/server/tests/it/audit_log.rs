@@ -253,7 +253,7 @@ fn the_address_is_that_of_the_client_behind_a_trusted_proxy_only() {
 }
 
 #[test]
-fn a_revocation_is_in_the_log_of_each_bucket_of_the_key_also_after_their_deletion() {
+fn a_revocation_is_in_the_log_of_each_bucket_of_the_key_even_after_their_deletion() {
     let mut server = server();
     server.restart_with(|config| config.public_metrics = true);
     as_root(&server, put("/shop"));

@@ -113,7 +113,7 @@ fn a_key_for_names_of_any_script_outlives_a_restart() {
 }
 
 #[test]
-fn a_revoked_key_is_401_also_after_a_restart() {
+fn a_revoked_key_is_401_even_after_a_restart() {
     let mut server = server();
     stream(&server, "/demo/s");
     let created = key(&server, &["demo:read"]);

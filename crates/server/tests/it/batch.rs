@@ -137,7 +137,7 @@ fn on_a_closed_stream_each_frame_is_a_409() {
             assert_eq!(result[member], value);
         }
     }
-    // Also when the content type is not the stream's: closed comes first, as in an append.
+    // Even when the content type is not the stream's: closed comes first, as in an append.
     let other = server.send(batch("application/json", &["1"])).expect(200);
     assert_eq!(statuses(&other), [409]);
 }

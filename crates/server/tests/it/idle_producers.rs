@@ -88,7 +88,7 @@ fn a_batch_and_the_appends_to_many_streams_get_that_memory_and_are_stored_once()
 }
 
 #[test]
-fn the_retry_of_a_forgotten_producer_is_refused_also_after_restarts() {
+fn the_retry_of_a_forgotten_producer_is_refused_even_after_restarts() {
     let (mut server, clock) = small_server();
     fill_log(&server);
     clock.pass(MINUTE);

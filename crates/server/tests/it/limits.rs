@@ -161,7 +161,7 @@ fn a_stream_of_a_small_server_remembers_ten_thousand_producers() {
     assert_eq!(refused.value()["limit_name"], "max-producers");
     // Those that are known go on.
     one_more("0-0", 1).expect(200);
-    // A temporary producer has room too, also if its first attempt was lost.
+    // A temporary producer has room too, even if its first attempt was lost.
     let retry = || post("/demo/s?retry_age_ms=60000").producer("hw-tmp-page", 0, 0).text("x");
     server.send(retry()).expect(200);
     server.send(retry()).expect(204);

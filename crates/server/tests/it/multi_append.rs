@@ -167,7 +167,7 @@ fn payment(payer: &str) -> Request {
 }
 
 #[test]
-fn with_the_level_a_partial_repetition_stores_nothing_also_after_a_restart() {
+fn with_the_level_a_partial_repetition_stores_nothing_even_after_a_restart() {
     let mut server = Headwater::with(|config| config.refuses_partial_repetitions = true);
     server.send(payment("first")).expect(200);
     for restart in RESTARTS {

@@ -254,7 +254,7 @@ fn a_long_poll_ends_at_its_timeout_with_a_creation_and_with_a_deletion() {
 }
 
 #[test]
-fn a_long_poll_ends_when_its_client_leaves_also_after_a_late_body() {
+fn a_long_poll_ends_when_its_client_leaves_even_after_a_late_body() {
     let server = Headwater::with(no_timeouts);
     server.create("/demo/a", JSON, "");
     let (mut poll, body) = (server.connect(), r#"{"streams":{"a":"-1"}}"#);

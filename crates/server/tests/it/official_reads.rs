@@ -129,7 +129,7 @@ fn each_read_gives_an_event_the_offset_after_it() {
 }
 
 #[test]
-fn long_and_joined_events_get_their_offsets_also_in_a_fork() {
+fn long_and_joined_events_get_their_offsets_even_in_a_fork() {
     let mut server = with_both_settings();
     server.create(STREAM, JSON, "");
     let mut expected = append_events(&server, STREAM, &[1, 700_000, 2]);

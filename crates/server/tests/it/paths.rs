@@ -78,7 +78,7 @@ fn a_path_that_cannot_be_read_is_400_on_every_surface() {
 }
 
 #[test]
-fn an_unknown_sub_resource_is_404_also_on_a_stream_that_exists() {
+fn an_unknown_sub_resource_is_404_even_on_a_stream_that_exists() {
     let server = Headwater::start();
     for (stream, below) in SURFACES {
         let stream = if below.is_empty() { format!("{stream}/s") } else { stream.to_owned() };

@@ -39,7 +39,7 @@ fn streams_that_only_forks_hold_count() {
 }
 
 #[test]
-fn the_server_stream_limit_is_409_also_after_a_restart() {
+fn the_server_stream_limit_is_409_even_after_a_restart() {
     let mut server = Headwater::with(|config| config.limits.quotas.streams_max = Some(3));
     server.create("/demo/a", "text/plain", "x");
     server.create("/demo/b", "text/plain", "");

@@ -22,7 +22,7 @@ fn filled(server: &Headwater, clock: &ManualClock) -> u64 {
 }
 
 #[test]
-fn since_begins_at_the_first_message_of_that_time_also_in_a_fork_and_after_a_restart() {
+fn since_begins_at_the_first_message_of_that_time_even_in_a_fork_and_after_a_restart() {
     let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     let began = filled(&server, &clock);

@@ -47,7 +47,7 @@ pub(crate) struct Headwater {
     begin: Begin,
 }
 
-/// How a server is started, also when it is started again.
+/// How a server is started and restarted.
 type Begin = Box<dyn Fn(Config) -> Server + Send + Sync>;
 
 impl Headwater {
@@ -60,7 +60,7 @@ impl Headwater {
         Self::begin(change, Box::new(|config| Server::start(config).unwrap()))
     }
 
-    /// Starts, also after a restart, with a clock that the test sets.
+    /// Starts and restarts with a clock that the test sets.
     pub(crate) fn at<C: Clock + Clone + 'static>(clock: C) -> Self {
         Self::at_with(clock, |_| {})
     }

@@ -124,7 +124,7 @@ impl Repair {
             self.refreshed = true;
         }
         for no in self.unnamed.drain(..) {
-            // No one reads the file. If it cannot be removed, upkeep tries again.
+            // No one reads the file. If it cannot be removed, maintenance tries again.
             drop(disk.remove(&log_file::path(no)));
         }
         while let Some(no) = self.unused.last() {

@@ -19,10 +19,10 @@ impl<T: Send> Store<T> {
     ///
     /// # Errors
     /// `Io` if one is deleted or replaced. Until a later call finds all, the store serves reads,
-    /// but refuses writes and does no upkeep.
+    /// but refuses writes and does no maintenance.
     pub fn check_files(&self) -> Result<()> {
         // Files are removed only under this lock.
-        let state = self.upkeep.lock();
+        let state = self.maintenance.lock();
         let lost = self.find_lost_log_file().or_else(|| self.find_deleted_file(&state.manifest));
         self.health.set_deleted_file(lost.clone());
         lost.map_or(Ok(()), |file| Err(file.error()))

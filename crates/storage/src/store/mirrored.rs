@@ -13,7 +13,7 @@ use super::Store;
 use crate::space::Use;
 
 /// A checkpoint is due when a restart would replay this many log files. That limits what a
-/// take-over has to download.
+/// failover has to download.
 const REPLAY_FILES_MAX: FileNo = 64;
 
 /// Smaller log files count as this many bytes in that limit, so that it stays low.
@@ -37,7 +37,7 @@ impl<T: Send> Store<T> {
         let (newest, _) = self.mirror.as_ref().and_then(|_| self.allocator.front())?;
         let needed = checkpoint_bytes / self.options.log_file_bytes.max(FULL_FILE_BYTES_MIN);
         let files_max = FileNo::try_from(2 * needed).unwrap_or(FileNo::MAX).max(REPLAY_FILES_MAX);
-        let files = newest.no.saturating_sub(self.upkeep.lock().manifest.floor);
+        let files = newest.no.saturating_sub(self.maintenance.lock().manifest.floor);
         Some(files_max.saturating_sub(files))
     }
 

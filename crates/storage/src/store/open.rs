@@ -58,7 +58,7 @@ impl Beginning {
             Manifest { version, ..manifest.clone() }.store(disk)?;
             manifest.version = version;
         }
-        // If a file cannot be removed, upkeep reports it and tries again.
+        // If a file cannot be removed, maintenance reports it and tries again.
         drop(checkpoint::remove_unnamed(disk, manifest));
         drop(checkpoint::remove_unfinished(disk, manifest));
         Ok(())
@@ -78,7 +78,7 @@ impl<T: Send> Store<T> {
     /// log entries to `visitor`, repairs the effects of an unclean stop, and starts a new log.
     ///
     /// If the disk accepts no writes, an existing directory is opened nevertheless. Reads work, all
-    /// writes are refused as `Full`, and upkeep completes the start when there is space.
+    /// writes are refused as `Full`, and maintenance completes the start when there is space.
     ///
     /// # Errors
     /// `Corrupt` for damage, and `Format` for an unsupported version. Both leave all files
@@ -178,7 +178,7 @@ impl<T: Send> Store<T> {
         if let Some(left) = &mut *beginning {
             left.run(&*self.disk, &self.location)?;
             let has_removed_all = compaction::remove_unnamed(&*self.disk, &left.manifest.segments);
-            self.upkeep.lock().may_have_leftover_segments = !has_removed_all;
+            self.maintenance.lock().may_have_leftover_segments = !has_removed_all;
             self.mirror_files(&left.manifest);
             *beginning = None;
             self.health.set_waiting(false);
@@ -247,7 +247,7 @@ impl<T: Send> Store<T> {
             has_deletions: AtomicBool::new(false),
             allocation_timeout: AllocationTimeout::new(options.allocation_timeout),
             retries: Retries::default(),
-            upkeep: Mutex::new(ManifestState::new(manifest)),
+            maintenance: Mutex::new(ManifestState::new(manifest)),
             recovery: report,
             beginning: Mutex::new(Some(beginning)),
             disk,

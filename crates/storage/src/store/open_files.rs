@@ -269,7 +269,7 @@ impl DiskFile for File {
 
     fn read_now(&self, buf: &mut [u8], position: u64) -> io::Result<Option<usize>> {
         let handle = self.handle.try_read();
-        // Opening the file would have to wait for the disk, also if another thread does it.
+        // Opening the file would have to wait for the disk, even if another thread does it.
         let Some(Some(file)) = handle.as_deref() else { return Ok(None) };
         self.used.store(self.shared.openings.load(Ordering::Relaxed), Ordering::Relaxed);
         file.read_now(buf, position)

@@ -47,7 +47,7 @@ pub enum RewriteProgress {
 impl<T: Send> Store<T> {
     /// The deletions in the manifest.
     pub fn deletions(&self) -> Deletions {
-        self.upkeep.lock().manifest.deletions.clone()
+        self.maintenance.lock().manifest.deletions.clone()
     }
 
     /// Replaces the deletions in the manifest.
@@ -64,7 +64,7 @@ impl<T: Send> Store<T> {
     /// The bytes of all finished log files and segments.
     pub fn stored_bytes(&self) -> u64 {
         let logs: u64 = self.location.indexed_files().iter().map(|(_, file)| file.len).sum();
-        logs + self.upkeep.lock().compacting.segment_bytes
+        logs + self.maintenance.lock().compacting.segment_bytes
     }
 
     /// Ends the log file with group `lsn`, if it has not ended yet. For an essential `usage`, the
@@ -104,7 +104,7 @@ impl<T: Send> Store<T> {
     /// The first and the last number of the segments that may still have data which the running
     /// rewrite has to erase. `None` until these are known, or if there was no segment.
     pub fn segments_to_purge(&self) -> Option<[SegmentNo; 2]> {
-        let state = self.upkeep.lock();
+        let state = self.maintenance.lock();
         let rewrite = state.compacting.rewrite.as_ref()?;
         let [first_unchecked, last] = rewrite.unchecked.filter(|[_, last]| *last > 0)?;
         let wasteful = rewrite.wasteful.iter().map(|segment| segment.no);
@@ -166,7 +166,7 @@ impl<T: Send> Store<T> {
         if !state.is_settled || self.epochs.has_files_before(mark) {
             return Ok(None);
         }
-        for path in super::upkeep::unnamed_checkpoints(&*self.disk, &state.manifest)? {
+        for path in super::maintenance::unnamed_checkpoints(&*self.disk, &state.manifest)? {
             self.remove(&mut state, path);
         }
         let cut = self.disk.list_if_exists(CUT);

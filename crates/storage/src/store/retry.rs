@@ -23,7 +23,7 @@ const QUIET_MS: u64 = 600_000;
 /// The maximum number of unreported failures. Each concerns a different file or type of work.
 const FAILURES_MAX: usize = 1_000;
 
-/// A task of upkeep that can fail independently of the others.
+/// A task of maintenance that can fail independently of the others.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display)]
 pub enum Task {
     /// The writes that the start could not do.
@@ -68,7 +68,7 @@ impl Task {
     }
 }
 
-/// A failed task of upkeep. Repeated failures are reported once.
+/// A failed task of maintenance. Repeated failures are reported once.
 #[derive(Debug)]
 pub struct Failure {
     /// The task.
@@ -147,7 +147,7 @@ impl Retries {
 }
 
 impl<T: Send> Store<T> {
-    /// Runs a step of upkeep, unless the task is in a pause after a failure. A failure is not
+    /// Runs a step of maintenance, unless the task is in a pause after a failure. A failure is not
     /// returned as an error, but reported by [`Store::take_failures`], and the step is tried again
     /// later.
     ///

@@ -1,4 +1,4 @@
-//! What upkeep, compaction and purges share behind the lock of the manifest.
+//! What maintenance, compaction and purges share behind the lock of the manifest.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,8 @@ pub(super) struct ManifestState {
     pub(super) is_settled: bool,
     /// Whether the files were listed that the start could not remove.
     pub(super) is_surveyed: bool,
-    /// Whether segments may be among them. All upkeep would wait for a listing of many segments.
+    /// Whether segments may be among them. All maintenance would wait for a listing of many
+    /// segments.
     pub(super) may_have_leftover_segments: bool,
     /// Whether that listing has failed, so that `leftover` may lack files.
     pub(super) lacks_leftover: bool,
@@ -100,7 +101,7 @@ impl Compacting {
         compacting
     }
 
-    /// Derives what the steps of upkeep need of a new list of segments, so that none scans it.
+    /// Derives what the steps of maintenance need of a new list of segments, so that none scans it.
     pub(super) fn note_segments(&mut self, manifest: &Manifest) {
         self.segment_bytes = total_bytes(&manifest.segments);
         self.merges = Merges::among(&manifest.segments);

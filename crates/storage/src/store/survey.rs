@@ -92,7 +92,7 @@ impl<T: Send> Store<T> {
 
     /// The result of the last [`Store::check_disk_pressure`].
     pub fn is_under_disk_pressure(&self) -> bool {
-        self.upkeep.lock().compacting.survey.waste.is_pressed()
+        self.maintenance.lock().compacting.survey.waste.is_pressed()
     }
 
     fn has_ample_space(&self) -> Result<bool> {

@@ -1,6 +1,6 @@
 //! A survey and a purge read the tables of all segments, which may be in an object store.
 //! They do so in short turns. The pause after a turn is as long as the turn, and belongs to
-//! compaction, expiry and all other upkeep.
+//! compaction, expiry and all other maintenance.
 
 /// A turn ends after this many milliseconds.
 const TURN_MS: u64 = 50;

@@ -41,7 +41,7 @@ fn a_restored_backup_of_a_directory_in_use_has_all_durable_data() {
     for n in 0..12 {
         append(&store, &mut model, stream(3, 1), &[message(n, 200)]);
         if n % 3 == 0 {
-            upkeep(&store);
+            maintenance(&store);
         }
         if n == 5 {
             save_images(&store, [0, 1, 2, 3, 9], |shard| [shard; 5]);
@@ -68,7 +68,7 @@ fn a_preallocated_log_file_without_frames_is_not_copied() {
     let mut model = Model::default();
     while disk.list("log").unwrap().len() == 1 {
         append(&store, &mut model, stream(1, 1), &[message(1, 100)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     back_up(&disk, &place).unwrap();
     restore(&place, &target, OTHER).unwrap();

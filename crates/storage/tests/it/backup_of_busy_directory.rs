@@ -65,14 +65,14 @@ impl Server {
             self.store.blobs().remove(replaced).unwrap();
         }
         self.history.insert(lsn, (self.model.clone(), self.snapshots.values().copied().collect()));
-        upkeep(&self.store);
+        maintenance(&self.store);
     }
 
     fn compact(&self) {
         save(&self.store);
         let all = |_, start, _| NeededData::starting_at(Some(start), true);
         while self.store.compact(&all).unwrap() {}
-        upkeep(&self.store);
+        maintenance(&self.store);
     }
 
     /// Sometimes changes the directory before a call of the backup.

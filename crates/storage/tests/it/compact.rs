@@ -50,7 +50,7 @@ impl World {
             steps += 1;
             assert!(steps < 100_000, "compaction ends");
         }
-        upkeep(store);
+        maintenance(store);
         steps
     }
 
@@ -139,7 +139,7 @@ fn needed_bytes_stay_readable_through_random_compactions() {
                     let new: Vec<_> =
                         (0..count).map(|n| message(step as u64 * 8 + n, len as usize)).collect();
                     append(&store, &mut world.model, id, &new);
-                    upkeep(&store);
+                    maintenance(&store);
                 }
             }
         }
@@ -163,7 +163,7 @@ fn fill(store: &TestStore, world: &mut World, streams: u64, rounds: u64, len: us
             let id = stream((n % 4) as u8, n);
             append(store, &mut world.model, id, &[message(round * 1_000 + n, len)]);
         }
-        upkeep(store);
+        maintenance(store);
     }
 }
 
@@ -269,7 +269,7 @@ fn a_checkpoint_at_the_end_of_a_log_file_covers_that_file() {
         let mut round = store.begin_checkpoint().unwrap();
         round.add(id.shard(), store.durable(), b"image").unwrap();
         append(&store, &mut world.model, id, &[message(n, 90)]);
-        upkeep(&store);
+        maintenance(&store);
         store.finish_checkpoint(round).unwrap();
         world.floors.insert(id, world.model.tail(id));
         store.note_freed(1 << 20);
@@ -301,7 +301,7 @@ fn a_batch_of_log_files_becomes_one_segment() {
     let mut world = World::default();
     while segments(&disk) == 0 {
         append(&store, &mut world.model, stream(1, 1), &[message(1, 100)]);
-        upkeep(&store);
+        maintenance(&store);
         save(&store);
         world.compact(&store);
     }
@@ -349,7 +349,7 @@ fn bytes_on_both_sides_of_a_gap_keep_their_offsets() {
     let (mut model, id) = (Model::default(), stream(1, 1));
     for n in 0..200 {
         append(&store, &mut model, id, &[message(n, 100)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     save(&store);
     let gap = Offset(3_000)..Offset(8_000);
@@ -379,7 +379,7 @@ fn adjacent_runs_of_different_streams_are_not_merged() {
             }
             append(&store, &mut world.model, stream(1, 2 * pair + 1), &[message(pair, 60)]);
         }
-        upkeep(&store);
+        maintenance(&store);
     }
     for pair in 0..20 {
         world.floors.insert(stream(1, 2 * pair + 1), Offset(60 * pair));
@@ -435,7 +435,7 @@ fn an_open_reader_delays_the_removal_of_compacted_files() {
     assert_eq!(used(&disk, "log/"), before, "the reader needs every file");
     check_range(&mut reader, &messages, Offset::ZERO, tail).unwrap();
     drop(reader);
-    upkeep(&store);
+    maintenance(&store);
     assert!(used(&disk, "log/") < before / 3);
 }
 
@@ -448,7 +448,7 @@ fn a_reader_continues_when_the_file_that_it_has_just_read_is_removed() {
         let (mut world, id) = (World::default(), stream(1, 1));
         for n in 0..150 {
             append(&store, &mut world.model, id, &[message(n, 80)]);
-            upkeep(&store);
+            maintenance(&store);
         }
         save(&store);
         let (before, wanted) = world.model.messages(id).split_at(skipped);
@@ -475,7 +475,7 @@ fn a_slow_reader_protects_only_files_that_it_has_yet_to_read() {
         for round in 0..2 {
             for n in 0..300 {
                 append(&store, &mut world.model, id, &[message(round * 1_000 + n, 80)]);
-                upkeep(&store);
+                maintenance(&store);
             }
             fill(&store, &mut world, 16, 40, 60);
         }
@@ -500,7 +500,7 @@ fn a_slow_reader_protects_only_files_that_it_has_yet_to_read() {
         while (bytes.len() as u64) < tail.0 * 2 / 3 {
             bytes.extend_from_slice(&reader.next().unwrap().unwrap().bytes);
         }
-        upkeep(&store);
+        maintenance(&store);
         let rest = used(&disk, "log/") + used(&disk, "segment/");
         assert!(rest < held * 2 / 3, "{rest} of {held}: what was read goes, too");
         while let Some(chunk) = reader.next().unwrap() {
@@ -508,7 +508,7 @@ fn a_slow_reader_protects_only_files_that_it_has_yet_to_read() {
         }
         assert!(bytes == messages.concat());
         drop(reader);
-        upkeep(&store);
+        maintenance(&store);
         assert!(used(&disk, "segment/") == 0 && used(&disk, "log/") < before / 8);
     }
 }

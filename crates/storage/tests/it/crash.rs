@@ -177,7 +177,7 @@ impl World {
             self.dirty.push(id.shard());
         }
         let reservation = match store.reserve(group_bytes(&group), Use::Normal) {
-            // Until upkeep has taken room for the next time.
+            // Until maintenance has taken room for the next time.
             Err(error) if error.kind == Kind::Full && self.had_no_room => return Ok(()),
             reservation => reservation?,
         };

@@ -15,7 +15,7 @@ fn directory(clean: bool) -> (MemDisk, Model) {
         for n in 0..8 {
             let messages = [message(n, 60), message(n + 100, 30)];
             append(&store, &mut model, stream((n % 2) as u8, 1), &messages);
-            upkeep(&store);
+            maintenance(&store);
         }
         if log_id == 1 {
             let mut round = store.begin_checkpoint().unwrap();
@@ -106,7 +106,7 @@ fn damage_in_an_old_file_leaves_the_others_readable() {
     let mut model = Model::default();
     for n in 0..300 {
         append(&store, &mut model, stream(1, 1), &[message(n, 100)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     append(&store, &mut model, stream(2, 2), &[message(1, 100)]);
     save_images(&store, [1, 2], |_| b"image");

@@ -176,7 +176,7 @@ fn committed_data_survives_restarts_on_a_real_file_system() {
         check_all(&store, &model).unwrap();
         for n in 0..200 {
             append(&store, &mut model, stream(1, n % 3), &[message(n, 100), message(n + 1, 7)]);
-            upkeep(&store);
+            maintenance(&store);
         }
         check_all(&store, &model).unwrap();
         if log_id == 2 {

@@ -101,7 +101,7 @@ fn a_restore_returns_the_error_of_its_source_or_target() {
 
 #[test]
 fn a_start_returns_the_error_of_a_read() {
-    // A start also lists these to remove unused files, which upkeep tries again.
+    // A start also lists these to remove unused files, which maintenance tries again.
     let reads = |call, path: &str| match call {
         Call::List => !["checkpoint", "segment"].contains(&path),
         _ => matches!(call, Call::Open | Call::Read),
@@ -150,7 +150,7 @@ fn a_purge_removes_a_leftover_file_that_the_start_could_not_list() {
 }
 
 #[test]
-fn upkeep_removes_a_leftover_segment_that_the_start_could_not_remove() {
+fn maintenance_removes_a_leftover_segment_that_the_start_could_not_remove() {
     let disk = MemDisk::new();
     save(&Store::open(shared(&disk), small(), start(1), &mut Recorder::default()).unwrap());
     disk.create(&headwater_format::segment::path(7)).unwrap();
@@ -162,7 +162,7 @@ fn upkeep_removes_a_leftover_segment_that_the_start_could_not_remove() {
     });
     let store = Store::open(hooked, small(), start(2), &mut Recorder::default()).unwrap();
     assert_eq!(disk.list("segment").unwrap().len(), 1);
-    upkeep(&store);
+    maintenance(&store);
     assert!(disk.list("segment").unwrap().is_empty());
 }
 

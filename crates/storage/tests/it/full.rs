@@ -21,7 +21,7 @@ fn fill(store: &TestStore, model: &mut Model) {
                 model.append(stream(1, 1), &[message(n, 10_000)]);
                 store.enqueue(reservation, &group, n);
                 commit(store);
-                upkeep(store);
+                maintenance(store);
             }
             Err(error) => {
                 assert_eq!(error.kind, Kind::Full, "{error}");
@@ -47,7 +47,7 @@ fn normal_use_stops_at_the_reserve_and_essential_use_continues() {
             headwater_storage::Entry { data: None, encoded: vec![7; 1_000].into(), ..entry };
         store.enqueue(reservation, &[entry], 0);
         commit(&store);
-        upkeep(&store);
+        maintenance(&store);
         essential += 1_000;
     }
     model.streams.remove(&stream(2, 2));
@@ -90,7 +90,7 @@ fn reserved_groups_can_be_written_on_a_full_disk() {
         }
     }
     commit(&store);
-    upkeep(&store);
+    maintenance(&store);
     check_all(&store, &model).unwrap();
     store.seal(NodeTime(1)).unwrap();
 }
@@ -132,7 +132,7 @@ fn a_full_copy_on_write_disk_refuses_only_new_data() {
     check_all(&store, &model).unwrap();
     assert_eq!(store.reserve(100, Use::Essential).err().unwrap().kind, Kind::Full);
     disk.set_capacity(DISK);
-    upkeep(&store);
+    maintenance(&store);
     append(&store, &mut model, stream(1, 1), &[message(1, 1_000)]);
     drop(store);
     let (store, _) = open_with(&disk, 3, options()).unwrap();
@@ -176,7 +176,7 @@ fn a_group_larger_than_a_log_file_gets_a_file_of_its_size() {
     for n in 0..10 {
         append(&store, &mut model, stream(1, 1), &[message(n, 100)]);
         append(&store, &mut model, stream(1, 1), &[message(n, 100_000)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     check_all(&store, &model).unwrap();
     drop(store);

@@ -39,7 +39,7 @@ pub(crate) fn example(version: u32) -> (MemDisk, Model) {
             let messages = [message(n, 40), message(n + 50, 150)];
             let count = 1 + (n % 2) as usize;
             append(&store, &mut model, stream((n % 2) as u8, 1), &messages[..count]);
-            upkeep(&store);
+            maintenance(&store);
         }
         let bare = Entry { shard: ShardNo(9), encoded: b"no data"[..].into(), data: None };
         let mut timed = model.append(stream(2, 2), &[message(99, 10)]);
@@ -67,7 +67,7 @@ fn regroup(store: &TestStore) {
     save_images(store, [0, 1, 2, 9], |shard| [shard; 5]);
     let all = |_, start, _| NeededData::starting_at(Some(start), true);
     while store.compact(&all).unwrap() {}
-    upkeep(store);
+    maintenance(store);
 }
 
 pub(crate) fn load(version: u32) -> MemDisk {

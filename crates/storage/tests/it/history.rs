@@ -1,4 +1,4 @@
-//! What reads and upkeep cost in a store with many segments, in calls of the disk.
+//! What reads and maintenance cost in a store with many segments, in calls of the disk.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -40,7 +40,7 @@ fn written(stream_of: impl Fn(u64) -> StreamId) -> (MemDisk, Model) {
     // The last message stays in the open log file.
     for no in 0..=SEGMENTS {
         append(&world.store, &mut model, stream_of(no), &[message(no, MESSAGE_BYTES as usize)]);
-        upkeep(&world.store);
+        maintenance(&world.store);
     }
     save(&world.store);
     while world.step(0) {}
@@ -172,12 +172,12 @@ fn a_read_does_not_depend_on_the_older_segments_that_it_probes() {
 }
 
 #[test]
-fn upkeep_does_not_list_the_segments_again_after_a_start() {
+fn maintenance_does_not_list_the_segments_again_after_a_start() {
     let disk = AGED.0.copy();
     let unnamed = segment::path(9_999);
     disk.create(&unnamed).unwrap();
     let world = World::open(disk, options());
-    upkeep(&world.store);
+    maintenance(&world.store);
     save(&world.store);
     assert_eq!(take(&world.counts.segment_listings), 1);
     assert!(world.disk.open(&unnamed).is_err());

@@ -91,7 +91,7 @@ fn a_fork_reads_its_ancestors_up_to_the_cut_and_then_its_own_bytes() {
     for fork in [&middle, &leaf_1, &leaf_2, &leaf_3, &leaf_4] {
         check(&store, fork);
     }
-    upkeep(&store);
+    maintenance(&store);
     drop(store);
     let (store, _) = open(&disk, 2);
     for fork in [&middle, &leaf_1, &leaf_2, &leaf_3, &leaf_4] {

@@ -36,7 +36,7 @@ fn about_to_compact() -> (MemDisk, Arc<TestStore>, Model, BeforeOpen) {
     let mut model = Model::default();
     for n in 0..60 {
         append(&store, &mut model, stream(1, 1), &[message(n, 100)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     let mut round = store.begin_checkpoint().unwrap();
     round.add(ShardNo(1), store.durable(), b"image").unwrap();
@@ -48,7 +48,7 @@ fn about_to_compact() -> (MemDisk, Arc<TestStore>, Model, BeforeOpen) {
 fn compact(store: &TestStore) {
     let all = |_: StreamId, start, _| NeededData::starting_at(Some(start), true);
     while store.compact(&all).unwrap() {}
-    upkeep(store);
+    maintenance(store);
 }
 
 /// Runs `lookup` with a whole compaction between its finding a file and opening it.
@@ -59,7 +59,7 @@ fn race<T>(lookup: impl Fn(&TestStore, &Model) -> Result<T, Error>) -> T {
     *before_open.lock() = Some(Box::new(move || compact(&other)));
     let found = lookup(&store, &model);
     assert!(before_open.lock().is_none(), "the lookup opened a file");
-    upkeep(&store);
+    maintenance(&store);
     let after = disk.list("log").unwrap();
     assert!(after.len() < before.len() / 2, "the compaction was for real: {before:?} {after:?}");
     found.unwrap_or_else(|error| panic!("{error}"))

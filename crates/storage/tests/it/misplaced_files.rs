@@ -31,19 +31,19 @@ fn directory(clean: bool) -> (MemDisk, MemDisk, Model) {
     let earlier = disk.copy();
     for n in 0..8 {
         append(&store, &mut model, stream(3, 1 + n % 2), &[message(n, 200), message(n, 30)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     save(&store);
     let all = |_, start, _| NeededData::starting_at(Some(start), true);
     while store.compact(&all).unwrap() {}
     for n in 0..8 {
         append(&store, &mut model, stream(3, 1), &[message(50 + n, 200)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     save(&store);
     for n in 0..8 {
         append(&store, &mut model, stream(3, 2), &[message(70 + n, 200)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     if clean {
         store.seal(headwater_core::ids::NodeTime(4_000)).unwrap();

@@ -36,7 +36,7 @@ impl World {
             let message = message(self.is_needed.len() as u64 + 1, MESSAGE_BYTES as usize);
             append(store, &mut self.model, id(), &[message]);
             self.is_needed.push(true);
-            upkeep(store);
+            maintenance(store);
         }
     }
 
@@ -54,7 +54,7 @@ impl World {
     fn rewrite(&mut self, store: &TestStore) -> u64 {
         let through = store.durable();
         while store.end_log_file(through, Use::Essential) != LogFileEnd::Done {
-            upkeep(store);
+            maintenance(store);
             append(store, &mut self.model, stream(0, 1), &[message(0, 1)]);
         }
         save(store);

@@ -26,7 +26,7 @@ fn a_crash_loses_nothing_that_was_committed() {
         check_all(&store, &model).unwrap();
         some_frames(&store, &mut model, 70);
         if log_id % 2 == 0 {
-            upkeep(&store);
+            maintenance(&store);
         }
     }
     let (store, recorder) = open(&disk, 10);
@@ -118,7 +118,7 @@ fn torn() -> (FaultDisk, Model) {
     let store = open_crashed(&disk, 1);
     for n in 0..150 {
         append(&store, &mut model, stream(1, n % 3), &[message(n, 200)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     save(&store);
     for n in 0..150 {
@@ -154,7 +154,7 @@ fn a_start_on_an_unwritable_disk_serves_reads_and_resumes_writes_later() {
             }
             assert_eq!((refused, writable), (Some(Kind::Full), false), "after {after} calls");
             check_all(&store, &model).unwrap();
-            upkeep(&store);
+            maintenance(&store);
             append(&store, &mut model, stream(1, 1), &[message(9, 200)]);
             check_all(&store, &model).unwrap();
             drop(store);

@@ -37,7 +37,7 @@ impl Site {
     fn write(&mut self, count: u64) {
         for seed in 0..count {
             append(&self.store, &mut self.model, stream(1, 0), &[message(seed, 1_000)]);
-            upkeep(&self.store);
+            maintenance(&self.store);
         }
     }
 

@@ -83,7 +83,7 @@ fn entries_whose_check_has_expired_are_not_sent_as_file_ranges() {
     for (seed, len) in (0..).zip([100_000, 700_000]) {
         append(&store, &mut model, id, &[message(seed, len)]);
     }
-    upkeep(&store);
+    maintenance(&store);
     age(&store);
     let (first_time, _) = check(&store, &model, id, 0);
     assert_eq!(first_time, 0);
@@ -125,11 +125,11 @@ fn small_messages_are_sent_as_file_ranges_after_compaction() {
         append(&store, &mut model, stream(seed as u8 % 3, 1), &[message(seed, 500)]);
     }
     assert_eq!(check(&store, &model, stream(1, 1), 0), (0, 0));
-    upkeep(&store);
+    maintenance(&store);
     save(&store);
     let all = |_, start, _| NeededData::starting_at(Some(start), start > Offset::ZERO);
     while store.compact(&all).unwrap() {}
-    upkeep(&store);
+    maintenance(&store);
     // The first reader checks what the second is sent.
     check(&store, &model, stream(1, 1), 0);
     let (as_ranges, pieces) = check(&store, &model, stream(1, 1), 0);

@@ -31,7 +31,7 @@ fn any_range_of_mixed_appends_is_read_across_files_and_the_start_of_the_cache() 
         let len = if rng.one_in(100) { 5_000 } else { 1 + rng.below(30) as usize };
         let messages = vec![message(no, len); if rng.one_in(40) { 3 } else { 1 }];
         append(&store, &mut model, stream(1, rng.below(2)), &messages);
-        upkeep(&store);
+        maintenance(&store);
     }
     let messages = model.messages(id);
     for _ in 0..100 {

@@ -165,7 +165,7 @@ pub(crate) fn append(store: &TestStore, model: &mut Model, id: StreamId, message
     assert!(store.durable() >= lsn);
 }
 
-pub(crate) fn upkeep(store: &TestStore) {
+pub(crate) fn maintenance(store: &TestStore) {
     while store.maintain().unwrap() {}
 }
 

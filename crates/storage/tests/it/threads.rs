@@ -51,7 +51,7 @@ fn concurrent_appends_reads_commits_and_maintenance_lose_no_data() {
             }
         })
     };
-    let upkeep = {
+    let maintenance = {
         let (store, stop) = (Arc::clone(&store), Arc::clone(&stop));
         std::thread::spawn(move || {
             while !stop.load(Ordering::SeqCst) {
@@ -75,7 +75,7 @@ fn concurrent_appends_reads_commits_and_maintenance_lose_no_data() {
     let models: Vec<_> = writers.into_iter().map(|writer| writer.join().unwrap()).collect();
     stop.store(true, Ordering::SeqCst);
     log_writer.join().unwrap();
-    upkeep.join().unwrap();
+    maintenance.join().unwrap();
     assert_eq!(store.durable(), Lsn(u64::from(WRITERS) * APPENDS));
     store.seal(NodeTime(2)).unwrap();
     let (store, _) = open(&disk, 2);
@@ -100,7 +100,7 @@ fn concurrent_reads_with_few_open_files_and_small_caches_succeed_during_compacti
     let mut model = Model::default();
     for (n, shard) in (0..300).zip((0..WRITERS).cycle()) {
         append(&store, &mut model, stream(shard, 1), &[message(n, 2_000)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     save_images(&store, 0..WRITERS, |_| b"image");
     let is_compacted = AtomicBool::new(false);

@@ -72,11 +72,11 @@ fn rich() -> (MemDisk, Model) {
     let (store, _) = open_with(&disk, 3, golden::options()).unwrap();
     for n in 0..8 {
         append(&store, &mut model, stream(3, 1 + n % 2), &[message(n, 200), message(n, 30)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     save_images(&store, [0, 1, 2, 3, 9], |shard| [shard; 5]);
     append(&store, &mut model, stream(3, 1), &[message(50, 100)]);
-    upkeep(&store);
+    maintenance(&store);
     store.seal(headwater_core::ids::NodeTime(4_000)).unwrap();
     (disk, model)
 }
@@ -272,7 +272,7 @@ fn compaction_leaves_a_directory_that_is_intact_at_every_step() {
     let mut model = Model::default();
     for n in 0..30 {
         append(&store, &mut model, stream((n % 3) as u8, 1), &[message(n, 120)]);
-        upkeep(&store);
+        maintenance(&store);
         if n % 10 == 9 {
             save_images(&store, 0..3, |_| b"image");
         }
@@ -297,7 +297,7 @@ fn a_directory_is_intact_after_the_removal_of_the_unneeded_file_with_its_seal() 
     append(&store, &mut model, kept, &[message(0, 120)]);
     for n in 0..20 {
         append(&store, &mut model, deleted, &[message(n, 120)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     store.seal(headwater_core::ids::NodeTime(4_000)).unwrap();
 
@@ -331,11 +331,11 @@ fn damage_in_long_messages_is_reported_with_its_offset() {
     let mut model = Model::default();
     for n in 0..12 {
         append(&store, &mut model, stream(1, n % 2), &[message(n, 250_000)]);
-        upkeep(&store);
+        maintenance(&store);
     }
     save(&store);
     while store.compact(&|_, start, _| NeededData::starting_at(Some(start), true)).unwrap() {}
-    upkeep(&store);
+    maintenance(&store);
     let (notes, _) = scan(&disk);
     assert!(notes.worst() <= Some(Verdict::Torn), "{:?}", notes.findings);
     for (id, messages) in &model.streams {

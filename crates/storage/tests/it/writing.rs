@@ -19,7 +19,7 @@ fn committed_data_is_readable_before_and_after_a_restart() {
         append(&store, &mut model, id, &messages);
     }
     check_all(&store, &model).unwrap();
-    upkeep(&store);
+    maintenance(&store);
     check_all(&store, &model).unwrap();
     store.seal(NodeTime(3_000)).unwrap();
     drop(store);
@@ -243,7 +243,7 @@ fn small_messages_are_read_in_few_chunks() {
     for n in 0..200 {
         append(&store, &mut model, id, &[message(n, 20)]);
     }
-    upkeep(&store);
+    maintenance(&store);
     let pieces = || chunks(&mut store.read(id, None, Offset::ZERO, model.tail(id))).unwrap().len();
     let in_memory = pieces();
     store.forget_newest();

@@ -19,7 +19,7 @@ mod build;
 mod edit;
 
 /// Steps of background work after a start.
-const UPKEEP_STEPS: usize = 12;
+const MAINTENANCE_STEPS: usize = 12;
 
 /// The file that a start replaces or creates.
 const DROPPED: [&str; 1] = ["MANIFEST.tmp"];
@@ -56,7 +56,7 @@ pub(crate) fn run(data: &[u8]) {
         Ok(engine) => {
             check_removed(&before, &disk, &engine);
             read_all(&engine, exact);
-            for _ in 0..UPKEEP_STEPS {
+            for _ in 0..MAINTENANCE_STEPS {
                 if engine.maintain().is_err() || engine.commit().is_err() {
                     break;
                 }

@@ -55,7 +55,7 @@ impl Host {
     }
 
     /// Stops the server and starts a new one on the same data. Of three nodes, the owner stays:
-    /// a take-over would add real time to the clock of the test.
+    /// a failover would add real time to the clock of the test.
     pub fn restart(&mut self) {
         self.stop_from(usize::from(self.servers.len() > 1));
         self.start_missing();

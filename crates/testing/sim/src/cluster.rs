@@ -10,7 +10,7 @@
 //! Start reading at `chaos.rs` and `process.rs`. `ledger.rs` checks the responses, and `bucket.rs`
 //! the objects. `shortcut.rs` has bugs that these checks must find. `scenarios.rs`, `progress.rs`,
 //! `slow_store.rs`, `slow_listings.rs`, `short_pages.rs`, `replica.rs` and `loss.rs` have planned
-//! faults. `uplinks.rs` has clients of the standbys. `prepared.rs` compares each prepared take-over
+//! faults. `uplinks.rs` has clients of the standbys. `prepared.rs` compares each prepared failover
 //! with a cold one.
 
 mod bucket;
@@ -49,12 +49,12 @@ pub use loss::{
 };
 pub use progress::{crash_loop, refuse_commits, refuse_heartbeats, short_runs};
 pub use replica::restore_unlisted_replica;
-pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_takeovers, ttl_lifetimes};
+pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_failovers, ttl_lifetimes};
 pub use short_pages::{Folder, list_in_short_pages};
 pub use shortcut::Shortcut;
 pub use slow_listings::{
-    Listings, TimedTakeOver, delete_many_unlisted_slots, delete_several_runs,
-    delete_unlisted_slots, sweep_without_listings, time_take_overs,
+    Listings, TimedFailover, delete_many_unlisted_slots, delete_several_runs,
+    delete_unlisted_slots, sweep_without_listings, time_failovers,
 };
 pub use slow_store::{lose_commit, slow_down_store};
 

@@ -7,7 +7,7 @@
 //! ```
 //! Only the rules are the server's own. The store, the network and the processes are small models
 //! without data, so a seed covers minutes of faults in milliseconds. [`crate::cluster`] checks that
-//! no take-over loses data.
+//! no failover loses data.
 
 mod checks;
 mod full_disks;

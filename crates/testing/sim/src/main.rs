@@ -27,7 +27,7 @@ const USAGE: &str = "usage: headwater-sim run [--seeds N] [--start S] [--steps N
        headwater-sim cluster replay --seed S [--trace] [--uplinks] [--bug NAME]
        headwater-sim cluster meta [--seeds N] [--start S] [--uplinks]
        headwater-sim cluster bugs [--seeds N] [--start S] [--bug NAME]
-       headwater-sim cluster takeovers [--seed S] [--stride N]
+       headwater-sim cluster failovers [--seed S] [--stride N]
        headwater-sim failover [--seeds N] [--start S] [--bug NAME]
        headwater-sim failover replay --seed S [--trace] [--bug NAME]
        headwater-sim failover meta [--seeds N] [--start S]
@@ -41,7 +41,7 @@ const USAGE: &str = "usage: headwater-sim run [--seeds N] [--start S] [--steps N
 const VERBS: [&str; 8] =
     ["run", "replay", "meta", "bugs", "sweep", "faults", "damage", "exhaustive"];
 
-const CLUSTER_VERBS: [&str; 5] = ["run", "replay", "meta", "bugs", "takeovers"];
+const CLUSTER_VERBS: [&str; 5] = ["run", "replay", "meta", "bugs", "failovers"];
 
 const FAILOVER_VERBS: [&str; 4] = ["run", "replay", "meta", "bugs"];
 const SPLIT_VERBS: [&str; 5] = ["run", "replay", "meta", "bugs", "deaths"];
@@ -179,7 +179,7 @@ impl Args {
             "faults" => faults(out),
             "damage" => self.damage(out),
             "exhaustive" => self.exhaustive(out),
-            "takeovers" => self.takeovers(out),
+            "failovers" => self.failovers(out),
             "deaths" => self.deaths(out),
             _ => match self.subject {
                 Subject::Engine => self.bugs(out),
@@ -368,8 +368,8 @@ impl Args {
     }
 
     /// Kills two successors in a row, after each pair of their requests.
-    fn takeovers(&self, out: &mut impl Write) -> io::Result<bool> {
-        let seen = cluster::interrupt_takeovers(self.start, self.stride);
+    fn failovers(&self, out: &mut impl Write) -> io::Result<bool> {
+        let seen = cluster::interrupt_failovers(self.start, self.stride);
         match &seen {
             Ok(seen) => {
                 writeln!(out, "{} requests, {} pairs, no violation", seen.requests, seen.pairs)?;
@@ -403,7 +403,7 @@ impl Args {
         Ok(seen.violations.is_empty())
     }
 
-    /// Tries every short sequence of operations and every crash state, also in a used directory
+    /// Tries every short sequence of operations and every crash state, even in a used directory
     /// unless `--empty` is set.
     fn exhaustive(&self, out: &mut impl Write) -> io::Result<bool> {
         let mut fine = true;

@@ -2,7 +2,7 @@
 //!
 //! Each page appends one message. Requests and responses get lost, and pages retry up to minutes
 //! later. Meanwhile the engine crashes or restarts from a checkpoint, its quota changes, and a
-//! delete frees memory. No message may be stored twice, and an idle producer must make room, also
+//! delete frees memory. No message may be stored twice, and an idle producer must make room, even
 //! for a new stream. A retry may be refused only if its stream has forgotten a producer since, and
 //! a stream may forget one only while the memory is full.
 

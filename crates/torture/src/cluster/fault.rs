@@ -15,7 +15,7 @@ pub enum Fault {
     DiskLoss,
     /// SIGSTOP until a standby has taken over, then SIGCONT. It becomes a standby.
     Pause,
-    /// Its connections to the store are cut for less time than a take-over needs.
+    /// Its connections to the store are cut for less time than a failover needs.
     ShortCut,
     /// Its connections to the store are cut until a standby has taken over. It becomes a standby.
     LongCut,

@@ -37,7 +37,7 @@ impl Cluster {
         })
     }
 
-    /// Runs `fault` to its end, if that does not depend on a take-over.
+    /// Runs `fault` to its end, if that does not depend on a failover.
     pub(super) fn run_planned_fault(
         &mut self,
         world: &World,

@@ -113,7 +113,7 @@ impl Splits<'_> {
             sides[usize::from(rng.one_in(2))].interrupt_owner(world, pause)?;
         }
         for side in sides {
-            // Before its take-over, the target passes the request on to the source.
+            // Before its failover, the target passes the request on to the source.
             side.repeat_until(&Request::new("GET", "/-/split"), |answer| {
                 let status = answer.json();
                 status["store"] == side.url.as_str() && status["phase"].is_null()

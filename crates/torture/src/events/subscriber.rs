@@ -157,7 +157,7 @@ impl<'a> Subscriber<'a> {
         self.process(client, wake, rng)
     }
 
-    /// Checks the tails and cursors of a wake. It can be old, also from before a restart.
+    /// Checks the tails and cursors of a wake. It can be old, even from before a restart.
     fn woken(&self, body: &Value) -> Checked<Wake> {
         let token = body["token"].as_str().or(body["callback_token"].as_str());
         let (Some(id), Some(generation), Some(token)) =

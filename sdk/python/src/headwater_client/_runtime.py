@@ -61,7 +61,7 @@ class Runtime:
     async def copy(
         self, source: AsyncIterable[T] | Iterable[T], encode: Callable[[T], bytes], sink: Sink
     ) -> None:
-        """Queues each item of the source. Ends the source, also if it is cancelled."""
+        """Queues each item of the source. Ends the source, even if it is cancelled."""
         iterator = aiter(source) if isinstance(source, AsyncIterable) else _each(source)
         pauses = _Pauses(sink, may_block=not isinstance(source, AsyncIterable | Collection))
         try:

@@ -18,7 +18,7 @@ use crate::runtime::{self, CallersRuntime};
 use crate::subscription::{Delivery, SubscriptionInfo, Wake, WorkOptions};
 use crate::transport::{AgentClient, HttpClient};
 
-/// A blocking client of one server. Clones and handles share its connections, also between threads.
+/// A blocking client of one server. Clones and handles share its connections, even between threads.
 #[derive(Debug, Clone)]
 pub struct Headwater {
     inner: AsyncHeadwater,
@@ -135,7 +135,8 @@ impl Headwater {
         self.map(|inner| inner.multiplex(is_on))
     }
 
-    /// Uses the certificates, proxy and connection pool of `agent`, like [`Self::with_http_client`].
+    /// Uses the certificates, proxy and connection pool of `agent`, like
+    /// [`Self::with_http_client`].
     ///
     /// Each request in flight then takes a thread of a pool. A cancelled request keeps its
     /// connection until the next bytes or the timeout.

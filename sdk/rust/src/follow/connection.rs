@@ -168,7 +168,7 @@ impl Task {
     }
 }
 
-/// Also if its runtime drops the task, the followers go on.
+/// Even if its runtime drops the task, the followers go on.
 impl Drop for Task {
     fn drop(&mut self) {
         self.end_if(|_| true);

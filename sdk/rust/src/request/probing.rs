@@ -85,7 +85,7 @@ impl Request {
         let method = if probe.is_after_204 { Method::HEAD } else { Method::POST };
         let mut request = Self { method, body: Bytes::new(), pin: None, ..self.clone() };
         request.headers.retain(|(name, _)| name.eq_ignore_ascii_case("authorization"));
-        // The server refuses this header alone, also if a route has given the probe a body.
+        // The server refuses this header alone, even if a route has given the probe a body.
         request.header("producer-id", (!probe.is_after_204).then_some("hw-probe"))
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Grant {
     pub(super) claimed_for: Option<Duration>,
 }
 
-/// A task extends it, also while a blocking handler runs. Dropping a claim releases it.
+/// A task extends it, even while a blocking handler runs. Dropping a claim releases it.
 pub(super) struct Lease {
     state: Arc<State>,
     runtime: Handle,

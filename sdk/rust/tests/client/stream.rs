@@ -1,4 +1,4 @@
-//! Streams on each surface, also through `kill -9`.
+//! Streams on each surface, even across `kill -9`.
 
 use std::thread;
 use std::time::Duration;

@@ -112,7 +112,7 @@ fn each_page_is_acknowledged_before_the_next_one() -> Result<()> {
 }
 
 #[test]
-fn the_handler_gets_a_gap_also_if_no_message_is_left() -> Result<()> {
+fn the_handler_gets_a_gap_even_if_no_message_is_left() -> Result<()> {
     let server = Server::new();
     let (subscription, first, _) = subscribe(&server)?;
     let offset = first.append("1")?.offset;

@@ -13,7 +13,7 @@ const WHOLE_PART = /^(start-step|file|source-url|source-document|reasoning-file|
 /** The chunks of one part of the message. */
 type Group = { chunks: UIMessageChunk[]; step: number }
 
-/** Joins the deltas of each part, also if they alternate with those of other parts. */
+/** Joins the deltas of each part, even if they alternate with those of other parts. */
 export function joinDeltas(chunks: UIMessageChunk[]): UIMessageChunk[] {
   const joined: UIMessageChunk[] = []
   const lastOfPart = new Map<string | undefined, number>()

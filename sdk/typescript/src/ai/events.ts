@@ -102,7 +102,7 @@ export function continuedMessage(messages: UIMessage[]): UIMessage | undefined {
 }
 
 /**
- * Names a request by its last message. It is the same in each tab, also if their tools have
+ * Names a request by its last message. It is the same in each tab, even if their tools have
  * returned different results. The Python package computes the same.
  */
 export function requestKey(messages: UIMessage[]): string {

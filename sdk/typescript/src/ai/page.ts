@@ -43,7 +43,7 @@ export class Page {
     return !!readMessages || (!!messages && !setMessages)
   }
 
-  /** The last message of the `Chat`, also if React has not rendered it. */
+  /** The last message of the `Chat`, even if React has not rendered it. */
   get last(): UIMessage | undefined {
     return this.#current()?.messages.at(-1)
   }

@@ -423,7 +423,7 @@ export class ChatStore {
   }
 }
 
-/** Resolves when the application's code has ended too, also after a stop. */
+/** Resolves when the application's code has ended too, even after a stop. */
 function write(
   answer: Stream<ChatEvent>,
   output: ModelOutput,

@@ -54,7 +54,7 @@ interface Relay<T, E> {
 }
 
 /**
- * Returns "stopped" soon after an abort, also while the server is down. `write` goes on in the
+ * Returns "stopped" soon after an abort, even while the server is down. `write` goes on in the
  * background for `retryForMs`, until its own signal is aborted.
  */
 export function withGrace(

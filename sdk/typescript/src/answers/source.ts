@@ -31,7 +31,7 @@ export class SourceReader {
     this.#flush = flush
   }
 
-  /** Ends at the abort, also if the source is silent. */
+  /** Ends at the abort, even if the source is silent. */
   async *read<T>(source: Source<T>): AsyncGenerator<T, void> {
     const items = iteratorOf(source)
     // A synchronous generator can block right after its first item.

@@ -110,7 +110,7 @@ export class Snapshots<T> {
   }
 
   async publish(): Promise<void> {
-    // A log that has loaded nothing has nothing to publish, also after it has closed.
+    // A log that has loaded nothing has nothing to publish, even after it has closed.
     if (Number(this.#offset) === 0) return
     await this.#readHead()
     if (this.#uncovered > 0) await this.#publish(() => true)

@@ -21,7 +21,7 @@ export interface Incoming {
   status: number
   headers: Headers
   chunks: AsyncGenerator<Uint8Array, void>
-  /** Closes the response, also if `chunks` has not been started. */
+  /** Closes the response, even if `chunks` has not been started. */
   cancel: () => void
   /** The response itself, if its body is not a stream. */
   buffered?: Response

@@ -40,7 +40,7 @@ export function isProblem({ headers }: Response, body?: Uint8Array): boolean {
   return errorCodeIn(body) !== undefined
 }
 
-/** The code of the server's refusal, also if a route has wrapped that in its own JSON. */
+/** The code of the server's refusal, even if a route has wrapped that in its own JSON. */
 export function errorCodeIn(body?: Uint8Array): string | undefined {
   return PROBLEM_TYPE.exec(String.fromCharCode(...(body?.subarray(0, BODY_BYTES) ?? [])))?.[1]
 }

@@ -54,7 +54,7 @@ async function sendWithRetries(method: string, sent: Sent) {
 }
 
 async function send(method: string, { fetch, url, init, timeoutMs }: Sent) {
-  // The server refuses this header alone, also if a route has given the probe a body.
+  // The server refuses this header alone, even if a route has given the probe a body.
   const headers = new Headers(method === "POST" ? { "producer-id": "hw-probe" } : {})
   new Headers(init.headers).forEach((value, name) => {
     if (!HEADER_OF_WRITE.test(name)) headers.set(name, value)

@@ -35,7 +35,7 @@ export class Transfer {
 
   readonly cancel = (): void => this.#abort()
 
-  /** Fails at the timeout or a cancellation, also if `step` ignores the signal. */
+  /** Fails at the timeout or a cancellation, even if `step` ignores the signal. */
   readonly timed = async <T>(step: Promise<T>, extraMs = 0): Promise<T> => {
     const timer = setTimeout(() => this.#abort(new Timeout()), this.#limitMs + extraMs)
     try {

@@ -51,7 +51,7 @@ export interface StateDefinition<T, S, Initial = S> {
   /** The state of an empty stream, or a function that returns it. */
   initial: Initial
   /**
-   * Returns the next state, also for an unknown event. It can run twice for one event.
+   * Returns the next state, even for an unknown event. It can run twice for one event.
    * Without `immutable`, it may change its argument.
    */
   fold(state: S, event: T): S

@@ -59,7 +59,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   #serverView?: View<T, S>
   #isViewStale = true
 
-  /** It changes nothing outside the store, since it runs in a render, also on a server. */
+  /** It changes nothing outside the store, since it runs in a render, even on a server. */
   constructor(
     endpoint: Endpoint<T>,
     definition: AnyStateDefinition<T, S>,

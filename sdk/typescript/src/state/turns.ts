@@ -5,7 +5,7 @@ import { throwIfAborted, unlessAborted } from "../signals.js"
 export class Turns {
   #last: Promise<unknown> = Promise.resolve()
 
-  /** A cancelled call ends its turn at once, also if it ignores the signal. */
+  /** A cancelled call ends its turn at once, even if it ignores the signal. */
   take<R>(call: () => Promise<R>, signal?: AbortSignal): Promise<R> {
     if (isolatesRequests) return unlessAborted(call(), signal)
     const result = this.#last.then(() => {

@@ -6,7 +6,7 @@ import { TokenFailure } from "../http/credential.js"
 import { isTemporary } from "../http/retry.js"
 import { Turns } from "./turns.js"
 
-/** In a shorter outage each update makes an attempt, also if the client allows no retries. */
+/** In a shorter outage each update makes an attempt, even if the client allows no retries. */
 const MIN_OUTAGE_MS = 1000
 
 export interface QueuedUpdate<R> {

@@ -1,7 +1,7 @@
 //! `append --chunks`: appends the output of a job as it arrives.
 //!
-//! The job must not notice the server. So its output is read from the start, also during an outage,
-//! and up to its end, also after a refusal.
+//! The job must not notice the server. So its output is read from the start, even during an outage,
+//! and up to its end, even after a refusal.
 
 use std::cell::Cell;
 use std::sync::Arc;

@@ -67,7 +67,7 @@ pub(super) fn lines(
     }
 }
 
-/// Passes on the JSON value of a line as one message, also if it is an array. A blank line has
+/// Passes on the JSON value of a line as one message, even if it is an array. A blank line has
 /// none.
 pub(super) fn json_line(line: &[u8], each: Each<'_>) -> Outcome {
     if line.trim_ascii().is_empty() {

@@ -89,7 +89,7 @@ impl Preparation {
         self.follow(source, newest, host);
     }
 
-    /// The state at the `claim` of this node. `None` if the take-over has to be cold.
+    /// The state at the `claim` of this node. `None` if the failover has to be cold.
     pub fn finish(
         mut self,
         client: &Arc<Client>,
@@ -164,7 +164,7 @@ impl Preparation {
         let is_behind = is_loading && self.confirmed_at > began + SHORT_LOAD;
         if let Some(since) = self.loading_since.take_if(|_| !is_behind) {
             let took = self.confirmed_at.saturating_sub(since);
-            tracing::info!(?took, "this standby has prepared the state for a take-over");
+            tracing::info!(?took, "this standby has prepared the state for a failover");
             host.report(Preparedness::Prepared);
         }
         Ok(())
@@ -191,7 +191,7 @@ impl Preparation {
             tracing::warn!(
                 %reason,
                 retry_in = ?self.pause,
-                "this standby stays cold: a take-over has to load all streams"
+                "this standby stays cold: a failover has to load all streams"
             );
             host.report(Preparedness::Cold);
         }

@@ -114,7 +114,7 @@ pub(crate) fn refusal_state(failure: Failure) -> Health {
     Health { status: problem.status, body }
 }
 
-/// Whether a standby gets requests to an owner, at the latest after a take-over.
+/// Whether a standby gets requests to an owner, at the latest after a failover.
 async fn forwards(config: &Config, cluster: &Cluster) -> bool {
     if let Role::Standby { owner, .. } = cluster.role() {
         // A redirect needs no route from this node to the owner.

@@ -60,7 +60,7 @@ pub(crate) async fn read(
         let changed = pin!(watch.changed());
         metadata = match watch.lookup(engine).await? {
             Ok(newest) => newest,
-            // As at a take-over, the client gets its position. Its next request waits.
+            // As at a failover, the client gets its position. Its next request waits.
             Err(refusal)
                 if refusal.is_of_placement()
                     && poll.needs_position

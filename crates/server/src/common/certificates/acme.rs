@@ -197,7 +197,7 @@ impl Renewer {
     /// Counts and logs the result of an attempt, and plans the next one.
     fn note(&self, obtained: Result<(), Error>, plan: &mut Plan) {
         let (now, good) = (self.clock.wall(), self.good());
-        // Also after a success, since the new certificate may be unusable.
+        // Even after a success, since the new certificate may be unusable.
         let pause = pause_after(plan.failures, good.as_ref());
         let refused = self.http.refused_for();
         match obtained {

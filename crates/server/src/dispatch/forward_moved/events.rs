@@ -1,4 +1,4 @@
-//! Ends a forwarded SSE response as at a take-over, if its source breaks off between events.
+//! Ends a forwarded SSE response as at a failover, if its source breaks off between events.
 //! The `EventSource` of Node.js does not reconnect after a response that was cut off.
 
 use std::future::ready;

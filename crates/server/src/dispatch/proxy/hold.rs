@@ -11,7 +11,7 @@ use crate::config::Config;
 use crate::http::response::signals::ConnectionSignals;
 use crate::http::{Failure, Shutdown};
 
-/// How long a request waits for an owner. A live read should outlast a take-over, because a
+/// How long a request waits for an owner. A live read should outlast a failover, because a
 /// browser does not reconnect after a 503.
 pub(in crate::dispatch) fn time(config: &Config, is_live: bool) -> Duration {
     let (timeout, live) = (config.store.timeout, config.long_poll_timeout);

@@ -20,7 +20,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// How long the owner may take to say whether its disk is full.
 const DISK_ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Checks also fail in each take-over. Their cause is logged when they have failed for this long,
+/// Checks also fail in each failover. Their cause is logged when they have failed for this long,
 /// or as soon as the heartbeat shows that the owner serves.
 const LOG_CAUSE_AFTER: Duration = Duration::from_secs(10);
 

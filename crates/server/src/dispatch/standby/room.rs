@@ -1,4 +1,4 @@
-//! Gathers the facts for [`Occupancy`](crate::node::cluster::Occupancy), also after the promotion.
+//! Gathers the facts for [`Occupancy`](crate::node::cluster::Occupancy), even after the promotion.
 //! Only a full node sends requests for that.
 
 use std::io;

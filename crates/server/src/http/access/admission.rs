@@ -231,7 +231,7 @@ impl Access {
         permission.check(target, head.uri.query(), admit).is_ok()
     }
 
-    /// The sender of a request with a valid credential, also if the request is refused or proxied.
+    /// The sender of a request with a valid credential, even if the request is refused or proxied.
     pub(crate) fn sender(&self, head: &Parts) -> Option<Principal> {
         let identify =
             || self.auth.as_ref()?.admit_if(head, self.source.now().wall, |_| Ok(())).ok();

@@ -27,7 +27,7 @@ impl Access {
         self.config.limits.quotas.buckets_with_shares(self.source.bucket_count())
     }
 
-    /// The tenant of a request, also before it is authorized.
+    /// The tenant of a request, even before it is authorized.
     pub(crate) fn tenant_of(&self, head: &Parts) -> Tenant {
         self.tenant(self.permitted_bucket(head).as_ref().map_or("", BucketId::as_str))
     }

@@ -29,7 +29,7 @@ impl Peer {
     }
 }
 
-/// The client of a request, also behind proxies. Known if the settings need it, or
+/// The client of a request, even behind proxies. Known if the settings need it, or
 /// after a failure.
 pub(crate) fn client(config: &Config, head: &Parts) -> Option<trusted_proxies::Client> {
     let Peer(address) = head.extensions.get::<Peer>()?;
@@ -37,7 +37,7 @@ pub(crate) fn client(config: &Config, head: &Parts) -> Option<trusted_proxies::C
 }
 
 /// `path` as an absolute URL: below the public URL, or with the scheme and host that the client
-/// used, also through a proxy.
+/// used, even through a proxy.
 pub(crate) fn absolute(config: &Config, head: &Parts, path: &str) -> String {
     if let Some(base) = &config.public_url {
         return format!("{}{path}", base.trim_end_matches('/'));

@@ -155,7 +155,7 @@ impl EncoderPermit {
     }
 }
 
-/// Whether a client accepts gzip, also if it prefers zstd.
+/// Whether a client accepts gzip, even if it prefers zstd.
 pub(crate) fn accepts_gzip(head: &Parts) -> bool {
     // Of two qualities of a coding, the first one counts.
     let lines = head.headers.get_all(header::ACCEPT_ENCODING).iter();

@@ -397,7 +397,7 @@ fn broken(fault: &EngineError) -> Problem {
     problem
 }
 
-/// The `Link` by which a 421 names the other cluster, also without a body.
+/// The `Link` by which a 421 names the other cluster, even without a body.
 pub(crate) fn moved_link(store: &str) -> String {
     format!("<{store}>; rel=\"alternate\"")
 }

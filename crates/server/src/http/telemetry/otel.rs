@@ -78,7 +78,7 @@ impl Traces {
     }
 
     /// Records a request when its response headers are ready, `took` after its own headers arrived.
-    /// `id` is its request id if the log mentions it, `client` the client, also behind proxies.
+    /// `id` is its request id if the log mentions it, `client` the client, even behind proxies.
     /// `route` is its path template.
     pub(crate) fn answered(
         &self,

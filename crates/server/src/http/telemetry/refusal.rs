@@ -79,7 +79,7 @@ fn token_start(word: &str, prefixes: &[&str]) -> Option<usize> {
     first.filter(|start| *start <= last_start)
 }
 
-/// Where the parameters begin, also if the client has encoded the query or forgotten its `?`.
+/// Where the parameters begin, even if the client has encoded the query or forgotten its `?`.
 fn query_start(word: &str) -> Option<usize> {
     if !word.contains(['=', '%']) {
         return None;

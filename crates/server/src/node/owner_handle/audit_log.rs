@@ -58,7 +58,7 @@ impl RecordedRequest {
 }
 
 impl OwnerHandle {
-    /// The address of the client, also behind a standby or a node of another cluster.
+    /// The address of the client, even behind a standby or a node of another cluster.
     pub(crate) async fn client_address(&self, config: &Config, head: &Parts) -> Option<IpAddr> {
         let policy = config.store.peer_policy();
         let address = self.members().address_behind_node(&self.engine, policy, head).await;

@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn an_eviction_looks_at_few_entries_also_if_most_are_in_use() {
+    fn an_eviction_looks_at_few_entries_even_if_most_are_in_use() {
         for buckets in [1, 10, 1000] {
             let mut entries = entries(|key| 1 + key % buckets, 10_000);
             let examined = Cell::new(0);

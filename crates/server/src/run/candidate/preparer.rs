@@ -56,7 +56,7 @@ impl Preparer {
         let shared = Arc::new(Shared { cluster, plan, has_claimed: false.into(), order, ordered });
         let own = Arc::clone(&shared);
         let thread = thread::Builder::new().name("prepare".to_owned()).spawn(move || {
-            let _needed = AbortOnPanic::new("the thread that prepares a take-over");
+            let _needed = AbortOnPanic::new("the thread that prepares a failover");
             own.run(&client)
         })?;
         shared.report(Preparedness::Preparing);

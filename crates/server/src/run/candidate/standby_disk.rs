@@ -30,7 +30,7 @@ pub(super) struct StandbyDisk {
     space: Space,
     room: Room,
     checked_at: Option<Instant>,
-    /// The bytes that a take-over has to copy, and when they were listed. `None` without an
+    /// The bytes that a failover has to copy, and when they were listed. `None` without an
     /// [`Occasion`].
     tail: Option<(u64, Instant)>,
 }
@@ -43,7 +43,7 @@ impl StandbyDisk {
         Self { disk, lock_file, space, room: Room::Enough, checked_at: None, tail: None }
     }
 
-    /// Fails if somebody has deleted or replaced the directory or its files. A take-over could fail
+    /// Fails if somebody has deleted or replaced the directory or its files. A failover could fail
     /// then.
     pub(super) fn check_files(&self) -> Result<(), Error> {
         self.lock_file.as_ref().map_or(Ok(()), |file| file.check_path(LOCK))

@@ -43,7 +43,7 @@ fn each_kind_of_change_is_reported_with_the_entry_of_the_listing() {
 }
 
 #[test]
-fn a_deleted_stream_has_only_id_and_status_also_while_a_fork_holds_it() {
+fn a_deleted_stream_has_only_id_and_status_even_while_a_fork_holds_it() {
     let server = Headwater::start();
     server.write("a1", "x");
     server.send(put("/demo/a2").header("Stream-Forked-From", "/demo/a1")).expect(201);

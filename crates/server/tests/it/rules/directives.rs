@@ -34,7 +34,7 @@ fn max_bytes_keeps_whole_messages_and_always_the_newest() {
 }
 
 #[test]
-fn max_age_discards_each_message_at_its_own_time_also_across_restarts() {
+fn max_age_discards_each_message_at_its_own_time_even_across_restarts() {
     for restart in RESTARTS {
         let mut log = Log::new("max-age=1h", &["a"]);
         log.after(20 * MINUTE).append(&["b"]);

@@ -34,7 +34,7 @@ fn snapshot_at(at: u64) -> String {
 }
 
 #[test]
-fn an_empty_snapshot_covers_the_boundary_also_after_the_rule_is_removed() {
+fn an_empty_snapshot_covers_the_boundary_even_after_the_rule_is_removed() {
     let mut server = trimmed().server;
     check_trimmed(&server, "/demo/log");
     server.send(set_rule("/demo/log", "none")).expect(204);

@@ -44,7 +44,7 @@ fn a_webhook_is_signed_by_the_published_key() {
 }
 
 #[test]
-fn a_replaced_key_is_published_for_ten_minutes_also_across_restarts() {
+fn a_replaced_key_is_published_for_ten_minutes_even_across_restarts() {
     let (mut server, clock, receiver) = pending_webhook();
     receiver.next().done();
     in_flight(&server, 0);

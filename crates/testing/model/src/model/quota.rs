@@ -147,7 +147,7 @@ impl Model {
         streams.map(|(_, stream)| self.kept_bytes(stream) + stream.snapshot_bytes()).sum()
     }
 
-    /// A stream's own messages that clients can read, also through forks.
+    /// A stream's own messages that clients can read, even through forks.
     fn kept_bytes(&self, stream: &Stream) -> u64 {
         stream.bytes_where(|at| at >= stream.inherited && self.is_readable(stream, at))
     }

@@ -70,7 +70,7 @@ fn blob_keys(model: &Model) -> impl Iterator<Item = String> {
 }
 
 impl Bucket {
-    /// Returns the time that a listing takes in addition, also if its client leaves.
+    /// Returns the time that a listing takes in addition, even if its client leaves.
     pub(super) fn begin_listing(&mut self, prefix: &str, now: Micros) -> Micros {
         let is_slow = prefix.starts_with(self.slow_prefix.unwrap_or(LogName::PREFIX));
         let delay = if is_slow { self.slot_listing_delay } else { 0 };

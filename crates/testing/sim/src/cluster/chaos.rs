@@ -102,7 +102,7 @@ impl Chaos<'_> {
         let machine = self.rng.index(MACHINES);
         let any = Rc::clone(&self.nodes.processes[&machine]);
         let victim = self.owner().filter(|_| !self.rng.one_in(4)).unwrap_or(any);
-        let spares_owner = self.nodes.env.setup.focus == Focus::Takeovers;
+        let spares_owner = self.nodes.env.setup.focus == Focus::Failovers;
         if spares_owner && !victim.has_lease() {
             return;
         }

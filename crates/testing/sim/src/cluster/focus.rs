@@ -17,7 +17,7 @@ pub enum Focus {
     /// Owners are interrupted while they list objects.
     Sweeps,
     /// Nodes often take over from an owner that works.
-    Takeovers,
+    Failovers,
     /// Compaction replaces files under readers that have no cache.
     Readers,
     /// Downloads are often wrong, and nodes often take over.
@@ -38,7 +38,7 @@ impl Focus {
         Self::Uploads,
         Self::Sweeps,
         Self::SlowStore,
-        Self::Takeovers,
+        Self::Failovers,
         Self::Readers,
         Self::Restores,
     ];
@@ -50,7 +50,7 @@ impl Focus {
 
     /// One of this many responses is slow.
     pub(super) fn delay_odds(self, is_owner: bool) -> u64 {
-        if self == Self::Takeovers && !is_owner { 12 } else { 300 }
+        if self == Self::Failovers && !is_owner { 12 } else { 300 }
     }
 
     /// One of this many requests gets a wrong answer, if any does.
@@ -76,7 +76,7 @@ impl Focus {
     pub(super) fn cut_prefixes(self) -> &'static [&'static str] {
         match self {
             Self::Commits | Self::SlowStore => &["", "log/", "manifest/", "manifest/"],
-            Self::Takeovers => &[""],
+            Self::Failovers => &[""],
             _ => &["", "", "", "", "log/", "manifest/"],
         }
     }

@@ -90,7 +90,7 @@ impl Host {
         self.log(format_args!("{event}"));
     }
 
-    /// Suspends all threads, perhaps for longer than a take-over.
+    /// Suspends all threads, perhaps for longer than a failover.
     pub(super) fn pause(&self) {
         let duration = self.outage();
         let mut state = self.state.lock();

@@ -166,15 +166,15 @@ impl Ledger {
     /// Compares two engines completely, if neither has queued a group that the other one lacks.
     fn compare(&self, host: &Host, before: &Term, term: &Term) -> Check {
         if term.changes.borrow().iter().skip(self.seen.len()).any(|it| it.stream.is_some()) {
-            host.event("take-over: unanswered write kept");
+            host.event("failover: unanswered write kept");
         }
         if before.changes.borrow().last().is_some_and(|last| last.lsn > term.start) {
-            host.event("take-over: unanswered write dropped");
+            host.event("failover: unanswered write dropped");
         }
         if [before, term].iter().any(|it| it.engine.enqueued_lsn() != term.start) {
             return Ok(());
         }
-        host.event("take-over: engines compared");
+        host.event("failover: engines compared");
         check_equal(&before.engine, &term.engine)
     }
 

@@ -129,7 +129,7 @@ pub fn roll_back_under_standby(seed: u64, skips_check: bool) -> Result<(), Viola
     standby.preparer.preparation.replace(misled.preparer.preparation.take());
     let trusted = discarded.env.bucket.lock().newest.clone().filter(|_| skips_check);
     standby.store.memory.lock().trusted_version = trusted;
-    // The take-over comes before the standby looks at the store again.
+    // The failover comes before the standby looks at the store again.
     standby.preparer.is_suspended.set(true);
     owner.host.end();
     nodes.run_until_serving(&standby)?;

@@ -87,7 +87,7 @@ impl Nodes {
     }
 
     pub(super) fn run_until_serving(&mut self, process: &Process) -> Check<Rc<Term>> {
-        self.run_until("a take-over", || process.is_serving.get())?;
+        self.run_until("a failover", || process.is_serving.get())?;
         Ok(Rc::clone(process.term()))
     }
 

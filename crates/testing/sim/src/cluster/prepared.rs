@@ -1,4 +1,4 @@
-//! Standbys that prepare the state, and the comparison of each such take-over with a cold one.
+//! Standbys that prepare the state, and the comparison of each such failover with a cold one.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -60,10 +60,10 @@ impl Process {
         preparation.take()?.finish(client, claim, &|_| true)
     }
 
-    /// Compares the engine of a prepared take-over with a cold recovery from the store.
+    /// Compares the engine of a prepared failover with a cold recovery from the store.
     pub(super) fn compare_with_cold(&self, engine: &Engine) {
         if !engine.was_prepared() {
-            return self.host.event("take-over: cold");
+            return self.host.event("failover: cold");
         }
         if !self.host.is_owner() || !self.env().bucket.lock().lost.is_empty() {
             return;
@@ -75,9 +75,9 @@ impl Process {
             Err(error) => self.env().fail(format!("missing: a cold recovery fails: {error}")),
             Ok(cold) => match engine.differs_from_cold(&cold) {
                 Some(what) => {
-                    self.env().fail(format!("stale: a prepared take-over differs in {what}"));
+                    self.env().fail(format!("stale: a prepared failover differs in {what}"));
                 }
-                None => self.host.event("take-over: prepared equals cold"),
+                None => self.host.event("failover: prepared equals cold"),
             },
         }
     }

@@ -1,4 +1,4 @@
-//! One start of a server: it stands by, takes over, serves and stops. The take-over is the
+//! One start of a server: it stands by, takes over, serves and stops. The failover is the
 //! server's own. Tasks replace the threads of `server/run/`.
 
 use std::cell::{Cell, OnceCell, RefCell};
@@ -194,7 +194,7 @@ impl Process {
     /// Lets clients in until the stop.
     fn serve(self: &Rc<Self>) {
         if !self.must_stop.get() {
-            self.host.event("take-over: serving");
+            self.host.event("failover: serving");
             self.is_serving.set(true);
             if !self.env().config.has_uplinks {
                 self.spawn(Self::write);
@@ -296,7 +296,7 @@ pub(super) struct Preparer {
     pub(super) is_started: Cell<bool>,
 }
 
-/// The part of a process in its take-over.
+/// The part of a process in its failover.
 struct Start<'a> {
     process: &'a Rc<Process>,
     client: &'a Arc<Client>,
@@ -345,14 +345,14 @@ impl takeover::Candidate for Start<'_> {
         self.process.prepare_for(self.client, newest);
         self.is_first = false;
         if self.claim_began.take().is_some() {
-            self.process.host.event("take-over: claim lost");
+            self.process.host.event("failover: claim lost");
         }
     }
 
     fn start_heartbeat(&mut self, owner: &Arc<Owner>) -> Result<(), Error> {
         let (process, threads) = (self.process, &self.store_threads);
         let (began, is_at_start) = self.claim_began.take().expect("the process has claimed");
-        process.host.event("take-over: claim won");
+        process.host.event("failover: claim won");
         process.store.after_claim(began, is_at_start);
         process.host.state.lock().epoch = Some(owner.epoch());
         process.owner.get_or_init(|| Arc::clone(owner));

@@ -1,4 +1,4 @@
-//! The clients that read from a process, also after another node has taken over.
+//! The clients that read from a process, even after another node has taken over.
 
 use std::rc::Rc;
 

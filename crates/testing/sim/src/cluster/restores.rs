@@ -74,6 +74,6 @@ fn count(host: &Host, newest: &Version, time: WallTime) {
     let mut versions = versions.filter_map(|key| version_in(&key, &bucket.get(&key)?));
     let is_later = |it: &Version| it.history.is_some_and(|history| history.state_at > time);
     if versions.any(|it| is_later(&it) && it.epoch < newest.epoch) {
-        host.event("restore: across a take-over");
+        host.event("restore: across a failover");
     }
 }

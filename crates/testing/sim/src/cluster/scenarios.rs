@@ -1,4 +1,4 @@
-//! Planned take-overs on a store without faults.
+//! Planned failovers on a store without faults.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -32,10 +32,10 @@ pub enum Ending {
     FalseSuspicion,
 }
 
-/// The extent of [`interrupt_takeovers`].
+/// The extent of [`interrupt_failovers`].
 #[derive(Debug, Default)]
 pub struct Interrupted {
-    /// The number of requests of the first take-over.
+    /// The number of requests of the first failover.
     pub requests: usize,
     /// The number of simulations in which both successors were killed.
     pub pairs: usize,
@@ -63,10 +63,10 @@ pub fn compare_successor(seed: u64, ending: Ending) -> Result<(), Violation> {
     check_successor(&mut nodes, &owner, &successor)
 }
 
-/// Kills a node after each request of its take-over, and the next one after each `stride`th request
+/// Kills a node after each request of its failover, and the next one after each `stride`th request
 /// of its own. A third one must then be the only owner, with the state from before. The seed also
 /// chooses the [`Ending`].
-pub fn interrupt_takeovers(seed: u64, stride: usize) -> Result<Interrupted, Violation> {
+pub fn interrupt_failovers(seed: u64, stride: usize) -> Result<Interrupted, Violation> {
     let mut seen = Interrupted::default();
     loop {
         let first = seen.requests + 1;
@@ -92,9 +92,8 @@ fn interrupt_twice(seed: u64, requests: [usize; 2]) -> Check<usize> {
     for requests in requests {
         successor.suspects.set(true);
         successor.host.state.lock().dies_after = Some(requests);
-        nodes.run_until("a take-over", || {
-            successor.is_serving.get() || successor.host.has_ended()
-        })?;
+        nodes
+            .run_until("a failover", || successor.is_serving.get() || successor.host.has_ended())?;
         if !successor.host.has_ended() {
             break;
         }

@@ -111,7 +111,7 @@ impl Focus {
                 (settings.takeover_after, settings.delete_after) =
                     (Duration::from_secs(1), Duration::ZERO);
             }
-            Self::Takeovers => {
+            Self::Failovers => {
                 (setup.incident_interval, setup.write_interval) = (800 * MS, 300 * MS);
                 (setup.latency, setup.fault_odds) = (MS, 200);
                 for (machine, drift) in setup.machines.iter_mut().zip([0, 10, 0]) {

@@ -36,7 +36,7 @@ pub enum Folder {
     Versions,
     /// For the same, if the listing of the versions is slow.
     Bodies,
-    /// For the room that a take-over needs.
+    /// For the room that a failover needs.
     Slots,
     /// Each folder with data, for the audit and the sweep.
     Files,

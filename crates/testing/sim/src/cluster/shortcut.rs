@@ -46,7 +46,7 @@ pub enum Shortcut {
     NoWait,
     /// A successor waits for 2 s instead of 2.2 s.
     ShortWait,
-    /// A successor counts its wait from the beginning of its take-over.
+    /// A successor counts its wait from the beginning of its failover.
     WaitFromBeforeSeal,
     /// A node does not wait if the last owner ran in its directory, which may be a copy.
     NoWaitInOwnDirectory,
@@ -115,11 +115,11 @@ const SHORTCUTS: [(Shortcut, Focus); 35] = [
     (Shortcut::SealDeleted, Focus::Commits),
     (Shortcut::VersionDeleted, Focus::Versions),
     (Shortcut::VersionOverwritten, Focus::Uploads),
-    (Shortcut::ClaimBeforeSeal, Focus::Takeovers),
+    (Shortcut::ClaimBeforeSeal, Focus::Failovers),
     (Shortcut::DeleteBeforeVersion, Focus::Commits),
     (Shortcut::ExistsIsSuccess, Focus::Commits),
-    (Shortcut::LogNameReused, Focus::Takeovers),
-    (Shortcut::EpochNotWon, Focus::Takeovers),
+    (Shortcut::LogNameReused, Focus::Failovers),
+    (Shortcut::EpochNotWon, Focus::Failovers),
     (Shortcut::LeaseNotChecked, Focus::Commits),
     (Shortcut::LeaseCheckedEarly, Focus::Commits),
     (Shortcut::ClockStopsInPause, Focus::Commits),
@@ -128,12 +128,12 @@ const SHORTCUTS: [(Shortcut, Focus); 35] = [
     (Shortcut::LeaseFromHedge, Focus::SlowStore),
     (Shortcut::HedgeConflictIsFence, Focus::SlowStore),
     (Shortcut::ConfirmReadsTriedSlot, Focus::Commits),
-    (Shortcut::NoWait, Focus::Takeovers),
-    (Shortcut::ShortWait, Focus::Takeovers),
-    (Shortcut::WaitFromBeforeSeal, Focus::Takeovers),
-    (Shortcut::NoWaitInOwnDirectory, Focus::Takeovers),
-    (Shortcut::CleanSealBeforeLastAnswer, Focus::Takeovers),
-    (Shortcut::CleanSealBeforeServing, Focus::Takeovers),
+    (Shortcut::NoWait, Focus::Failovers),
+    (Shortcut::ShortWait, Focus::Failovers),
+    (Shortcut::WaitFromBeforeSeal, Focus::Failovers),
+    (Shortcut::NoWaitInOwnDirectory, Focus::Failovers),
+    (Shortcut::CleanSealBeforeLastAnswer, Focus::Failovers),
+    (Shortcut::CleanSealBeforeServing, Focus::Failovers),
     (Shortcut::FilesWithoutEpoch, Focus::Uploads),
     (Shortcut::FileDeletedUnderReader, Focus::Readers),
     (Shortcut::SweepOwnFiles, Focus::Readers),
@@ -146,7 +146,7 @@ const SHORTCUTS: [(Shortcut, Focus); 35] = [
     (Shortcut::SweepInheritedBlobs, Focus::Commits),
     (Shortcut::SweepBlobsUnconfirmed, Focus::Sweeps),
     (Shortcut::SweepBeforeHorizon, Focus::Restores),
-    (Shortcut::PreparedSkipsLog, Focus::Takeovers),
+    (Shortcut::PreparedSkipsLog, Focus::Failovers),
 ];
 
 impl Shortcut {

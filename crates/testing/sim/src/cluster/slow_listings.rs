@@ -26,9 +26,9 @@ pub enum Listings {
     ShortPages,
 }
 
-/// What a take-over has cost.
+/// What a failover has cost.
 #[derive(Debug, Clone, Copy)]
-pub struct TimedTakeOver {
+pub struct TimedFailover {
     /// The time until the successor has served.
     pub took: Duration,
     /// The listings that have timed out meanwhile.
@@ -44,8 +44,8 @@ fn busy_owner(seed: u64, listing_delay: Micros) -> Check<(Nodes, Rc<Process>)> {
     Ok((nodes, owner))
 }
 
-/// A take-over with fast listings, and one with slow ones.
-pub fn time_take_overs(seed: u64, ending: Ending) -> Result<[TimedTakeOver; 2], Violation> {
+/// A failover with fast listings, and one with slow ones.
+pub fn time_failovers(seed: u64, ending: Ending) -> Result<[TimedFailover; 2], Violation> {
     let time = |listing_delay| -> Check<_> {
         let (mut nodes, owner) = busy_owner(seed, listing_delay)?;
         nodes.env.bucket.lock().listings_wait_until = Some(0);
@@ -56,7 +56,7 @@ pub fn time_take_overs(seed: u64, ending: Ending) -> Result<[TimedTakeOver; 2], 
         let took = Duration::from_micros(nodes.env.now() - began);
         let abandoned_listings = nodes.env.bucket.lock().abandoned_listings;
         check_successor(&mut nodes, &owner, &successor)?;
-        Ok(TimedTakeOver { took, abandoned_listings })
+        Ok(TimedFailover { took, abandoned_listings })
     };
     Ok([time(0)?, time(SLOW_LISTING)?])
 }

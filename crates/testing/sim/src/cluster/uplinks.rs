@@ -57,7 +57,7 @@ fn names() -> [StreamName; 2] {
     ["/a", "/b"].map(|path| StreamName::on_base(path).expect("a valid path"))
 }
 
-/// Changes the settings of a seed, so that several take-overs fit into a short simulation.
+/// Changes the settings of a seed, so that several failovers fit into a short simulation.
 pub(super) fn narrow(setup: &mut Setup) {
     setup.settings.takeover_after = Duration::from_secs(1);
     (setup.latency, setup.fault_odds) = (setup.latency.min(5 * MS), 200);

@@ -233,7 +233,7 @@ impl World {
         self.wake_all();
         let standbys: Vec<_> = self.standbys().collect();
         if self.run_until(4 * SECOND, |it| !standbys.iter().all(|no| it.is_ready(*no)))? {
-            return violation!("a standby leaves the load balancer during a take-over");
+            return violation!("a standby leaves the load balancer during a failover");
         }
         if !self.run_until(SECOND, |it| it.oracle.served_at > began)? {
             return violation!("writers have waited for more than 5 s");

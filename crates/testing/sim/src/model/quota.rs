@@ -101,7 +101,7 @@ impl Model {
         here.map(|(_, stream)| self.kept_bytes(stream) + stream.snapshot_bytes()).sum()
     }
 
-    /// A stream's own messages that clients can read, also through forks.
+    /// A stream's own messages that clients can read, even through forks.
     fn kept_bytes(&self, stream: &Stream) -> u64 {
         stream.bytes_of(
             (stream.inherited..stream.next()).filter(|it| self.is_retained_by_any(stream, *it)),

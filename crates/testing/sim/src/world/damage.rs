@@ -79,13 +79,21 @@ pub fn damage(bits: u8, stride: usize) -> Damage {
 
 /// Builds a directory as left by a crash, a stop, or a stop after compactions.
 fn build(kind: u8) -> Check<(World, ExpectedDirectory)> {
-    use Op::{Append, AppendBy, Checkpoint, Commit, Create, Delete, Fork, Snapshot, Upkeep};
+    use Op::{Append, AppendBy, Checkpoint, Commit, Create, Delete, Fork, Maintenance, Snapshot};
     let mut world = World::scripted(options())?;
     world.follow(&[Create(0), Append(0), Fork(0, 1), AppendBy(1), Snapshot(0), Commit])?;
     if kind != 1 {
-        world.follow(&[Append(0), Append(1), Append(0), Commit, Checkpoint, Upkeep])?;
-        world.follow(&[Append(1), Append(0), Create(2), Append(2), Commit, Checkpoint, Upkeep])?;
-        world.follow(&[Delete(2), Append(0), Append(1), Commit, Checkpoint, Upkeep])?;
+        world.follow(&[Append(0), Append(1), Append(0), Commit, Checkpoint, Maintenance])?;
+        world.follow(&[
+            Append(1),
+            Append(0),
+            Create(2),
+            Append(2),
+            Commit,
+            Checkpoint,
+            Maintenance,
+        ])?;
+        world.follow(&[Delete(2), Append(0), Append(1), Commit, Checkpoint, Maintenance])?;
     }
     world.follow(&[Append(0), Commit])?;
     let before = world.history.live.clone();

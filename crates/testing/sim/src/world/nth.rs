@@ -16,7 +16,7 @@ struct Scenario {
 
 use Op::{
     Append, AppendBy, Batch, Checkpoint, Close, Commit, Create, CreateShort, Delete, Fork, Kill,
-    Pass, Retain, Snapshot, Stop, Upkeep,
+    Maintenance, Pass, Retain, Snapshot, Stop,
 };
 
 const ALL_SCENARIOS: [Scenario; 14] = [
@@ -48,7 +48,16 @@ const ALL_SCENARIOS: [Scenario; 14] = [
     Scenario {
         name: "fork chain",
         before: &[Create(0), Append(0), Fork(0, 1), Append(1), Commit],
-        part: &[Fork(1, 2), Append(2), Commit, Fork(2, 3), Delete(1), Delete(2), Commit, Upkeep],
+        part: &[
+            Fork(1, 2),
+            Append(2),
+            Commit,
+            Fork(2, 3),
+            Delete(1),
+            Delete(2),
+            Commit,
+            Maintenance,
+        ],
     },
     Scenario {
         name: "snapshot",
@@ -58,7 +67,7 @@ const ALL_SCENARIOS: [Scenario; 14] = [
     Scenario {
         name: "retain",
         before: &[Create(0), Append(0), Append(0), Snapshot(0), Commit],
-        part: &[Append(0), Retain(0), Commit, Checkpoint, Upkeep],
+        part: &[Append(0), Retain(0), Commit, Checkpoint, Maintenance],
     },
     Scenario {
         name: "batch",
@@ -89,7 +98,7 @@ const ALL_SCENARIOS: [Scenario; 14] = [
             Append(1),
             Commit,
         ],
-        part: &[Checkpoint, Upkeep, Delete(1), Commit, Checkpoint, Upkeep],
+        part: &[Checkpoint, Maintenance, Delete(1), Commit, Checkpoint, Maintenance],
     },
     Scenario {
         name: "recovery",
@@ -99,7 +108,7 @@ const ALL_SCENARIOS: [Scenario; 14] = [
     Scenario {
         name: "expiry",
         before: &[CreateShort(0), Create(1), Append(0), Commit],
-        part: &[Pass(5_000), Upkeep, Commit, Checkpoint, Upkeep],
+        part: &[Pass(5_000), Maintenance, Commit, Checkpoint, Maintenance],
     },
     Scenario {
         name: "clean stop",

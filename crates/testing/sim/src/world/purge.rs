@@ -60,7 +60,7 @@ impl World {
             if self.has_died() || self.has_disk_failed() {
                 return Ok(());
             }
-            // Before the request, this shows that each deletion was noted, also across a crash.
+            // Before the request, this shows that each deletion was noted, even across a crash.
             if status.oldest_deletion.is_none_or(|oldest| oldest > began) {
                 return self.search_disk(&before, &deleted);
             }

@@ -11,7 +11,7 @@ use super::script::{Op, options};
 use crate::oracle::{Check, Expected, violation};
 
 use Op::{
-    Append, AppendBy, Checkpoint, Commit, Create, Delete, Fork, Kill, Snapshot, Stop, Upkeep,
+    Append, AppendBy, Checkpoint, Commit, Create, Delete, Fork, Kill, Maintenance, Snapshot, Stop,
 };
 
 /// Creates log files, segments, a fork that reads its source's data, and a snapshot.
@@ -27,20 +27,20 @@ const SETUP: [Op; 30] = [
     Append(0),
     Commit,
     Checkpoint,
-    Upkeep,
+    Maintenance,
     Append(1),
     Append(0),
     Create(2),
     Append(2),
     Commit,
     Checkpoint,
-    Upkeep,
+    Maintenance,
     Delete(2),
     Append(0),
     Append(1),
     Commit,
     Checkpoint,
-    Upkeep,
+    Maintenance,
     Append(0),
     Commit,
     AppendBy(1),
@@ -50,7 +50,7 @@ const SETUP: [Op; 30] = [
 
 /// Operations after a failed read.
 const AFTER_FAILURE: [Op; 7] =
-    [Append(0), AppendBy(1), Commit, Checkpoint, Upkeep, Create(3), Commit];
+    [Append(0), AppendBy(1), Commit, Checkpoint, Maintenance, Create(3), Commit];
 
 /// Lets each disk call of a read fail, once or permanently, after a crash or a clean stop, with and
 /// without metadata caches.

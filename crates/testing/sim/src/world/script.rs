@@ -40,7 +40,7 @@ pub(crate) enum Op {
     Commit,
     Checkpoint,
     /// Runs all background work.
-    Upkeep,
+    Maintenance,
     /// Advances the clock by this number of milliseconds.
     Pass(u64),
     Stop,
@@ -86,7 +86,7 @@ impl World {
                 self.commit_all()?;
                 if self.down { Ok(()) } else { self.finish_checkpoint() }
             }
-            Op::Upkeep => self.upkeep(),
+            Op::Maintenance => self.maintenance(),
             Op::Pass(ms) => {
                 self.pass(ms);
                 Ok(())
@@ -110,7 +110,7 @@ impl World {
         }
     }
 
-    fn upkeep(&mut self) -> Check {
+    fn maintenance(&mut self) -> Check {
         for _ in 0..200 {
             if self.down {
                 break;

@@ -93,7 +93,7 @@ fn every_injected_shortcut_causes_a_violation() {
 
 #[test]
 fn two_successors_in_a_row_may_die_after_any_request() {
-    let seen = cluster::interrupt_takeovers(0, 50).unwrap();
+    let seen = cluster::interrupt_failovers(0, 50).unwrap();
     assert!(seen.requests > 25 && seen.pairs > 20, "{seen:?}");
 }
 
@@ -147,9 +147,9 @@ fn an_owner_stays_ready_while_the_store_is_slow() {
 }
 
 #[test]
-fn slow_listings_add_less_than_a_second_to_a_take_over() {
+fn slow_listings_add_less_than_a_second_to_a_failover() {
     for (seed, ending) in seeds(4).zip(Ending::ALL.into_iter().cycle()) {
-        let [fast, slow] = cluster::time_take_overs(seed, ending).unwrap();
+        let [fast, slow] = cluster::time_failovers(seed, ending).unwrap();
         let runs = format!("seed {seed}, {ending:?}: {fast:?}, {slow:?}");
         assert!(slow.took <= fast.took + Duration::from_secs(1), "{runs}");
         assert_eq!(fast.abandoned_listings, 0, "{runs}");

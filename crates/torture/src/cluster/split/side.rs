@@ -122,7 +122,7 @@ impl Side {
             let is_erased = |answer: &Response| {
                 answer.json()["erased_before_ms"].as_u64() > requested["requested_at_ms"].as_u64()
             };
-            // A take-over forgets the request.
+            // A failover forgets the request.
             let is_forgotten = |answer: &Response| {
                 let status = answer.json();
                 status["phase"].is_null() && status["requested"] == false

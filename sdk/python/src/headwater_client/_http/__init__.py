@@ -21,7 +21,7 @@ SLOWEST_UPLOAD_BYTES = 16 << 10
 
 @dataclass(slots=True)
 class Request:
-    """`path` is percent-encoded. `bearer` replaces the client's credential, also if empty."""
+    """`path` is percent-encoded. `bearer` replaces the client's credential, even if empty."""
 
     method: str
     path: str
@@ -59,7 +59,7 @@ class Response:
             raise incomplete("the JSON breaks off") from None
 
     def error_code(self) -> str | None:
-        """The code of the server's refusal, also if a proxy has wrapped it in its own JSON."""
+        """The code of the server's refusal, even if a proxy has wrapped it in its own JSON."""
         match = PROBLEM_TYPE.search(self.body, endpos=PROBLEM_TYPE_BYTES)
         return match[1].decode() if match else None
 

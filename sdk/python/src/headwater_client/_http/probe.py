@@ -36,7 +36,7 @@ async def probe_confirms(
         name: text for name, text in write.headers.items() if not HEADER_OF_WRITE.match(name)
     }
     if not is_empty:
-        # The server refuses this header alone, also if a route has given the probe a body.
+        # The server refuses this header alone, even if a route has given the probe a body.
         headers.setdefault("Producer-Id", "hw-probe")
     probe = write._replace(method="HEAD" if is_empty else "POST", headers=headers, body=None)
     answer = await _send_with_retries(transport, probe, retry_for)

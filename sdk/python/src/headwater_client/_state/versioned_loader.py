@@ -100,7 +100,7 @@ class VersionedLoader(Loader, Generic[State]):
         rule = start.headers.get("Stream-Retention")
         self._publisher = Publisher(self.endpoint, self._definition, visible, rule)
         self.has_snapshot = start.snapshot is not None
-        # Also at offset 0: a snapshot from `/ds` can hold a template that no event has.
+        # Even at offset 0: a snapshot from `/ds` can hold a template that no event has.
         has_history = "Stream-Retained-Offset" not in start.headers
         if start.snapshot is None:
             await self.reset()

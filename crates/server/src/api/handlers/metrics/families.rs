@@ -59,7 +59,7 @@ fn data(owner: &OwnerHandle, config: &Config, metrics: &Metrics) -> Vec<Family> 
     if let Some(buckets) = &metrics.buckets {
         families.extend(buckets.families(&owner.engine.bucket_sizes()));
     }
-    families.extend(upkeep(owner, metrics));
+    families.extend(maintenance(owner, metrics));
     families
 }
 
@@ -287,7 +287,7 @@ fn subscriptions(owner: &OwnerHandle) -> [Family; 9] {
     ]
 }
 
-fn upkeep(owner: &OwnerHandle, metrics: &Metrics) -> [Family; 4] {
+fn maintenance(owner: &OwnerHandle, metrics: &Metrics) -> [Family; 4] {
     let purges = owner.engine.purges.status();
     [
         counter("headwater_damage_found", one(metrics.damage.get()))

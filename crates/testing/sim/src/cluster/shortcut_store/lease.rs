@@ -10,7 +10,7 @@ const RENEW_AFTER: Micros = 500 * MS;
 const SUCCESSOR_WAIT: Micros = 2_200 * MS;
 
 impl ShortcutStore {
-    /// Shortens the wait of a successor by advancing its clock. Its take-over `began` at that time
+    /// Shortens the wait of a successor by advancing its clock. Its failover `began` at that time
     /// of its machine, and `is_at_start` if it has not waited for the heartbeat.
     pub(in crate::cluster) fn after_claim(&self, began: Micros, is_at_start: bool) {
         self.host.state.lock().clock_gain = match self.shortcut {

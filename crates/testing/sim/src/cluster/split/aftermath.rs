@@ -100,7 +100,7 @@ impl Process {
     }
 }
 
-/// The key of an object that contains `marker`, also in compressed pages.
+/// The key of an object that contains `marker`, even in compressed pages.
 fn object_with(env: &Env, marker: &str) -> Option<String> {
     let bucket = env.bucket.lock();
     let checksum_id = bucket.newest.as_ref()?.checksum_id();

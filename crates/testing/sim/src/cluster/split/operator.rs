@@ -23,15 +23,15 @@ impl Process {
     pub(super) fn check_opened(self: &Rc<Self>) {
         let Some(split) = self.engine().open_split() else { return };
         self.host.event(match split.phase {
-            SplitPhase::Copy => "split: take-over in the copy",
-            SplitPhase::Fence(_) => "split: take-over in the fence",
-            SplitPhase::Audit if self.is_source_of(&split) => "split: take-over in the audit",
-            SplitPhase::Audit => "split: take-over of the target",
-            SplitPhase::Drop => "split: take-over in the drop",
-            SplitPhase::Cancel => "split: take-over in a cancellation",
+            SplitPhase::Copy => "split: failover in the copy",
+            SplitPhase::Fence(_) => "split: failover in the fence",
+            SplitPhase::Audit if self.is_source_of(&split) => "split: failover in the audit",
+            SplitPhase::Audit => "split: failover of the target",
+            SplitPhase::Drop => "split: failover in the drop",
+            SplitPhase::Cancel => "split: failover in a cancellation",
         });
         if self.engine().was_prepared() {
-            self.host.event("split: take-over with a prepared state");
+            self.host.event("split: failover with a prepared state");
         }
         let version = |number| {
             let key = Version::key(number);

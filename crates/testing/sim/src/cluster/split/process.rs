@@ -170,7 +170,7 @@ impl Process {
     }
 }
 
-/// The part of a process in its take-over.
+/// The part of a process in its failover.
 struct Start<'a> {
     process: &'a Rc<Process>,
     client: &'a Arc<Client>,

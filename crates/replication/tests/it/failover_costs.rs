@@ -1,4 +1,4 @@
-//! The requests and the time of a take-over after a crash, with the limits of a real server.
+//! The requests and the time of a failover after a crash, with the limits of a real server.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -103,7 +103,7 @@ fn quick_listings_cost_no_wait_and_the_same_requests_with_millions_of_commits() 
     let with_millions = take_over(|world| {
         let first_slot = world.keys("log/").remove(0);
         let (log, _) = first_slot.rsplit_once('/').unwrap();
-        // As the keys of kept commits do, these sort before the slots that a take-over reads.
+        // As the keys of kept commits do, these sort before the slots that a failover reads.
         let keys = (1_000_000..3_000_000).map(|no| format!("{log}/0-{no}"));
         let mut kept = keys.map(|key| (key, Bytes::from_static(b"a commit"))).collect();
         world.memory.objects().append(&mut kept);

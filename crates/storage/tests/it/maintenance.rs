@@ -25,7 +25,7 @@ fn grow(store: &TestStore, model: &mut Model, shards: u8, rounds: u64) {
             append(store, model, stream(shard, 1), &[message(round, 100)]);
         }
     }
-    upkeep(store);
+    maintenance(store);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn the_checkpointed_lsn_never_decreases() {
     for round in 0..400 {
         append(&store, &mut model, stream(1, 1), &[message(round, 100)]);
     }
-    upkeep(&store);
+    maintenance(&store);
     let image = |store: &TestStore, shard: u8, lsn: Lsn| {
         let mut round = store.begin_checkpoint().unwrap();
         round.add(ShardNo(shard), lsn, format!("image {shard}").as_bytes()).unwrap();

@@ -1,5 +1,5 @@
-//! Upkeep on a disk of which a part fails: that part is skipped and reported once, everything else
-//! goes on, and what heals is taken up again.
+//! Maintenance on a disk of which a part fails: that part is skipped and reported once, everything
+//! else goes on, and what heals is taken up again.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -93,7 +93,7 @@ fn fill(store: &TestStore, model: &mut Model, rounds: u64) {
         for n in 0..16 {
             append(store, model, stream((n % 4) as u8, n), &[message(round * 100 + n, 60)]);
         }
-        upkeep(store);
+        maintenance(store);
     }
     save(store);
 }
@@ -269,21 +269,21 @@ fn a_file_that_cannot_be_removed_is_reported_once_and_removed_later() {
     let bad = "log/0000000003.log".to_owned();
     disk.faults.lock().unremovable.insert(bad.clone());
     assert!(store.reclaim(&|_, _, _| false).unwrap() > 10);
-    upkeep(&store);
+    maintenance(&store);
     assert_eq!(reported(&store), [(bad.clone(), true)]);
     assert_eq!(disk.inner.list("log").unwrap()[0], bad[4..]);
     for seconds in 1..20 {
         store.age(NodeTime(seconds * 1_000));
-        upkeep(&store);
+        maintenance(&store);
     }
     drop(store);
     // A start does without, too.
     let store = start_on(&disk, 2, options());
-    upkeep(&store);
+    maintenance(&store);
     assert_eq!(reported(&store), [(bad.clone(), true)]);
     disk.faults.lock().unremovable.clear();
     store.age(NodeTime(3_600_000));
-    upkeep(&store);
+    maintenance(&store);
     assert!(!disk.inner.list("log").unwrap().contains(&bad[4..].to_owned()));
 }
 

@@ -8,7 +8,7 @@ from .node import Node, headwater, serve, wait_until
 from .store import Store
 from .table import heading, row, verdict
 
-#: The stream that is read after a take-over. It is the oldest one, and has no further appends.
+#: The stream that is read after a failover. It is the oldest one, and has no further appends.
 OLD, OLD_CONTENT = "old", b"written before all other streams"
 #: The stream for single appends.
 NUMBERS = "numbers"
@@ -18,7 +18,7 @@ TAIL_ATTEMPTS_MAX = 5
 
 
 class Cluster:
-    """Two nodes. Each fault returns the time from which its take-over counts."""
+    """Two nodes. Each fault returns the time from which its failover counts."""
 
     def __init__(self, url: str, owner: Node, standby: Node) -> None:
         self.url, self.owner, self.standby = url, owner, standby

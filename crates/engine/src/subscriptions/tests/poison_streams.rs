@@ -1,5 +1,5 @@
 //! Workers that die at some streams, and are started again. The kind of a stream is the last letter
-//! of its name: `d` is deadly, `b` is busy, and `q` is quiet.
+//! of its name: `d` has a poison message, `b` is busy, and `q` is quiet.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -115,19 +115,19 @@ impl Run {
     }
 
     /// Acknowledges as a worker of the packages does. Those streams are lost that run beside a
-    /// deadly one, except for the busy ones, whose handlers are quick.
+    /// one with a poison message, except for the busy ones, whose handlers are quick.
     fn process(&self, lease: &Lease, concurrency: usize) {
         let pending: Vec<_> = lease.links.iter().filter(|link| link.has_pending()).collect();
-        let deadly = pending.iter().position(|link| is_kind(&link.name, 'd'));
-        let begun = pending[..deadly.unwrap_or(pending.len())].iter().rev().enumerate();
+        let poison = pending.iter().position(|link| is_kind(&link.name, 'd'));
+        let begun = pending[..poison.unwrap_or(pending.len())].iter().rev().enumerate();
         let finished = begun.filter(|(distance, link)| {
-            deadly.is_none() || distance + 1 >= concurrency || is_kind(&link.name, 'b')
+            poison.is_none() || distance + 1 >= concurrency || is_kind(&link.name, 'b')
         });
         let offsets: Vec<_> = finished.map(|(_, link)| (link.name.clone(), link.tail)).collect();
         let subscriptions = &self.engine.subscriptions;
         let unlocated = subscriptions.prepare_ack(&self.name, &offsets).into_parts().0.unwrap();
         let offsets = subscriptions.locate(unlocated).unwrap();
-        let ack = Ack { fence: lease.fence.clone(), offsets, done: deadly.is_none() };
+        let ack = Ack { fence: lease.fence.clone(), offsets, done: poison.is_none() };
         subscriptions.acknowledge(&self.name, ack).unwrap().into_parts().0.unwrap();
     }
 
@@ -136,7 +136,7 @@ impl Run {
         self.append_to('b');
         self.settle();
         let subscriptions = &self.engine.subscriptions;
-        let is_deadly = |lease: &Lease| {
+        let is_poison = |lease: &Lease| {
             lease.links.iter().any(|link| link.has_pending() && is_kind(&link.name, 'd'))
         };
         let mut unanswered = None;
@@ -155,7 +155,7 @@ impl Run {
                     subscriptions.finish_delivery(delivery, Ok(WebhookResult::Accepted));
                     self.process(&lease, concurrency);
                 }
-                _ if !is_deadly(&lease) => {
+                _ if !is_poison(&lease) => {
                     subscriptions.finish_delivery(delivery, Ok(WebhookResult::Done));
                 }
                 Worker::Hanging => unanswered = Some(delivery),
@@ -163,7 +163,7 @@ impl Run {
             }
             lease
         };
-        if is_deadly(&lease) {
+        if is_poison(&lease) {
             self.expire();
             if let Some(delivery) = unanswered.filter(|_| self.deaths > self.crashes) {
                 self.engine.subscriptions.finish_delivery(delivery, Err("no response".into()));
@@ -190,14 +190,14 @@ impl Run {
             self.pending('q').is_empty()
         });
         assert!(is_done, "{:?} leaves {:?} of {:?}", self.worker, self.pending('q'), self.streams);
-        let deadly = self.streams.iter().filter(|stream| is_kind(stream, 'd'));
+        let poison = self.streams.iter().filter(|stream| is_kind(stream, 'd'));
         let pending = self.pending('d');
-        assert_eq!(pending.iter().filter(|link| link.acked.is_none()).count(), deadly.count());
+        assert_eq!(pending.iter().filter(|link| link.acked.is_none()).count(), poison.count());
         self.deaths - deaths_before
     }
 }
 
-/// Each order of four streams with a deadly and a quiet one.
+/// Each order of four streams with a quiet one and one with a poison message.
 fn orders() -> impl Iterator<Item = String> {
     let all = (0..81_usize).map(|no| [27, 9, 3, 1].map(|place| ['b', 'd', 'q'][no / place % 3]));
     all.filter(|kinds| kinds.contains(&'d') && kinds.contains(&'q')).map(String::from_iter)
@@ -215,7 +215,7 @@ fn work_off_each_order(worker: Worker, deaths_max: u64) {
 }
 
 #[test]
-fn no_order_of_deadly_and_busy_streams_blocks_a_worker_that_claims() {
+fn no_order_of_poison_and_busy_streams_blocks_a_worker_that_claims() {
     for concurrency in [1, 2, 16] {
         work_off_each_order(Worker::Pull(concurrency), 12);
     }
@@ -235,7 +235,7 @@ fn no_order_blocks_a_receiver_with_callbacks() {
 }
 
 #[test]
-fn a_worker_that_takes_one_stream_at_a_time_dies_once_for_each_deadly_one() {
+fn a_worker_that_takes_one_stream_at_a_time_dies_once_for_each_poison_one() {
     for worker in [Worker::Pull(1), Worker::Callbacks(1)] {
         for crashes in [0, u64::MAX] {
             let mut run = Run { crashes, ..Run::new(worker, "bdqddqdq") };
@@ -262,7 +262,7 @@ fn more_streams_than_fit_into_a_wake_cost_few_deaths() {
 }
 
 #[test]
-fn a_deadly_stream_is_found_while_the_retries_of_many_webhooks_are_spread() {
+fn a_poison_stream_is_found_while_the_retries_of_many_webhooks_are_spread() {
     let run = Run::new(Worker::Done, "qdqq");
     for no in 0..10 {
         subscribe(&run.engine, &format!("other-{no}"), r#""streams":["other"]"#);

@@ -1,5 +1,5 @@
-//! Upkeep: footers, the next log file, checkpoints, the removal of unneeded files, and the clean
-//! stop. Compaction is in [`super::compact`].
+//! Maintenance: footers, the next log file, checkpoints, the removal of unneeded files, and the
+//! clean stop. Compaction is in [`super::compact`].
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,9 +20,9 @@ use crate::epochs::Retired;
 use crate::location::{Blocking, FileRef};
 
 impl<T: Send> Store<T> {
-    /// Does one limited step of upkeep: writes a footer, allocates the next log file, or removes
-    /// files that no epoch guard protects. Returns whether there was something to do. Errors are
-    /// reported by [`Store::take_failures`], and the step is tried again later.
+    /// Does one limited step of maintenance: writes a footer, allocates the next log file, or
+    /// removes files that no epoch guard protects. Returns whether there was something to do.
+    /// Errors are reported by [`Store::take_failures`], and the step is tried again later.
     ///
     /// # Errors
     /// If the log has stopped.
@@ -48,10 +48,10 @@ impl<T: Send> Store<T> {
             || self.remove_free(&mut state))
     }
 
-    /// Locks all upkeep. The first call lists the files that the start could not remove. Later,
-    /// files without an entry in the manifest may still be in use by readers.
+    /// Locks all maintenance. The first call lists the files that the start could not remove.
+    /// Later, files without an entry in the manifest may still be in use by readers.
     pub(super) fn manifest_state(&self) -> MutexGuard<'_, ManifestState> {
-        let mut state = self.upkeep.lock();
+        let mut state = self.maintenance.lock();
         let may_survey = !self.health.is_waiting();
         if may_survey && !std::mem::replace(&mut state.is_surveyed, true) {
             state.lacks_leftover = state.find_leftover(&*self.disk).is_err();
@@ -142,13 +142,13 @@ impl<T: Send> Store<T> {
 
     /// The bytes that a restart reads of checkpoint files.
     pub fn checkpoint_bytes(&self) -> u64 {
-        self.upkeep.lock().manifest.blocks().map(|block| block.len).sum()
+        self.maintenance.lock().manifest.blocks().map(|block| block.len).sum()
     }
 
     /// The number of checkpoint files that the manifest refers to. If there are many (for example
     /// 8), the next checkpoint should include all shards, so that the old files can be removed.
     pub fn checkpoint_files(&self) -> usize {
-        let state = self.upkeep.lock();
+        let state = self.maintenance.lock();
         let files: BTreeSet<_> = state.manifest.blocks().map(|block| block.file).collect();
         files.len()
     }
