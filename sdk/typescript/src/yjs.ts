@@ -1,5 +1,6 @@
 import {
   applyUpdate,
+  applyUpdateV2,
   convertUpdateFormatV2ToV1,
   type Doc,
   encodeStateAsUpdate,
@@ -65,6 +66,22 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
     backlog.markStored(ids)
   }
 
+  let retried: Uint8Array | undefined
+  const untried = () => {
+    const update = doc.store.pendingStructs?.update
+    return update === retried ? undefined : update
+  }
+
+  /** Yjs can overlook that the updates which it holds back complete each other. */
+  function retryHeldBack() {
+    const update = untried()
+    try {
+      if (update) applyUpdateV2(doc, update, log)
+    } finally {
+      retried = doc.store.pendingStructs?.update
+    }
+  }
+
   /** Observers run at the end of a transaction. Their exceptions are reported, not thrown. */
   function inTransaction(step: () => void) {
     let failure: { error: unknown } | undefined = { error: new Error("Yjs began no transaction") }
@@ -99,12 +116,13 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
         return
       }
       if (snapshot) inTransaction(() => apply(snapshot))
-      if (messages.length === 0) return
+      if (messages.length === 0 && !untried()) return
       const errors: unknown[] = []
+      const steps = [...messages.map((update) => () => apply(update)), retryHeldBack]
       inTransaction(() => {
-        for (const update of messages) {
+        for (const step of steps) {
           try {
-            apply(update)
+            step()
           } catch (error) {
             errors.push(error)
           }

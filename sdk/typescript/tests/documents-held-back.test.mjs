@@ -134,6 +134,21 @@ describe("an update that Yjs holds back", { concurrency: true }, () => {
     assert.equal(await tailOf(stream), large.length + edit.length)
   })
 
+  test("is applied when another one that is held back completes it", async (t) => {
+    const [ada, ben] = [1, 2].map((clientID) => Object.assign(new Y.Doc(), { clientID }))
+    const [a, b, c, d] = [ada, ben, ada, ada].map((author, index) => {
+      const edit = editOf(author, (text) => text.insert(index, "abcd"[index]))
+      for (const doc of [ada, ben]) YJS.merge(doc, edit)
+      return edit
+    })
+    const { stream } = await create(Y.mergeUpdates([b, d]))
+    const early = await joinLoaded(t, YJS, stream)
+    await stream.append([Y.mergeUpdates([a, c])])
+    const late = await joinLoaded(t, YJS, stream)
+    assert.deepEqual([late.text(), late.log.unsent, late.errors], ["abcd", 0, []])
+    await early.sees("abcd")
+  })
+
   test("is stored without a peer's item that refers to itself", async (t) => {
     // One string "x" of client 7 at clock 5, whose left neighbour is 7:9.
     const impossible = Uint8Array.of(1, 1, 7, 5, 0x84, 7, 9, 1, 120, 0)
@@ -190,7 +205,7 @@ function shuffled(items) {
 }
 
 test(`updates in random order are all stored (SEED=${SEED})`, async (t) => {
-  async function check(updates, places, how) {
+  async function check(history, updates, places, how) {
     const at = (place) => updates.filter((_, index) => places[index] === place)
     const { stream } = await create(...at("stream"), ...at("both"))
     const doc = docWith(...at("before the sync"), ...at("both"))
@@ -199,14 +214,19 @@ test(`updates in random order are all stored (SEED=${SEED})`, async (t) => {
     for (const update of at("after the load")) YJS.merge(doc, update)
     await ENDS[how](ada)
     assert.deepEqual([ada.log.unsent, ada.errors], [0, []])
-    const result = await stored(stream, ...at("elsewhere"))
-    assert.deepEqual(YJS.state(result), YJS.state(docWith(...updates)))
+    if (at("elsewhere").length > 0) await stream.append(at("elsewhere"))
+    const reader = await joinLoaded(t, YJS, stream)
+    assert.deepEqual([YJS.state(reader.doc), reader.errors], [YJS.state(docWith(...history)), []])
   }
   const runs = range(40).map(() => {
-    const updates = shuffled(randomHistory())
+    const history = randomHistory()
+    const updates = shuffled(history)
     const all = ["stream", "both", "before the sync", "after the load", "elsewhere"]
     const used = ["before the sync", ...all.filter(() => below(3) > 0)]
-    return [updates, updates.map(() => pick(used)), pick(Object.keys(ENDS))]
+    return [history, updates, updates.map(() => pick(used)), pick(Object.keys(ENDS))]
   })
-  await Promise.all(runs.map((run) => check(...run)))
+  const checks = runs.map((run) => check(...run))
+  // A log that opens after the test has failed would keep the process alive.
+  await Promise.allSettled(checks)
+  await Promise.all(checks)
 })
