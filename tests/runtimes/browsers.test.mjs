@@ -80,6 +80,43 @@ async function heldLocks(server) {
 const stop = (tabs) => Promise.all(tabs.map((tab) => tab.run(() => window.stopped.abort())))
 const receives = (tab, message) => until(() => tab.run((it) => received.includes(it), message))
 
+/** Runs in a page. Each client has its own live request, which `stops[index].abort()` ends. */
+function followSeparately(url, path, count) {
+  window.stops ??= []
+  for (let index = 0; index < count; index++) {
+    const stop = new AbortController()
+    window.stops.push(stop)
+    window.stopped.signal.addEventListener("abort", () => stop.abort())
+    const stream = new lib.Headwater(url, "visible", { timeoutMs: 600_000 }).stream(path)
+    const read = async () => {
+      for await (const _ of stream.follow({ signal: stop.signal }));
+    }
+    read()
+  }
+}
+
+/** Two hidden tabs hold a connection each, until the visible page opens its fourth live request. */
+async function crowd(t, { visible, hidden }) {
+  const behind = hidden.slice(0, 2)
+  const proxy = await connect(t, visible, ...behind)
+  const { path } = await newStream()
+  const readsOf = (token) =>
+    openLiveReads(proxy).filter(({ headers }) => headers.authorization === `Bearer ${token}`)
+  const hold = (ofVisible, ofHidden) =>
+    until(() => readsOf("visible").length === ofVisible && readsOf("token").length === ofHidden)
+  for (const tab of behind) await tab.run(follow, [path])
+  await hold(0, 2)
+  const first = readsOf("token")
+  await visible.run(followSeparately, proxy.url, path, 3)
+  await hold(3, 2)
+  await visible.run((path) => client.stream(path).append(["three"]), path)
+  for (const tab of behind) await receives(tab, "three")
+  assert.ok(first.every(({ isOpen }) => isOpen))
+  await visible.run(followSeparately, proxy.url, path, 1)
+  await hold(4, 0)
+  return { proxy, path, behind, hold }
+}
+
 /** Each check gets the visible tab and the hidden ones. The one that closes a tab comes last. */
 const CHECKS = {
   async "the scenario runs"(_t, { name, visible }) {
@@ -219,6 +256,61 @@ const CHECKS = {
     await until(async () => (await locks()) === 0)
     assert.equal(requestsOf(proxy).length, 2)
     await stop([visible])
+  },
+
+  async "a page has the connections of hidden tabs while it has four live requests"(t, tabs) {
+    const { path, behind, hold } = await crowd(t, tabs)
+    const start = performance.now()
+    await tabs.visible.run((path) => client.stream(path).append(["four"]), path)
+    await Promise.all(behind.map((tab) => receives(tab, "four")))
+    t.diagnostic(`both had the message after ${Math.round(performance.now() - start)} ms`)
+    await hold(4, 0)
+    await tabs.visible.run(() => stops.pop().abort())
+    await hold(3, 2)
+    await stop([tabs.visible, ...behind])
+  },
+
+  async "a page gives the connections back when another tab hides it"(t, tabs) {
+    const { proxy, path, behind, hold } = await crowd(t, tabs)
+    await tabs.visible.run(() => {
+      window.other = window.open("about:blank")
+    })
+    // Now it is one of three hidden tabs, which share two connections.
+    await until(() => openLiveReads(proxy).length <= 2)
+    await direct.stream(path).append(["hidden"])
+    for (const tab of behind) await receives(tab, "hidden")
+    await until(() => openLiveReads(proxy).length === 2)
+    await tabs.visible.run(() => other.close())
+    await hold(4, 0)
+    await stop([tabs.visible, ...behind])
+  },
+
+  async "a page gives the connections back when it leaves"(t, tabs) {
+    const { behind, hold } = await crowd(t, tabs)
+    await tabs.visible.leave(() => location.assign(`/crowded${location.search}`))
+    await hold(0, 2)
+    await stop(behind)
+  },
+
+  async "a page takes the connections again after a second such page has left"(t, tabs) {
+    const { proxy, behind } = await crowd(t, tabs)
+    // A test has only one visible page, so a hidden tab takes the locks as a second one would.
+    const second = tabs.hidden[2]
+    await connect(t, second)
+    const locks = async (kind) => {
+      const all = await second.run(() => navigator.locks.query())
+      return all[kind].filter(({ name }) => name.endsWith(proxy.url))
+    }
+    const before = await locks("held")
+    await second.run((held) => {
+      const left = new Promise((resolve) => stopped.signal.addEventListener("abort", resolve))
+      for (const { name } of held) navigator.locks.request(name, { steal: true }, () => left)
+    }, before)
+    await until(async () => (await locks("pending")).length === 2)
+    await stop([second])
+    const isOfVisible = ({ clientId }) => clientId === before[0].clientId
+    await until(async () => (await locks("held")).filter(isOfVisible).length === 2)
+    await stop([tabs.visible, ...behind])
   },
 }
 
