@@ -25,6 +25,8 @@ const copied = await import("./copied-write-scopes.mjs")
 const [sharing] = await importRecipes("docs/guides/sharing.md")
 const [worker, versions] = await importRecipes("docs/guides/documents.md")
 const [tiptap] = await importRecipes("docs/guides/tiptap.md")
+const { syncYDoc } = await import("headwater-client/yjs")
+const { Doc, XmlElement, XmlText } = await import("yjs")
 
 const folder = mkdtempSync(join(tmpdir(), "sharing-"))
 const { publicKey, privateKey } = generateKeyPairSync("ed25519")
@@ -117,6 +119,32 @@ test("the editor locks itself for a viewer, a removed member and after a close",
   await late.shows("Agenda:lunch")
   await late.isLocked()
   assert.deepEqual([owner.errors, viewer.errors, late.errors], [[], [], []])
+})
+
+test("a viewer keeps receiving a document that ends in a list", async (t) => {
+  const id = await sharing.createDocument(backend)
+  const owner = newUser()
+  await owner.share({ id, role: "owner" })
+  const element = (name, child) => {
+    const parent = new XmlElement(name)
+    parent.insert(0, [child])
+    return parent
+  }
+  const paragraph = (text) => element("paragraph", new XmlText(text))
+  const content = new Doc().getXmlFragment("default")
+  const log = syncYDoc(content.doc, owner.bucket.stream(`doc-${id}`, BINARY))
+  t.after(() => log.close())
+  content.push([element("bulletList", element("listItem", paragraph("first")))])
+  await log.flush()
+
+  const { editor, errors, isLocked } = await member(t, id, "viewer")
+  await isLocked()
+  await until(() => editor.getText().includes("first"))
+  editor.commands.setTextSelection(4)
+  assert.equal(editor.getHTML(), "<ul><li><p>first</p></li></ul>")
+  content.insert(0, [paragraph("News")])
+  await until(() => editor.getText().includes("News"))
+  assert.deepEqual(errors, [])
 })
 
 test("no editor can close a document or discard its history", async (t) => {
