@@ -78,7 +78,7 @@ async function* eventsOf(run: Run<BaseEvent>, signal: AbortSignal): AsyncGenerat
   yield { type: EventType.RUN_ERROR, code: reason, message: `The run ended: ${reason}` }
 }
 
-/** A replay sends each text again, also one that the agent already has. */
+/** A replay sends each text again, even one that the agent already has. */
 function rewindText({ agent, event: { messageId }, messages }: Change<{ messageId: string }>) {
   const { texts } = (agent as StoredAgent).replay
   if (texts.has(messageId)) return undefined

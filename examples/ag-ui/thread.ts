@@ -36,7 +36,7 @@ export function openThread(api: string, streamUrl: string) {
   return { agent, load, ask }
 }
 
-/** Calls `load` for each new run, also of other devices. The client needs a user's token. */
+/** Calls `load` for each new run, even from other devices. The client needs a user's token. */
 export async function watchThread(
   bucket: Bucket,
   threadId: string,

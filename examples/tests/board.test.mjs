@@ -8,7 +8,7 @@ import { screenshot, setUp, shows, startBackend } from "./support.mjs"
 
 const ROUND_TRIP_MS = 80
 
-/** Returns the URL of a relay that delays all bytes, also those of open responses. */
+/** Returns the URL of a relay that delays all bytes, including those of open responses. */
 async function withLatency(t, url) {
   const forward = (from, to) => {
     from.on("data", (chunk) => setTimeout(() => to.write(chunk), ROUND_TRIP_MS / 2))

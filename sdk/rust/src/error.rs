@@ -73,7 +73,7 @@ pub enum Fault {
     Argument,
     /// A stored message or snapshot is unreadable or damaged, or needed messages are discarded.
     Data,
-    /// The server cannot be reached or trusted, or something else answers in its place.
+    /// The server cannot be reached or trusted, or something else responds in its place.
     Connection,
 }
 

@@ -80,7 +80,7 @@ impl AsyncBucket {
     /// Like [`AsyncBucket::follow`], and also tells when the reader has caught up.
     ///
     /// The first [`BucketItem::CaughtUp`] comes after all that the bucket had when the reader
-    /// began, also if nothing was unread. Another one comes whenever it has caught up again.
+    /// began, even if nothing was unread. Another one comes whenever it has caught up again.
     ///
     /// ```no_run
     /// # use headwater_client::*;

@@ -87,7 +87,7 @@ impl SnapshotInfo {
 /// Whose state a snapshot holds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner<'a> {
-    /// Includes the cases that neither has a name, and that there is nothing to compare.
+    /// Includes the cases where neither has a name, or where there is nothing to compare.
     Same,
     OnlyStateIsNamed,
     OnlySnapshotIsNamed,

@@ -125,8 +125,8 @@ impl AsyncStream {
         }
     }
 
-    /// Like [`AsyncStream::create_with`], but accepts any existing stream and leaves it as it is,
-    /// also a closed one. With the rule `none`, a new stream does not get its bucket's rule.
+    /// Like [`AsyncStream::create_with`], but accepts any existing stream, even a closed one, and
+    /// leaves it as it is. With the rule `none`, a new stream does not get its bucket's rule.
     pub async fn create_if_missing(&self, options: CreateOptions<'_>) -> Result<()> {
         ignoring(&["STREAM_EXISTS"], self.create_with(options).await)
     }

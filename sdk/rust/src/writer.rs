@@ -44,7 +44,7 @@ struct Queue {
     in_flight: Arc<[Message]>,
     messages: Vec<Message>,
     bytes: usize,
-    /// All messages so far, also the sent ones.
+    /// All messages so far, including the sent ones.
     count: u64,
     /// Those that the server has acknowledged.
     stored: u64,

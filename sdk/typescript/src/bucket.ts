@@ -84,7 +84,7 @@ export class Bucket {
     this.#path = `/${encodeSegment(id)}`
   }
 
-  /** Creates the bucket. Also succeeds if the bucket exists. */
+  /** Creates the bucket. Succeeds even if the bucket exists. */
   async create({ signal }: CallOptions = {}): Promise<this> {
     await this.#connection
       .send(this.#path, { method: "PUT", signal })
@@ -106,7 +106,7 @@ export class Bucket {
     }
   }
 
-  /** Deletes an empty bucket. Also succeeds if it does not exist. */
+  /** Deletes an empty bucket. Succeeds even if it does not exist. */
   async delete({ signal }: CallOptions = {}): Promise<void> {
     await this.#connection
       .send(this.#path, { method: "DELETE", signal })

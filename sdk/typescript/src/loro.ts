@@ -73,7 +73,7 @@ function bind(doc: LoroDoc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
   /** Throws unless the document then has all that the stream has. */
   function importAll(updates: Uint8Array[]) {
     if (log.signal.aborted) return
-    // `importBatch` leaves a shallow snapshot pending, also in an empty document.
+    // `importBatch` leaves a shallow snapshot pending, even in an empty document.
     const alone = updates.length === 1 || doc.opCount() === 0 ? updates.slice(0, 1) : []
     const rest = updates.slice(alone.length)
     const statuses = alone.map((update) => doc.import(update))

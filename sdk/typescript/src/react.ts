@@ -190,7 +190,7 @@ export function useChatSync<C extends { id: string }>(
   // functions, and applications wrap `resumeStream` least often.
   const { resumeStream, stop, setMessages } = chat as RenderedChat
   const instance = resumeStream ?? stop ?? id
-  // Also of a render that React has not committed, or never will.
+  // From the latest render, even one that React has not committed, or never will.
   const rendering = useRef({ instance, setMessages })
   rendering.current = { instance, setMessages }
   const onRender = useRef<(chat: C) => void>(undefined)

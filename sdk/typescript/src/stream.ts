@@ -193,7 +193,7 @@ export class Stream<T = unknown> {
   }
 
   /**
-   * Stores the messages once, also through retries, and returns an offset after them. Calls that are
+   * Stores the messages once, even across retries, and returns an offset after them. Calls that are
    * not awaited can be stored in any order: `writer` keeps the order.
    * Throws `STREAM_NOT_FOUND`, `STREAM_CLOSED`, or `Conflict` if a condition does not hold.
    *
@@ -340,7 +340,7 @@ export class Stream<T = unknown> {
   }
 
   /**
-   * Deletes the stream. Also succeeds if the stream does not exist.
+   * Deletes the stream. Succeeds even if the stream does not exist.
    *
    * With `expectOffset`, it throws `Conflict` and deletes nothing if the stream ends at another
    * offset. A re-created stream of equal length matches too, unless this handle has an

@@ -15,7 +15,9 @@ import type { Bucket } from "./bucket.js"
 import { Headwater } from "./headwater.js"
 
 const START_MS = 60_000
-/** Cleans up when its input ends, so even after `kill -9` of the tests. The last line is a pid. */
+/**
+ * Cleans up when its input ends, as it does after `kill -9` of the tests. The last line is a pid.
+ */
 const WATCHDOG =
   'while read -r line; do pid=$line; done; [ -z "$pid" ] || kill -9 "$pid"; rm -rf "$0"'
 

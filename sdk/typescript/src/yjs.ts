@@ -131,7 +131,7 @@ function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
       for (const error of errors) log.report(error)
     },
     makeSnapshot: () => encodeStateAsUpdate(doc),
-    // A snapshot includes the updates that wait for a dependency, also those from a peer.
+    // A snapshot includes the updates that wait for a dependency, even those from a peer.
     appendBeforeSnapshot: () =>
       [doc.store.pendingStructs?.update, doc.store.pendingDs]
         .flatMap((update) => (update ? convertUpdateFormatV2ToV1(update) : []))

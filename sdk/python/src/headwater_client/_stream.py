@@ -144,7 +144,7 @@ class AsyncStream:
     async def append(
         self, *messages: object, expect_offset: str | None = None, key: str | None = None
     ) -> Appended:
-        """Stores messages in one step, and only once, also if the request is repeated.
+        """Stores messages in one step, and only once, even if the request is repeated.
 
         ```python
         await stream.append({"amount": -2}, key="coupon-7")

@@ -18,7 +18,7 @@ __all__ = ["TemporaryServer"]
 
 START_SECONDS = 60
 READY = "listening on "
-# Cleans up when its input ends, so even after `kill -9` of the tests. The last line is a pid.
+# Cleans up when its input ends, as it does after `kill -9` of the tests. The last line is a pid.
 WATCHDOG = 'while read -r line; do pid=$line; done; [ -z "$pid" ] || kill -9 "$pid"; rm -rf "$0"'
 
 

@@ -95,8 +95,8 @@ impl Stream {
         self.runner.run(self.inner.create_without_inherited_rule(options))
     }
 
-    /// Like [`Stream::create_with`], but accepts any existing stream and leaves it as it is, also
-    /// a closed one. With the rule `none`, a new stream does not get its bucket's rule.
+    /// Like [`Stream::create_with`], but accepts any existing stream, even a closed one, and leaves
+    /// it as it is. With the rule `none`, a new stream does not get its bucket's rule.
     pub fn create_if_missing(&self, options: CreateOptions<'_>) -> Result<()> {
         self.runner.run(self.inner.create_if_missing(options))
     }

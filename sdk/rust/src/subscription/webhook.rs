@@ -65,8 +65,8 @@ impl AsyncHeadwater {
 
     /// Processes one wake as [`work`](super::AsyncSubscription::work) does, and ends it.
     ///
-    /// Answer the webhook with an empty 2xx, not with `{"done":true}`. Fails with `FENCED` if the
-    /// wake ends meanwhile: a later one has the remaining messages.
+    /// Respond to the webhook with an empty 2xx, not with `{"done":true}`. Fails with `FENCED` if
+    /// the wake ends meanwhile: a later one has the remaining messages.
     pub async fn process_wake<F>(
         &self,
         wake: &Wake,

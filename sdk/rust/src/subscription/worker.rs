@@ -22,7 +22,7 @@ use crate::response;
 use crate::retry::{FIRST_DELAY, Patience};
 use crate::stream::AsyncStream;
 
-/// A worker claims at this interval also without a wake.
+/// A worker claims at this interval even without a wake.
 const CLAIM_INTERVAL: Duration = Duration::from_secs(5);
 const NOTHING_TO_CLAIM: [&str; 3] = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"];
 

@@ -42,7 +42,7 @@ export async function loadEvents(
   return { events: compacted.events, offset }
 }
 
-/** A failure is only a warning, because the answer also loads without a snapshot. */
+/** A failure is only a warning, because the answer loads even without a snapshot. */
 export async function publishSnapshot(answer: Stream<ChatEvent>): Promise<void> {
   const timeout = childController()
   const timer = setTimeout(() => timeout.abort(), PUBLISH_MS)

@@ -7,7 +7,7 @@ export type AnswerState = "complete" | "stopped" | "failed" | "interrupted"
 
 /**
  * How the answer in this message has ended. If it ended before its first part, its question has the
- * state. Any other message is `complete`, also a running answer: the chat's `status` shows that.
+ * state. Any other message is `complete`, even a running answer: the chat's `status` shows that.
  */
 export function answerState({ metadata }: UIMessage): AnswerState {
   return (metadata as { answerState?: AnswerState } | undefined)?.answerState ?? "complete"

@@ -3,7 +3,9 @@
 /** Next.js gives any other error of a server action a digest too, but that is a number. */
 const NEXT_DIGEST = /^[A-Z_]+(;|$)/
 
-/** What `fetch` or a token function has thrown to the framework, also as the cause of its own error. */
+/**
+ * What `fetch` or a token function has thrown to the framework, even as the cause of its own error.
+ */
 export function frameworkSignalIn(thrown: unknown): unknown {
   return [thrown, Object(thrown).cause].find(isSignal)
 }

@@ -93,7 +93,10 @@ export class RunStore<E = unknown> {
     return tail.then(() => this.get(runId), ignore(...STREAM_ENDED))
   }
 
-  /** Returns a handle of the run in the stream `run-ID`, also of bare events. Sends no request. */
+  /**
+   * Returns a handle of the run in the stream `run-ID`, even if that holds bare events. Sends no
+   * request.
+   */
   get(runId: string): Run<E> {
     return new Run(runId, this.#streamOf(runId))
   }

@@ -34,7 +34,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   readonly #empty: Loaded<S>
   readonly #preloaded?: Loaded<S>
   readonly #waitsForCreation?: boolean
-  /** The pin of the application's handle, which also holds after a restart. */
+  /** The pin of the application's handle, which holds even after a restart. */
   readonly #givenPin?: Pin
   #endpoint: Endpoint<T>
   #outbox?: Outbox<T>
@@ -59,7 +59,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   #serverView?: View<T, S>
   #isViewStale = true
 
-  /** It changes nothing outside the store, since it runs in a render, even on a server. */
+  /** It changes nothing outside the store, since it runs in a render, which may be on a server. */
   constructor(
     endpoint: Endpoint<T>,
     definition: AnyStateDefinition<T, S>,

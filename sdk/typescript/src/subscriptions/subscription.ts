@@ -74,7 +74,7 @@ export class Subscription {
   }
 
   /**
-   * Creates the subscription. Also succeeds if it exists with the same configuration.
+   * Creates the subscription. Succeeds even if it exists with the same configuration.
    * Of streams that exist already, it delivers only later messages.
    *
    * @example
@@ -139,7 +139,7 @@ export class Subscription {
     await this.#send("DELETE", `/streams/${name}`, options)
   }
 
-  /** Deletes the subscription with its cursors. Also succeeds if it does not exist. */
+  /** Deletes the subscription with its cursors. Succeeds even if it does not exist. */
   async delete(options: CallOptions = {}): Promise<void> {
     await this.#send("DELETE", "", options)
   }

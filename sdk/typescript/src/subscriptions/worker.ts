@@ -15,7 +15,7 @@ import { randomId } from "../write/producer.js"
 import { sharedAcks } from "./shared-acks.js"
 import { type Cursor, toWake, type Wake, type WireWake } from "./wake.js"
 
-/** A worker also claims without a wake event, which it may have missed or may not read. */
+/** A worker claims even without a wake event, which it may have missed or may not read. */
 const CLAIM_INTERVAL_MS = 5000
 const DEFAULT_LEASE_MS = 30_000
 const NOTHING_TO_CLAIM = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"]

@@ -17,7 +17,7 @@ export interface CreateOptions extends CallOptions {
   retentionRule?: string
   /** With false, a new stream does not get its bucket's rule. An existing one keeps its rule. */
   inheritRule?: boolean
-  /** Accepts any existing stream and leaves it as it is, also a closed one. */
+  /** Accepts any existing stream, even a closed one, and leaves it as it is. */
   ifMissing?: boolean
 }
 

@@ -33,7 +33,7 @@ async def load_events(answer: AsyncStream, bootstrap: bool = True) -> list[Json]
 
 
 async def publish_snapshot(answer: AsyncStream) -> None:
-    """A failure is only a warning, because the answer also loads without a snapshot."""
+    """A failure is only a warning, because the answer loads even without a snapshot."""
     try:
         with ignoring("SNAPSHOT_CONFLICT", *STREAM_ENDED):
             await asyncio.wait_for(_publish(answer), PUBLISH_SECONDS)

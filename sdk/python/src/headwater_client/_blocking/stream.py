@@ -51,7 +51,7 @@ class Stream:
             retention_rule: A rule such as `max-age=7d, max-bytes=1GiB`.
             inherit_rule: With `False`, a new stream does not get the retention rule of its bucket.
                 An existing stream keeps its rule.
-            if_missing: Accepts any existing stream and leaves it as it is, also a closed one.
+            if_missing: Accepts any existing stream, even a closed one, and leaves it as it is.
 
         Raises:
             HeadwaterError: `STREAM_EXISTS` if the stream has another configuration.
@@ -110,7 +110,7 @@ class Stream:
     def append(
         self, *messages: object, expect_offset: str | None = None, key: str | None = None
     ) -> Appended:
-        """Stores messages in one step, and only once, also if the request is repeated.
+        """Stores messages in one step, and only once, even if the request is repeated.
 
         ```python
         stream.append({"amount": -2}, key="coupon-7")
@@ -190,7 +190,7 @@ class Stream:
             restore: Makes a state from the stream's snapshot. If it returns `None`, all messages
                 are folded instead. If those are discarded, `None` is taken as the state with a
                 warning, so let it convert an outdated snapshot or raise.
-            key: If this idempotency key is stored, the call succeeds also if `decide` refuses.
+            key: If this idempotency key is stored, the call succeeds even if `decide` refuses.
 
         Raises:
             HeadwaterError: `OFFSET_TRIMMED` if messages are missing from the state.

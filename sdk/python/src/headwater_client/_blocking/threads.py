@@ -1,6 +1,6 @@
 """The threads that all blocking clients of a process share.
 
-They are threads of the operating system also under gevent and eventlet. In a greenlet, the event
+They are threads of the operating system even under gevent and eventlet. In a greenlet, the event
 loop would be the running loop of the application's thread, and would go on after a fork.
 Locks that these threads share with the application come from `_thread`, whose RLock is native.
 """

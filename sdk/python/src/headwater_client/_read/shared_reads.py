@@ -126,7 +126,7 @@ class Connection:
                 for follower in self._all():
                     follower.error = error
         except Exception:
-            # Even for JSON that Python cannot parse: only the reader of that stream may fail.
+            # This includes JSON that Python cannot parse: only the reader of that stream may fail.
             self._reads.refused.add(self._bucket)
 
     async def _attempt(self) -> None:

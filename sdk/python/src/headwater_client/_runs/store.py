@@ -113,7 +113,10 @@ class AsyncRunStore:
         return None
 
     def get(self, run_id: str) -> AsyncRun:
-        """A handle of the run in the stream `run-ID`, also of bare events. Sends no request."""
+        """A handle of the run in the stream `run-ID`, even if that holds bare events.
+
+        Sends no request.
+        """
         return AsyncRun(run_id, self._stream_of(run_id))
 
     async def stop(self, thread_id: str) -> None:

@@ -41,7 +41,7 @@ class StateDefinition(Generic[State]):
     """Returns the state after one more event, and may change its argument.
 
     It gets the event as a JSON value, even if you have stored a model. It must return the state
-    also for an unknown event: after `None`, the handle warns and publishes no snapshot. If the
+    even for an unknown event: after `None`, the handle warns and publishes no snapshot. If the
     definition has no name, or the initial state is `None`, it only warns.
     """
     immutable: bool = False

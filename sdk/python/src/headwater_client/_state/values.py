@@ -63,5 +63,5 @@ def _typed(keys: Any) -> set[tuple[type, object]]:
 def _attributes(instance: Any) -> object:
     if is_dataclass(instance):
         return [getattr(instance, field.name) for field in fields(instance)]
-    # The arguments and attributes of a copy, also those in slots.
+    # The arguments and attributes of a copy, including those in slots.
     return instance.__reduce_ex__(pickle.DEFAULT_PROTOCOL)[1:3]

@@ -119,7 +119,7 @@ class Outbox:
         # Unlike that of `threading`, it works between threads under gevent and eventlet.
         self._lock = RLock()
         self._changed = Signal()
-        # Those of the current request. After a failure, also those that were queued.
+        # Those of the current request. After a failure, the queued ones too.
         self._taken: list[bytes] = []
         self._queue: list[bytes] = []
         self._queued_bytes = self._accepted = self._stored = 0
