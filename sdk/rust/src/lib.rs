@@ -56,6 +56,7 @@ mod request_limit;
 mod response;
 mod retry;
 mod runtime;
+mod scope_queue;
 mod scopes;
 mod session;
 mod snapshot_info;

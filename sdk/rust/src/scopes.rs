@@ -2,7 +2,6 @@
 
 mod grant;
 mod list;
-mod queue;
 
 use std::time::Duration;
 
@@ -12,12 +11,12 @@ use tokio::time::sleep;
 use self::grant::removes_access;
 pub use self::list::Share;
 use self::list::{List, grants_in};
-pub(crate) use self::queue::ScopeQueues;
 use crate::append::AppendOptions;
 use crate::error::{GONE_CODES, HeadwaterError, Result};
 use crate::message::JSON;
 use crate::read::Start;
 use crate::retry::Backoff;
+use crate::scope_queue::ScopeQueues;
 use crate::stream::{AsyncStream, CreateOptions, Head};
 
 const FIRST_DELAY: Duration = Duration::from_millis(2);

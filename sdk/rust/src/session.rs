@@ -21,7 +21,7 @@ use crate::redirect::Trust;
 use crate::request::Request;
 use crate::request_limit::RequestLimit;
 use crate::retry::{Patience, Retry};
-use crate::scopes::ScopeQueues;
+use crate::scope_queue::ScopeQueues;
 use crate::subscription::{Delays, WebhookKeys};
 use crate::transport::{HttpClient, default_client};
 

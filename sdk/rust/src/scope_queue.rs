@@ -49,7 +49,7 @@ enum State {
 }
 
 /// A call's place in its queue. Dropping it cancels only this call.
-pub(super) struct Place {
+pub(crate) struct Place {
     queues: ScopeQueues,
     stream: String,
     queue: watch::Sender<Queue>,
@@ -57,7 +57,7 @@ pub(super) struct Place {
 }
 
 impl ScopeQueues {
-    pub(super) fn join(&self, stream: String) -> Place {
+    pub(crate) fn join(&self, stream: String) -> Place {
         let mut queues = self.0.lock();
         let queue = queues.entry(stream.clone()).or_default().clone();
         let mut number = 0;
@@ -73,7 +73,7 @@ impl ScopeQueues {
 
 impl Place {
     /// The result of the call, or `None` when it has to run an attempt.
-    pub(super) async fn result_or_turn(&self) -> Option<Result<()>> {
+    pub(crate) async fn result_or_turn(&self) -> Option<Result<()>> {
         loop {
             let state = self.queue.borrow().state(self.number).cloned();
             match state? {
@@ -93,12 +93,12 @@ impl Place {
     }
 
     /// Waits until a later attempt has stored a list, which also serves this call.
-    pub(super) async fn superseded(&self) {
+    pub(crate) async fn superseded(&self) {
         self.until(|queue| matches!(queue.state(self.number), Some(State::Done(_)))).await;
     }
 
     /// This call's attempt has stored a list. An error says what was left out.
-    pub(super) fn stored(&self, result: &Result<()>) {
+    pub(crate) fn stored(&self, result: &Result<()>) {
         self.queue.send_modify(|queue| {
             if let Some(&State::Leading { end }) = queue.state(self.number) {
                 let covered = queue.calls.range(..end).map(|(number, _)| *number).collect();
@@ -108,12 +108,12 @@ impl Place {
     }
 
     /// This call's attempt has failed for all calls that share it.
-    pub(super) fn failed(&self, error: HeadwaterError) {
+    pub(crate) fn failed(&self, error: HeadwaterError) {
         self.queue.send_modify(|queue| queue.finish(queue.calls_of(self.number), &Err(error)));
     }
 
     /// Another writer came first, so the calls of this attempt wait for the next one.
-    pub(super) fn overtaken(&self, error: HeadwaterError) {
+    pub(crate) fn overtaken(&self, error: HeadwaterError) {
         self.queue.send_modify(|queue| {
             let mut exhausted = queue.calls_of(self.number);
             exhausted.retain(|number| {
