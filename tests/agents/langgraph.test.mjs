@@ -150,7 +150,7 @@ test("the Python recipe for any framework prints the events and the end", GUARD,
 })
 
 test(
-  "the runs of a killed worker end as interrupted, also one that nobody reads",
+  "the runs of a killed worker end as interrupted, even one that nobody reads",
   GUARD,
   async () => {
     const body = JSON.stringify({ id: "question", role: "user", content: "find unread" })

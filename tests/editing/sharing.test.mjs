@@ -1,4 +1,4 @@
-// Runs the guide "Sharing": its server, a document with three roles, and the backend, also
+// Runs the guide "Sharing": its server, a document with three roles, and the backend, even
 // with the function that backends have copied from 0.11.0.
 //
 //   HEADWATER_BINARY=PATH node --test sharing.test.mjs

@@ -133,7 +133,7 @@ function checkMessages(journal, messages, versions) {
   const byId = new Map(messages.map((message) => [message.id, message]))
   assert.equal(byId.size, messages.length, "a message is there twice")
   assert.deepEqual(journal.unintended, [], "a page has sent changes that nobody made")
-  // A regeneration replaces the answer to its question, also one that its device has not seen.
+  // A regeneration replaces the answer to its question, even one that its device has not seen.
   // An answer whose question was removed counts as one to the question before.
   const isReplaced = (id) =>
     dropped.has(id) ||

@@ -74,7 +74,7 @@ impl Poll {
         full_disk: FullDisk,
     ) -> Option<Occasion> {
         let seen = self.with_room(disk.room);
-        // The turn has to see each poll, also one that allows no claim.
+        // The turn has to see each poll, even one that allows no claim.
         let has_turn = turn.has_come(now, seen, &self.contact);
         if disk.occasion.is_none() || disk.room == Room::Nothing {
             None

@@ -61,7 +61,7 @@ impl Silence {
         self.has_lost_uplink = is_lost;
     }
 
-    /// Records how long a request to the store has taken, also one that has failed.
+    /// Records how long a request to the store has taken, even one that has failed.
     pub fn note_request(&mut self, took: Duration) {
         self.requests.rotate_right(1);
         self.requests[0] = took;

@@ -77,7 +77,7 @@ impl TimeoutSocket {
         }
     }
 
-    /// Makes each read and write fail from `revocation` on, also one that waits.
+    /// Makes each read and write fail from `revocation` on, even one that waits.
     pub(super) fn fail_at(&mut self, revocation: Revocation) {
         self.revocation = Some(revocation);
     }
