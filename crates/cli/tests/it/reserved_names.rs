@@ -22,6 +22,16 @@ fn an_append_to_many_streams_stores_such_messages_and_attributes_and_a_search_fi
 }
 
 #[test]
+fn attributes_that_have_only_such_a_member_are_not_taken_for_empty() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let attrs = r#"{"$serde_json::private::RawValue":"{}"}"#;
+    let response = send(&server, "PUT", "/demo/a", &format!("Stream-Attrs: {attrs}\r\n"), "");
+    assert!(response.starts_with("HTTP/1.1 201"), "{response}");
+    assert_eq!(server.run(&["attrs", "get", "demo/a"]).ok().trim_end(), attrs);
+}
+
+#[test]
 fn append_takes_several_such_values() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);

@@ -25,6 +25,11 @@ impl SetAttributes {
     }
 }
 
+/// Whether a JSON object has no members.
+pub(crate) fn is_empty(object: &[u8]) -> bool {
+    object.iter().filter(|byte| !byte.is_ascii_whitespace()).eq(b"{}")
+}
+
 /// Whether two JSON objects are equal.
 pub(crate) fn equal(one: &[u8], other: &[u8]) -> bool {
     let read = serde_json::from_slice::<serde_json::Value>;

@@ -254,7 +254,7 @@ impl Create {
             at: now.node,
             life,
             closed: false,
-            attributes: attributes.clone().filter(|json| !attributes::equal(json, b"{}")),
+            attributes: attributes.clone().filter(|json| !attributes::is_empty(json)),
             start,
             retained,
             bytes: 0,
