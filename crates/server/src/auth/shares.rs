@@ -128,8 +128,8 @@ impl Shares {
     /// The first entry that a list of this bucket has ignored.
     pub(super) fn first_ignored(&self, bucket: &str) -> Option<Arc<str>> {
         let state = self.state.lock();
-        let in_bucket = state.streams.iter().filter(|stream| stream.name.bucket_str() == bucket);
-        in_bucket.filter_map(|stream| stream.granted.as_ref().ok()?.first_ignored()).next().cloned()
+        let mut in_bucket = state.streams.iter().filter(|it| it.name.bucket_str() == bucket);
+        in_bucket.find_map(|stream| stream.granted.as_ref().ok()?.first_ignored()).cloned()
     }
 
     /// Records that the request has this permission only from the lists.

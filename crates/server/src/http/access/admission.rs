@@ -351,11 +351,11 @@ fn denied_on(denied: Denied, subject: Subject<'_>) -> Failure {
         | (Denied::Concealed, Subject::Bucket(_) | Subject::Listing(..)) => {
             Refusal::BucketNotFound.into()
         }
-        (Denied::Forbidden(reason), _) => forbidden(reason),
-        (Denied::Concealed, _) => forbidden(ForbiddenReason::Scopes),
+        (Denied::Forbidden(reason), _) => forbidden(&reason),
+        (Denied::Concealed, _) => forbidden(&ForbiddenReason::Scopes),
     }
 }
 
-fn forbidden(reason: ForbiddenReason) -> Failure {
+fn forbidden(reason: &ForbiddenReason) -> Failure {
     Failure::problem(StatusCode::FORBIDDEN, "FORBIDDEN", "Not allowed", reason.detail())
 }
