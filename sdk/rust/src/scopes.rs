@@ -38,8 +38,9 @@ impl AsyncStream {
     ///
     /// `load` returns all of the user's shares, and further members of the message: a value that
     /// serializes as a JSON object, or `()`. It runs again if another writer came first, and
-    /// concurrent calls for one stream share the newest caller's `load`. So it must read committed
-    /// data, and must not depend on the current request.
+    /// concurrent calls for one stream share the newest caller's `load`. So each run must read the
+    /// latest committed data, not a cache, a replica or an open transaction's snapshot. It must not
+    /// depend on the current request.
     ///
     /// If `load` fails, nothing is stored. Its caller gets that error, and the calls that share it
     /// get [`Fault::Data`](crate::Fault::Data). No other flaw blocks a removal. The call stores
@@ -146,7 +147,7 @@ impl AsyncStream {
 
     async fn append_scopes(&self, list: &List, offset: &str) -> Result<()> {
         let options = AppendOptions { expect_offset: Some(offset), ..Default::default() };
-        let no_room = match self.append_with([list.message.clone()], options).await {
+        let mut no_room = match self.append_with([list.message.clone()], options).await {
             Err(error) if error.status() == Some(507) => error,
             result => return result.map(drop),
         };
@@ -156,6 +157,7 @@ impl AsyncStream {
         let granted = stored.messages.first().map(|it| grants_in(it, self.bucket_of_scopes()));
         if removes_access(&granted.unwrap_or_default(), &list.grants) {
             self.delete_expecting(offset).await?;
+            no_room.add_note("the scope stream was deleted, so the user has no shares");
         }
         Err(no_room)
     }

@@ -110,6 +110,8 @@ export default {
     assert.deepEqual(list, listOf(...names.slice(0, list.scopes.length)))
     assert.ok(bytesOf(list) <= MAX_LIST_BYTES)
     assert.ok(bytesOf(listOf(...names.slice(0, list.scopes.length + 1))) > MAX_LIST_BYTES)
+    // A flawed share does not hide this loss.
+    await assert.rejects(commit(reading("", ...names)), /larger than 256 KiB/)
   },
 
   async "after a 507, the stream is deleted only if the list takes a right away"(context) {
@@ -156,9 +158,13 @@ export default {
     await commit(reading("a", "b"))
     // No template names the stream, so the server gives it no extra room.
     await context.direct("PUT", `/-/limits/${context.bucket}`, { max_bytes: 1 })
-    await assert.rejects(commit(reading("a", "b", "c")), { code: "BUCKET_BYTES_LIMIT" })
+    const code = "BUCKET_BYTES_LIMIT"
+    await assert.rejects(commit(reading("a", "b", "c")), { code, message: /^(?!.*no shares)/ })
     assert.deepEqual(await last(), listOf("a", "b"))
-    await assert.rejects(commit(reading("a")), { code: "BUCKET_BYTES_LIMIT" })
+    await assert.rejects(commit(reading("a")), {
+      code,
+      message: /deleted, so the user has no shares/,
+    })
     assert.equal(await last(), "deleted")
   },
 

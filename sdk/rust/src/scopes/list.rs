@@ -82,10 +82,13 @@ impl List {
             grants.iter().map(|grant| Value::from(grant.to_string()).to_string()).collect();
         if message_of(&scopes, &members).len() > MAX_LIST_BYTES {
             let (count, total) = (count_fitting(&scopes), scopes.len());
-            flaw.get_or_insert(format!(
-                "the list is larger than 256 KiB: only {count} of its {total} scopes were stored, \
-                 and no further members"
-            ));
+            // Scopes that do not fit matter more than any other flaw.
+            if flaw.is_none() || count < total {
+                flaw = Some(format!(
+                    "the list is larger than 256 KiB: only {count} of its {total} scopes were \
+                     stored, and no further members"
+                ));
+            }
             members.clear();
             scopes.truncate(count);
             grants.truncate(count);

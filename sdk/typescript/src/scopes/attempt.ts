@@ -31,7 +31,9 @@ export async function attempt(
   const condition = { expectOffset: tail.offset, signal }
   try {
     await append(stream.endpoint, [list.message], condition).catch(async (error) => {
-      if (hasStatus(error, 507)) await deleteIfRemoving(stream, list, bucket, condition)
+      if (hasStatus(error, 507) && (await deleteIfRemoving(stream, list, bucket, condition))) {
+        error.message += " (the scope stream was deleted, so the user has no shares)"
+      }
       throw error
     })
     return { kind: "stored", flaw: list.flaw }
@@ -61,12 +63,14 @@ async function deleteIfRemoving(
   list: List,
   bucket: string,
   condition: { expectOffset: string; signal: AbortSignal },
-): Promise<void> {
+): Promise<boolean> {
   const endpoint = { ...stream.endpoint, codec: BYTES_CODEC }
   const { value: stored } = await read(endpoint, { last: 1, signal: condition.signal }).next()
   if (stored?.offset !== condition.expectOffset) {
     throw new Conflict(409, "OFFSET_MISMATCH", "another writer has stored a list")
   }
   const granted = grantsIn(stored.messages[0], bucket)
-  if (removesAccess(granted, list.grants)) await stream.delete(condition)
+  const isRemoving = removesAccess(granted, list.grants)
+  if (isRemoving) await stream.delete(condition)
+  return isRemoving
 }

@@ -39,7 +39,10 @@ export function encodeList(loaded: unknown, bucket: string): List {
   }
   const count = countFitting(scopes)
   const stored = `only ${count} of its ${scopes.length} scopes were stored, and no further members`
-  flaw ??= new RangeError(`the list is larger than 256 KiB: ${stored}`)
+  // Scopes that do not fit matter more than any other flaw.
+  if (!flaw || count < scopes.length) {
+    flaw = new RangeError(`the list is larger than 256 KiB: ${stored}`)
+  }
   const message = encode({ scopes: scopes.slice(0, count) })
   return { message, grants: grants.slice(0, count), flaw }
 }

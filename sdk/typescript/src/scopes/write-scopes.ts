@@ -41,7 +41,8 @@ const queues = new WeakMap<Session, Map<string, ScopeQueue>>()
  *
  * `load` returns all of the user's `scopes`. Further members are stored as they are. It runs again
  * if another writer came first, and concurrent calls for one stream share the newest caller's
- * `load`. So it must read committed data, and must not depend on the current request.
+ * `load`. So each run must read the latest committed data, not a cache, a replica or an open
+ * transaction's snapshot. It must not depend on the current request.
  *
  * If `load` throws, returns no `scopes` array, or has a string as an entry, nothing is stored.
  * No other flaw blocks a removal. The call stores what it can, and then throws:

@@ -62,17 +62,18 @@ async def _append(stream: AsyncStream, scopes: ScopeList, offset: str) -> None:
     try:
         await store(stream._session, append)
     except HeadwaterError as error:
-        if error.status == 507:
-            await _delete_if_removing(stream, scopes, offset)
+        if error.status == 507 and await _delete_if_removing(stream, scopes, offset):
+            error.args = (f"{error} (the scope stream was deleted, so the user has no shares)",)
         raise
 
 
-async def _delete_if_removing(stream: AsyncStream, scopes: ScopeList, offset: str) -> None:
+async def _delete_if_removing(stream: AsyncStream, scopes: ScopeList, offset: str) -> bool:
     """A lack of room must not block a removal. Without the stream, the user has no shares."""
     async with aclosing(stream.read(last=1)) as batches:
         stored = await anext(batches)
     if stored.offset != offset:
         raise Conflict("another writer has stored a list", 409, "OFFSET_MISMATCH")
     granted = grants_in(next(iter(stored.messages), None), stream._address.bucket)
-    if removes_access(granted, scopes.grants):
+    if is_removing := removes_access(granted, scopes.grants):
         await stream.delete(expect_offset=offset)
+    return is_removing

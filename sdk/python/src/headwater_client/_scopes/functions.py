@@ -46,8 +46,9 @@ def write_scopes(
         stream: The user's scope stream.
         load: Returns a mapping whose `scopes` list has each `Share` of the user. Further members
             are stored as they are. It runs again if another writer came first, and concurrent
-            calls for one stream share the newest caller's `load`. So it must read committed data,
-            and must not depend on the current request. With asyncio, it can be `async`.
+            calls for one stream share the newest caller's `load`. So each run must read the latest
+            committed data, not a cache, a replica or an open transaction's snapshot. It must not
+            depend on the current request. With asyncio, it can be `async`.
 
     Raises:
         TypeError: An entry was left out, for example for an unknown action or an empty name.

@@ -62,7 +62,9 @@ def encode_list(loaded: object, bucket: str) -> ScopeList:
         flaw = flaw or TypeError(f"the list was stored without its further members: {cause}")
     count = _count_fitting(scopes)
     stored = f"only {count} of its {len(scopes)} scopes were stored, and no further members"
-    flaw = flaw or ValueError(f"the list is larger than 256 KiB: {stored}")
+    # Scopes that do not fit matter more than any other flaw.
+    if not flaw or count < len(scopes):
+        flaw = ValueError(f"the list is larger than 256 KiB: {stored}")
     return ScopeList(to_json({"scopes": scopes[:count]}), grants[:count], flaw)
 
 
