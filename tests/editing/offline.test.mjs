@@ -161,6 +161,49 @@ describe("a workspace", { concurrency: true }, () => {
     assert.deepEqual([...new Set(reads)], [`/notes/${PREFIX}note-7`])
   })
 
+  test("empties the outbox after concurrent edits of formatted text", async (t) => {
+    const world = await setUp(t)
+    const [laptop, phone] = [world.addDevice(), world.addDevice()]
+    async function editParagraph({ workspace }, clientID, change) {
+      const doc = await notes.open(workspace, `${PREFIX}rich`)
+      doc.clientID = clientID
+      const body = doc.getXmlFragment("default")
+      if (body.length === 0) body.push([new Y.XmlText()])
+      change(body.get(0))
+      await notes.save(workspace, `${PREFIX}rich`, doc)
+    }
+    await editParagraph(laptop, 1, (text) => text.insert(0, "abcd"))
+    for (const device of [laptop, phone]) await device.connect().settlesOn({ rich: "" })
+    await phone.disconnect()
+
+    // Whether Yjs removes the marks of the empty bold range depends on the order of these edits.
+    await editParagraph(laptop, 2, (text) => {
+      text.insert(1, "x")
+      text.format(2, 1, { bold: true })
+    })
+    await editParagraph(phone, 3, (text) => text.delete(1, 1))
+    await laptop.settlesOn({ rich: "" })
+    await laptop.disconnect()
+    await phone.connect().settlesOn({ rich: "" })
+    await laptop.connect().settlesOn({ rich: "" })
+  })
+
+  test("creates at most 100 streams at a time", async (t) => {
+    let open = 0
+    let most = 0
+    const laptop = (await setUp(t)).addDevice({
+      fetch(url, init) {
+        if (init.method !== "PUT") return fetch(url, init)
+        most = Math.max(most, ++open)
+        return fetch(url, init).finally(() => open--)
+      },
+    })
+    const texts = Object.fromEntries(Array.from({ length: 120 }, (_, n) => [`note-${n}`, `${n}`]))
+    for (const [name, words] of Object.entries(texts)) await laptop.write(name, words)
+    await laptop.connect().settlesOn(texts)
+    assert.ok(most > 0 && most <= 100, `${most} requests were open`)
+  })
+
   test("reports an edit that the server refuses, and keeps it", async (t) => {
     const world = await setUp(t)
     const [laptop] = await twoDevices(world, { closed: "a" })
