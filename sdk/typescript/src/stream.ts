@@ -344,7 +344,7 @@ export class Stream<T = unknown> {
    *
    * With `expectOffset`, it throws `Conflict` and deletes nothing if the stream ends at another
    * offset. A re-created stream of equal length matches too, unless this handle has an
-   * incarnation: see `withIncarnation`.
+   * incarnation. It then throws `STREAM_REPLACED`, which is not a `Conflict`.
    *
    * @example
    * ```ts
