@@ -1,7 +1,8 @@
 //! The permissions that a handler checks beyond that of its route.
 //!
 //! A JWT can have a permission through a scope stream, which has to be read first. So each method
-//! of [`Permissions`] reads what its check depends on, and there is no other way to check.
+//! of [`Permissions`] reads what its check depends on. Subscriptions ignore scope streams, so their
+//! handlers have a type of their own, which no other handler can name.
 //!
 //! A method for many streams reads once, before its first check. With `--conceal`, the lists that
 //! were read decide between 403 and 404, and that must not depend on the order of the streams.
@@ -91,17 +92,6 @@ impl<'a> Permissions<'a> {
             unless_moved(self.read_for(Some(name.bucket_str())).await)?;
         }
         Ok(sender.scopes_without_unread())
-    }
-
-    /// Like [`Self::require`], but reads no scope stream. This is for subscriptions, which outlast
-    /// their request, and so would keep a share that is taken back.
-    pub(crate) fn require_own(self, action: Action, subject: Subject<'_>) -> Result<(), Failure> {
-        self.check(action, subject)
-    }
-
-    /// Whether [`Self::require_own`] would succeed. This counts no denial.
-    pub(crate) fn has_own(self, action: Action, subject: Subject<'_>) -> bool {
-        self.sender.is_none_or(|it| it.decide(action, subject).without_unread().is_ok())
     }
 
     /// The bucket whose scope streams have to be read before `action` is checked on these streams.

@@ -2,6 +2,7 @@
 
 mod access;
 pub(crate) mod keys;
+mod permissions;
 pub(crate) mod update;
 pub(crate) mod worker;
 
@@ -28,6 +29,7 @@ use http::{StatusCode, header};
 use serde_json::{Value, json};
 
 use self::access::{check_config, check_streams, may_see, visible_subscription};
+use self::permissions::SubscriberPermissions;
 use crate::api::{App, Call};
 use crate::config::Config;
 use crate::http::bodies::SizeLimit;
@@ -48,7 +50,7 @@ pub(crate) async fn create(
     name: SubscriptionName,
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
-    let permissions = app.permissions(&owner.handle, head);
+    let permissions = SubscriberPermissions::of(app, head);
     let check_bucket = owner.handle.same_bucket(name.bucket());
     let (config, paused) =
         read_body(owner, &mut call, &name, |body| Ok((body.config()?, body.unapplied("paused"))))
@@ -59,7 +61,7 @@ pub(crate) async fn create(
     or_refuse(owner, paused.check(is_paused).map_err(Into::into)).await?;
     match &config.destination {
         Destination::WakeStream(stream) => {
-            permissions.require_own(Action::Append, Subject::Stream(stream))?;
+            permissions.require(Action::Append, Subject::Stream(stream))?;
         }
         Destination::Webhook(url) => {
             app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
@@ -154,7 +156,7 @@ async fn with_links(
     query: ListingQuery,
 ) -> HandlerResult {
     let Call { app, head, .. } = *call;
-    let permissions = app.permissions(&owner.handle, head);
+    let permissions = SubscriberPermissions::of(app, head);
     let status = visible_subscription(owner, permissions, name).await?;
     let limit = query.limit as usize;
     let (mut links, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
@@ -183,7 +185,7 @@ pub(crate) async fn list(
     head: &Parts,
     bucket: BucketId,
 ) -> HandlerResult {
-    let permissions = app.permissions(&owner.handle, head);
+    let permissions = SubscriberPermissions::of(app, head);
     let ListingQuery { prefix, after, limit } = ListingQuery::parse(head.uri.query())?;
     let (mut after, limit, mut found) = (after.unwrap_or_default(), limit as usize, Vec::new());
     while found.len() <= limit {
@@ -235,7 +237,7 @@ pub(crate) async fn link(
     let (streams, pattern) =
         read_body(owner, &mut call, &name, |body| Ok((body.streams()?, body.unapplied("pattern"))))
             .await?;
-    check_streams(call.app.permissions(&owner.handle, call.head), &streams)?;
+    check_streams(SubscriberPermissions::of(call.app, call.head), &streams)?;
     if let Ok(found) = owner.engine.subscriptions.status_now(&name) {
         let stored = found.definition.config.pattern.as_ref().map(Glob::as_str);
         or_refuse(owner, pattern.check(stored).map_err(Into::into)).await?;
@@ -349,7 +351,7 @@ impl Describer {
         head: &Parts,
         bucket: &BucketId,
     ) -> Result<Self, Failure> {
-        let (config, permissions) = (&app.config, app.permissions(&owner.handle, head));
+        let (config, permissions) = (&app.config, SubscriberPermissions::of(app, head));
         let keys = owner.engine.subscriptions.webhook_keys().wait().await??;
         let kid = keys.last().map(|key| SigningKey::new(key).id());
         let mut url = absolute(config, head, path::JWKS);
@@ -362,7 +364,7 @@ impl Describer {
             steps: owner.clock_steps().await?,
             signing,
             is_server_paused: config.paused,
-            shows_responses: permissions.has_own(Action::Admin, Subject::Node),
+            shows_responses: permissions.has(Action::Admin, Subject::Node),
         })
     }
 

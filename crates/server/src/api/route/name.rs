@@ -5,7 +5,7 @@
 #[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 #[display(rename_all = "snake_case")]
 pub(crate) enum RouteName {
-    // routes/streams.rs
+    // table/streams.rs
     Append,
     Read,
     Head,
@@ -27,11 +27,11 @@ pub(crate) enum RouteName {
     Producers,
     Boundary,
 
-    // routes/multi.rs
+    // table/multi.rs
     MultiAppend,
     MultiRead,
 
-    // routes/buckets.rs
+    // table/buckets.rs
     Changes,
     SetDefaultRule,
     List,
@@ -41,7 +41,7 @@ pub(crate) enum RouteName {
     ListBuckets,
     ListBase,
 
-    // routes/subscriptions.rs
+    // table/subscriptions.rs
     ListSubscriptions,
     CreateSubscription,
     ShowSubscription,
@@ -57,24 +57,24 @@ pub(crate) enum RouteName {
     Jwks,
     RotateWebhookKey,
 
-    // routes/limits.rs
+    // table/limits.rs
     ShowLimits,
     SetLimits,
     UpdateLimits,
     ResetLimits,
     ShowUsage,
 
-    // routes/restore.rs
+    // table/restore.rs
     RestoreStream,
     RestoreMessages,
     RestoreSnapshot,
 
-    // routes/split.rs
+    // table/split.rs
     SplitStatus,
     Split,
     CancelSplit,
     PlanSplit,
-    // routes/server.rs
+    // table/server.rs
     Version,
     Alive,
     Ready,

@@ -47,13 +47,14 @@ impl Row {
         Self { name, flag: name, value, is_for_uplink: false, is_for_split: false, is_weaker: None }
     }
 
-    /// The setting decides responses, so a standby and its owner have to agree on it.
+    /// The setting decides responses, so an owner refuses the uplink of a standby that differs.
     pub(super) const fn uplink(self) -> Self {
         assert!(!matches!(self.value, Value::Set(_)), "an uplink compares texts and switches");
         Self { is_for_uplink: true, ..self }
     }
 
-    /// The clients of a moved bucket, or its operator, would notice a difference.
+    /// The clients of a moved bucket, or its operator, would notice a difference. A split reports
+    /// it in a note, and goes on.
     pub(super) const fn split(self) -> Self {
         Self { is_for_split: true, ..self }
     }

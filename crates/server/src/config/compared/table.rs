@@ -1,11 +1,12 @@
 //! The settings that nodes compare. Each other setting is listed in `table/choice_tests.rs`, with
 //! the reason. Nodes of different releases compare them too, so no name and no text may change.
 //!
-//! A new setting is one row. An owner takes a standby that does not know the setting to have its
-//! default, so a rolling upgrade works while the setting is not in use. But an older owner ignores
-//! the setting of a newer standby. If that can do harm, the newer node has to refuse a peer whose
-//! version is too old for a setting in use. No setting needs that check yet. Do not hide a new
-//! setting in the name or text of another one, as `released.rs` has to.
+//! A new setting is one row here, and one line in `table/tests.rs` that freezes its text. An owner
+//! takes a standby that does not know the setting to have its default, so a rolling upgrade works
+//! while the setting is not in use. But an older owner ignores the setting of a newer standby. If
+//! that can do harm, the newer node has to refuse a peer whose version is too old for a setting in
+//! use. No setting needs that check yet. Do not hide a new setting in the name or text of another
+//! one, as `released.rs` has to.
 
 #[cfg(test)]
 mod choice_tests;

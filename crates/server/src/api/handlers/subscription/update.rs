@@ -8,6 +8,7 @@ use headwater_engine::wait_for_disk;
 use http::StatusCode;
 
 use super::access::{check_streams, visible_subscription};
+use super::permissions::SubscriberPermissions;
 use super::{locate, or_refuse, read_body, settle_pending, with_links};
 use crate::api::Call;
 use crate::http::{HandlerResult, respond};
@@ -20,7 +21,7 @@ pub(crate) async fn update(
     name: SubscriptionName,
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
-    let permissions = app.permissions(&owner.handle, head);
+    let permissions = SubscriberPermissions::of(app, head);
     let update = read_body(owner, &mut call, &name, SubscriptionBody::update).await?;
     visible_subscription(owner, permissions, &name).await?;
     if let Some(url) = &update.url {
@@ -39,7 +40,7 @@ pub(crate) async fn seek(
     name: SubscriptionName,
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
-    let permissions = app.permissions(&owner.handle, head);
+    let permissions = SubscriberPermissions::of(app, head);
     let (cursors, incarnations, paused) = read_body(owner, &mut call, &name, |body| {
         Ok((body.cursors()?, body.incarnations("cursors")?, body.unapplied("paused")))
     })

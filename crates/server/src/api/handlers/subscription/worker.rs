@@ -13,6 +13,7 @@ use http::{StatusCode, header};
 use serde_json::json;
 
 use super::access::{check_streams, visible_subscription};
+use super::permissions::SubscriberPermissions;
 use super::{locate, or_refuse, read_body, settle_pending};
 use crate::api::Call;
 use crate::auth::{Principal, bearer};
@@ -28,7 +29,7 @@ pub(crate) async fn claim(
     name: SubscriptionName,
 ) -> HandlerResult {
     let Call { app, head, .. } = call;
-    let permissions = app.permissions(&owner.handle, head);
+    let permissions = SubscriberPermissions::of(app, head);
     let (worker, lease_ttl) = read_body(owner, &mut call, &name, |body| {
         Ok((body.worker()?.to_owned(), body.unapplied("lease_ttl_ms")))
     })

@@ -16,6 +16,11 @@ use crate::config::cors::{Cors, Rule};
 use crate::config::hosts::{Host, Hosts};
 use crate::config::trusted_proxies::{Network, Proxies};
 
+/// The line of each compared setting that is newer than 0.11.0, with its value in `config()`.
+const LATER_LINES: &[&str] = &[];
+
+const ADVICE: &str = "add the line of a new setting to LATER_LINES, and never change a line";
+
 #[derive(Clone, Copy)]
 enum ComparedBy {
     Uplink,
@@ -24,16 +29,18 @@ enum ComparedBy {
 
 /// A split compares by name, so its texts are in the order of `OF_BOTH`, and then of the alphabet.
 fn lines(config: &Config, by: ComparedBy) -> Vec<String> {
-    let texts: Vec<_> = match by {
+    let mut texts: Vec<_> = match by {
         ComparedBy::Uplink => uplink::texts(config, Protocol::V1).collect(),
         ComparedBy::Split => {
-            let texts = ROWS.iter().filter_map(|row| Some((row.name, row.split_text(config)?)));
-            let mut texts: Vec<_> = texts.collect();
-            texts[OF_BOTH.len()..].sort();
-            texts
+            ROWS.iter().filter_map(|row| Some((row.name, row.split_text(config)?))).collect()
         }
     };
-    texts.iter().map(|(name, text)| format!("{name} = {text}")).collect()
+    let line = |(name, text): &(&str, String)| format!("{name} = {text}");
+    texts.retain(|it| !LATER_LINES.contains(&line(it).as_str()));
+    if matches!(by, ComparedBy::Split) {
+        texts[OF_BOTH.len()..].sort();
+    }
+    texts.iter().map(line).collect()
 }
 
 fn config() -> Config {
@@ -87,7 +94,8 @@ fn an_uplink_compares_the_released_texts() {
     ];
     let mut config = config();
     let rate = format!("max-request-rate = {RATE}");
-    assert_eq!(lines(&config, ComparedBy::Uplink), [&of_access[..], &OF_BOTH, &[&rate]].concat());
+    let expected = [&of_access[..], &OF_BOTH, &[&rate]].concat();
+    assert_eq!(lines(&config, ComparedBy::Uplink), expected, "{ADVICE}");
 
     config.limits.user_rate = config.limits.rate.take();
     let rates = format!("max-request-rate or max-user-rate = (None, {RATE})");
@@ -137,7 +145,7 @@ fn a_split_compares_the_released_texts() {
         "webhook-loopback = None",
         "webhook-proxy = false",
     ];
-    assert_eq!(lines(&config(), ComparedBy::Split), [&OF_BOTH[..], &others].concat());
+    assert_eq!(lines(&config(), ComparedBy::Split), [&OF_BOTH[..], &others].concat(), "{ADVICE}");
 }
 
 #[test]
