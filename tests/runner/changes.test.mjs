@@ -21,11 +21,7 @@ function assertSelects(file, steps, others = []) {
 }
 
 test("each file of the server selects the broad steps, also a new one", () => {
-  const files = [
-    "server/src/run/candidate.rs",
-    "server/src/api/handlers/append.rs",
-    "new/src/a.rs",
-  ]
+  const files = ["server/src/run/candidate.rs", "server/src/api/handlers/append.rs", "new/src/a.rs"]
   const broad = ["clippy", "conformance", "cluster", "split", "records", "torture", "docs"]
   for (const file of files) {
     assertSelects(`crates/${file}`, [...broad, `unit crates/${file}`], ["examples", "packages"])
