@@ -72,11 +72,16 @@ class Redundancy(ClusterTest):
         gateway.fault = lambda method, path: DENY if method == "PUT" and FILE.search(path) else None
         self.expect(201, owner, "PUT", STREAM, b"kept", TEXT)
         self.expect(201, owner, "PUT", "/demo/large", b"", TEXT)
-        for size in (900_000, 50_000, 1_000):
-            for _ in range(1_000):
-                if owner.ask("POST", "/demo/large", os.urandom(size)).status != 204:
-                    break
-        self.assertEqual(readiness(owner)["status"], "disk_full")
+
+        def is_full_after_appends():
+            for size in (900_000, 50_000, 1_000):
+                for _ in range(1_000):
+                    if owner.ask("POST", "/demo/large", os.urandom(size)).status != 204:
+                        break
+            return readiness(owner)["status"] == "disk_full"
+
+        # Room can come back between the last append and the check.
+        wait_until("a full disk", is_full_after_appends)
         return owner
 
     def test_a_standby_without_room_for_the_tail_fences_no_owner(self):
