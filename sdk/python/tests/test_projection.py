@@ -125,6 +125,19 @@ def test_a_stream_that_is_only_a_snapshot_comes_once_and_an_empty_one_never(serv
     assert take(batches, 1) == ["imported 1"]
 
 
+def test_the_later_snapshot_of_a_recreated_stream_comes(server, name, bucket):
+    append(server, name, {"note": [0]})
+    batches, stream = bucket.follow(bootstrap=True, deletions=True), bucket.stream("note")
+    assert take(batches, 1) == ["note 0"]
+    stream.delete()
+    assert next(batches).deleted
+    stream.create()
+    assert next(batches).replaced
+    stream.publish_snapshot("0", b"state")
+    stream.append(5)
+    assert take(batches, 1) == ["note snapshot 5"]
+
+
 def fill_with_snapshots(server, name, bucket, count, size):
     """Each stream has a snapshot of `size` bytes, and its number after it."""
     append(server, name, {f"s{number:02}": [0, number] for number in range(count)})

@@ -17,7 +17,7 @@ use self::alone::OwnRead;
 use self::feed::{Feed, FeedPage};
 use self::group::GroupReader;
 pub use self::positions::Position;
-use self::positions::Positions;
+use self::positions::{BEGINNING, Positions};
 use self::snapshots::SnapshotReader;
 pub use self::unread::BucketBatch;
 use self::unread::{History, Unread};
@@ -161,7 +161,12 @@ impl Follower {
                 return Ok(BucketItem::CaughtUp);
             }
             if let Some(batch) = self.step().await? {
-                self.positions.advance(batch.stream_id.clone(), batch.position());
+                let mut position = batch.position();
+                // A position of 0 would skip a snapshot that is published there later.
+                if self.history.bootstrap && batch.replaced && batch.is_of_empty_stream() {
+                    BEGINNING.clone_into(&mut position.offset);
+                }
+                self.positions.advance(batch.stream_id.clone(), position);
                 self.progress = Progress::CatchingUp;
                 return Ok(BucketItem::Batch(batch));
             }
@@ -208,7 +213,7 @@ impl Follower {
             Ok(batch) => {
                 self.snapshot_reader.on_batch(&batch);
                 // An empty snapshot only makes a retention rule wait.
-                if is_bootstrap && batch.is_of_empty_stream() {
+                if is_bootstrap && !batch.replaced && batch.is_of_empty_stream() {
                     return Ok(None);
                 }
                 self.own_read = (!batch.up_to_date).then_some(read);

@@ -171,6 +171,33 @@ test("a stream that is only a snapshot comes once, and an empty stream does not 
   assert.deepEqual([next.id, next.snapshot, next.messages], ["imported", undefined, [1]])
 })
 
+for (const isEarly of [false, true]) {
+  const when = isEarly ? "just before" : "after"
+  test(`a re-created stream's snapshot comes if it is published ${when} the first read`, async (t) => {
+    // A shared request needs two streams.
+    const { bucket, follow } = await filled(t, 2)
+    const stream = bucket.stream(idOf(0))
+    const [old] = await take(follow(), 1)
+    await stream.delete()
+    await stream.create()
+    let written
+    const write = () =>
+      (written ??= stream.publishSnapshot("0", Uint8Array.of(9)).then(() => stream.append([5])))
+    const route = async (url) => {
+      if (isEarly && (isShared(url) || isOwn(url))) await write()
+    }
+    const batches = follow({ bootstrap: true, positions: { [old.id]: old } }, { route })
+    const taken = await take(batches, 1)
+    assert.equal(taken[0].replaced, true)
+    await write()
+    while (taken.at(-1).messages.length === 0) {
+      taken.push(...(await take(batches, 1)).filter(({ id }) => id === old.id))
+    }
+    const content = taken.flatMap(({ snapshot = [], messages }) => [...snapshot, ...messages])
+    assert.deepEqual(content, [9, 5])
+  })
+}
+
 test("fewer large snapshots are read at once", async (t) => {
   const { bootstraps, follow } = await filledWithSnapshots(t, 4, 6 << 20)
   for await (const { id } of follow({ bootstrap: true })) if (id === idOf(1)) break

@@ -46,10 +46,10 @@ impl BucketBatch {
         Position { offset: self.offset.clone(), incarnation: self.incarnation.clone() }
     }
 
-    /// Whether the stream has no message and no state, and replaces no other.
+    /// Whether the stream has no message and no state.
     pub(super) fn is_of_empty_stream(&self) -> bool {
         let has_content = self.snapshot.is_some() || bytes_before(&self.offset) != Some(0);
-        self.up_to_date && !has_content && !self.replaced
+        self.up_to_date && !has_content
     }
 
     pub(super) fn deletion(stream_id: String) -> Self {
@@ -102,7 +102,10 @@ impl Unread {
         let position = bytes_before(&offset);
         let gap = Gap::between(&offset, entry.retained_offset);
         let lacks_history = offset == BEGINNING || gap.is_some();
-        let needs_snapshot = history.bootstrap && lacks_history && entry.snapshot_offset.is_some();
+        // A re-created stream that is still empty can get its snapshot before it is read.
+        let may_have_snapshot =
+            entry.snapshot_offset.is_some() || (replaced && bytes_before(&entry.offset) == Some(0));
+        let needs_snapshot = history.bootstrap && lacks_history && may_have_snapshot;
         // A stream without messages can have a snapshot.
         if !replaced && !needs_snapshot && position == bytes_before(&entry.offset) {
             return None;

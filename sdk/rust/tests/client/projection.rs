@@ -125,6 +125,23 @@ fn a_stream_that_is_only_a_snapshot_comes_once_and_an_empty_one_never() -> Resul
     Ok(())
 }
 
+#[test]
+fn the_later_snapshot_of_a_recreated_stream_comes() -> Result<()> {
+    let server = Server::new();
+    let bucket = fill(&server, 1, 1)?;
+    let stream = bucket.stream("s0")?;
+    let mut batches = bucket.follow([], BucketFollowOptions { bootstrap: true, ..DELETIONS });
+    assert_eq!(take(&mut batches, 1), ["s0 0"]);
+    stream.delete()?;
+    assert_eq!(take(&mut batches, 1), ["s0 deleted"]);
+    stream.create()?;
+    assert_eq!(take(&mut batches, 1), ["s0 replaced"]);
+    stream.publish_snapshot("0", b"state".as_slice(), "text/plain")?;
+    stream.append("5")?;
+    assert_eq!(take(batches, 2), ["s0 state", "s0 5"]);
+    Ok(())
+}
+
 /// Gives each of `count` streams this snapshot, and one message after it.
 fn fill_with_snapshots(server: &Server, count: usize, snapshot: &[u8]) -> Result<Bucket> {
     let bucket = server.client().bucket("demo")?;

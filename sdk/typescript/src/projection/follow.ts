@@ -126,7 +126,7 @@ export class BucketFollower<T> {
       if (entry.status === "Deleted") continue
       const { stream_id, tail_offset, incarnation } = entry
       const { offset, replaced } = this.#positions.resume(stream_id, tail_offset, incarnation)
-      const beginning = this.#beginning(entry, offset)
+      const beginning = this.#beginning(entry, replaced, offset)
       // A stream without messages can have a snapshot.
       if (!replaced && !beginning.needsSnapshot && Number(offset ?? 0) === tail_offset) continue
       yield { entry, offset, replaced, ...beginning, batch: undefined }
@@ -134,12 +134,18 @@ export class BucketFollower<T> {
   }
 
   /** A shared request has no snapshots, and does not show where `oldest` is. */
-  #beginning(entry: WireEntry, offset?: string): Pick<Unread<T>, "needsSnapshot" | "start"> {
+  #beginning(
+    entry: WireEntry,
+    replaced: boolean,
+    offset?: string,
+  ): Pick<Unread<T>, "needsSnapshot" | "start"> {
     const { bootstrap, skipGaps } = this.#options
     if (Number.isNaN(Number(offset ?? 0))) return {}
     const gap = gapBetween(offset, entry.retained_offset ?? 0)
     const lacksHistory = offset === undefined || gap
-    if (bootstrap && lacksHistory && entry.snapshot_offset !== null) return { needsSnapshot: true }
+    // A re-created stream that is still empty can get its snapshot before it is read.
+    const mayHaveSnapshot = entry.snapshot_offset !== null || (replaced && entry.tail_offset === 0)
+    if (bootstrap && lacksHistory && mayHaveSnapshot) return { needsSnapshot: true }
     if (!gap) return { start: { offset: offset ?? "-1" } }
     return skipGaps && !bootstrap ? { start: { offset: gap.to, gap } } : {}
   }
@@ -198,7 +204,9 @@ export class BucketFollower<T> {
     const { entry, replaced } = stream
     // A shared request can stand in for a bootstrap, whose batches have no record.
     if (this.#options.bootstrap && stream.offset === undefined) delete batch.record
-    this.#positions.set(entry.stream_id, batch)
+    // A position of 0 would skip a snapshot that is published there later.
+    const isUnread = this.#options.bootstrap && replaced && isOfEmptyStream(batch)
+    this.#positions.set(entry.stream_id, isUnread ? { incarnation: batch.incarnation } : batch)
     stream.offset = batch.offset
     stream.replaced = false
     this.#hasReported = false
@@ -214,6 +222,9 @@ export class BucketFollower<T> {
 
 /** Such a snapshot only makes a retention rule wait, so the application lacks nothing. */
 function hasOnlyEmptySnapshot<T>({ offset, replaced }: Unread<T>, batch: Batch<T>): boolean {
-  const isEmpty = batch.upToDate && !batch.snapshot && Number(batch.offset) === 0
-  return offset === undefined && !replaced && isEmpty
+  return offset === undefined && !replaced && isOfEmptyStream(batch)
+}
+
+function isOfEmptyStream<T>(batch: Batch<T>): boolean {
+  return batch.upToDate && !batch.snapshot && Number(batch.offset) === 0
 }

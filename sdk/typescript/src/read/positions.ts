@@ -12,7 +12,7 @@ export interface Position {
 }
 
 export class Positions {
-  readonly #byId = new Map<string, Position>()
+  readonly #byId = new Map<string, Partial<Position>>()
   /** Streams that were read and are gone, oldest first. */
   #deleted = new Set<string>()
 
@@ -22,7 +22,8 @@ export class Positions {
     }
   }
 
-  set(id: string, { offset, incarnation }: Position): void {
+  /** Without an offset, the stream is known, but nothing of it has been read. */
+  set(id: string, { offset, incarnation }: Partial<Position>): void {
     this.#byId.set(id, { offset, incarnation })
     this.#deleted.delete(id)
   }
@@ -51,7 +52,7 @@ export class Positions {
   }
 }
 
-function canBeSameStream(known: Position, tail: number, incarnation?: string): boolean {
+function canBeSameStream(known: Partial<Position>, tail: number, incarnation?: string): boolean {
   if (known.incarnation && incarnation) return known.incarnation === incarnation
   // `now` and `oldest` are NaN.
   return !(Number(known.offset) > tail)

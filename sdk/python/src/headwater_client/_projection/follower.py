@@ -108,7 +108,10 @@ class BucketFollower:
         """A shared request has no snapshots."""
         position, retained = max(int(stream.offset), 0), stream.entry.get("retained_offset", 0)
         lacks_history = stream.offset == "-1" or position < retained
-        if self.bootstrap and lacks_history and stream.entry.get("snapshot_offset") is not None:
+        has_snapshot = stream.entry.get("snapshot_offset") is not None
+        # A re-created stream that is still empty can get its snapshot before it is read.
+        may_have_snapshot = has_snapshot or (stream.replaced and stream.entry["tail_offset"] == 0)
+        if self.bootstrap and lacks_history and may_have_snapshot:
             stream.needs_snapshot = True
         elif position >= retained:
             stream.start = stream.offset
@@ -143,7 +146,10 @@ class BucketFollower:
         yield self._delete(unread.entry["stream_id"])
 
     def _advance(self, stream: Unread, batch: BucketBatch) -> BucketBatch:
-        self.positions.advance(batch.stream_id, (batch.offset, batch.incarnation))
+        # A position of 0 would skip a snapshot that is published there later.
+        is_unread = self.bootstrap and batch.replaced and _is_of_empty_stream(batch)
+        offset = "-1" if is_unread else batch.offset
+        self.positions.advance(batch.stream_id, (offset, batch.incarnation))
         stream.offset, stream.replaced = batch.offset, False
         return batch
 
@@ -155,5 +161,8 @@ class BucketFollower:
 
 def _has_only_empty_snapshot(stream: Unread, batch: Batch) -> bool:
     """Such a snapshot only makes a retention rule wait, so the application lacks nothing."""
-    is_empty = batch.up_to_date and not batch.snapshot and not batch.offset.strip("0")
-    return stream.offset == "-1" and not stream.replaced and is_empty
+    return stream.offset == "-1" and not stream.replaced and _is_of_empty_stream(batch)
+
+
+def _is_of_empty_stream(batch: Batch) -> bool:
+    return batch.up_to_date and not batch.snapshot and not batch.offset.strip("0")
