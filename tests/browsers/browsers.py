@@ -37,11 +37,10 @@ class Browser:
             prefix="headwater-browser-", ignore_cleanup_errors=True)
         self.processes = []
 
-    def start(self, *command):
+    def start(self, *command, stdout=subprocess.DEVNULL):
         environment = {**os.environ, "HOME": self.home.name, "DISPLAY": SCREEN}
-        quiet = subprocess.DEVNULL
-        self.processes.append(
-            subprocess.Popen(command, env=environment, stdout=quiet, stderr=quiet))
+        # Only stderr tells why a browser has failed to start.
+        self.processes.append(subprocess.Popen(command, env=environment, stdout=stdout))
         # `quit` is not called if the browser fails to start.
         atexit.register(self.processes[-1].terminate)
 
@@ -166,7 +165,13 @@ class WebKit(Driven):
     driver = "WebKitWebDriver"
 
     def prepare(self):
-        self.start("Xvfb", SCREEN)
+        """Waits for the display. Without one, the browser exits, and its driver never responds."""
+        ready = pathlib.Path(self.home.name, "display")
+        with ready.open("w") as file:
+            # Xvfb prints the display's number once it accepts clients. Without `-noreset`, it
+            # restarts whenever its last client leaves, and drops those that are connecting.
+            self.start("Xvfb", SCREEN, "-displayfd", "1", "-noreset", stdout=file)
+        eventually("Xvfb accepts clients", START_SECONDS, ready.read_text)
 
     def wanted(self):
         (binary,) = pathlib.Path("/usr/lib").glob(f"*/{MINI_BROWSER}")

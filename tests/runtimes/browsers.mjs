@@ -135,7 +135,7 @@ export async function openTabs(t, { program, args }, count, source) {
     for (const { end } of started.reverse()) end()
   })
   const profile = temporaryFolder(t)
-  const screen = ["-displayfd", "1", "-nolisten", "tcp", "-screen", "0", "800x600x24"]
+  const screen = ["-displayfd", "1", "-noreset", "-nolisten", "tcp", "-screen", "0", "800x600x24"]
   started.push(start("Xvfb", screen, { stdio: ["ignore", "pipe", "ignore"] }))
   const [display] = await once(createInterface({ input: started[0].child.stdout }), "line")
   const env = {
