@@ -34,10 +34,10 @@ test("the load generator and the Rust tests do not select the tests of the serve
 })
 
 test("a file of a package selects each step that uses the package", () => {
-  const python = ["sdk_python", "examples", "records", "scenarios python python-async"]
+  const python = ["sdk_python", "examples", "scenarios python python-async"]
   assertSelects("sdk/python/src/headwater_client/ai.py", python, ["console", "cluster"])
-  const typescript = ["sdk_typescript", "collab", "console", "examples", "runtimes", "released"]
-  assertSelects("sdk/typescript/src/stream.ts", typescript, ["sdk_python", "older_packages"])
+  const typescript = ["sdk_typescript", "collab", "console", "examples", "runtimes"]
+  assertSelects("sdk/typescript/src/stream.ts", typescript, ["sdk_python", "npm_install"])
 })
 
 test("a shared helper selects the steps that use it", () => {

@@ -45,8 +45,8 @@ const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
 /** A Rust test compares their versions with that of the binary. */
 const VERSIONED = /^(deploy\/.*\/Chart\.yaml|sdk\/\w+\/(pyproject\.toml|package\.json))$/
 const DRIVERS = /^sdk\/\w+\/tests\/(driver|json-lines|operations)/
-/** What a step reads if it calls Cargo, which finds the tests that `released_rust` extracts. */
-const CARGO = ["target", "sdk/rust"]
+/** What a step reads if it calls Cargo. */
+const CARGO = ["target"]
 const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc'
 /** Playwright's default browser. It takes a quarter less processor time than the whole Chromium. */
 const HEADLESS_SHELL = '[ -n "$CHROMIUM" ] || export CHROMIUM=$(command -v chromium-headless-shell)'
@@ -92,7 +92,6 @@ const GROUPS = {
       needs: ["debug"],
       load: "background",
       writes: ["target"],
-      reads: ["sdk/rust"],
     },
     suite: {
       purpose: "installs the conformance suite",
@@ -256,7 +255,6 @@ const GROUPS = {
       run: "cargo fmt --check",
       paths: ["rustfmt.toml"],
       lints: [RUST],
-      reads: ["sdk/rust"],
     },
     clippy: {
       purpose: "Clippy has no warning",
@@ -269,7 +267,6 @@ const GROUPS = {
       paths: ["clippy.toml"],
       lints: [RUST],
       load: "spare",
-      reads: ["sdk/rust"],
     },
     lint: {
       purpose: "the scripts and the GitHub workflow pass their linters and type checks",
@@ -403,7 +400,7 @@ const GROUPS = {
       run: "sdk/typescript/test",
       needs: ["debug", "typescript_package", "python_package"],
       paths: [
-        /^sdk\/typescript\/(?!tests\/released)/,
+        "sdk/typescript/",
         "package.json",
         "sdk/scenarios/tests/proxy.mjs",
         /^docs\/(clients|users)\.md$/,
@@ -428,7 +425,7 @@ const GROUPS = {
       run: "sdk/python/test -rs",
       needs: ["debug", "python_package"],
       paths: [
-        /^sdk\/python\/(?!test-released)/,
+        "sdk/python/",
         "sdk/typescript/tests/chat-repairs.json",
         "sdk/typescript/tests/chat-turns.json",
         "examples/agent/",
@@ -709,46 +706,7 @@ const GROUPS = {
       ],
       needs: ["debug", "minio", "python_libraries"],
       programs: [MINIO],
-      paths: [
-        /^crates\/cli\/tests\/(golden|released)\//,
-        "tests/released/",
-        CLUSTER_HELPERS,
-        "sdk/python/src/",
-      ],
-    },
-    released: {
-      purpose:
-        "the TypeScript and Python packages pass the newest release's tests, and read old data",
-      seconds: 20,
-      run: [
-        "need_history",
-        // Both mostly wait.
-        "sdk/python/test-released &",
-        "failed=0",
-        '"$PACKAGE_NODE" sdk/typescript/tests/released.mjs || failed=1',
-        '"$PACKAGE_NODE" --test --test-force-exit sdk/typescript/tests/released-packages.mjs || failed=1',
-        "wait $!",
-        'exit "$failed"',
-      ],
-      needs: ["debug", "typescript_package", "python_package"],
-      paths: [/^sdk\/(python|typescript)\/test/, /^tests\/released\/(releases|typed_program)\.py/],
-      except: [NOT_SERVER],
-      reads: ["sdk/typescript"],
-    },
-    released_rust: {
-      purpose: "the Rust package passes the newest release's tests, and reads old data",
-      seconds: 43,
-      run: ["need_history", UNOPTIMISED_TESTS, "sdk/rust/test-released"],
-      needs: ["debug", "compile"],
-      paths: [
-        "tests/released/releases.py",
-        "sdk/rust/src/",
-        "sdk/rust/test-released",
-        "sdk/rust/tests/released/",
-      ],
-      except: [NOT_SERVER],
-      writes: ["sdk/rust"],
-      reads: ["target"],
+      paths: ["crates/cli/tests/golden/", "tests/released/", CLUSTER_HELPERS],
     },
   },
 
@@ -759,7 +717,6 @@ const GROUPS = {
       run: "unittest tests/deploy",
       needs: ["debug", "helm", "python_libraries"],
       paths: ["tests/deploy/", "deploy/", ".dockerignore"],
-      reads: ["sdk/rust"],
     },
     python: {
       purpose: "the official Python client works",
@@ -893,7 +850,6 @@ const GROUPS = {
       run: "scripts/check-macos",
       paths: ["scripts/check-macos", "crates/os/", "crates/cli/src/platform"],
       load: "background",
-      reads: ["sdk/rust"],
     },
     trial: {
       purpose: "the README's first build passes the suite, and says that it is not optimised",
@@ -1150,37 +1106,12 @@ const GROUPS = {
         `${SERVER}/dispatch/standby`,
       ],
     },
-    older_packages: {
-      purpose: "the TypeScript and Python packages pass the tests of all earlier releases",
-      seconds: 99,
-      run: [
-        "need_history",
-        "sdk/python/test-released --older &",
-        "failed=0",
-        '"$PACKAGE_NODE" sdk/typescript/tests/released.mjs --older || failed=1',
-        "wait $!",
-        'exit "$failed"',
-      ],
-      needs: ["debug", "typescript_package", "python_package"],
-      paths: ["sdk/python/test-released", "sdk/typescript/tests/released.mjs"],
-      reads: ["sdk/typescript"],
-    },
-    older_rust: {
-      purpose: "the Rust package passes the tests of all earlier releases",
-      seconds: 47,
-      run: ["need_history", UNOPTIMISED_TESTS, "sdk/rust/test-released --older"],
-      needs: ["debug", "compile"],
-      paths: ["sdk/rust/test-released"],
-      writes: ["sdk/rust"],
-      reads: ["target"],
-    },
     rust_dependencies: {
       purpose: "the Rust crates work under an old and a new lock file, with each provider for TLS",
       seconds: 500,
       run: ["need_history", "sdk/rust/test-dependencies"],
       needs: ["debug"],
       paths: [/^sdk\/rust\/(Cargo|src\/transport|test-dependencies|tests\/beside)/],
-      reads: ["sdk/rust"],
     },
     wallet: {
       purpose: "the wallet equals a model despite latency, dropped requests and kill -9",

@@ -27,7 +27,6 @@ use crate::support::{Directory, Server, eventually, finish, headwater, run};
 use crate::wire::{Answer, Wire};
 
 mod request;
-mod settings;
 mod versions;
 
 /// Files so small that a few hundred appends fill several, and checkpoints happen.

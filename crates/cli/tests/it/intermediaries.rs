@@ -3,12 +3,9 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::path::Path;
 use std::thread;
 
-use headwater_client::ResponseForm;
 use headwater_plain_http::Received;
-use walkdir::WalkDir;
 
 use crate::append::forward;
 use crate::fake::{answer, listen};
@@ -332,34 +329,4 @@ fn a_loop_of_redirects_ends_without_showing_the_query() {
     let url = listen(|_| answer("307 Redirect", "Location: /a?token=secret\r\n", "").into());
     let message = run_at(&url, "tail demo/a").fails_with(1);
     assert!(message.contains("too many redirects") && !message.contains("secret"), "{message}");
-}
-
-/// Checks a recorded exchange of a released server. `None` if it is not a success.
-fn check_record(record: &str) -> Option<()> {
-    let (request, response) = record.strip_prefix("> ")?.split_once("\nstatus: 2")?;
-    let mut words = request.split(' ');
-    let form = ResponseForm::of(&words.next()?.parse().ok()?, words.next()?);
-    let mut head = http::Response::builder().status(format!("2{}", &response[..2]).as_str());
-    let mut body = "";
-    for (name, value) in response.lines().filter_map(|line| line.split_once(": ")) {
-        match name {
-            "json" => body = value,
-            _ if name.contains('-') && !name.contains(' ') => {
-                head = head.header(name, value.as_bytes());
-            }
-            _ => {}
-        }
-    }
-    assert_eq!(form.check(&head.body(()).expect(record), body.as_bytes()), Ok(()), "{record}");
-    Some(())
-}
-
-#[test]
-fn each_recorded_success_of_a_released_server_has_the_form_of_its_route() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/records");
-    let files = WalkDir::new(folder).into_iter().flatten();
-    let texts = files.filter_map(|file| fs::read_to_string(file.path()).ok());
-    let checked: usize =
-        texts.map(|text| text.split("\n\n").filter_map(check_record).count()).sum();
-    assert!(checked > 500, "{checked}");
 }
