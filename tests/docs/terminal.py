@@ -19,7 +19,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 BINARY = pathlib.Path(os.environ.get("HEADWATER_BINARY", ROOT / "target/release/headwater"))
 PATIENCE_SECONDS = 60
 #: The server that the guides ask for.
-DEV = "headwater dev --defaults 0.11"
+DEV = "headwater dev"
 #: Node takes four times as long to start if it parses further certificates.
 NOT_INHERITED = ("HEADWATER_", "STREAM_", "NODE_EXTRA_CA_CERTS")
 

@@ -71,7 +71,7 @@ def is_live(code):
 class Http(Terminal):
     def setUp(self):
         super().setUp()
-        self.leave_open("headwater dev --defaults 0.11", "listening on")
+        self.leave_open("headwater dev", "listening on")
 
     def assert_shown(self, expected, printed):
         """The lines that a page shows are printed in this order; `…` stands for anything."""

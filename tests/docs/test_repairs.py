@@ -37,7 +37,7 @@ class Repairs(Terminal):
         super().setUp()
         self.use_python_packages()
         self.use_typescript_package()
-        self.leave_open("headwater dev --defaults 0.11", "listening on")
+        self.leave_open("headwater dev", "listening on")
         self.follow(START)
 
     def follow(self, *steps):
