@@ -9,8 +9,8 @@ from tests.docs.terminal import ROOT, Terminal, code_blocks, set_up
 
 PAGES = [ROOT / "README.md", ROOT / "SECURITY.md", *ROOT.glob("docs/*.md"),
          *ROOT.glob("docs/guides/*.md"), *ROOT.glob("docs/reference/*.md")]
-#: Versions have no number before 0.2.0, and a measurement names its build.
-MAY_NAME_COMMITS = ("upgrade-steps.md", "older-upgrade-steps.md", "benchmarks.md")
+#: A measurement names its build.
+MAY_NAME_COMMITS = ("benchmarks.md",)
 
 
 def setUpModule():
