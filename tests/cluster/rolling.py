@@ -40,7 +40,7 @@ class Balancer:
 
 
 class RollingTest(ClusterTest):
-    def restart_under_load(self, nodes, order):
+    def restart_under_load(self, nodes, order, wait_for=wait_for_uplinks):
         """Restarts the nodes of `order`. No request fails, and each message is read once."""
         self.expect(201, nodes[0], "PUT", STREAM, b"", JSON)
         balancer, stopped, written = Balancer(nodes), threading.Event(), []
@@ -84,7 +84,7 @@ class RollingTest(ClusterTest):
                         self.assertEqual(node.stop(), 0)
                         wait_until("an owner", lambda: any(map(is_ready, balancer.nodes)))
                         node.start()
-                        wait_for_uplinks(node)
+                        wait_for(node)
                 wait_for_writes()
             finally:
                 stopped.set()

@@ -11,9 +11,7 @@ import tempfile
 from importlib.machinery import SourceFileLoader
 from types import ModuleType
 
-from tests.released.releases import RELEASES
-
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from tests.released import previous
 
 
 def pack(checkout, program):
@@ -34,7 +32,5 @@ def pack(checkout, program):
 if __name__ == "__main__":
     folder = pathlib.Path(sys.argv[2])
     folder.mkdir()
-    commit = list(RELEASES.values())[-1]
-    files = subprocess.check_output(["git", "archive", commit, "deploy", "scripts"], cwd=ROOT)
-    subprocess.run(["tar", "-xC", folder], input=files, check=True)
+    previous.extract(folder, "deploy", "scripts")
     pack(folder, sys.argv[1])

@@ -22,7 +22,7 @@ function assertSelects(file, steps, others = []) {
 
 test("each file of the server selects the broad steps, also a new one", () => {
   const files = ["server/src/run/candidate.rs", "server/src/api/handlers/append.rs", "new/src/a.rs"]
-  const broad = ["clippy", "conformance", "cluster", "split", "records", "torture", "docs"]
+  const broad = ["clippy", "conformance", "cluster", "split", "stored_data", "torture", "docs"]
   for (const file of files) {
     assertSelects(`crates/${file}`, [...broad, `unit crates/${file}`], ["examples", "packages"])
   }
@@ -30,7 +30,7 @@ test("each file of the server selects the broad steps, also a new one", () => {
 
 test("the load generator and the Rust tests do not select the tests of the server", () => {
   assertSelects("crates/load-generator/src/lib.rs", ["programs"], ["conformance", "split"])
-  assertSelects("crates/testing/sim/src/lib.rs", ["clippy"], ["cluster", "records"])
+  assertSelects("crates/testing/sim/src/lib.rs", ["clippy"], ["cluster", "stored_data"])
 })
 
 test("a file of a package selects each step that uses the package", () => {
@@ -41,7 +41,7 @@ test("a file of a package selects each step that uses the package", () => {
 })
 
 test("a shared helper selects the steps that use it", () => {
-  assertSelects("tests/stores/stores.py", ["stores", "cluster", "records"], ["conformance"])
+  assertSelects("tests/stores/stores.py", ["stores", "cluster", "stored_data"], ["conformance"])
   assertSelects("tests/cluster/nodes.py", ["cluster", "split", "standbys"])
 })
 

@@ -44,6 +44,7 @@ const NOT_SERVER = /^(crates\/(linearizability|load-generator|plain-http|torture
 const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
 /** A Rust test compares their versions with that of the binary. */
 const VERSIONED = /^(deploy\/.*\/Chart\.yaml|sdk\/\w+\/(pyproject\.toml|package\.json))$/
+const PACKAGE_FIXTURES = /^tests\/released\/data\/.*\/packages/
 const DRIVERS = /^sdk\/\w+\/tests\/(driver|json-lines|operations)/
 /** What a step reads if it calls Cargo. */
 const CARGO = ["target"]
@@ -58,6 +59,10 @@ const OTHER_EXAMPLES = "editor|official-transport|orders|resumable"
 const TRIAL_BINARY = "export HEADWATER_BINARY=$TEST_TARGET/trial/headwater"
 /** Their tests link the libraries of the quick start. A further feature would compile them again. */
 const MAIN_CRATES = "--profile trial --locked -p headwater-core -p headwater-server -p headwater"
+const OLD_BINARY = [
+  "HEADWATER_OLD_BINARY=$(scripts/build-released-version)",
+  "export HEADWATER_OLD_BINARY",
+]
 const TLS_SCAN = "test_only_what_is_strong"
 const TORTURE = '"$HEADWATER_BINARY" torture --seed "$RANDOM"'
 
@@ -401,6 +406,7 @@ const GROUPS = {
       needs: ["debug", "typescript_package", "python_package"],
       paths: [
         "sdk/typescript/",
+        PACKAGE_FIXTURES,
         "package.json",
         "sdk/scenarios/tests/proxy.mjs",
         /^docs\/(clients|users)\.md$/,
@@ -426,6 +432,7 @@ const GROUPS = {
       needs: ["debug", "python_package"],
       paths: [
         "sdk/python/",
+        PACKAGE_FIXTURES,
         "sdk/typescript/tests/chat-repairs.json",
         "sdk/typescript/tests/chat-turns.json",
         "examples/agent/",
@@ -697,16 +704,20 @@ const GROUPS = {
   },
 
   compatibility: {
-    records: {
-      purpose: "the binary answers requests and commands as each release did",
-      seconds: 52,
-      run: [
-        "need_history",
-        "tests/stores/run minio python3 -m unittest discover -v -s tests/released",
-      ],
-      needs: ["debug", "minio", "python_libraries"],
+    stored_data: {
+      purpose: "the directories, backups and stores of each release open, and new ones can be kept",
+      seconds: 40,
+      run: "tests/stores/run minio tests/support/run tests/released test_stored_data. test_freeze.",
+      needs: ["debug", "minio", "typescript_package", "python_package"],
       programs: [MINIO],
-      paths: ["crates/cli/tests/golden/", "tests/released/", CLUSTER_HELPERS],
+      paths: ["tests/released/", /^sdk\/\w+\/tests\/write.stored.data/, CLUSTER_HELPERS],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
+    begin_version: {
+      purpose: "scripts/begin-version sets the next version in each file",
+      seconds: 2,
+      run: "unittest tests/released -p test_begin_version.py",
+      paths: ["scripts/begin-version", "tests/released/test_begin_version.py", VERSIONED],
     },
   },
 
@@ -842,7 +853,7 @@ const GROUPS = {
     },
   },
 
-  // Slow checks of an environment or of earlier versions, which few changes can break.
+  // Slow checks of an environment or of the previous release, which few changes can break.
   release: {
     macos: {
       purpose: "all Rust code type-checks for macOS",
@@ -1086,15 +1097,39 @@ const GROUPS = {
       paths: ["tests/unit/rustc", "sdk/rust/src/"],
       reads: CARGO,
     },
+    documented_programs: {
+      purpose: "the previous release's manual, examples and READMEs work with today's code",
+      seconds: 400,
+      run: ["need_history", "tests/released/programs"],
+      needs: [
+        "debug",
+        "suite",
+        "minio",
+        "python_libraries",
+        "typescript_package",
+        "python_package",
+      ],
+      programs: [MINIO, "chromium"],
+      paths: [/^tests\/released\/(previous|programs|skips)/],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
+    names: {
+      purpose: "the changelog has each flag, route, error code and metric that is gone",
+      seconds: 5,
+      run: ["need_history", ...OLD_BINARY, "unittest tests/released -p names.py"],
+      needs: ["debug"],
+      paths: [/^tests\/released\/(interface|names|previous)/],
+      writes: ["target/released"],
+    },
     rolling_upgrade: {
-      purpose: "a rolling upgrade from the last release loses no request",
+      purpose: "an upgrade from the previous release and a rollback lose no request",
       seconds: 24,
       run: [
         '[ -n "$HEADWATER_OLD_BINARY" ] || need_history',
-        '[ -n "$HEADWATER_OLD_BINARY" ] || HEADWATER_OLD_BINARY=$(scripts/build-released-version)',
-        "export HEADWATER_OLD_BINARY",
+        ...OLD_BINARY,
         "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p upgrade.py",
       ],
+      writes: ["target/released"],
       needs: ["debug", "minio"],
       programs: [MINIO],
       paths: [
