@@ -42,6 +42,11 @@ def includes(today: Answer, saved: Answer) -> bool:
     return _includes(today, saved)
 
 
+def of_any_directory(answer: Answer) -> Answer:
+    """The answer without the id of the directory, with which each incarnation begins."""
+    return json.loads(re.sub(r'(?<=")[0-9a-f]{12,16}(?=-[0-9a-f]+\\?")', "", json.dumps(answer)))
+
+
 def _is_document(answer: Answer) -> bool:
     """Whether the body is JSON of the server, and not messages."""
     headers = answer["headers"]

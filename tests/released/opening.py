@@ -18,9 +18,9 @@ class FixtureTest(StoreTest):
         getattr(self, f"open_{archive.name.removesuffix('.tar.gz')}")(index)
         return index
 
-    def compare(self, server, saved):
-        for request, answer in saved.items():
-            today = answers.ask(server, request)
+    def compare(self, server, saved, compared=dict):
+        for request, whole in saved.items():
+            today, answer = compared(answers.ask(server, request)), compared(whole)
             self.assertTrue(answers.includes(today, answer), f"{request}\n{today}\nwas {answer}")
 
     def with_auth(self, name, *flags):
@@ -39,7 +39,8 @@ class FixtureTest(StoreTest):
     def open_backup(self, index):
         self.tool("verify", "data")
         self.tool("restore", "data", "restored")
-        self.compare(self.with_auth("restored", "--paused"), index["answers"])
+        server = self.with_auth("restored", "--paused")
+        self.compare(server, index["answers"], answers.of_any_directory)
 
     open_store_backup = open_backup
 

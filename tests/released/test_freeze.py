@@ -34,7 +34,7 @@ def requests(*texts):
 
 
 class Freeze(FixtureTest):
-    def compare(self, server, saved):
+    def compare(self, server, saved, compared=dict):
         saved.update({request: answers.ask(server, request) for request in saved})
         for request, answer in saved.items():
             # 421 is for a bucket of the other store.
