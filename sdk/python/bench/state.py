@@ -29,8 +29,6 @@ ACCOUNT = StateDefinition(name="account", version=1, initial=0, fold=fold)
 async def command_of(bucket: AsyncBucket, account: int, way: str) -> Callable[[], Awaitable[int]]:
     """A function that deposits a cent, and returns the balance."""
     stream = bucket.stream(f"account-{account}")
-    if way == "update":
-        return lambda: stream.update(0, fold, decide)
     if kept := stream.state(ACCOUNT, snapshots=True) if way == "kept" else None:
         await kept.load()
 

@@ -119,10 +119,11 @@ class Operation:
         return collected
 
     async def do_client(self):
-        options = {"headers": self.headers, "cache_token": self.per_caller != "token"}
+        options = {"headers": self.headers}
+        if not (self.default_cache or self.per_caller == "token"):
+            options["cache_token"] = True
         if self.multiplex is not None:
             options["multiplex"] = self.multiplex
-        options["strict_writes"] = bool(self.strict_writes)
         if self.retry_for_ms is not None:
             options["retry_for"] = self.retry_for_ms / 1000
         if self.timeout_ms is not None:
@@ -152,7 +153,7 @@ class Operation:
         return (await result(self.stream.append(*self.incoming(), **options))).offset
 
     async def do_write(self):
-        writer = self.stream.writer(producer=self.producer and (self.producer, 1))
+        writer = self.stream.writer(producer=self.producer and (self.producer, self.epoch or 1))
         for message in self.incoming():
             await result(writer.append(message))
             await self.pause()
@@ -202,15 +203,6 @@ class Operation:
 
         await self.each(self.headwater.bucket(self.bucket).changes(retry_for=math.inf), show)
 
-    async def do_update(self):
-        def fold(seats, event):
-            return [*seats, event["seat"]]
-
-        def decide(seats):
-            return [{"seat": len(seats) + 1}]
-
-        return max(await result(self.stream.update([], fold, decide, key=self.key)), default=0)
-
     async def do_state_update(self):
         def decide(state):
             reply(id=self.id, item=state)
@@ -249,7 +241,8 @@ class Operation:
         await result(self.stream.close())
 
     async def do_delete(self):
-        await result(self.stream.delete(expect_offset=self.expect_offset))
+        options = {"expect_offset": self.expect_offset} if "expect_offset" in self.request else {}
+        await result(self.stream.delete(**options))
 
     async def do_head(self):
         return (await result(self.stream.head())).offset
@@ -258,7 +251,7 @@ class Operation:
         return (await result(self.stream.link())).url
 
     async def do_bootstrap(self):
-        batches = await self.collect(self.stream.read(bootstrap=True))
+        batches = await self.collect(self.stream.read(bootstrap=True, skip_gaps=self.skip_gaps))
         return batches[0].snapshot and batches[0].snapshot.decode()
 
     async def do_publish_snapshot(self):

@@ -6,7 +6,6 @@ import inspect
 import threading
 from contextlib import aclosing
 from contextvars import ContextVar
-from operator import add
 
 import aiohttp
 import headwater_client
@@ -17,7 +16,7 @@ from headwater_client import AsyncHeadwater, ClientClosed
 from headwater_client._http.with_aiohttp import AiohttpTransport, _OpenResponse
 from headwater_client._read import follower, shared_reads
 from support import collect, other_tasks, until
-from test_stream import refused
+from test_stream import SUM, refused
 
 
 @pytest.mark.parametrize("kind", ["Headwater", "Bucket", "Stream", "Subscription", "Writer"])
@@ -44,7 +43,7 @@ async def test_a_stream_is_written_updated_and_bootstrapped(async_client, path):
         await writer.append(2)
     offset = (await stream.head()).offset
     await stream.publish_snapshot(offset, b"3")
-    assert await stream.update(0, add, double, restore=int) == 6
+    assert (await stream.state(SUM).update(double)).state == 6
     async with stream.bootstrap() as start:
         assert (start.snapshot, [each async for each in start.messages]) == (b"3", [3])
     await stream.delete()
@@ -253,14 +252,14 @@ async def test_an_own_http_client_carries_all_requests_without_a_thread(server, 
         assert set(threading.enumerate()) <= threads
 
 
-async def test_without_the_cache_each_request_has_the_token_of_its_task(server, name):
+async def test_each_request_has_the_token_of_its_task(server, name):
     user = ContextVar("user", default=server.token)
 
     async def append(token):
         user.set(token)
         return await stream.append(1)
 
-    async with AsyncHeadwater(server.url, user.get, cache_token=False) as client:
+    async with AsyncHeadwater(server.url, user.get) as client:
         stream = client.stream(f"demo/{name}")
         await stream.create()
         appends = map(append, [server.token, "wrong"] * 10)
@@ -281,7 +280,7 @@ async def test_without_the_cache_only_a_network_failure_of_a_token_function_is_r
             raise failures.pop()
         return server.token
 
-    async with AsyncHeadwater(server.url, token, cache_token=False) as client:
+    async with AsyncHeadwater(server.url, token) as client:
         stream = client.stream(f"demo/{name}")
         with pytest.raises(LookupError):
             await stream.create()

@@ -8,7 +8,7 @@ import sys
 import textwrap
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from operator import add
+from dataclasses import replace
 
 import httpx
 import httpx2
@@ -16,7 +16,7 @@ import pytest
 from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater, HeadwaterError
 from server import eventually
 from support import GUARD_SECONDS, shown
-from test_stream import messages
+from test_stream import SUM, messages, total_after
 
 
 @pytest.fixture
@@ -73,7 +73,7 @@ def test_threads_share_a_writer_and_keep_their_order(stream):
 def test_the_client_works_in_the_thread_of_a_running_event_loop(stream):
     async def main():
         stream.append(1)
-        return stream.update(0, add, lambda total: [total])
+        return total_after(stream, lambda total: [total])
 
     assert asyncio.run(main()) == 2
 
@@ -97,9 +97,10 @@ def test_the_functions_of_an_update_run_in_its_thread_and_their_errors_end_it(st
         assert threads == [threading.current_thread()]
         raise LookupError
 
+    threads = replace(SUM, fold=lambda *_: [threading.current_thread()], immutable=True)
     stream.append(1)
     with pytest.raises(LookupError):
-        stream.update([], lambda *_: [threading.current_thread()], decide)
+        stream.state(threads).update(decide)
 
 
 def test_a_cancellation_ends_only_its_operation_and_closes_its_connection(silent):

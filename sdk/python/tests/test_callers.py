@@ -4,20 +4,21 @@ import asyncio
 import os
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager
+from contextlib import aclosing, asynccontextmanager
 from contextvars import ContextVar
+from itertools import cycle
 
 import aiohttp
 import httpx
 import pytest
 from headwater_client import AsyncHeadwater, Headwater, HeadwaterError
-from headwater_client._http import credentials
 from headwater_client._http.slots import MAX_OPEN_REQUESTS
 from headwater_client.testing import TemporaryServer
 from support import GUARD_SECONDS, collect, until
 from test_retention_and_incarnation import ZERO
 from test_state import LIST
 from test_stream import messages, refused
+from test_subscriptions import running, subscribe
 
 caller = ContextVar("caller")
 each_way = pytest.mark.parametrize("way", ["token", "httpx", "aiohttp"])
@@ -47,7 +48,7 @@ async def backend(server, way, connections=100):
         )
     else:
         http = httpx.AsyncClient(auth=authorize, limits=httpx.Limits(max_connections=connections))
-    options = {"token": caller.get, "cache_token": False} if way == "token" else {"http": http}
+    options = {"token": caller.get} if way == "token" else {"http": http}
     async with http, AsyncHeadwater(server.url, **options) as client:
         yield client
 
@@ -130,7 +131,7 @@ def test_a_caller_who_cannot_publish_does_not_expose_events_to_a_rule(server, st
         ({}, False),
         ({"multiplex": True}, True),
         ({"token": "one"}, True),
-        ({"token": caller.get, "cache_token": False, "multiplex": True}, False),
+        ({"token": caller.get, "multiplex": True}, False),
     ],
 )
 async def test_which_clients_share_appends(server, stream, path, options, shares):
@@ -176,7 +177,7 @@ async def test_the_backlog_of_one_user_does_not_delay_another():
         return httpx.Response(403)
 
     http = httpx.AsyncClient(transport=httpx.MockTransport(respond))
-    client = AsyncHeadwater("http://127.0.0.1", caller.get, cache_token=False, http=http)
+    client = AsyncHeadwater("http://127.0.0.1", caller.get, http=http)
     async with client:
         appends = []
         for user in ["busy"] * 100 + ["other"]:
@@ -206,17 +207,87 @@ async def test_more_readers_than_connections_block_no_append(way):
             assert await following == [[1]] * 40
 
 
-@pytest.mark.parametrize("choice", [{}, {"cache_token": True}, {"cache_token": False}])
-async def test_reusing_a_token_without_a_choice_warns_once(
-    server, stream, path, choice, caplog, monkeypatch
-):
-    monkeypatch.setattr(credentials, "_right_to_warn", threading.Lock())
-    async with AsyncHeadwater(server.url, lambda: server.token, **choice) as client:
-        await client.stream(path).append(1)
-        assert caplog.messages == []
-        for _ in range(2):
-            await client.stream(path).head()
-    assert caplog.messages == ([] if choice else [credentials.REUSE_WARNING])
+@pytest.mark.parametrize(("options", "calls"), [({}, 3), ({"cache_token": True}, 1)])
+async def test_a_token_is_reused_only_on_request(server, stream, path, options, calls):
+    tokens = [server.token] * 3
+    async with AsyncHeadwater(server.url, tokens.pop, **options) as client:
+        for _ in range(3):
+            await client.stream(path).append(1)
+    assert len(tokens) == 3 - calls
+
+
+def unreliable(token):
+    """A token function that fails in each way before each request that succeeds."""
+    results = cycle([LookupError("no token"), "hw_expired", "<a page>", token])
+
+    def fetch():
+        if isinstance(result := next(results), Exception):
+            raise result
+        return result
+
+    return fetch
+
+
+async def test_readers_and_writers_outlast_a_failing_token_function(server, stream, path, name):
+    async with AsyncHeadwater(server.url, unreliable(server.token)) as client:
+        async with client.stream(path).writer() as writer:
+            await writer.append(1)
+        stream.close()
+        assert await collect(client.stream(path).follow()) == [1]
+        assert (await anext(client.stream(path).state(LIST).follow())).state == [1]
+        async with aclosing(client.bucket("demo").follow(prefix=name)) as batches:
+            assert (await anext(batches)).messages == [1]
+
+
+def test_blocking_readers_and_writers_outlast_it_too(server, stream, path):
+    with Headwater(server.url, unreliable(server.token)) as client:
+        with client.stream(path).writer() as writer:
+            writer.append(1)
+        assert next(client.stream(path).follow()).messages == [1]
+        with pytest.raises(LookupError):
+            client.stream(path).append(2)
+        with pytest.raises(HeadwaterError, check=lambda error: error.status == 401):
+            client.stream(path).append(2)
+
+
+async def test_a_worker_outlasts_a_failing_token_function(server, async_client, name):
+    bucket, _ = await subscribe(async_client, name)
+    await bucket.stream("job-a").append(1)
+    results, seen = [LookupError("no token"), "hw_expired"], []
+
+    def fetch():
+        if isinstance(result := results.pop() if results else server.token, Exception):
+            raise result
+        return result
+
+    async with AsyncHeadwater(server.url, fetch) as client:
+        jobs = client.bucket(name).subscription("jobs")
+        async with running(jobs.work(lambda _, batch: seen.extend(batch.messages))):
+            await until(lambda: seen == [1])
+
+
+async def test_a_shared_request_belongs_to_no_trace(server, stream, path):
+    trace, requests = ContextVar("trace", default=None), []
+
+    async def record(request):
+        requests.append((request.url.path.startswith("/-/"), trace.get()))
+
+    async def append(number):
+        trace.set(number)
+        await client.stream(path).append(number)
+
+    async with (
+        httpx.AsyncClient(event_hooks={"request": [record]}) as http,
+        AsyncHeadwater(server.url, server.token, http=http) as client,
+    ):
+        await asyncio.gather(*map(append, range(20)))
+        trace.set("reader")
+        following = asyncio.create_task(collect(client.stream(path).follow()))
+        await until(lambda: (False, "reader") in requests and requests[-1][0])
+        stream.close()
+        assert len(await following) == 20
+    assert {each for is_shared, each in requests if is_shared} == {None}
+    assert None not in {each for is_shared, each in requests if not is_shared}
 
 
 async def test_a_wrong_argument_fails_no_other_append(async_client, stream, path):

@@ -28,7 +28,7 @@ async def model(chat_id):
 async def test_each_caller_reaches_only_its_own_chat(server, async_client, name, way):
     http = httpx.AsyncClient(auth=authorize)
     if way == "token function":
-        shared = AsyncHeadwater(server.url, caller.get, cache_token=False)
+        shared = AsyncHeadwater(server.url, caller.get)
     else:
         shared = AsyncHeadwater(server.url, http=http)
     chats = AsyncChatStore(shared.bucket("demo"))

@@ -73,10 +73,11 @@ def test_messages_that_no_snapshot_covers_are_a_gap_or_an_error(stream):
     seen = stream.append(1).offset
     boundary = trim(stream)
     for offset, gap in [("-1", Gap(ZERO, boundary)), (seen, Gap(seen, boundary))]:
-        batches = list(stream.read(offset, bootstrap=True))
+        batches = list(stream.read(offset, bootstrap=True, skip_gaps=True))
         assert (batches[0].gap, contents(batches)) == (gap, [9])
         with refused("OFFSET_TRIMMED"):
-            next(stream.follow(offset, bootstrap=True, skip_gaps=False))
+            next(stream.follow(offset, bootstrap=True))
+    assert contents(stream.read("oldest", bootstrap=True)) == [9]
 
 
 def test_a_follower_stays_with_the_stream_of_its_bootstrap(stream):

@@ -101,7 +101,7 @@ def test_snapshots_gaps_and_bytes(server, name, bucket, route, missing):
     assert take(bucket.follow(skip_gaps=True), 3) == ["a gap", "b 2", r"c b'\xff'"]
     for positions in ({}, {"a": "0"}):
         assert take(bucket.follow(positions=positions, bootstrap=True), 2) == ["a snapshot", "b 2"]
-    with pytest.raises(HeadwaterError, match="OFFSET_TRIMMED"):
+    with pytest.raises(HeadwaterError, match=f"OFFSET_TRIMMED.*{name}/a from offset 0{{20}}"):
         next(bucket.follow())
     with pytest.raises(TypeError, match="a position is"):
         next(bucket.follow(positions={"a": 2}))

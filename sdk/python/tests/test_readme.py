@@ -17,7 +17,7 @@ PIP_ENVIRONMENT = {name: text for name, text in os.environ.items() if not name.s
 
 def test_the_examples_print_what_their_comments_show(tmp_path, capsys):
     code = "".join(re.findall(r"^```python\n(.*?)^```$", README, re.M | re.S))
-    server = Server(tmp_path / "data", "--defaults", "0.11")
+    server = Server(tmp_path / "data")
     code = code.replace("4437", str(server.port))
     try:
         exec(code, {})

@@ -58,14 +58,3 @@ def test_a_snapshot_that_is_replaced_during_its_redirect_is_not_missing(answerin
     answering(redirect("snapshot/1"), httpx.Response(404), redirect("snapshot/2"), snapshot)
     with Headwater(URL) as client:
         assert client.request("GET", "/demo/a/snapshot").body == b"<p>"
-
-
-@pytest.mark.parametrize(("status", "json"), [(200, None), (201, None), (204, None), (200, {})])
-def test_a_mock_may_answer_writes_with_a_bare_status_or_its_own_json(answering, status, json):
-    requests = answering(*(httpx.Response(status, json=json) for _ in range(3)))
-    with Headwater(URL) as client:
-        stream = client.stream("demo/a")
-        stream.create()
-        stream.close()
-        stream.delete()
-    assert [request.method for request in requests] == ["PUT", "POST", "DELETE"]

@@ -62,11 +62,11 @@ def test_a_raw_request_has_the_credential_and_repeats_a_post_only_if_asked(clien
     assert client.request("GET", "/-/me").json()["credential"] == "root_key"
     with refused("INVALID_CREDENTIAL"):
         client.request("GET", "/-/keys", headers={"authorization": "Bearer wrong"})
-    answers = [httpx.Response(503), httpx.Response(503), httpx.Response(200, json=1)]
+    answers = [httpx.Response(503), httpx.Response(503), httpx.Response(204)]
     monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lambda *_: answers.pop(0))
     with pytest.raises(HeadwaterError, match="503"):
         client.request("POST", "/demo/a", json=1)
-    assert client.request("POST", "/demo/a", json=1, retry=True).json() == 1
+    assert client.request("POST", "/demo/a", json=1, retry=True).status == 204
 
 
 def test_a_follower_with_times_starts_at_the_last_messages_and_goes_on(stream):

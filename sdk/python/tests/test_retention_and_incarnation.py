@@ -5,10 +5,12 @@ from operator import add
 
 import httpx
 import pytest
-from headwater_client import Appended, Conflict, Gap, Headwater
-from test_stream import messages, refused
+from headwater_client import Appended, Conflict, Gap, Headwater, StateDefinition
+from test_stream import messages, refused, total_after
 
 ZERO = "0" * 20
+# It would accept the placeholder of a rule as a snapshot.
+LENGTH = StateDefinition(name="sum", version=1, initial=5, fold=add, migrate={0: len})
 
 
 def trim(stream):
@@ -33,17 +35,19 @@ def test_after_a_trim_readers_report_a_gap_and_updates_fail(stream):
     seen = stream.append(1).offset
     live = stream.follow("oldest")
     assert next(live).gap is None
-    # `len` would accept the placeholder. The first update falls behind, the second starts late.
-    for decide in (lambda _: [trim(stream)], pytest.fail):
+    # The first update falls behind, the second starts late.
+    for decide in (lambda _: trim(stream) and [1], pytest.fail):
         with refused("OFFSET_TRIMMED"):
-            stream.update(0, add, decide, restore=len)
+            stream.state(LENGTH).update(decide)
     head = stream.head()
     assert head.snapshot_is_placeholder
     readers = [(live, seen), (stream.read(seen, skip_gaps=True), seen)]
     for batches, start in [*readers, (stream.read("oldest"), ZERO)]:
         batch = next(batches)
         assert (batch.messages, batch.gap) == ([9], Gap(start, head.snapshot_offset))
-    with stream.bootstrap() as start:
+    with refused("OFFSET_TRIMMED"), stream.bootstrap():
+        pass
+    with stream.bootstrap(skip_gaps=True) as start:
         assert (start.snapshot, start.gap, list(start.messages)) == (None, batch.gap, [9])
     with refused("OFFSET_TRIMMED"):
         next(stream.read(seen))
@@ -51,11 +55,11 @@ def test_after_a_trim_readers_report_a_gap_and_updates_fail(stream):
 
 def test_an_empty_snapshot_of_the_application_is_restored_unless_at_offset_0(stream):
     stream.publish_snapshot(ZERO, b"")
-    assert stream.update(5, add, lambda _: [], restore=len) == 5
+    assert stream.state(LENGTH).load().state == 5
     offset = stream.append(1, -1).offset
     stream.publish_snapshot(offset, b"")
     stream.retain(offset)
-    assert stream.update(5, add, lambda _: [2], restore=len) == 2
+    assert stream.state(LENGTH).update(lambda _: [2]).state == 2
 
 
 def test_create_without_the_inherited_rule_accepts_an_existing_stream(server, client):
@@ -93,8 +97,7 @@ def test_operations_fail_after_a_recreation_and_the_handle_works(stream):
     batch = next(live)
     saved = stream.with_incarnation(batch.incarnation)
     for operation in (
-        lambda: stream.update(0, add, lambda _: [recreate(stream)]),
-        lambda: stream.update(0, add, lambda _: [recreate(stream)], restore=int),
+        lambda: total_after(saved, lambda _: recreate(stream) or [1]),
         lambda: next(live),
         lambda: (writer.append(2), writer.flush()),
         lambda: next(saved.read(batch.offset)),
@@ -105,7 +108,7 @@ def test_operations_fail_after_a_recreation_and_the_handle_works(stream):
     ):
         with refused("STREAM_REPLACED"):
             operation()
-    assert stream.update(0, add, lambda total: [total]) == 14
+    assert total_after(stream, lambda total: [total]) == 14
 
 
 def test_a_writer_does_not_repeat_its_first_append_on_a_new_stream(monkeypatch, stream):
@@ -153,6 +156,8 @@ def test_only_an_incarnation_protects_a_new_stream_of_equal_length_from_a_delete
     saved = stream.with_incarnation(seen.incarnation)
     with pytest.raises(Conflict):
         saved.delete(expect_offset="-1")
+    with pytest.raises(TypeError, match="expect_offset"):
+        saved.delete(expect_offset=stream.writer().offset)
     recreate(stream)
     with refused("STREAM_REPLACED"):
         saved.delete(expect_offset=seen.offset)
@@ -161,3 +166,17 @@ def test_only_an_incarnation_protects_a_new_stream_of_equal_length_from_a_delete
     with refused("STREAM_NOT_FOUND"):
         next(stream.read())
     saved.delete(expect_offset=seen.offset)
+
+
+def test_an_offset_beyond_the_end_is_that_of_another_stream(stream):
+    saved = stream.append(1, 2, 3).offset
+    recreate(stream)
+    unpinned = stream.with_incarnation()
+    for start in (stream.read, stream.follow, unpinned.read, unpinned.read):
+        with refused("STREAM_REPLACED"):
+            next(start(saved))
+    with refused("STREAM_REPLACED"):
+        next(stream.read(saved, bootstrap=True))
+    head = stream.head()
+    assert messages(stream.read(head.offset)) == []
+    assert messages(stream.with_incarnation(head.incarnation).read(saved)) == []

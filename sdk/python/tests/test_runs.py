@@ -382,7 +382,7 @@ async def test_each_caller_acts_with_its_own_scopes(server, async_client, name):
         scopes = [f"demo/{kind}-{user}.*:read,create,append" for kind in ("thread", "run")]
         token.set((await async_client.create_key(scopes)).token)
 
-    async with AsyncHeadwater(server.url, token.get, cache_token=False) as shared:
+    async with AsyncHeadwater(server.url, token.get) as shared:
         runs = AsyncRunStore(shared.bucket("demo"))
         await sign_in("ada")
         run = await runs.start(f"ada.{name}", agent.events())

@@ -17,8 +17,8 @@ def push(items, event):
     return items
 
 
-SUM = StateDefinition(version=1, initial=0, fold=add)
-LIST = StateDefinition(version=1, initial=[], fold=push)
+SUM = StateDefinition(name="sum", version=1, initial=0, fold=add)
+LIST = StateDefinition(name="list", version=1, initial=[], fold=push)
 
 
 def withdraw(total):
@@ -217,7 +217,16 @@ async def test_tasks_take_turns_in_order_beside_a_follower(async_client, path):
 
 
 @pytest.mark.parametrize(
-    "change", [{"version": 0}, {"version": "1"}, {"migrate": {"1": int}}, {"fold": asyncio.sleep}]
+    "change",
+    [
+        {"name": None},
+        {"name": ""},
+        {"name": 7},
+        {"version": 0},
+        {"version": "1"},
+        {"migrate": {"1": int}},
+        {"fold": asyncio.sleep},
+    ],
 )
 def test_a_wrong_definition_is_refused(change):
     with pytest.raises((TypeError, ValueError), match=next(iter(change))):

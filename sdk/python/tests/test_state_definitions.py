@@ -17,7 +17,6 @@ from test_state import LIST, SUM, push, withdraw
 from test_state_snapshots import COUNT, LARGE, TENS, snapshot, store
 from test_stream import messages, refused
 
-NAMED = replace(COUNT, name="count")
 OTHER = replace(TENS, name="Tens ü", version=1)
 
 
@@ -37,7 +36,7 @@ def label(client, path):
 @pytest.mark.parametrize("version", [1, 2])
 def test_a_snapshot_with_another_name_is_neither_used_nor_replaced(stream, label, version):
     errors = []
-    second = replace(NAMED, version=version, migrate={1: int})
+    second = replace(COUNT, version=version, migrate={1: int})
     running = stream.state(second, snapshots=True, on_error=errors.append)
     running.load()
     offset = store(stream.state(OTHER, snapshots=True), LARGE).offset
@@ -50,25 +49,23 @@ def test_a_snapshot_with_another_name_is_neither_used_nor_replaced(stream, label
     raised.match("'Tens ü', not 'count'")
 
 
-@pytest.mark.parametrize(("parameter", "reader"), [("", NAMED), ('; State-Name="COUNT"', COUNT)])
-def test_with_one_name_a_snapshot_counts_only_without_the_history(stream, parameter, reader):
+def test_a_snapshot_without_a_name_counts_only_without_the_history(stream):
     offset = stream.append("a").offset
-    stream.publish_snapshot(offset, b"99", f"application/json; state-version=1{parameter}")
-    assert stream.state(reader).load().state == 1
+    stream.publish_snapshot(offset, b"99", "application/json; state-version=1")
+    assert stream.state(COUNT).load().state == 1
     stream.retain(offset)
-    assert stream.state(reader).load().state == stream.state(NAMED).load().state == 99
+    assert stream.state(COUNT).load().state == stream.state(OTHER).load().state == 99
 
 
 @pytest.mark.parametrize("surface", ["", "ds/"])
-def test_a_name_can_be_added_in_a_rolling_deploy(client, stream, path, surface, label, caplog):
-    old, new = (client.stream(surface + path).state(it, snapshots=True) for it in (COUNT, NAMED))
-    store(old, LARGE)
-    assert store(new, "a").state == snapshot(stream) == 2
-    assert [store(old, LARGE).state for _ in range(2)] == [3, 4]
+def test_a_snapshot_without_a_name_is_replaced(client, stream, path, surface, label, caplog):
+    same = client.stream(surface + path)
+    same.publish_snapshot(stream.append("a").offset, b"1", "application/json; state-version=1")
+    assert store(same.state(COUNT, snapshots=True), "b").state == snapshot(stream) == 2
     assert (label(), caplog.messages) == (["state-version=1", "state-name=count"], [])
 
 
-@pytest.mark.parametrize("odd", ["", 7, 'a";\n\ud83d', "ü" * 500], ids=range(4))
+@pytest.mark.parametrize("odd", ['a";\n\ud83d', "ü" * 500], ids=range(2))
 def test_no_name_prevents_snapshots(stream, odd):
     store(stream.state(replace(COUNT, name=odd), snapshots=True), LARGE)
     assert stream.state(replace(COUNT, name=odd, fold=pytest.fail)).load().state == 1
@@ -78,31 +75,25 @@ def forgetful(count, event):
     return None if event == "unknown" else (count or 0) + 1
 
 
-def test_no_descendant_of_none_is_published(stream, caplog):
-    stream.append("a", "unknown", "b")
-    errors = []
-    handle = stream.state(replace(NAMED, fold=forgetful), snapshot_every=1, on_error=errors.append)
-    assert [store(handle, event).state for event in (LARGE, "unknown", "c")] == [2, None, 1]
-    assert (snapshot(stream), caplog.text.count("fold has returned None")) == (None, 1)
-    assert ["returned None" in str(error) for error in errors] == [True] * 3
+@pytest.mark.parametrize("initial", [0, None])
+def test_a_fold_without_a_result_fails_and_stores_nothing(stream, path, initial):
+    definition = replace(COUNT, initial=initial, fold=forgetful)
+    handle = stream.state(definition, snapshot_every=1)
+    offset = store(handle, "a").offset
+    with pytest.raises(TypeError, match="fold has returned nothing"):
+        store(handle, "unknown")
+    stream.append("unknown", "b")
+    for operation in (stream.state(definition).load, lambda: store(handle, "c")):
+        with pytest.raises(TypeError) as raised:
+            operation()
+        assert f"offset {offset} of {path}" in str(raised.value)
+    assert (snapshot(stream), messages(stream.read())) == (1, ["a", "unknown", "b"])
 
 
-def test_a_state_without_a_name_is_published_after_none(stream, caplog, monkeypatch):
-    monkeypatch.setattr("headwater_client._state.folding._reported_folds", set())
-    stream.append("a", "unknown", "b")
-    store(stream.state(replace(COUNT, fold=forgetful), snapshots=True), LARGE)
-    assert (snapshot(stream), caplog.text.count("resets the state")) == (2, 1)
-
-
-def test_a_state_that_begins_as_none_may_return_to_it(stream, caplog, monkeypatch):
-    monkeypatch.setattr("headwater_client._state.folding._reported_folds", set())
-    optional = replace(NAMED, initial=None, fold=forgetful)
-    stream.append("unknown", "a")
-    assert (stream.state(optional).load().state, caplog.messages) == (1, [])
-    for _ in range(2):
-        stream.append("unknown")
-        store(stream.state(optional, snapshots=True), LARGE)
-    assert (snapshot(stream), caplog.text.count("resets the state")) == (1, 1)
+def test_a_state_can_be_none_until_its_first_event(stream):
+    stream.append("unknown")
+    handle = stream.state(replace(COUNT, initial=None, fold=forgetful))
+    assert (handle.load().state, store(handle, "a").state) == (None, 1)
 
 
 def test_the_error_of_a_fold_names_its_event(stream, path, caplog):
@@ -116,9 +107,6 @@ def test_the_error_of_a_fold_names_its_event(stream, path, caplog):
             operation()
         assert raised.value.args == ("cents",)
         assert raised.value.__notes__ == [f"fold failed on the event at offset {offset} of {path}"]
-    caplog.clear()
-    with pytest.raises(KeyError, match=r"^'cents'$"):
-        stream.state(replace(priced, name=None)).load()
     assert offset in caplog.text
 
 
@@ -151,7 +139,7 @@ class Idle(Phase):
 
 def test_a_callable_state_is_not_called(stream):
     for initial, state in [(dict, {}), (Paid, Paid()), (Idle, Idle), (withdraw, withdraw)]:
-        assert stream.state(replace(NAMED, initial=initial)).load().state == state
+        assert stream.state(replace(COUNT, initial=initial)).load().state == state
 
 
 @pytest.mark.parametrize("follows", [False, True])
@@ -160,7 +148,7 @@ def test_a_running_handle_does_not_publish_a_purged_secret(stream, follows):
     states = handle.follow() if follows else iter(handle.load, None)
     offset = stream.append("secret", "nothing").offset
     next(states)
-    stream.publish_snapshot(offset, b"[]", "application/json; state-version=1")
+    stream.publish_snapshot(offset, b"[]", "application/json; state-version=1; state-name=list")
     stream.retain(offset)
     for number in range(3):
         stream.append(number)
@@ -182,7 +170,7 @@ class Watched:
 
 @pytest.mark.parametrize(("immutable", "steps"), [(True, ""), (False, "load load dump load load")])
 def test_an_immutable_state_is_not_copied_and_another_is_pickled_once(stream, immutable, steps):
-    definition = replace(NAMED, initial=[Watched()], fold=lambda state, event: [*state, event])
+    definition = replace(COUNT, initial=[Watched()], fold=lambda state, event: [*state, event])
     handle = stream.state(replace(definition, immutable=immutable))
     handle.load()
     Watched.steps.clear()
@@ -193,18 +181,18 @@ def test_an_immutable_state_is_not_copied_and_another_is_pickled_once(stream, im
 
 @pytest.mark.parametrize("is_kept", [True, False])
 def test_a_number_of_events_causes_a_snapshot(stream, is_kept):
-    kept, published = stream.state(NAMED, snapshot_every=3), []
+    kept, published = stream.state(COUNT, snapshot_every=3), []
     for _ in range(7):
-        store(kept if is_kept else stream.state(NAMED, snapshot_every=3), "a")
+        store(kept if is_kept else stream.state(COUNT, snapshot_every=3), "a")
         published.append(snapshot(stream))
     assert published == [None, None, 3, 3, 3, 6, 6]
-    store(stream.state(NAMED, snapshots=False, snapshot_every=1), LARGE)
+    store(stream.state(COUNT, snapshots=False, snapshot_every=1), LARGE)
     assert snapshot(stream) == 6
 
 
 def test_a_failed_publish_waits_for_that_number_again(stream, route):
     route.intercept("PUT", lambda _: httpx.Response(403))
-    handle = stream.state(NAMED, snapshot_every=2)
+    handle = stream.state(COUNT, snapshot_every=2)
     assert [store(handle, "a") and snapshot(stream) for _ in range(4)] == [None, None, None, 4]
 
 
@@ -239,7 +227,7 @@ def test_one_of_several_first_commands_wins(client, path):
 def test_a_wrong_option_is_refused(stream):
     for option, value in [("snapshot_every", 0), ("snapshot_every", True), ("create", {"ttl": 1})]:
         with pytest.raises((TypeError, ValueError), match=option):
-            stream.state(NAMED, **{option: value})
+            stream.state(COUNT, **{option: value})
 
 
 def test_models_and_dataclasses_are_events(stream):

@@ -60,12 +60,14 @@ def test_an_outage_is_an_error_and_no_refusal(paid, route, listing, body, bootst
 
 
 @pytest.mark.parametrize("status", [404, 500])
-def test_a_refusal_stands_if_a_proxy_allows_neither_question(paid, route, status, caplog):
+def test_a_refusal_is_doubtful_if_a_proxy_allows_neither_question(paid, route, status):
     fail(route, "/producers", status)
     route.intercept("/bootstrap", hide("Producer-Expected-Seq"), times=100)
-    with pytest.raises(LookupError):
+    with pytest.raises(HeadwaterError, match="a refused command may be a duplicate") as raised:
         paid.update(withdraw, key="pay")
-    assert ("cannot find out" in caplog.text) == (status == 500)
+    assert raised.value.status == status
+    with pytest.raises(LookupError):
+        paid.update(withdraw)
 
 
 class FailingAppends(httpx.AsyncHTTPTransport):

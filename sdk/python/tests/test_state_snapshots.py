@@ -11,14 +11,14 @@ from operator import attrgetter, itemgetter
 import httpx
 import pydantic
 import pytest
-from headwater_client import HeadwaterError, StateDefinition
+from headwater_client import Headwater, HeadwaterError, StateDefinition
 from test_retention_and_incarnation import ZERO, trim
 from test_state import LIST
 from test_stream import messages, refused
 
 LARGE = "x" * 8192
-COUNT = StateDefinition(version=1, initial=0, fold=lambda count, _: count + 1)
-TENS = StateDefinition(version=2, initial=0, fold=lambda count, _: count + 10)
+COUNT = StateDefinition(name="count", version=1, initial=0, fold=lambda count, _: count + 1)
+TENS = StateDefinition(name="count", version=2, initial=0, fold=lambda count, _: count + 10)
 
 
 @pytest.fixture
@@ -83,14 +83,59 @@ def test_a_rule_waits_for_the_first_snapshot(client, stream, path, surface):
     assert store(handle, LARGE).state == snapshot(stream) == 3
 
 
-@pytest.mark.parametrize(("status", "offset"), [(403, None), (507, ZERO)])
-def test_making_a_rule_wait_is_retried_unless_it_is_refused(stream, route, status, offset):
+@pytest.mark.parametrize("snapshots", [False, True])
+def test_a_handle_makes_a_rule_wait_with_one_request(stream, route, snapshots):
+    stream.set_retention_rule("max-messages=1")
+    route.methods.clear()
+    handle = stream.state(COUNT, snapshots=snapshots)
+    assert [store(handle, "a").state for _ in range(2)] == [1, 2]
+    assert route.methods == ["GET", "PUT", "POST", "POST"]
+    assert stream.head().snapshot_offset == ZERO
+
+
+def test_making_a_rule_wait_outlasts_an_outage(stream, route):
     stream.set_retention_rule("max-age=1d")
-    route.intercept("PUT", lambda _: httpx.Response(status))
-    errors = []
-    store(stream.state(COUNT, snapshots=True, on_error=errors.append), "a")
-    assert [error.status for error in errors] == [status]
-    assert stream.head().snapshot_offset == offset
+    route.intercept("PUT", lambda _: httpx.Response(503), times=2)
+    assert store(stream.state(COUNT), "a").state == 1
+    assert stream.head().snapshot_offset == ZERO
+
+
+def test_nothing_is_appended_that_a_rule_could_discard(server, client, stream, path):
+    stream.append("a", key="stored")
+    key = client.create_key([f"{path}:read,append"])
+    with Headwater(server.url, key.token) as narrow:
+        assert store(narrow.stream(path).state(COUNT), "b").state == 2
+        stream.set_retention_rule("max-age=1d")
+        handle = narrow.stream(path).state(COUNT)
+        assert handle.load().state == handle.update(lambda _: []).state == 2
+        for _ in range(2):
+            with refused("FORBIDDEN") as raised:
+                store(handle, "c")
+            raised.match("allow the action publish")
+        assert handle.update(lambda _: ["a"], key="stored").duplicate
+        assert messages(stream.read()) == ["a", "b"]
+        stream.publish_snapshot(ZERO, b"")
+        assert store(narrow.stream(path).state(COUNT), "c").state == 3
+
+
+def test_a_handle_protects_the_stream_that_has_the_name_now(stream):
+    stream.set_retention_rule("max-age=1d")
+    handle = stream.state(COUNT)
+    handle.load()
+    stream.delete()
+    stream.create(retention_rule="max-age=1d")
+    assert (store(handle, "a").state, stream.head().snapshot_offset) == (1, ZERO)
+
+
+def test_a_kept_state_is_not_extended_after_a_rule_has_discarded_its_events(stream):
+    stream.set_retention_rule("max-age=1d")
+    stream.append(7)
+    handle = stream.state(COUNT)
+    handle.load()
+    trim(stream)
+    with refused("OFFSET_TRIMMED"):
+        store(handle, "a")
+    assert messages(stream.read("oldest")) == [9]
 
 
 def test_the_rule_is_asked_for_only_if_a_proxy_hides_it(stream, route):
@@ -205,7 +250,9 @@ def test_a_snapshot_with_a_hidden_version_is_neither_trusted_nor_replaced(stream
 def publish(stream, state, **codec):
     """The errors of a handle that has to publish this state."""
     errors = []
-    definition = StateDefinition(version=1, initial=state, fold=lambda same, _: same, **codec)
+    definition = StateDefinition(
+        name="count", version=1, initial=state, fold=lambda same, _: same, **codec
+    )
     store(stream.state(definition, snapshots=True, on_error=errors.append), LARGE)
     return errors
 
@@ -249,5 +296,7 @@ def test_a_fold_may_return_a_shallow_copy_of_the_initial_state(stream, initial, 
         return copy(initial) if event == "clear" else state
 
     stream.append("clear", "tea", "clear", "milk")
-    loaded = stream.state(StateDefinition(version=1, initial=initial, fold=fold)).load()
+    loaded = stream.state(
+        StateDefinition(name="count", version=1, initial=initial, fold=fold)
+    ).load()
     assert (items_of(loaded.state), items_of(initial)) == (["milk"], [])

@@ -2,7 +2,7 @@
 
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import make_dataclass
+from dataclasses import make_dataclass, replace
 from datetime import date, datetime, timezone
 from decimal import Decimal
 from enum import Enum
@@ -11,7 +11,13 @@ from uuid import UUID
 
 import httpx
 import pytest
-from headwater_client import Conflict, HeadwaterError
+from headwater_client import Conflict, HeadwaterError, StateDefinition
+
+SUM = StateDefinition(name="sum", version=1, initial=0, fold=add, migrate={0: int})
+
+
+def total_after(stream, decide, **options):
+    return stream.state(SUM).update(decide, **options).state
 
 
 def messages(batches):
@@ -81,12 +87,12 @@ def test_conditions_and_keys_survive_a_crash(server, stream):
     assert stream.append(1, expect_offset="-1", key="für 1").duplicate
     with pytest.raises(Conflict):
         stream.append(2, expect_offset="-1")
-    assert stream.update(0, add, lambda _: [1], key="für 1") == 1
+    assert total_after(stream, lambda _: [1], key="für 1") == 1
 
 
 def test_lost_answers_store_nothing_twice(lost_requests, stream):
     stream.append(1, expect_offset="-1")
-    assert stream.update(0, add, lambda _: [2], restore=int) == 3
+    assert total_after(stream, lambda _: [2]) == 3
     with stream.writer() as writer:
         writer.append(3)
         writer.append(4)
@@ -115,7 +121,7 @@ def test_concurrent_updates_through_a_crash(server, stream):
     def count(turn):
         if turn == 8:
             server.restart()
-        stream.update(0, max, lambda highest: [highest + 1])
+        stream.state(replace(SUM, fold=max)).update(lambda highest: [highest + 1])
 
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(count, range(20)))
@@ -130,9 +136,9 @@ def test_an_update_restores_a_snapshot_that_overtakes_it(stream):
             stream.retain(offset)
         return [total]
 
-    assert stream.update(0, add, decide, restore=int) == 14
+    assert total_after(stream, decide) == 14
     with refused("OFFSET_TRIMMED"):
-        stream.update(0, add, decide)
+        stream.state(replace(SUM, migrate={})).update(decide)
 
 
 def test_following_from_now_goes_on_after_a_quiet_time(stream):
@@ -156,6 +162,45 @@ def test_a_writer_stops_when_it_is_fenced_or_the_stream_is_closed(stream):
     with refused("STREAM_CLOSED"), new:
         new.append(5)
     assert messages(stream.read()) == [0, 1, 2]
+
+
+@pytest.mark.parametrize("content_type", ["application/json", "text/plain"])
+@pytest.mark.parametrize(("before", "now"), [(1, 1), (3, 1), (1, 3), (3, 3)])
+async def test_a_writer_fails_if_an_earlier_one_had_its_epoch(
+    async_client, name, content_type, before, now
+):
+    stream = async_client.stream(f"demo/{name}", content_type).with_incarnation()
+    await stream.create()
+
+    async def run(epoch, count):
+        async with stream.writer(producer=("sensor", epoch)) as writer:
+            for _ in range(count):
+                await writer.append("a")
+
+    await run(1, before)
+    with refused("PRODUCER_FENCED") as raised:
+        await run(1, now)
+    raised.match("use a higher epoch")
+    await run(2, now)
+
+
+def test_another_writer_does_not_hide_that_an_epoch_is_in_use(stream, route):
+    with stream.writer(producer=("sensor", 1)) as writer:
+        writer.append("monday")
+    route.intercept("POST", lambda send: stream.append("other") and send())
+    with refused("PRODUCER_FENCED"), stream.writer(producer=("sensor", 1)) as writer:
+        writer.append("tuesday")
+    assert writer.unsent() == ["tuesday"]
+
+
+def test_a_request_that_a_proxy_repeats_is_the_writers_own(stream, route):
+    route.intercept("POST", lambda send: send().close() or send(), times=100)
+    with stream.writer(producer=("sensor", 1)) as writer:
+        for count in (1, 20, 1):
+            for _ in range(count):
+                writer.append(count)
+            writer.flush()
+    assert messages(stream.read()) == [1, *[20] * 20, 1]
 
 
 def test_a_link_reads_without_another_credential(stream):

@@ -3,14 +3,16 @@
 import asyncio
 import json
 import threading
-from contextlib import asynccontextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import asynccontextmanager, suppress
 
 import httpx
 import pytest
 from aiohttp import web
 from headwater_client import AsyncHeadwater, Cancellation, Cancelled, Gap
 from headwater_client._subscriptions import webhooks as verification
-from support import other_tasks, until
+from server import eventually
+from support import GUARD_SECONDS, other_tasks, until
 from test_stream import refused
 
 
@@ -152,6 +154,68 @@ async def test_a_cancelled_worker_gives_back_its_wake_and_leaves_no_task(async_c
     await until(lambda: not other_tasks(before))
     info = await subscription.info()
     assert (info.holder, info.pending_streams) == (None, 1)
+
+
+@pytest.mark.parametrize("concurrency", [1, 2])
+@pytest.mark.parametrize("look", ["flag", "flag in a thread", "request", "other flag", "none"])
+def test_a_handler_that_has_seen_the_stop_acknowledges_nothing(client, name, look, concurrency):
+    bucket, shutdown, other, errors = client.bucket(name), Cancellation(), Cancellation(), []
+    bucket.create()
+    bucket.stream("wakes").create()
+    subscription = bucket.subscription("jobs")
+    subscription.create(pattern="job-*", wake_stream="wakes", lease_ms=600_000)
+    bucket.stream("job-a").create()
+    bucket.stream("job-a").append(1, 2)
+    other.cancel()
+
+    def handle(*_):
+        shutdown.cancel()
+        if look == "flag":
+            assert shutdown.cancelled
+        elif look == "flag in a thread":
+            with ThreadPoolExecutor() as pool:
+                assert pool.submit(lambda: shutdown.cancelled).result()
+        elif look == "request":
+            with pytest.raises(Cancelled):
+                bucket.stream("job-a").head()
+        elif look == "other flag":
+            assert other.cancelled
+
+    with pytest.raises(Cancelled), shutdown:
+        subscription.work(handle, on_error=lambda *it: errors.append(it), concurrency=concurrency)
+    eventually("the release", GUARD_SECONDS, lambda: subscription.info().holder is None)
+    has_seen_stop = look not in ("other flag", "none")
+    assert (subscription.info().pending_streams, errors) == (has_seen_stop, [])
+
+
+@pytest.mark.parametrize("catches", [True, False])
+async def test_a_handler_that_catches_its_cancellation_acknowledges_nothing(
+    async_client, name, catches
+):
+    bucket, subscription = await subscribe(
+        async_client, name, wake_stream="wakes", lease_ms=600_000
+    )
+
+    async def handle(*_):
+        worker.cancel()
+        if catches:
+            with suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+
+    await bucket.stream("job-a").append(1, 2)
+    worker = asyncio.create_task(subscription.work(handle))
+    with pytest.raises(asyncio.CancelledError):
+        await worker
+    while (info := await subscription.info()).holder:
+        await asyncio.sleep(0.02)
+    assert info.pending_streams == catches
+
+
+def test_creating_a_subscription_again_is_no_contradiction(client, name):
+    subscription = client.bucket("demo").subscription(name)
+    for _ in range(2):
+        subscription.create(pattern=f"/{name}-*/", wake_stream="/wakes/", description="")
+    subscription.delete()
 
 
 async def test_a_webhook_is_processed_beyond_its_lease_and_again_after_an_error(async_client, name):

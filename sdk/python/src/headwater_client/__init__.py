@@ -21,7 +21,6 @@ from ._bucket import AsyncBucket
 from ._client import AsyncHeadwater
 from ._errors import Cancelled, ClientClosed, Conflict, HeadwaterError
 from ._http import Response
-from ._http.foreign import silence_write_warning
 from ._results import (
     Appended,
     AsyncBootstrap,
@@ -97,7 +96,6 @@ __all__ = [
     "Writer",
     "drain_answers",
     "finish_interrupted",
-    "silence_write_warning",
     "stop_answer",
     "update_all",
     "write_answer",

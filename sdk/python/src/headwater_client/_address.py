@@ -5,6 +5,8 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 BUCKET_ID = r"[a-z0-9_-]{4,64}"
+# Unlike `-1`, it can also be read below a snapshot at offset 0 that was published on `/ds`.
+BEGINNING = f"{0:020}"
 
 
 class Address(NamedTuple):
@@ -18,7 +20,7 @@ class Address(NamedTuple):
 
 def parse_address(path: str) -> Address:
     """Refuses a path that would lead to another resource than a stream."""
-    path = path.removeprefix("/")
+    path = checked_text("the path of a stream", path).removeprefix("/")
     encoded = f"/{quote(path)}"
     match path.split("/"):
         case ["v1", "stream", *names] if names:
@@ -37,9 +39,24 @@ def shared_path(operation: str, bucket: str) -> str:
 
 def segment(name: str) -> str:
     """A name as one segment of a path."""
-    if name in ("", ".", ".."):
+    if checked_text("a name", name) in ("", ".", ".."):
         raise ValueError(f"{name!r} is not a valid name")
     return quote(name, safe="")
+
+
+def path_in(bucket: str, stream_id: object) -> str:
+    """The path of a stream. A number, or an id that has a text such as a UUID, names one too."""
+    kind = type(stream_id)
+    if kind is int or (kind.__str__ is not object.__str__ and not isinstance(stream_id, bytes)):
+        return f"{bucket}/{stream_id}"
+    return f"{bucket}/{checked_text('the id of a stream', stream_id)}"
+
+
+def checked_text(meaning: str, value: object) -> str:
+    """Otherwise all callers that lack a value would share the name `None`."""
+    if not isinstance(value, str):
+        raise TypeError(f"{meaning} must be a str, not {type(value).__name__}")
+    return value
 
 
 def checked_offset(offset: str) -> str:

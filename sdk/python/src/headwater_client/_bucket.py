@@ -6,8 +6,8 @@ from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from typing import Any
 
-from ._address import BUCKET_ID
-from ._errors import HeadwaterError, ignoring
+from ._address import BUCKET_ID, checked_text, path_in
+from ._errors import ignoring
 from ._http import Request
 from ._http.listing import entries, pages
 from ._messages import JSON
@@ -30,7 +30,7 @@ class AsyncBucket:
 
     def __init__(self, session: Session, bucket_id: str) -> None:
         """@private"""
-        if not re.fullmatch(BUCKET_ID, bucket_id):
+        if not re.fullmatch(BUCKET_ID, checked_text("the id of a bucket", bucket_id)):
             raise ValueError(f"a bucket id has 4 to 64 of a-z 0-9 _ -, unlike {bucket_id!r}")
         self._session = session
         self._id = bucket_id
@@ -39,21 +39,8 @@ class AsyncBucket:
 
     async def create(self) -> None:
         """Creates the bucket, unless it exists."""
-        try:
-            with ignoring("BUCKET_EXISTS"):
-                await self._session.request(Request("PUT", f"/{self._id}"))
-        except HeadwaterError as error:
-            is_foreign = error.status is not None and error.status < 300
-            if not (is_foreign and await self._serves_streams()):
-                raise
-
-    async def _serves_streams(self) -> bool:
-        """For a proxy that passes on only streams. A missing bucket has another code."""
-        try:
-            await self._session.request(Request("GET", f"/{self._id}/hw-probe"))
-        except HeadwaterError as error:
-            return error.code in ("STREAM_NOT_FOUND", "FORBIDDEN")
-        return True
+        with ignoring("BUCKET_EXISTS"):
+            await self._session.request(Request("PUT", f"/{self._id}"))
 
     async def delete(self) -> None:
         """Deletes the bucket, if it exists. It must be empty."""
@@ -65,7 +52,7 @@ class AsyncBucket:
 
         `Bucket.stream` describes the arguments.
         """
-        return AsyncStream(self._session, f"{self._id}/{stream_id}", content_type)
+        return AsyncStream(self._session, path_in(self._id, stream_id), content_type)
 
     def states(
         self,
@@ -189,7 +176,7 @@ class AsyncBucket:
     def _pages(
         self, prefix: str, attrs: bool, newest_first: bool
     ) -> AsyncGenerator[builtins.list[StreamEntry], None]:
-        query = {"prefix": prefix}
+        query = {"prefix": checked_text("a prefix", prefix)}
         if attrs:
             query["attrs"] = "true"
         if newest_first:

@@ -42,10 +42,7 @@ class AsyncHeadwater:
     The arguments are those of `Headwater`, with these differences.
 
     Args:
-        token: A function can be `async`.
-        cache_token: Pass `False` if the token depends on the current user: each request then calls
-            the function with its caller's context variables. With `True`, all callers use one
-            result until the server refuses it. That is also the default, but logs a warning.
+        token: A function can be `async`. It sees the context variables of the request's caller.
         retry_for: Does not limit `follow` and `changes`.
         http: Your own `aiohttp.ClientSession`, or `AsyncClient` of httpx or httpx2. With httpx, a
             request takes several times as much processor time.
@@ -61,8 +58,7 @@ class AsyncHeadwater:
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
         multiplex: bool = UNSET,
-        strict_writes: bool = False,
-        cache_token: bool = UNSET,
+        cache_token: bool = False,
         http: "aiohttp.ClientSession | AsyncHttpxClient | None" = None,
     ) -> None:
         # The import takes long, and the blocking client does not need it.
@@ -97,7 +93,6 @@ class AsyncHeadwater:
             timeout=timeout,
             headers=headers,
             multiplex=multiplex,
-            strict_writes=strict_writes,
             own_pool_size=size,
         )
 

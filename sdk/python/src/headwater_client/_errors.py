@@ -3,8 +3,11 @@
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
+from typing import TypeVar
 
 log = logging.getLogger("headwater_client")
+
+Failure = TypeVar("Failure", bound=Exception)
 
 STREAM_ENDED = ("STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLACED")
 
@@ -24,10 +27,20 @@ class HeadwaterError(Exception):
         self._refused_token: int | None = None
         # The same for a 403.
         self._forbidden_token: int | None = None
+        # A 401 has refused the token that a function has returned for this request alone.
+        self._has_refused_uncached = False
 
 
 class Conflict(HeadwaterError):
     """The stream does not end at the expected offset. Nothing was appended or deleted."""
+
+
+class TokenFailure(HeadwaterError):
+    """A token function without a cache has failed. A single request raises its `own` error."""
+
+    def __init__(self, own: Exception) -> None:
+        super().__init__(f"the token function has failed: {type(own).__name__}")
+        self.own = own
 
 
 class Cancelled(Exception):
@@ -57,6 +70,17 @@ def foreign(content: str, status: int) -> HeadwaterError:
     return HeadwaterError(f"something else has answered, with {body}: check the URL", status)
 
 
+def of_write(error: HeadwaterError) -> HeadwaterError:
+    """A foreign response does not show whether the server has got the request."""
+    return with_remark(error, "the write may have been stored")
+
+
+def with_remark(error: Failure, remark: str) -> Failure:
+    """Extends the text of an error, which keeps its class and its code."""
+    error.args = (f"{error} ({remark})",)
+    return error
+
+
 def without_offset(status: int) -> HeadwaterError:
     cause = "something else has answered, or a proxy drops that header"
     return HeadwaterError(f"the answer has no Stream-Next-Offset: {cause}", status)
@@ -68,7 +92,8 @@ def replaced() -> HeadwaterError:
 
 def history_lost(offset: str) -> HeadwaterError:
     detail = f"retention has discarded the messages before {offset}, and no snapshot covers them"
-    return HeadwaterError(f"the state cannot be loaded: {detail}", 410, "OFFSET_TRIMMED")
+    advice = "a read that needs only the remaining messages takes skip_gaps=True"
+    return HeadwaterError(f"{detail}: {advice}", 410, "OFFSET_TRIMMED")
 
 
 @contextmanager

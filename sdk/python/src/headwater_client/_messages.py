@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -57,6 +58,32 @@ def json_array(values: Iterable[bytes]) -> bytes:
 
 def decode(frames: list[bytes], is_json: bool) -> list[Any]:
     return json.loads(json_array(frames)) if is_json else frames
+
+
+def decode_readable(frames: list[bytes], is_json: bool, end: str | int) -> list[Any]:
+    """The messages before the first one that Python cannot hold. `end` is the offset after all.
+
+    That is one with an integer of thousands of digits. If it comes first, this raises, and says
+    where a reader can continue.
+    """
+    with suppress(ValueError):
+        return decode(frames, is_json)
+    messages: list[Any] = []
+    for frame in frames:
+        try:
+            messages += decode([frame], is_json)
+        except ValueError as error:
+            if messages:
+                break
+            after = int(end) - size_of(frames[1:], is_json)
+            detail = f"Python cannot parse the message that ends at offset {after:020}: {error}"
+            raise ValueError(detail) from error
+    return messages
+
+
+def size_of(messages: Sequence[bytes], is_json: bool) -> int:
+    """How far these messages advance the offset of their stream."""
+    return sum(map(len, messages)) + is_json * len(messages)
 
 
 def join_frames(frames: Iterable[bytes]) -> bytes:

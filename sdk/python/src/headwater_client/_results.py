@@ -158,7 +158,8 @@ class StreamEntry:
     last_write_at_ms: int
     """The Unix time of the last write."""
     attrs: dict[str, Any] | None
-    """The attributes, if the listing has asked for them."""
+    """The attributes, if the listing has asked for them. An integer of thousands of digits, which
+    `int` refuses, is a `Decimal`."""
     incarnation: str | None = field(default=None, compare=False)
     """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
 

@@ -5,6 +5,8 @@ import inspect
 import threading
 import time
 from collections.abc import AsyncIterable, Awaitable, Callable, Collection, Iterable
+from contextlib import AbstractContextManager, nullcontext
+from contextvars import Context
 from typing import Any, Protocol, TypeVar
 from weakref import WeakSet
 
@@ -43,6 +45,8 @@ class Sink(Protocol):
 class Runtime:
     """Runs the application's code on the event loop."""
 
+    can_interrupt = True
+
     async def call(self, function: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
         """Calls a function for the operation that is running."""
         result = function(*arguments)
@@ -79,6 +83,14 @@ class Runtime:
         """Closes an iterator, if it can be closed."""
         if close := getattr(source, "aclose", None) or getattr(source, "close", None):
             await self.call(close)
+
+    def empty_context(self) -> Context:
+        """A context without the application's variables."""
+        return Context()
+
+    def watch_stop(self) -> AbstractContextManager[Callable[[], bool]]:
+        """Yields a function that tells whether the block's code has seen a `Cancellation`."""
+        return nullcontext(bool)
 
     def start_writing(self, writer: object, start: Callable[[], None]) -> None:
         """Has `start` called on the event loop. The writer has messages until `end_writing`."""

@@ -3,6 +3,7 @@
 import asyncio
 import math
 from collections.abc import Callable, Coroutine
+from contextvars import Context
 from typing import Any, TypeVar
 
 from ._errors import ClientClosed
@@ -83,9 +84,14 @@ class Scheduler:
         finally:
             task.remove_done_callback(ended.notify)
 
-    async def run(self, work: Coroutine[Any, Any, T], seconds: float = math.inf) -> T:
+    async def run(
+        self,
+        work: Coroutine[Any, Any, T],
+        seconds: float = math.inf,
+        context: Context | None = None,
+    ) -> T:
         """Awaits work that does not notice by itself when the client is closed."""
-        task = self.spawn(work)
+        task = self.spawn(work) if context is None else context.run(self.spawn, work)
         try:
             if not await self.join(task, seconds):
                 raise TimeoutError(f"no result within {seconds} s")

@@ -5,21 +5,20 @@ import math
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextvars import Context
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
-from ._errors import ClientClosed, HeadwaterError, log
+from ._errors import ClientClosed, HeadwaterError, TokenFailure, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
 from ._http.credentials import Credentials
 from ._http.first_contact import FirstContact, WatchedTransport
-from ._http.foreign import judge
-from ._http.forms import foreign_error, has_form
-from ._http.probe import probe_confirms
+from ._http.forms import foreign_error, has_form, require_form
 from ._http.redirects import Redirects
 from ._http.retries import Failures, Retries
 from ._http.slots import RequestSlots, Slots
 from ._messages import JSON
-from ._pin import INCARNATION, Pin
+from ._pin import Pin
 from ._runtime import Runtime
 from ._scheduler import GRACE_SECONDS, Scheduler
 from ._unset import UNSET
@@ -67,7 +66,6 @@ class Session:
         timeout: float,
         headers: Mapping[str, str] | None,
         multiplex: bool,
-        strict_writes: bool = False,
         own_pool_size: float | None = None,
     ) -> None:
         """`own_pool_size` is the limit on connections if the application passes an HTTP client."""
@@ -75,6 +73,10 @@ class Session:
             raise ValueError("the URL must begin with http:// or https://")
         if not 0 < timeout < math.inf:
             raise ValueError("the timeout must be a positive number of seconds")
+        if callable(headers):
+            raise TypeError(
+                "headers is a dict: for a credential that changes, pass a token function"
+            )
         self.credentials = credentials
         self.runtime = runtime
         self.timeout = timeout
@@ -90,7 +92,6 @@ class Session:
         self._url = url.rstrip("/")
         self._headers = {name.title(): value for name, value in (headers or {}).items()}
         self._follow_for = follow_for
-        self._strict_writes = strict_writes
         self._new_transport = new_transport
         self._first_contact = FirstContact(url)
         self._has_answered = False
@@ -144,17 +145,21 @@ class Session:
 
     async def retry(self, attempt: Callable[[], Awaitable[T]], retries: Retries | None = None) -> T:
         """Repeats an idempotent attempt. By default, it is a single request."""
-        old_token, failures = self.credentials.number, None
+        old_token, failures, retries = self.credentials.number, None, retries or self.single
         while True:
             try:
                 return await attempt()
             except HeadwaterError as error:
-                failures = failures or Failures(retries or self.single, old_token)
+                if isinstance(error, TokenFailure) and not retries.renews_token:
+                    own_error = error.own
+                    break
+                failures = failures or Failures(retries, old_token)
                 delay = failures.delay_after(error, self._has_answered, self.credentials.number)
                 if delay is None:
                     raise
                 log.info("a request is retried in %.1f s: %s", delay, error)
             await self.scheduler.sleep(delay)
+        raise own_error
 
     async def request(
         self, request: Request, retries: Retries | None = None, pin: Pin | None = None
@@ -233,23 +238,24 @@ class Session:
             return transport
         return WatchedTransport(transport, self._first_contact, is_live="live" in request.query)
 
+    def _context_of(self, request: Request) -> Context | None:
+        """A shared request must not have the trace or the credential of one of its callers."""
+        return self.runtime.empty_context() if request.is_shared else None
+
     async def _send(self, request: Request, pin: Pin | None) -> Response:
         state = self.state
         prepared, token_number = await self._prepare(request, pin)
         redirects = Redirects(self._transport_for(request), prepared)
         with redirects.naming_target():
             async with self.slot_for(request, _token_of(prepared)):
-                response = await state.scheduler.run(redirects.send())
+                sending = redirects.send()
+                response = await state.scheduler.run(sending, context=self._context_of(request))
             self.writes += request.method not in ("GET", "HEAD")
             self._require_success(request, response, token_number)
-            if judge(request, response, is_strict=self._strict_writes):
-                retry_for = min(request.retry_for, self.single.seconds)
-                probe = probe_confirms(state.transport, prepared, response, retry_for)
-                if not await state.scheduler.run(probe):
-                    raise foreign_error(response)
+            require_form(request, response)
         self._has_answered = True
         if pin:
-            pin.check(response.headers.get(INCARNATION))
+            pin.check_response(response.headers)
         return response
 
     async def _open(self, request: Request, pin: Pin | None) -> OpenResponse:
@@ -273,13 +279,13 @@ class Session:
                 raise foreign_error(beginning)
             self._has_answered = True
             if pin:
-                pin.check(response.headers.get(INCARNATION))
+                pin.check_response(response.headers)
             return response
 
         try:
             with redirects.naming_target():
                 async with self.slot_for(request, _token_of(prepared)):
-                    return await state.scheduler.run(start())
+                    return await state.scheduler.run(start(), context=self._context_of(request))
         except BaseException:
             if response:
                 response.close()
@@ -306,9 +312,8 @@ class Session:
             self.is_closed = True
 
     async def _prepare(self, request: Request, pin: Pin | None) -> tuple[Prepared, int]:
-        if (token := request.bearer) is None:
+        if (token := request.token if request.bearer is None else request.bearer) is None:
             token = await self.credentials.get(self.scheduler, self.timeout)
-            self.credentials.note_use()
         query = request.query | pin.query() if pin else dict(request.query)
         headers = self._headers | request.headers
         if token.startswith(SIGNED_LINK):
@@ -331,6 +336,8 @@ class Session:
         if error.status == 401 and request.bearer is None and self.credentials.is_renewable:
             self.credentials.refuse(token_number)
             error._refused_token = token_number
+        if error.status == 401 and request.bearer is None:
+            error._has_refused_uncached = self.credentials.is_per_request
         if error.status == 403 and request.bearer is None:
             error._forbidden_token = token_number
         raise error

@@ -5,7 +5,7 @@ from contextlib import aclosing, asynccontextmanager
 from copy import copy
 from typing import Any
 
-from ._address import checked_offset, parse_address
+from ._address import checked_offset, checked_text, parse_address
 from ._endpoint import Endpoint
 from ._errors import ignoring
 from ._http import OpenResponse, Request, Response, json_request, next_offset
@@ -18,12 +18,10 @@ from ._read.range import RangeReader
 from ._read.reader import Reader, start_of
 from ._results import Appended, AsyncBootstrap, Batch, Head, Link
 from ._session import Session
-from ._state.decisions import Decide
 from ._state.definition import State, StateDefinition
 from ._state.handle import AsyncStateHandle
 from ._state.options import checked_options
 from ._state.snapshot_body import snapshot_body
-from ._state.update import Update
 from ._unset import UNSET
 from ._write.append import Append
 from ._write.create import CreateOptions, create_if_missing, create_stream
@@ -182,24 +180,6 @@ class AsyncStream:
         options = checked_options(snapshots, snapshot_every, create, on_error)
         return AsyncStateHandle(self._endpoint, definition, options)
 
-    async def update(
-        self,
-        initial: State,
-        fold: Callable[[State, Any], State],
-        decide: Decide[State],
-        *,
-        restore: Callable[[bytes], State | None] | None = None,
-        key: str | None = None,
-    ) -> State:
-        """Superseded by `state`, whose handle remembers the state and checks its snapshots.
-
-        Folds the messages into a state, and appends what `decide` returns for it. Decides again if
-        another writer came first. Returns the state after the append.
-
-        `Stream.update` describes the arguments and errors.
-        """
-        return await Update(self._endpoint, initial, fold, restore).run(decide, key)
-
     async def read(
         self,
         offset: str = "-1",
@@ -292,15 +272,15 @@ class AsyncStream:
 
         `Stream.writer` describes the arguments.
         """
-        retries = self._session.single if retry_for is None else Retries(retry_for)
-        return AsyncWriter(self._outbox(retries, producer))
+        seconds = self._session.single.seconds if retry_for is None else retry_for
+        return AsyncWriter(self._outbox(Retries(seconds, is_background=True), producer))
 
     @asynccontextmanager
-    async def bootstrap(self, *, skip_gaps: bool = True) -> AsyncIterator[AsyncBootstrap]:
+    async def bootstrap(self, *, skip_gaps: bool = False) -> AsyncIterator[AsyncBootstrap]:
         """Reads the snapshot and all later messages. Take the messages inside the block.
 
         ```python
-        async with stream.bootstrap(skip_gaps=False) as start:
+        async with stream.bootstrap() as start:
             async for message in start.messages:
                 print(start.snapshot, message)  # None {'amount': 30}
         ```
@@ -348,13 +328,14 @@ class AsyncStream:
         else:
             await self._request("POST", headers={"Stream-Closed": "true"})
 
-    async def delete(self, *, expect_offset: str | None = None) -> None:
+    async def delete(self, *, expect_offset: str = UNSET) -> None:
         """Deletes the stream, if it exists.
 
-        With `expect_offset`, it raises `Conflict` if the stream ends at another offset. A
-        re-created stream of equal length matches too, unless this handle has an incarnation.
+        `Stream.delete` describes the arguments and errors.
         """
-        headers = {} if expect_offset is None else {"Stream-Expected-Offset": expect_offset}
+        headers = {}
+        if expect_offset is not UNSET:
+            headers["Stream-Expected-Offset"] = checked_text("expect_offset", expect_offset)
         with ignoring("STREAM_NOT_FOUND", "STREAM_DELETED"):
             await self._request("DELETE", headers=headers)
 
@@ -398,7 +379,7 @@ class AsyncStream:
             return Reader(*source, skip_gaps=skip_gaps, times=times)
         if times:
             raise ValueError("a bootstrap has no times")
-        return BootstrapReader(*source, skip_gaps=skip_gaps is not False, opened=opened)
+        return BootstrapReader(*source, skip_gaps=skip_gaps, opened=opened)
 
     def _outbox(self, retries: Retries, producer: tuple[str, int] | None = None) -> Outbox:
         named, pin = named_producer(*producer) if producer else None, self._operation_pin()

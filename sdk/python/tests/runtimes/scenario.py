@@ -6,6 +6,8 @@ from operator import add
 
 from headwater_client import Headwater, StateDefinition, write_answer
 
+SUM = StateDefinition(name="sum", version=1, initial=0, fold=add)
+
 
 def connect(**options):
     return Headwater(sys.argv[1], sys.argv[2], **options)
@@ -29,7 +31,7 @@ def use(client, tokens=("a", "b")):
     stream.append(1)
     with stream.writer() as writer:
         writer.append(2)
-    assert stream.update(0, add, lambda total: [total]) == 6
+    assert stream.state(SUM).update(lambda total: [total]).state == 6
     stream.close()
     assert messages(batches) == [1, 2, 3]
     answer = new_stream(client)
@@ -39,7 +41,7 @@ def use(client, tokens=("a", "b")):
 
 def new_counter(client):
     """A state handle for `count`."""
-    return new_stream(client).state(StateDefinition(version=1, initial=0, fold=max))
+    return new_stream(client).state(StateDefinition(name="max", version=1, initial=0, fold=max))
 
 
 def count(counter):

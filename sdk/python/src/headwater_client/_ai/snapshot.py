@@ -22,7 +22,7 @@ DELTAS = {"text-delta": "delta", "reasoning-delta": "delta", "tool-input-delta":
 async def load_events(answer: AsyncStream, bootstrap: bool = True) -> list[Json]:
     """The events of an answer, from its snapshot if it has one."""
     events: list[Json] = []
-    async with aclosing(answer.read(bootstrap=bootstrap, skip_gaps=False)) as batches:
+    async with aclosing(answer.read(bootstrap=bootstrap)) as batches:
         async for batch in batches:
             if batch.snapshot is not None:
                 if not batch.snapshot.startswith(PREFIX):

@@ -46,8 +46,6 @@ def to_turn(
     if was_running:
         messages = _with_running_answer(messages, stored.messages)
     messages = _with_stored_ends(messages, stored.messages, not announced or was_running)
-    if not announced:
-        messages = _with_cut_answers_stopped(messages, stored.messages)
     missed = _missed_changes(stored.changes, announced, was_new)
     if _continues_removed(messages, missed, stored.messages):
         return None
@@ -113,7 +111,7 @@ def _text_of(message: Json) -> str | None:
 
 
 def _lacks_newest_question(messages: list[Json], stored: StoredChat, was_new: bool) -> bool:
-    """An edit or a regeneration may drop later turns. Pages of 0.2.0 do not see insertions."""
+    """An edit or a regeneration may drop later turns. A program need not know of insertions."""
     ids = _by_id(stored.messages)
 
     def is_stored_question(message: Json) -> bool:
@@ -172,19 +170,6 @@ def _with_stored_ends(messages: list[Json], stored: list[Json], may_lack_end: bo
         return with_state(message, state_of(known))
 
     return [*map(restored, messages[:-1]), *messages[-1:]]
-
-
-def _with_cut_answers_stopped(messages: list[Json], stored: list[Json]) -> list[Json]:
-    """A page of 0.2.0 can bring back the beginning of an answer that another has replaced."""
-    ids = _by_id(stored)
-
-    def marked(message: Json) -> Json:
-        is_new = message.get("id") not in ids
-        lacks_state = message.get("role") == "assistant" and state_of(message) == "complete"
-        is_cut = any(part.get("state") == "streaming" for part in parts_of(message))
-        return with_state(message, "stopped") if is_new and lacks_state and is_cut else message
-
-    return [*map(marked, messages[:-1]), *messages[-1:]]
 
 
 def _is_earlier_copy(copy: Json, whole: Json) -> bool:

@@ -9,7 +9,7 @@ from typing import Any, Literal
 from .._bucket import AsyncBucket
 from .._errors import STREAM_ENDED, Cancelled, HeadwaterError, ignoring
 from .._http import Request
-from .._http.retries import LIVE, NEVER
+from .._http.retries import LIVE, ONCE_IN_BACKGROUND
 from .._messages import to_json
 from .._runtime import stop_copying
 from .._scheduler import GRACE_SECONDS, Signal
@@ -187,7 +187,7 @@ class Answer:
         """Returns false if the credential may not ask."""
         request = Request(method, self._stream._address.path, {"offset": "now"})
         try:
-            response = await self._session.request(request, NEVER, self._stream._pin)
+            response = await self._session.request(request, ONCE_IN_BACKGROUND, self._stream._pin)
         except HeadwaterError as error:
             if error.code in STREAM_ENDED:
                 raise

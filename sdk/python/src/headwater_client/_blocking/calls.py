@@ -10,12 +10,12 @@ import weakref
 from _queue import Empty, SimpleQueue
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
 from contextlib import suppress
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from typing import Any, Generic, TypeVar
 
 from .._errors import Cancelled
 from .._scheduler import GRACE_SECONDS
-from .cancellation import active
+from .cancellation import active, note_stop
 from .pools import GREEN_WAIT_SECONDS, GreenletPool, Pool, settle
 from .threads import Threads, has_stopped, is_inherited, threads
 
@@ -38,10 +38,14 @@ def run(work: Coroutine[Any, Any, T], is_cancellable: bool = True) -> T:
     try:
         for cancellation in cancellations:
             cancellation._callbacks.add(call.cancel)
-        if any(cancellation.cancelled for cancellation in cancellations):
+        if any(cancellation._is_cancelled for cancellation in cancellations):
             work.close()
             raise Cancelled("the operation was cancelled")
         return call.run()
+    except Cancelled:
+        for cancellation in cancellations:
+            note_stop(cancellation)
+        raise
     finally:
         for cancellation in cancellations:
             cancellation._callbacks.discard(call.cancel)
@@ -85,6 +89,13 @@ def application_pool() -> Pool:
     """For the application's code. Its patched sockets and locks work only in its own thread."""
     greenlets = _greenlets.get()
     return (greenlets and greenlets()) or threads().pool()
+
+
+def empty_context() -> Context:
+    """A context that keeps only the `application_pool` of the present one."""
+    context = Context()
+    context.run(_greenlets.set, _greenlets.get())
+    return context
 
 
 async def call_in_caller(function: Callable[..., T], *arguments: object) -> T:

@@ -42,7 +42,9 @@ class Headwater:
         url: The address of the server, such as `http://127.0.0.1:4437`.
         token: An API key, a JWT, the token of a link, or a function that returns one. Each request
             calls the function in the calling thread. A writer calls it in a background thread,
-            which has the caller's context variables.
+            which has the caller's context variables. A single request raises what the function
+            raises. Live readers, writers and workers call it again, also after a 401, unless it
+            raises a `HeadwaterError` with the status 401 or 403.
         retry_for: For how many seconds a request is repeated while the server is unavailable. The
             default is 60, with no limit for `follow` and `changes`.
         timeout: An attempt fails after so many seconds of silence.
@@ -52,11 +54,11 @@ class Headwater:
         multiplex: By default, the live readers and the concurrent appends of a bucket share
             requests, unless the credential can differ by call. With `False`, they never do. With
             `True`, appends also share requests through an `http` without a `token`, so all callers
-            must have the same rights.
-        strict_writes: A write whose response is not the server's fails, unless a further request
-            shows that the server is reached. By default, the client logs a warning.
+            must have the same rights. A shared request has no caller's context variables, and so
+            belongs to no caller's trace.
         cache_token: All callers use one result of the token function, until the server refuses it
-            or you call `forget_token`.
+            or you call `forget_token`. Set it if the token does not depend on the caller, so that
+            calls can share requests.
         http: Your own client of httpx or httpx2, which `close` leaves open. Its hooks run in
             another thread: they see the caller's context variables, but no `threading.local`.
             Without a `token`, live readers take up to half of its connections, and further readers
@@ -73,7 +75,6 @@ class Headwater:
         tls: ssl.SSLContext | None = None,
         headers: Mapping[str, str] | None = None,
         multiplex: bool = UNSET,
-        strict_writes: bool = False,
         cache_token: bool = False,
         http: HttpxClient | None = None,
     ) -> None:
@@ -93,7 +94,6 @@ class Headwater:
             timeout=timeout,
             headers=headers,
             multiplex=multiplex,
-            strict_writes=strict_writes,
             own_pool_size=None if http is None else pool_size(http),
         )
         self._client = AsyncHeadwater._of(session)

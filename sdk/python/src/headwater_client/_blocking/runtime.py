@@ -3,12 +3,14 @@
 import asyncio
 import inspect
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
+from contextvars import Context
 from typing import TypeVar, cast
 
 from .._runtime import Runtime, Sink
 from .._scheduler import GRACE_SECONDS
-from .calls import application_pool, call_in_caller, run, start_for_caller
+from .calls import application_pool, call_in_caller, empty_context, run, start_for_caller
+from .cancellation import watch_stop
 from .pools import settle
 from .threads import has_stopped, threads
 
@@ -16,6 +18,8 @@ T = TypeVar("T")
 
 
 class BlockingRuntime(Runtime):
+    can_interrupt = False
+
     async def call(self, function: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
         return _not_awaitable(await call_in_caller(function, *arguments))
 
@@ -80,6 +84,12 @@ class BlockingRuntime(Runtime):
 
     async def end(self, source: object) -> None:
         await application_pool().call(_close, source)
+
+    def empty_context(self) -> Context:
+        return empty_context()
+
+    def watch_stop(self) -> AbstractContextManager[Callable[[], bool]]:
+        return watch_stop()
 
     def start_writing(self, writer: object, start: Callable[[], None]) -> None:
         if has_stopped():

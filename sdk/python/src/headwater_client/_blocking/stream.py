@@ -1,6 +1,6 @@
 """The blocking operations on a stream."""
 
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -143,6 +143,9 @@ class Stream:
     ) -> StateHandle[State]:
         """Returns a handle that loads, updates and follows the stream's state. Sends no request.
 
+        If a retention rule could discard the events, the handle publishes an empty snapshot before
+        its first append, which makes the rule wait. That needs the action `publish`.
+
         ```python
         count = StateDefinition(name="count", version=1, initial=0, fold=lambda n, _: n + 1)
         handle = stream.state(count, snapshots=True)
@@ -168,34 +171,6 @@ class Stream:
             on_error=on_error,
         )
         return StateHandle(handle)
-
-    def update(
-        self,
-        initial: State,
-        fold: Callable[[State, Any], State],
-        decide: Callable[[State], Sequence[object]],
-        *,
-        restore: Callable[[bytes], State | None] | None = None,
-        key: str | None = None,
-    ) -> State:
-        """Superseded by `state`, whose handle remembers the state and checks its snapshots.
-
-        Folds the messages into a state, and appends what `decide` returns for it. Decides again if
-        another writer came first. Returns the state after the append.
-
-        Args:
-            initial: The state of an empty stream.
-            fold: Returns the state after one more message.
-            decide: Returns the messages to append. It must not change the state.
-            restore: Makes a state from the stream's snapshot. If it returns `None`, all messages
-                are folded instead. If those are discarded, `None` is taken as the state with a
-                warning, so let it convert an outdated snapshot or raise.
-            key: If this idempotency key is stored, the call succeeds even if `decide` refuses.
-
-        Raises:
-            HeadwaterError: `OFFSET_TRIMMED` if messages are missing from the state.
-        """
-        return run(self._stream.update(initial, fold, decide, restore=restore, key=key))
 
     def read(
         self,
@@ -224,7 +199,7 @@ class Stream:
             offset: The offset of an earlier batch, `-1` for the beginning, `oldest` for the first
                 retained message, `now`, or `tail-N` for about the last N bytes.
             skip_gaps: Continues after discarded messages, with a batch that has a `gap`. That is
-                the default with `oldest` and with `bootstrap`. Pass `False` if you fold a state.
+                the default only with `oldest`.
             last: Starts so many messages before the end of a JSON stream, or before `before`.
             since_ms: Starts at this Unix time in a JSON stream.
             record: Starts with this message of a JSON stream, counted from 0.
@@ -233,10 +208,11 @@ class Stream:
                 messages than `last` mean that the oldest kept message is reached.
             times: Adds the time of each message of a JSON stream.
             bootstrap: A read from the beginning starts with a batch that has the `snapshot`, if
-                there is one. Such a batch also replaces discarded messages.
+                there is one. Such a batch also replaces the discarded messages that it covers.
 
         Raises:
             HeadwaterError: `OFFSET_TRIMMED` if messages are discarded and not skipped.
+                `STREAM_REPLACED` if `offset` is beyond the end, as after a restore of the server.
         """
         return iterate(
             self._stream.read(
@@ -302,24 +278,27 @@ class Stream:
 
         Args:
             producer: An id and an epoch. Writers with that id and a lower epoch then raise
-                `PRODUCER_FENCED`.
+                `PRODUCER_FENCED`. So does this writer if an earlier one has used the same epoch,
+                so raise the epoch at each start.
             retry_for: Replaces the client's limit for retries.
         """
         return Writer(self._stream.writer(producer=producer, retry_for=retry_for)._outbox)
 
     @contextmanager
-    def bootstrap(self, *, skip_gaps: bool = True) -> Iterator[Bootstrap]:
+    def bootstrap(self, *, skip_gaps: bool = False) -> Iterator[Bootstrap]:
         """Reads the snapshot and all later messages. Take the messages inside the block.
 
         ```python
-        with stream.bootstrap(skip_gaps=False) as start:
+        with stream.bootstrap() as start:
             for message in start.messages:
                 print(start.snapshot, message)  # None {'amount': 30}
         ```
 
         Args:
-            skip_gaps: By default, discarded messages that no snapshot covers are only reported as
-                the `gap`. Pass `False` if you fold a state: they then raise `OFFSET_TRIMMED`.
+            skip_gaps: Reports discarded messages that no snapshot covers as the `gap`.
+
+        Raises:
+            HeadwaterError: `OFFSET_TRIMMED` if there are such messages, and they are not skipped.
         """
         stream, owner = self._stream, threads()
         start = run(stream._session.retry(lambda: stream._open_bootstrap(skip_gaps)))
@@ -356,7 +335,7 @@ class Stream:
         """Ends the stream for all writers and readers, in one step with any last messages."""
         run(self._stream.close(*last_messages))
 
-    def delete(self, *, expect_offset: str | None = None) -> None:
+    def delete(self, *, expect_offset: str = UNSET) -> None:
         """Deletes the stream, if it exists.
 
         Args:
@@ -365,6 +344,7 @@ class Stream:
 
         Raises:
             Conflict: The stream ends at another offset, and was not deleted.
+            TypeError: `expect_offset` is `None`.
         """
         run(self._stream.delete(expect_offset=expect_offset))
 

@@ -100,7 +100,9 @@ class Subscription:
         Args:
             handler: Gets the id of a stream and a batch, which is acknowledged when it returns. If
                 it raises, the batch comes again after a delay that grows from about 1 to 60
-                seconds. With asyncio, it can be `async`.
+                seconds. With asyncio, it can be `async`. The batch also comes again if the handler
+                has seen the worker's stop: through `Cancellation.cancelled`, `Cancelled` or
+                `asyncio.CancelledError`.
             on_error: Gets the id of the stream and the error, which is otherwise logged. Its own
                 exception ends the loop.
             name: Is shown as the subscription's `holder`.

@@ -13,7 +13,7 @@ import httpx
 
 from .._errors import incomplete
 from .._http import Prepared, Response
-from .._http.with_httpx import build, complete, network_errors
+from .._http.with_httpx import build, network_errors
 from .calls import application_pool
 from .pools import Pool
 from .threads import threads
@@ -97,7 +97,7 @@ class _Exchange:
 
     def send(self) -> Response:
         response = self.start()
-        return complete(response, response.read())
+        return Response(response.status_code, response.headers, response.read())
 
     def start(self) -> httpx.Response:
         request = build(self._http, self._request)

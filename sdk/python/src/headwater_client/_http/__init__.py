@@ -1,7 +1,6 @@
 """Requests, responses, and what the package needs from an HTTP library."""
 
 import json
-import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -30,8 +29,10 @@ class Request:
     body: bytes | None = None
     bearer: str | None = field(default=None, repr=False)
     is_raw: bool = False
-    # Limits the retries of its probe.
-    retry_for: float = math.inf
+    # The client's credential, if the token function was called for this request already.
+    token: str | None = field(default=None, repr=False)
+    # Whether it serves several callers.
+    is_shared: bool = False
 
 
 def json_request(method: str, path: str, value: object, bearer: str | None = None) -> Request:
@@ -50,22 +51,18 @@ class Response:
     """The whole body."""
 
     def json(self) -> Any:
-        """The value of a JSON body."""
+        """The value of a JSON body. Raises `ValueError` if Python cannot hold that value."""
         if not media_type(self.headers.get("Content-Type", "")).endswith("+json"):
             require_type(self, JSON)
         try:
             return json.loads(self.body)
-        except ValueError:
+        except (json.JSONDecodeError, UnicodeDecodeError):
             raise incomplete("the JSON breaks off") from None
 
     def error_code(self) -> str | None:
         """The code of the server's refusal, even if a proxy has wrapped it in its own JSON."""
         match = PROBLEM_TYPE.search(self.body, endpos=PROBLEM_TYPE_BYTES)
         return match[1].decode() if match else None
-
-
-class MockResponse(Response):
-    """A transport of the application has made it without a connection."""
 
 
 class Prepared(NamedTuple):
@@ -124,6 +121,11 @@ def error_of(method: str, response: Response) -> HeadwaterError:
         code, detail = None, responses.get(response.status, "")
     seconds = response.headers.get("Retry-After", "")
     return refusal(detail, response.status, code, int(seconds) if seconds.isdecimal() else 0)
+
+
+def number_in(response: Response, header: str) -> int | None:
+    text = response.headers.get(header, "")
+    return int(text) if text.isdecimal() else None
 
 
 def next_offset(headers: Mapping[str, str]) -> str:

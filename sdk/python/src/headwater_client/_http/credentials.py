@@ -2,31 +2,22 @@
 
 import asyncio
 import math
-import re
 import sys
-import threading
 import time
 from collections.abc import Awaitable, Callable
-from typing import Any
+from typing import Any, TypeGuard
 
-from .._errors import HeadwaterError, log
+from .._errors import Cancelled, HeadwaterError, TokenFailure
 from .._runtime import Runtime
 from .._scheduler import Scheduler
-from .._unset import UNSET
+from .retries import is_temporary
 from .with_httpx import network_errors
 
 AsyncToken = str | Callable[[], str | Awaitable[str | None] | None] | None
 
 # The least time between two calls of the token function that are caused by a 403.
 RECHECK_SECONDS = 1.0
-REUSE_WARNING = (
-    "headwater: a client uses one result of its token function for all callers. "
-    "If the token depends on the current user, pass cache_token=False. "
-    "If it is the same for all, pass cache_token=True"
-)
-
-# A process may create a client for each request. Only the first gets it, and none releases it.
-_right_to_warn = threading.Lock()
+NO_TOKEN = "the token function has returned something that is no token"
 
 
 class Credentials:
@@ -36,8 +27,6 @@ class Credentials:
         self.is_per_request = callable(source) and not is_cached
         self.is_renewable = callable(source) and bool(is_cached)
         self.is_missing = not (callable(source) or source)
-        self._warns_of_reuse = self.is_renewable and is_cached is UNSET
-        self._last_used = 0
         # Counts the tokens that the function has returned for the cache.
         self.number = 0
         self._source = source
@@ -57,19 +46,13 @@ class Credentials:
         if not callable(source := self._source):
             return source or ""
         if self.is_per_request:
-            return await self._call_uncached(source, scheduler)
+            return await self._call_uncached(source, scheduler, timeout)
         while self._cached is None:
             if not (renewal := self._running_renewal(scheduler)):
                 renewal = self._renewal = scheduler.spawn(self._renew(source, scheduler, timeout))
             await scheduler.join(renewal)
             renewal.result()
         return self._cached
-
-    def note_use(self) -> None:
-        """A request has taken the token."""
-        is_reused, self._last_used = self._last_used == self.number, self.number
-        if is_reused and self._warns_of_reuse and _right_to_warn.acquire(blocking=False):
-            log.warning(REUSE_WARNING)
 
     def refuse(self, number: int) -> None:
         """Drops the token with this number, unless a newer one has replaced it."""
@@ -113,16 +96,26 @@ class Credentials:
         finally:
             self._ended_recheck = max(self._ended_recheck, number)
 
-    async def _call_uncached(self, source: Callable[[], Any], scheduler: Scheduler) -> str:
-        """Only a failure of the network becomes an error that is retried."""
+    async def _call_uncached(
+        self, source: Callable[[], Any], scheduler: Scheduler, timeout: float
+    ) -> str:
+        """Each request retries a failure of the network. Others become a `TokenFailure`."""
+        seconds = timeout if self._runtime.can_interrupt else math.inf
         try:
             with network_errors():
-                return await scheduler.run(self._runtime.call(source)) or ""
+                token = await scheduler.run(self._runtime.call(source), seconds) or ""
+        except Cancelled:
+            raise
         except Exception as error:
+            if _is_refusal(error) or (isinstance(error, HeadwaterError) and is_temporary(error)):
+                raise
             # The import takes long, and an error of aiohttp exists only after it.
             if isinstance(error, getattr(sys.modules.get("aiohttp"), "ClientConnectionError", ())):
                 raise _failure_of_function(error) from error
-            raise
+            raise TokenFailure(error) from error
+        if not _is_token(token):
+            raise TokenFailure(ValueError(NO_TOKEN))
+        return token
 
     def _running_renewal(self, scheduler: Scheduler) -> asyncio.Task[None] | None:
         renewal = self._renewal
@@ -136,16 +129,28 @@ class Credentials:
         try:
             token = await scheduler.run(self._runtime.call_shared(source), timeout)
         except (Exception, asyncio.CancelledError) as error:
-            if isinstance(error, HeadwaterError) and error.status in (401, 403):
-                error._refused_token = error._forbidden_token = None
+            if _is_refusal(error):
                 raise
             raise _failure_of_function(error) from error
         token = "" if token is None else token
-        if not isinstance(token, str) or not re.fullmatch("[!-~]*", token):
-            raise HeadwaterError("the token function has returned something that is no token")
+        if not _is_token(token):
+            raise HeadwaterError(NO_TOKEN)
         if generation == self._generation and token != self._cached:
             self._cached = token
             self.number += 1
+
+
+def _is_token(value: object) -> TypeGuard[str]:
+    return isinstance(value, str) and value.isascii() and value.isprintable() and " " not in value
+
+
+def _is_refusal(error: BaseException) -> bool:
+    """Whether the function wants to end the operation. If so, no token is renewed for the error."""
+    if not (isinstance(error, HeadwaterError) and error.status in (401, 403)):
+        return False
+    error._refused_token = error._forbidden_token = None
+    error._has_refused_uncached = False
+    return True
 
 
 def _failure_of_function(error: BaseException) -> HeadwaterError:

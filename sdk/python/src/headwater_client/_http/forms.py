@@ -4,76 +4,99 @@ import json
 import re
 from collections.abc import Callable
 
-from .._errors import HeadwaterError, foreign
+from .._errors import HeadwaterError, foreign, of_write
 from .._messages import JSON, media_type
+from .._pin import INCARNATION
 from . import PROBLEM, Request, Response
 
 Form = Callable[[Response], bool]
 
-# The writes whose JSON few callers need.
-OPTIONAL_RESULT = re.compile(
-    r"(PUT|PATCH) (bucket$|subscription$|/-/limits/)|POST subscription/(ack|callback)$"
-)
+READ = re.compile(r"(GET|HEAD|OPTIONS) |POST /-/read(/|$)")
 # The result of these writes repeats the values of their JSON.
 CHANGES_SETTINGS = re.compile(r"(PUT|PATCH) (subscription$|/-/limits/)")
+# The server ignores these members of a request, or returns them in another form.
+NOT_REPEATED = {"bucket_id", "defaults", "streams", "webhook"}
 ZERO_OFFSET = re.compile(r"[0_]{20,}")
+# Web frameworks also call an empty body or `OK` HTML.
+MIN_PAGE_BYTES = 3
+
+
+def require_form(request: Request, success: Response) -> None:
+    """Raises if a success is foreign. A raw read and a HEAD leave the details to their caller."""
+    if has_form(request, success):
+        return
+    route = _route_of(request)
+    if not READ.match(route):
+        raise of_write(foreign_error(success))
+    is_lenient = request.is_raw or route.startswith("HEAD stream")
+    if not is_lenient or _is_page(request, success) or _is_refusal(success):
+        raise foreign_error(success)
 
 
 def has_form(request: Request, response: Response) -> bool:
     """Whether a success is as the server sends it. Content is judged without its body."""
     route = _route_of(request)
-    if route == "PUT stream" and _type_of(response) == PROBLEM:
-        # A new stream can have the content type of refusals.
-        return not response.body and "Stream-Next-Offset" in response.headers
-    if not response.body and _is_json(response) and OPTIONAL_RESULT.match(route):
-        # Other empty JSON has broken off, and is retried.
-        return route == "PUT bucket" and _is_receipt(response)
-    return any(fits(response) for fits in _forms_of(route))
-
-
-def is_raw_json_of_append(request: Request, response: Response) -> bool:
-    """The caller gets that JSON, and judges it."""
-    return request.is_raw and _route_of(request) == "POST stream" and _is_json(response)
-
-
-def shows_no_effect(request: Request, response: Response, *, is_strict: bool) -> bool:
-    """Whether a success has the form of a write, but suggests that this has had no effect."""
-    if response.status != 200 or request.method == "GET" or "Producer-Seq" in response.headers:
-        return False
-    route = _route_of(request)
-    if route == "POST stream":
-        offset = response.headers.get("Stream-Next-Offset", "")
-        return is_strict or ZERO_OFFSET.fullmatch(offset) is not None
-    if not CHANGES_SETTINGS.match(route):
-        return False
-    try:
-        return _contradicts(json.loads(request.body or b""), response.json())
-    except ValueError:
-        return True
-
-
-def _contradicts(sent: object, result: object) -> bool:
-    """Whether a result has another value than the write has set. Lists have another form there."""
-    if isinstance(sent, dict) and isinstance(result, dict):
-        return any(_contradicts(sent[name], result[name]) for name in sent.keys() & result.keys())
-    return not isinstance(sent, list) and sent != result
-
-
-def lacks_result(request: Request, *, is_strict: bool) -> bool:
-    """Whether a call needs the form. Those that return an offset check that themselves."""
-    route = _route_of(request)
     forms = _forms_of(route)
-    if forms == (_is_content,):
-        return not request.is_raw and request.method != "HEAD"
-    if forms in ((_is_receipt,), (_is_no_content,)) or OPTIONAL_RESULT.match(route):
+    if READ.match(route):
+        return any(fits(response) for fits in forms)
+    is_read = response.status == 200 and "Stream-Up-To-Date" in response.headers
+    if is_read or _is_refusal(response):
         return False
-    # These routes could act on a probe.
-    return not request.is_raw or is_strict
+    if _is_receipt in forms and not response.body:
+        # Other empty JSON has broken off, and is retried.
+        forms = (_is_receipt,)
+    return any(fits(response) for fits in forms) and not _contradicts(route, request, response)
 
 
 def foreign_error(response: Response) -> HeadwaterError:
     code = response.error_code()
     return foreign(f"the server's refusal {code}" if code else _type_of(response), response.status)
+
+
+def _is_refusal(response: Response) -> bool:
+    """A route can hide the status of a refusal, and still pass on its content type or body."""
+    if _type_of(response) == PROBLEM:
+        # A stream can have that content type.
+        return bool(response.body) or not _names_stream(response)
+    return response.error_code() is not None
+
+
+def _is_page(request: Request, response: Response) -> bool:
+    """A web page, or a page of messages."""
+    headers = response.headers
+    if "Stream-Next-Offset" in headers:
+        # The server sends this policy only with stored content.
+        is_page = headers.get("Content-Security-Policy") == "sandbox"
+    else:
+        has_text = request.method == "HEAD" or len(response.body) >= MIN_PAGE_BYTES
+        is_page = has_text and _type_of(response) == "text/html"
+    return response.status == 200 and (is_page or "Stream-Up-To-Date" in headers)
+
+
+def _contradicts(route: str, request: Request, response: Response) -> bool:
+    """Whether the result of a write shows that it has had no effect."""
+    headers = response.headers
+    if response.status != 200 or "Producer-Seq" in headers:
+        return False
+    if route == "POST stream":
+        is_empty = ZERO_OFFSET.fullmatch(headers.get("Stream-Next-Offset", "")) is not None
+        return "Producer-Id" in request.headers or (is_empty and bool(request.body))
+    if not (CHANGES_SETTINGS.match(route) and _is_json(response) and response.body):
+        return False
+    try:
+        sent, result = json.loads(request.body or b"{}"), response.json()
+    except ValueError:
+        return True
+    if not (isinstance(sent, dict) and isinstance(result, dict)):
+        return True
+    # `null` asks for a default.
+    names = [name for name in result.keys() - NOT_REPEATED if sent.get(name) is not None]
+    return any(_setting(sent[name]) != _setting(result[name]) for name in names)
+
+
+def _setting(value: object) -> object:
+    """The server removes the slashes around a pattern or a name."""
+    return value.strip("/") or None if isinstance(value, str) else value
 
 
 def _route_of(request: Request) -> str:
@@ -99,18 +122,13 @@ def _is_no_content(response: Response) -> bool:
     return response.status == 204
 
 
-def _is_bare_201(response: Response) -> bool:
-    """That is how Ursula answers the creation of a bucket."""
-    return response.status == 201 and not _type_of(response)
+def _names_stream(response: Response) -> bool:
+    return "Stream-Next-Offset" in response.headers or INCARNATION in response.headers
 
 
 def _is_receipt(response: Response) -> bool:
-    """An offset without messages. The official server's answer to a duplicate has no offset."""
-    headers = response.headers
-    is_read = response.status == 200 and (bool(response.body) or "Stream-Up-To-Date" in headers)
-    if is_read or _type_of(response) == PROBLEM:
-        return False
-    return "Stream-Next-Offset" in headers or "Producer-Seq" in headers
+    """The form of a write without a result. A gateway may have replaced the status and the body."""
+    return _names_stream(response) or (response.status in (201, 204) and not response.body)
 
 
 def _is_content(response: Response) -> bool:
@@ -146,7 +164,11 @@ def _has(member: str) -> Form:
             return False
         if response.body.startswith(beginning):
             return True
-        return isinstance(value := response.json(), dict) and member in value
+        try:
+            return isinstance(value := response.json(), dict) and member in value
+        except ValueError:
+            # Python cannot hold one of its values. The caller may do without that one.
+            return f'"{member}"'.encode() in response.body
 
     return fits
 
@@ -162,20 +184,21 @@ FORMS = [
     _route(r"POST /-/append(/|$)", _has("results")),
     _route(r"POST stream/append-batch$", _is_no_content, _is_batch),
     _route(r"(POST /-/read|GET /-/changes)(/|$)", _is_content, _has("streams")),
-    _route(r"DELETE (stream|bucket|subscription|/-/(keys|limits)/)", _is_no_content),
-    _route(r"PUT (stream/(attrs|snapshot|retention)|/-/retention-rule/)", _is_no_content),
-    _route(r"POST subscription/(seek|streams|release)$", _is_no_content),
+    _route(r"DELETE (stream|bucket|subscription|/-/(keys|limits)/)", _is_receipt),
+    _route(r"PUT (stream/(attrs|snapshot|retention)|/-/retention-rule/)", _is_receipt),
+    _route(r"POST subscription/(seek|streams|release)$", _is_receipt),
     _route(r"POST subscription/claim$", _has("wake_id")),
-    _route(r"POST subscription/(ack|callback)$", _has("next_wake")),
-    _route(r"(GET|PUT|PATCH) subscription$", _has("lease_ttl_ms"), _has("wake_stream")),
+    _route(r"POST subscription/(ack|callback)$", _is_receipt, _has("next_wake")),
+    _route(r"GET subscription$", _has("lease_ttl_ms"), _has("wake_stream")),
+    _route(r"(PUT|PATCH) subscription$", _is_receipt, _has("lease_ttl_ms"), _has("wake_stream")),
     _route(r"GET subscriptions$", _has("subscriptions")),
     _route(r"GET stream/attrs$", _is_object),
     _route(r"GET stream/info$", _has("tail_offset")),
-    # The official servers have no buckets, and create a stream.
-    _route(r"PUT bucket$", _is_receipt, _is_bare_201, _has("bucket_id")),
+    _route(r"PUT bucket$", _is_receipt, _has("bucket_id")),
     _route(r"GET (bucket|/-)/streams$", _has("streams")),
     _route(r"GET /-/buckets$", _has("buckets")),
-    _route(r"(GET|PUT|PATCH) /-/limits/", _has("bucket_id")),
+    _route(r"GET /-/limits/", _has("bucket_id")),
+    _route(r"(PUT|PATCH) /-/limits/", _is_receipt, _has("bucket_id")),
     _route(r"(GET /-/keys|POST /-/webhook-keys)$", _has("keys")),
     _route(r"POST /-/keys$", _has("key_id")),
     _route(r"POST /-/links$", _has("expires_at_ms")),

@@ -20,9 +20,17 @@ class Retries(NamedTuple):
 
     seconds: float
     is_live: bool = False
+    # For a writer, and for a request that is one step of a live operation.
+    is_background: bool = False
+
+    @property
+    def renews_token(self) -> bool:
+        """Whether a token function without a cache is called again after it fails, or a 401."""
+        return self.is_live or self.is_background
 
 
 NEVER = Retries(0)
+ONCE_IN_BACKGROUND = Retries(0, is_background=True)
 LIVE = Retries(math.inf, is_live=True)
 
 
@@ -65,6 +73,9 @@ class Failures:
             self._refused_tokens += error._refused_token > self._old_token
             limit = MAX_REFUSED_TOKENS_LIVE if is_live else 1
             return delay if self._refused_tokens < limit else None
+        if error._has_refused_uncached and self._retries.renews_token:
+            self._refused_tokens += 1
+            return delay if self._refused_tokens < MAX_REFUSED_TOKENS_LIVE else None
         # The token can expire while the server is unavailable.
         self._old_token = token
         if not has_answered and _is_untrusted(error):

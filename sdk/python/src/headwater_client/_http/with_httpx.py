@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, TypeGuard
 import httpx
 
 from .._errors import incomplete
-from . import MockResponse, Prepared, Response
+from . import Prepared, Response
 
 if TYPE_CHECKING:
     import httpx2
@@ -33,7 +33,7 @@ class HttpxTransport:
     async def send(self, request: Prepared) -> Response:
         with network_errors():
             response = await self._http.send(build(self._http, request), follow_redirects=False)
-        return complete(response, response.content)
+        return Response(response.status_code, response.headers, response.content)
 
     async def open(self, request: Prepared) -> "_OpenResponse":
         with network_errors():
@@ -83,11 +83,6 @@ def pool_size(http: object) -> float:
     pool = getattr(getattr(http, "_transport", None), "_pool", None)
     size = getattr(pool, "_max_connections", None)
     return size if isinstance(size, int) else DEFAULT_POOL_SIZE
-
-
-def complete(response: httpx.Response, body: bytes) -> Response:
-    kind = Response if "http_version" in response.extensions else MockResponse
-    return kind(response.status_code, response.headers, body)
 
 
 def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:

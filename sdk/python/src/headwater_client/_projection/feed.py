@@ -56,7 +56,7 @@ async def feed_pages(
 async def _listing(
     session: Session, bucket: str, prefix: str, retries: Retries
 ) -> AsyncGenerator[FeedPage, None]:
-    first_retries = Retries(min(FIRST_PAGE_RETRY_SECONDS, retries.seconds))
+    first_retries = Retries(min(FIRST_PAGE_RETRY_SECONDS, retries.seconds), is_background=True)
     cursor: str | None = ""
     while cursor is not None:
         request = Request("GET", f"/{bucket}/streams", {"prefix": prefix, "after": cursor})

@@ -4,7 +4,8 @@ from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing, closing
 from dataclasses import dataclass
 
-from .._errors import STREAM_ENDED, ignoring
+from .._address import BEGINNING
+from .._errors import STREAM_ENDED, HeadwaterError, ignoring, with_remark
 from .._results import Batch, BucketBatch, Gap
 from .._session import Session
 from .._stream import AsyncStream
@@ -38,6 +39,8 @@ class BucketFollower:
         # Streams that have a position, and that the current listing has not named yet.
         self._unlisted: set[str] = set()
         self._snapshots = SnapshotReads(self.session, self._stream_of)
+        # The error of a message that Python cannot hold. It waits for the other streams' batches.
+        self._unreadable: ValueError | None = None
 
     async def batches(self) -> Batches:
         retries = self.session.following(self.retry_for)
@@ -50,6 +53,8 @@ class BucketFollower:
                         has_news |= bool(batches)
                         yield batches
                 is_listing = (is_listing or page.begins_listing) and not page.ends_listing
+                if self._unreadable and not is_listing:
+                    raise self._unreadable
                 if self.on_caught_up and has_news and not is_listing:
                     has_news = False
                     await self.session.runtime.call(self.on_caught_up)
@@ -82,9 +87,15 @@ class BucketFollower:
                 ready = []
             if stream.needs_snapshot:
                 await self._snapshots.request(group[index:])
-            async with aclosing(self._read_alone(stream)) as lists:
-                async for batches in lists:
-                    yield batches
+            try:
+                async with aclosing(self._read_alone(stream)) as lists:
+                    async for batches in lists:
+                        yield batches
+            except ValueError as error:
+                self._unreadable = self._unreadable or with_remark(error, self._place_of(stream))
+            except HeadwaterError as error:
+                with_remark(error, self._place_of(stream))
+                raise
             # The retries of that stream have outlasted an outage.
             if not is_read and attempts < MAX_GROUP_FAILURES:
                 is_read, attempts = await reads.read(group[index + 1 :]), attempts + 1
@@ -119,6 +130,10 @@ class BucketFollower:
             stream.gap = Gap(f"{position:020}", f"{retained:020}")
             stream.start = stream.gap.to_offset
         return stream
+
+    def _place_of(self, unread: Unread) -> str:
+        offset = BEGINNING if unread.offset == "-1" else unread.offset
+        return f"while reading {self.bucket}/{unread.entry['stream_id']} from offset {offset}"
 
     def _stream_of(self, unread: Unread) -> AsyncStream:
         entry, stream_id = unread.entry, unread.entry["stream_id"]

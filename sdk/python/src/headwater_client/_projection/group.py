@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from .._address import shared_path
 from .._errors import HeadwaterError
 from .._http import SLOWEST_UPLOAD_BYTES, json_request
-from .._http.retries import NEVER, is_temporary
+from .._http.retries import ONCE_IN_BACKGROUND, is_temporary
 from .._http.suspensions import Suspensions
 from .._read.shared_reads import MAX_STREAMS
 from .._results import Batch, BucketBatch, Gap
@@ -123,7 +123,11 @@ class GroupReads:
         had_succeeded = self._has_succeeded
         seconds = math.inf if had_succeeded else first_seconds
         try:
-            page = await self._session.scheduler.run(self._session.json(request, NEVER), seconds)
+            reading = self._session.json(request, ONCE_IN_BACKGROUND)
+            page = await self._session.scheduler.run(reading, seconds)
+        except ValueError:
+            # Python cannot hold one of the messages. Only that stream's own request may fail.
+            return None
         except TimeoutError:
             self._refused.add(self._bucket)
             return None

@@ -12,7 +12,7 @@ Position = tuple[str, str | None]
 class Positions:
     def __init__(self, saved: Mapping[str, Position | str], prefix: str) -> None:
         self._by_id = {
-            stream_id: _checked(position)
+            stream_id: _checked(stream_id, position)
             for stream_id, position in saved.items()
             if stream_id.startswith(prefix)
         }
@@ -48,10 +48,11 @@ class Positions:
         return True
 
 
-def _checked(position: object) -> Position:
+def _checked(stream_id: str, position: object) -> Position:
     match position:
         case str(offset):
             return offset, None
         case [str(offset), str() | None as incarnation]:
             return offset, incarnation
-    raise TypeError(f"a position is (offset, incarnation) or an offset, as text: not {position!r}")
+    rule = "a position is (offset, incarnation) or an offset, as text"
+    raise TypeError(f"{rule}: not {position!r}, as for {stream_id}")

@@ -7,7 +7,7 @@ from .._address import Address
 from .._errors import HeadwaterError, incomplete
 from .._http import OpenResponse, Request, next_offset
 from .._http.retries import is_temporary
-from .._messages import FRAMES, FrameParser, decode
+from .._messages import FRAMES, FrameParser, decode_readable, size_of
 from .._pin import INCARNATION, Pin
 from .._results import Gap
 from .._session import Session
@@ -29,7 +29,6 @@ class OpenBootstrap:
         self, session: Session, address: Address, pin: Pin, response: OpenResponse
     ) -> None:
         self.headers = headers = response.headers
-        self.is_trimmed = int(headers.get("Stream-Retained-Offset", "0")) > 0
         self.snapshot: bytes | None = None
         self.gap: Gap | None = None
         self.offset = next_offset(headers)
@@ -98,9 +97,12 @@ class OpenBootstrap:
 
     def take_received(self) -> list[Any]:
         """The messages that have arrived and were not returned yet."""
-        frames, self._frames = self._frames, []
-        self._position += sum(map(len, frames)) + self._is_json * len(frames)
-        return decode(frames, self._is_json)
+        frames = self._frames
+        end = self._position + size_of(frames, self._is_json)
+        messages = decode_readable(frames, self._is_json, end)
+        self._frames = frames[len(messages) :]
+        self._position = end - size_of(self._frames, self._is_json)
+        return messages
 
     async def messages(self) -> AsyncIterator[Any]:
         while messages := await self.next_messages():
@@ -117,15 +119,15 @@ class OpenBootstrap:
         query = {"offset": self.position}
         request = Request("GET", self._address.path, query, {"Accept": FRAMES})
         response = await self._session.send(request, self._pin)
-        frames = []
+        self._frames, end = [], self._position
         for frame in FrameParser().feed(response.body):
-            if not self._lacks_messages():
+            if end >= int(self.offset):
                 break
-            frames.append(frame)
-            self._position += len(frame) + self._is_json
-        if not frames:
+            self._frames.append(frame)
+            end += len(frame) + self._is_json
+        if not self._frames:
             raise incomplete("messages are missing")
-        return decode(frames, self._is_json)
+        return self.take_received()
 
     async def _read_snapshot(self, skip_gaps: bool) -> None:
         if not (frames := await self._next_frames()):

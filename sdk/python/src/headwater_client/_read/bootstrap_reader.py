@@ -13,7 +13,7 @@ from .._results import Batch, Gap
 from .._scheduler import Scheduler
 from .._session import Session
 from .bootstrap import OpenBootstrap
-from .reader import OLDEST, Reader
+from .reader import OLDEST, Reader, skips_gaps
 
 
 class BootstrapReader:
@@ -27,7 +27,7 @@ class BootstrapReader:
         start: dict[str, str],
         retries: Retries,
         *,
-        skip_gaps: bool,
+        skip_gaps: bool | None,
         opened: OpenResponse | None = None,
     ) -> None:
         """`opened` is the response to a bootstrap, which takes the place of the first request."""
@@ -35,7 +35,7 @@ class BootstrapReader:
         self._address = address
         self._pin = pin
         self._retries = retries
-        self._skip_gaps = skip_gaps
+        self._skip_gaps = skips_gaps(start, skip_gaps)
         self._offset = start.get("offset", "-1")
         self._bootstrap: OpenBootstrap | None = None
         self._scheduler: Scheduler | None = None

@@ -3,6 +3,7 @@
 import time
 from typing import Any
 
+from .._address import checked_text
 from .._errors import HeadwaterError, incomplete
 from .._http import Request
 from .._http.suspensions import SUSPENSION_SECONDS
@@ -26,7 +27,9 @@ class ChangeFeed:
     ) -> None:
         self._session = session
         self._path = f"/-/changes/{bucket}"
-        self._query = {"prefix": prefix, "after": after} if after else {"prefix": prefix}
+        self._query = {"prefix": checked_text("a prefix", prefix)}
+        if after:
+            self._query["after"] = after
         if max_listing:
             self._query["max_listing"] = str(max_listing)
         self._waits = False

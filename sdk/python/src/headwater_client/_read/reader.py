@@ -11,7 +11,7 @@ from .._address import Address
 from .._errors import HeadwaterError, history_lost, incomplete, without_offset
 from .._http import Request, Response, next_offset
 from .._http.retries import Retries
-from .._messages import FRAMES, FrameParser, decode, json_array
+from .._messages import FRAMES, FrameParser, decode_readable, json_array, size_of
 from .._pin import INCARNATION, Pin
 from .._results import Batch, Gap
 from .._scheduler import Scheduler
@@ -36,6 +36,11 @@ def start_of(
     return start or {"offset": offset}
 
 
+def skips_gaps(start: dict[str, str], option: bool | None) -> bool:
+    """A reader that starts at `oldest` has asked for whatever is left."""
+    return start.get("offset") == OLDEST if option is None else option
+
+
 class Reader:
     """A position in a stream, which advances only over whole messages."""
 
@@ -55,7 +60,7 @@ class Reader:
         self._pin = pin
         self._position = start
         self._retries = retries
-        self._skip_gaps = start.get("offset") == OLDEST if skip_gaps is None else skip_gaps
+        self._skip_gaps = skips_gaps(start, skip_gaps)
         self._times = times
         self._cursor: str | None = None
         self._next_record: int | None = None
@@ -146,16 +151,22 @@ def parse_page(response: Response, offset: str, has_times: bool) -> Batch:
         raise without_offset(response.status)
     messages: list[Any] = []
     times: list[int | None] | None = [] if has_times else None
+    # From the first message that Python cannot hold. The next page begins there, and fails.
+    rest: list[bytes] = []
     if response.status == 200 and has_times:
         messages, times = _parse_records(response)
     elif response.status == 200:
-        messages = _parse_frames(response, offset)
+        frames = _parse_frames(response, offset)
+        messages = decode_readable(frames, "Stream-Record-Next" in headers, end)
+        rest = frames[len(messages) :]
     # A route can drop that header, and only the end of a stream gives no progress.
     up_to_date = "Stream-Up-To-Date" in headers or end == offset
     closed = "Stream-Closed" in headers
+    if rest:
+        end, up_to_date, closed = f"{int(end) - size_of(rest, True):020}", False, False
     incarnation = headers.get(INCARNATION)
     next_record = headers.get("Stream-Record-Next", "")
-    record = int(next_record) - len(messages) if next_record.isdecimal() else None
+    record = int(next_record) - len(messages) - len(rest) if next_record.isdecimal() else None
     return Batch(messages, end, up_to_date, closed, incarnation, times=times, record=record)
 
 
@@ -170,19 +181,19 @@ def gap_before(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap 
     return Gap(f"{position:020}", retained)
 
 
-def _parse_frames(response: Response, offset: str) -> list[Any]:
+def _parse_frames(response: Response, offset: str) -> list[bytes]:
     """A response without a length can break off and look complete, so the messages are counted."""
     headers, parser = response.headers, FrameParser()
     frames = parser.feed(response.body)
     parser.end()
-    if is_json := "Stream-Record-Next" in headers:
+    if "Stream-Record-Next" in headers:
         _count_records(headers, len(frames))
     else:
         known = {"-1": "0", OLDEST: headers.get("Stream-Retained-Offset", "0")}
         start, end = known.get(offset, offset), next_offset(headers)
         if start.isdecimal() and int(start) + sum(map(len, frames)) < int(end):
             raise incomplete("messages are missing")
-    return decode(frames, is_json)
+    return frames
 
 
 def _parse_records(response: Response) -> tuple[list[Any], list[int | None]]:

@@ -187,7 +187,9 @@ class Connection:
             streams[name] = (
                 {"offset": offset, "incarnation": incarnation} if incarnation else offset
             )
-        return json_request("POST", shared_path("read", self._bucket), {"streams": streams})
+        request = json_request("POST", shared_path("read", self._bucket), {"streams": streams})
+        request.is_shared = True
+        return request
 
     async def _listen(self, request: Request) -> None:
         positions = self._positions
@@ -218,7 +220,7 @@ class Connection:
     def _dispatch(self, entry: dict[str, Any], start: _Position) -> None:
         name, messages = entry["stream"], entry["messages"]
         followers = list(self.followers.get(name, ()))
-        if entry["status"] != 200:
+        if entry["status"] != 200 or (entry.get("beyond_tail") and not start.incarnation):
             for follower in followers:
                 self.remove(follower)
             return

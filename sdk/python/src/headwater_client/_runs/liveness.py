@@ -2,11 +2,11 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from dataclasses import replace
 
 from .._answers.interrupted import interrupt, stays_silent
-from .._errors import STREAM_ENDED, HeadwaterError, ignoring
+from .._errors import STREAM_ENDED, Cancelled, HeadwaterError, ignoring
 from .._http.retries import NEVER, is_temporary
 from .._results import Batch
 from .._scheduler import Signal
@@ -68,12 +68,16 @@ async def _skip_keep_alives(batches: AsyncIterator[Batch]) -> Batch:
 async def _end_of_dead_run(run: AsyncStream, previous: Batch) -> Batch:
     """Returns the closing batch once the run has fallen silent after `previous`."""
     while True:
-        # The reader's own request reports a failure.
-        with suppress(HeadwaterError):
+        try:
             is_silent = await _stays_at(run, previous.offset, READER_PROBE_SECONDS)
             if is_silent and await _try_interrupt(run, previous.offset):
                 end = {"type": "end", "reason": "interrupted"}
                 return replace(previous, messages=[end], closed=True)
+        except Cancelled:
+            raise
+        except Exception:
+            # The reader's own request retries or reports a failure, also that of a token function.
+            continue
 
 
 async def _try_interrupt(run: AsyncStream, offset: str) -> bool:

@@ -178,7 +178,7 @@ class AsyncRunStore:
             tail = await read_tail(stream, 2)
             if not tail.messages:
                 return _Thread(stream, tail.offset)
-            # The `finish_interrupted` of 0.7.0 takes a thread for an answer, and ends it.
+            # A stored thread can have the end of an answer, from `finish_interrupted` of 0.7.0.
             match tail.messages[:-1] if end_of(tail) else tail.messages:
                 case [*_, {"run": str(key)}] if is_key(key):
                     return _Thread(

@@ -4,7 +4,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, NamedTuple, TypeVar
 
-from .._errors import Conflict, HeadwaterError
+from .._errors import STREAM_ENDED, Conflict, HeadwaterError
+from .._http.retries import is_temporary
 from .._write.atomic import store_atomically
 from .._write.producers import named_producer
 from .folding import Folded
@@ -77,12 +78,23 @@ class Command:
         self._refusals += 1
         return self._refusals < MAX_REFUSALS and await self._reload()
 
+    async def _is_replaced(self) -> bool:
+        """With `--conceal`, a missing permission looks like a missing stream."""
+        self._conflicts += 1
+        return self._conflicts < MAX_ATTEMPTS and await self._reload()
+
     async def _reload(self) -> bool:
         """Returns whether a state has changed."""
         return any(await _all_in_order(each.reload() for each in self._participants))
 
     async def _store(self, proposals: list[Proposal]) -> Outcome | None:
-        await _all_in_order(each.prepare_append() for each in self._participants)
+        try:
+            await _all_in_order(each.protect_from_rule() for each in self._participants)
+        except HeadwaterError as error:
+            if is_temporary(error):
+                raise
+            is_outdated = error.code in STREAM_ENDED and await self._is_replaced()
+            return None if is_outdated else await self._refuse(error)
         appends = [proposal.append for proposal in proposals]
         first = appends[0]
         first.producer = self._producer
@@ -124,16 +136,16 @@ class Command:
         return None
 
     async def _refuse(self, error: Exception | None) -> Outcome:
-        if records := await self._find_key():
+        if records := await self._find_key(must_know=True):
             return await self._repeat(records)
         if error is not None:
             raise error
         return Outcome([[] for _ in self._participants])
 
-    async def _find_key(self) -> Records | None:
+    async def _find_key(self, must_know: bool = False) -> Records | None:
         if self._key is None or self._first.is_missing:
             return None
-        return await KeyLookup(self._first.loader, self._key).find()
+        return await KeyLookup(self._first.loader, self._key).find(must_know)
 
     async def _repeat(self, records: Records) -> Outcome:
         """Only the stream with the key knows where the events of the first time are."""

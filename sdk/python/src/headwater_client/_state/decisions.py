@@ -1,12 +1,10 @@
-"""What `decide` may return, and how often it is asked."""
+"""What `decide` may return."""
 
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import is_dataclass
-from itertools import islice
 from typing import Any, TypeVar
 
 from .._endpoint import Endpoint
-from .._http.retries import backoff
 from .._runtime import Runtime
 from .definition import State
 from .folding import Folded
@@ -17,14 +15,6 @@ States = TypeVar("States")
 EventsForAll = Sequence[Sequence[object]]
 DecideAll = Callable[[States], EventsForAll | Awaitable[EventsForAll]]
 BlockingDecideAll = Callable[[States], EventsForAll]
-
-MAX_ATTEMPTS = 100
-FIRST_DELAY_SECONDS = 0.02
-
-
-def conflict_delays() -> Iterator[float]:
-    """Those of `Stream.update`. A state handle does not pause."""
-    return islice(backoff(FIRST_DELAY_SECONDS), MAX_ATTEMPTS - 1)
 
 
 async def decided_events(runtime: Runtime, decide: Decide[State], state: State) -> list[object]:

@@ -27,7 +27,7 @@ class StateDefinition(Generic[State]):
     ```
     """
 
-    name: str | None = None
+    name: str
     """Tells this state's snapshots from those of another state of the same stream."""
     version: int
     """A number from 1. Raise it when `fold` or the shape of the state changes."""
@@ -41,8 +41,7 @@ class StateDefinition(Generic[State]):
     """Returns the state after one more event, and may change its argument.
 
     It gets the event as a JSON value, even if you have stored a model. It must return the state
-    even for an unknown event: after `None`, the handle warns and publishes no snapshot. If the
-    definition has no name, or the initial state is `None`, it only warns.
+    even for an unknown event: if it turns a state into `None`, the call raises `TypeError`.
     """
     immutable: bool = False
     """Promises that your code changes no state in place, so that the handle copies nothing.
@@ -53,7 +52,8 @@ class StateDefinition(Generic[State]):
     migrate: Mapping[int, Callable[[Any], State]] = field(default_factory=dict)
     """For each other version, a function that makes a state from its snapshot's JSON value.
 
-    Without one, the handle folds all events again.
+    Without one, the handle folds all events again. A snapshot from `publish_snapshot` has the
+    version 0, and that function gets its `bytes` unless they are JSON.
     """
     encode: Callable[[State], Any] = _unchanged
     """Converts a state to a JSON value. Sets, tuples, classes and integer keys need it."""
@@ -65,7 +65,7 @@ class StateDefinition(Generic[State]):
         def __init__(
             self,
             *,
-            name: str | None = None,
+            name: str,
             version: int,
             initial: Callable[[], State] | State,
             fold: Callable[[State, Any], State],
@@ -76,6 +76,8 @@ class StateDefinition(Generic[State]):
         ) -> None: ...
 
     def __post_init__(self) -> None:
+        if not (isinstance(self.name, str) and self.name):
+            raise TypeError('a state needs a name, as in StateDefinition(name="balance", ...)')
         if type(self.version) is not int or self.version < 1:
             raise ValueError("the version of a state is an integer from 1")
         if not isinstance(self.migrate, Mapping) or set(map(type, self.migrate)) - {int}:

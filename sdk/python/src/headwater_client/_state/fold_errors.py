@@ -3,17 +3,15 @@
 from contextlib import suppress
 
 from .._endpoint import Endpoint
-from .._errors import incomplete, log
+from .._errors import incomplete, log, with_remark
 from .._http import Request
-from .._messages import FRAMES, FrameParser
-from .folding import FoldFailure
+from .._messages import FRAMES, FrameParser, size_of
+from .folding import FoldFailure, NoResult
 
 LOCATE_SECONDS = 3
 
 
-async def with_position(
-    failure: FoldFailure, endpoint: Endpoint, start: str, *, adds_note: bool
-) -> Exception:
+async def with_position(failure: FoldFailure, endpoint: Endpoint, start: str) -> Exception:
     """Logs the position, and returns the error of `fold`. `start` is the offset of the batch."""
     event = f"event {failure.index + 1} after offset {start}"
     with suppress(Exception):
@@ -23,8 +21,8 @@ async def with_position(
     note = f"fold failed on {event} of {endpoint.address.path[1:]}"
     # Python 3.10 shows no notes, and neither does `str(error)`.
     log.error("%s: %s", note, type(failure.error).__name__)
-    if not adds_note:
-        return failure.error
+    if isinstance(failure.error, NoResult):
+        return with_remark(failure.error, note)
     # Unlike `add_note`, this works for an exception that is a frozen dataclass.
     notes = vars(failure.error).setdefault("__notes__", [])
     if note not in notes:
@@ -40,7 +38,6 @@ async def _offset_after(endpoint: Endpoint, offset: int, count: int) -> int:
         response = await endpoint.session.send(request, endpoint.pin)
         if not (frames := FrameParser().feed(response.body)[:count]):
             raise incomplete("messages are missing")
-        is_json = "Stream-Record-Next" in response.headers
-        offset += sum(len(frame) + is_json for frame in frames)
+        offset += size_of(frames, "Stream-Record-Next" in response.headers)
         count -= len(frames)
     return offset

@@ -1,25 +1,15 @@
 """Calls the `initial` and the `fold` of a definition."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from inspect import iscoroutinefunction
 from typing import Any, Generic
 
-from .._errors import log
 from .definition import State, StateDefinition
 from .initial import detaching, is_factory
 from .values import Copies, copy_of
 
-NO_RESULT = (
-    "fold has returned None for an event of %s, so the state may be wrong, and is not published "
-    "as a snapshot. Let fold return the unchanged state for an event that it does not know"
-)
-BACK_TO_NONE = (
-    "fold has returned None for an event of %s, which resets the state. If that is not intended, "
-    "let fold return the unchanged state for an event that it does not know"
-)
-
-# By their code, because a program can create its definition anew for each request.
-_reported_folds: set[object] = set()
+NO_RESULT = "fold has returned nothing: return the state for each event"
 
 
 @dataclass(slots=True)
@@ -27,12 +17,15 @@ class Folded(Generic[State]):
     state: State
     # Since the state was loaded from a snapshot or from `initial`.
     event_count: int = 0
-    descends_from_none: bool = False
     # Once the handle keeps a mutable state, the application gets only these.
     copies: Copies[State] | None = None
 
     def for_application(self) -> State:
         return self.copies.new() if self.copies else self.state
+
+
+class NoResult(TypeError):
+    """A function of a definition has turned a state into `None`, as a missing `return` does."""
 
 
 class FoldFailure(Exception):
@@ -46,14 +39,12 @@ class FoldFailure(Exception):
 class Reducer(Generic[State]):
     """Belongs to one handle. Its methods run where the application's code runs."""
 
-    def __init__(self, definition: StateDefinition[State], path: str) -> None:
+    def __init__(self, definition: StateDefinition[State]) -> None:
         self.definition = definition
         self.is_immutable = definition.immutable is True
-        self._path = path
         self._has_factory = is_factory(definition.initial)
         if self._has_factory and iscoroutinefunction(definition.initial):
             raise TypeError("initial takes a function without async")
-        self._has_warned = False
         self._fold = definition.fold
         if not (self.is_immutable or self._has_factory):
             self._fold = detaching(definition.fold, definition.initial)
@@ -64,37 +55,25 @@ class Reducer(Generic[State]):
         return Folded(state if self.is_immutable else copy_of(state))
 
     def after(self, before: Folded[State], events: list[Any]) -> Folded[State]:
-        state, has_returned_none = before.for_application(), False
+        state = before.for_application()
         for index, event in enumerate(events):
             had_state = state is not None
             try:
                 state = self._fold(state, event)
             except Exception as error:
                 raise FoldFailure(error, index) from None
-            if state is None and not has_returned_none:
-                has_returned_none = self._warn_of_none(had_state)
-        count = before.event_count + len(events)
-        return Folded(state, count, before.descends_from_none or has_returned_none)
+            if state is None and had_state:
+                raise FoldFailure(NoResult(NO_RESULT), index)
+        return Folded(state, before.event_count + len(events))
+
+    def restored(self, convert: Callable[[Any], State], snapshot: object) -> Folded[State]:
+        """`convert` is `decode`, or a function of `migrate`."""
+        state = convert(snapshot)
+        if state is None and snapshot is not None and self._initial_value() is not None:
+            raise NoResult("decode or migrate has returned nothing: return the snapshot's state")
+        return Folded(state)
 
     def _initial_value(self) -> State:
         initial = self.definition.initial
         state: State = initial() if self._has_factory else initial
         return state
-
-    def _warn_of_none(self, had_state: bool) -> bool:
-        """False if None can be intended: the state begins as None, or has no name as in 0.7.0."""
-        if self._has_warned:
-            return True
-        if self.definition.name and self._initial_value() is not None:
-            self._has_warned = True
-            log.warning(NO_RESULT, self._path)
-        elif had_state:
-            _warn_of_reset(self.definition.fold, self._path)
-        return self._has_warned
-
-
-def _warn_of_reset(fold: object, path: str) -> None:
-    code = getattr(fold, "__code__", type(fold))
-    if code not in _reported_folds:
-        _reported_folds.add(code)
-        log.warning(BACK_TO_NONE, path)

@@ -14,10 +14,10 @@ from .decisions import Decide, decided_events
 from .definition import Loaded, State, StateDefinition, Updated
 from .folding import Folded, Reducer
 from .labels import describe_foreign, label_of
+from .loader import Kept, Loader
 from .options import Options
 from .participant import Participant
 from .turns import Turns
-from .versioned_loader import Kept, VersionedLoader
 
 
 class AsyncStateHandle(Generic[State]):
@@ -31,7 +31,7 @@ class AsyncStateHandle(Generic[State]):
             raise TypeError("state takes a StateDefinition(name=, version=, initial=, fold=)")
         self._endpoint = endpoint
         self._session = endpoint.session
-        self._reducer = Reducer(definition, endpoint.address.path)
+        self._reducer = Reducer(definition)
         self._options = options
         self._has_reported_foreign = False
         self._kept: Kept[State] | None = None
@@ -103,10 +103,7 @@ class AsyncStateHandle(Generic[State]):
 
     def _participant(self, retries: Retries) -> Participant[State]:
         new_loader = partial(self._loader, retries=retries)
-        creation = self._options.create
-        return Participant(
-            self._endpoint, self._kept, new_loader, creation, self._protect_from_rule
-        )
+        return Participant(self._endpoint, self._kept, new_loader, self._options)
 
     async def _loaded_after(self, participant: Participant[State]) -> Loaded[State]:
         loader = participant.loader
@@ -114,10 +111,10 @@ class AsyncStateHandle(Generic[State]):
             return Loaded(loader.folded.state, loader.offset, None)
         return await self._result(loader.keep())
 
-    def _loader(self, kept: Kept[State] | None, retries: Retries) -> VersionedLoader[State]:
-        return VersionedLoader(self._endpoint, self._reducer, kept, retries, self._remember)
+    def _loader(self, kept: Kept[State] | None, retries: Retries) -> Loader[State]:
+        return Loader(self._endpoint, self._reducer, kept, retries, self._remember)
 
-    async def _catch_up(self, retries: Retries) -> VersionedLoader[State]:
+    async def _catch_up(self, retries: Retries) -> Loader[State]:
         loader = self._loader(self._kept, retries)
         try:
             await loader.catch_up()
@@ -139,7 +136,10 @@ class AsyncStateHandle(Generic[State]):
 
     async def _result(self, kept: Kept[State], is_up_to_date: bool = True) -> Loaded[State]:
         if self._options.snapshots and is_up_to_date:
-            await self._protect_from_rule(kept)
+            try:
+                await kept.publisher.try_to_protect()
+            except Exception as error:
+                await self._report(error)
             try:
                 await kept.publisher.publish_if_due(
                     kept.folded, kept.offset, self._options.snapshot_every
@@ -149,13 +149,6 @@ class AsyncStateHandle(Generic[State]):
             await self._report_foreign_snapshot(kept)
         state = await self._session.runtime.call(kept.folded.for_application)
         return Loaded(state, kept.offset, kept.incarnation)
-
-    async def _protect_from_rule(self, kept: Kept[State]) -> None:
-        if self._options.snapshots:
-            try:
-                await kept.publisher.protect_from_rule()
-            except Exception as error:
-                await self._report(error)
 
     async def _report_foreign_snapshot(self, kept: Kept[State]) -> None:
         if (found := kept.publisher.foreign_label) and not self._has_reported_foreign:

@@ -14,7 +14,7 @@ MAX_NAME_CHARACTERS = 128
 
 
 class Label(NamedTuple):
-    """`name` is percent-encoded, and empty if there is none."""
+    """`name` is percent-encoded, and empty for a stored snapshot without one."""
 
     version: int
     name: str
@@ -24,15 +24,14 @@ class Label(NamedTuple):
         return f"{versioned}; state-name={self.name}" if self.name else versioned
 
     def is_foreign_to(self, other: "Label") -> bool:
-        return bool(self.name and other.name) and self.name != other.name
+        return self.name not in ("", other.name)
 
     def may_replace(self, other: "Label") -> bool:
         return other.name in ("", self.name) and other.version <= self.version
 
 
 def label_of(definition: StateDefinition[Any]) -> Label:
-    name = to_utf8(definition.name) if isinstance(definition.name, str) else b""
-    encoded = ESCAPED.sub(lambda match: b"%%%02x" % ord(match[0]), name)
+    encoded = ESCAPED.sub(lambda match: b"%%%02x" % ord(match[0]), to_utf8(definition.name))
     return Label(definition.version, encoded[:MAX_NAME_CHARACTERS].decode())
 
 

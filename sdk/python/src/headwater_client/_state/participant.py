@@ -1,17 +1,18 @@
 """One stream of a command: the state that `decide` sees, and the state after the events."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from typing import Any, Generic, NamedTuple
 
+from .._address import BEGINNING
 from .._endpoint import Endpoint
-from .._errors import HeadwaterError
-from .._messages import JSON, decode, media_type
+from .._errors import HeadwaterError, history_lost
+from .._messages import JSON, decode, media_type, size_of
 from .._write.append import Append
-from .._write.create import CreateOptions, create_if_missing
+from .._write.create import create_if_missing
 from .definition import State
 from .folding import Folded
-from .loader import BEGINNING
-from .versioned_loader import Kept, VersionedLoader
+from .loader import Kept, Loader
+from .options import Options
 
 
 class Proposal(NamedTuple):
@@ -28,9 +29,8 @@ class Participant(Generic[State]):
         self,
         endpoint: Endpoint,
         kept: Kept[State] | None,
-        new_loader: Callable[[Kept[State] | None], VersionedLoader[State]],
-        creation: CreateOptions | None,
-        before_append: Callable[[Kept[State]], Awaitable[None]],
+        new_loader: Callable[[Kept[State] | None], Loader[State]],
+        options: Options,
     ) -> None:
         self.loader = new_loader(kept)
         # Whether the state was read after the command began.
@@ -40,8 +40,8 @@ class Participant(Generic[State]):
         self._endpoint = endpoint
         self._is_json = media_type(endpoint.content_type) == JSON
         self._new_loader = new_loader
-        self._creation = creation
-        self._before_append = before_append
+        self._creation = options.create
+        self._has_snapshots = options.snapshots
 
     async def begin(self) -> None:
         # The read shows that this caller may see the state.
@@ -82,13 +82,18 @@ class Participant(Generic[State]):
         append.expect_offset = self.loader.offset
         return Proposal(append, await self.loader.after_new(self.events_in(append)))
 
-    async def prepare_append(self) -> None:
-        await self._before_append(self.loader.keep())
+    async def protect_from_rule(self) -> None:
+        """Raises if a retention rule could discard the events that the command appends."""
+        publisher = self.loader.keep().publisher
+        await publisher.protect_from_rule(self.loader.retries)
+        # A handle with snapshots makes the stream loadable again.
+        if not self._has_snapshots and (offset := publisher.discarded_offset):
+            raise history_lost(offset)
 
     async def advance(self, proposal: Proposal, offset: str) -> None:
         """Goes on behind stored events. `offset` is that of the response."""
         append = proposal.append
-        end = int(self.loader.offset) + append.size + self._is_json * len(append.messages)
+        end = int(self.loader.offset) + size_of(append.messages, self._is_json)
         if int(offset) == end:
             self.loader.folded = proposal.next_state
             self.loader.offset = offset

@@ -8,16 +8,16 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Generic
 
+from .._address import BEGINNING
 from .._endpoint import Endpoint
-from .._errors import HeadwaterError, ignoring
+from .._errors import HeadwaterError, ignoring, with_remark
 from .._http import Request
-from .._http.retries import Retries
+from .._http.retries import Retries, is_temporary
 from .._messages import to_json
 from .._read.bootstrap import OpenBootstrap
 from .definition import State, StateDefinition, has_own_encode
 from .folding import Folded
 from .labels import Label, label_in, label_of
-from .loader import BEGINNING
 from .values import is_same
 
 SNAPSHOT_TYPE = "Stream-Snapshot-Content-Type"
@@ -26,6 +26,10 @@ LOST_RACE = ("PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT")
 DISCARDING_RULE = re.compile("max-(age|bytes|messages)")
 # The credential or a proxy does not allow the request.
 REFUSED_STATUSES = (403, 404)
+UNPROTECTED = (
+    "a retention rule would discard the events of this state: allow the action publish, or create "
+    "the stream without the rule"
+)
 
 MIN_EVENT_BYTES = 8 << 10
 # The operation that waits for a publish has its result already.
@@ -77,24 +81,36 @@ class Publisher(Generic[State]):
         found = self._visible.label
         return found if found and found.is_foreign_to(self._label) else None
 
-    async def protect_from_rule(self) -> None:
+    @property
+    def discarded_offset(self) -> str | None:
+        """Up to where a rule has discarded events that no snapshot covers."""
+        return f"{self._visible.offset:020}" if self._visible.is_placeholder else None
+
+    async def protect_from_rule(self, retries: Retries) -> None:
         """Makes a retention rule wait for the first snapshot."""
         if not self._must_check_rule:
             return
-        scheduler = self._endpoint.session.scheduler
         try:
-            protecting = _protect(self._endpoint, self._retention_rule)
-            self._learn(await scheduler.run(protecting, PUBLISH_SECONDS))
+            self._learn(await _protect(self._endpoint, self._retention_rule, retries))
         except HeadwaterError as error:
-            if error.status not in REFUSED_STATUSES:
+            if not is_temporary(error):
+                with_remark(error, UNPROTECTED)
+            raise
+        self._must_check_rule = False
+
+    async def try_to_protect(self) -> None:
+        """For a call that has its result already. Raises only the first refusal."""
+        session = self._endpoint.session
+        # The next caller's credential may be allowed to publish.
+        if not self._must_check_rule or (self._was_refused and not session.credential_varies):
+            return
+        try:
+            await session.scheduler.run(self.protect_from_rule(SHORT_RETRIES), PUBLISH_SECONDS)
+        except HeadwaterError as error:
+            is_refused = error.status in REFUSED_STATUSES
+            if not (is_refused and self._was_refused):
+                self._was_refused |= is_refused
                 raise
-            # The next caller's credential may be allowed to publish.
-            self._must_check_rule = self._endpoint.session.credential_varies
-            if not self._was_refused:
-                self._was_refused = True
-                raise
-        else:
-            self._must_check_rule = False
 
     async def publish_if_due(self, folded: Folded[State], offset: str, every: int | None) -> None:
         new_events = folded.event_count - self._event_count_at_attempt
@@ -140,8 +156,6 @@ class Publisher(Generic[State]):
         return self._label.may_replace(visible.label)
 
     def _encode(self, folded: Folded[State]) -> bytes:
-        if folded.descends_from_none:
-            raise ValueError("fold has returned None for an event, so the state may be wrong")
         definition = self._definition
         # The application's `encode` may change its argument.
         state = folded.for_application() if has_own_encode(definition) else folded.state
@@ -198,24 +212,25 @@ async def snapshot_of(endpoint: Endpoint, start: OpenBootstrap) -> Visible:
     return Visible(offset, size)
 
 
-async def _protect(endpoint: Endpoint, rule: str | None) -> Visible:
+async def _protect(endpoint: Endpoint, rule: str | None, retries: Retries) -> Visible:
     """A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait."""
-    info: dict[str, Any] = {"snapshot": None, "retention_rule": rule}
     if rule is None:
-        info = await _info_of(endpoint)
-    if not info["snapshot"] and DISCARDING_RULE.search(info.get("retention_rule", "")):
-        # Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
-        resources = re.sub("^/ds/", "/", endpoint.address.resources)
-        request = Request("PUT", f"{resources}/snapshot/{BEGINNING}")
-        with ignoring(*LOST_RACE):
-            await endpoint.session.request(request, SHORT_RETRIES, endpoint.pin)
-        info = await _info_of(endpoint)
-    return _snapshot_in(info)
+        # A proxy has dropped that header.
+        info = await _info_of(endpoint, retries)
+        if info["snapshot"] or not DISCARDING_RULE.search(info.get("retention_rule") or ""):
+            return _snapshot_in(info)
+    # Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
+    resources = re.sub("^/ds/", "/", endpoint.address.resources)
+    request = Request("PUT", f"{resources}/snapshot/{BEGINNING}")
+    with ignoring(*LOST_RACE):
+        response = await endpoint.session.request(request, retries, endpoint.pin)
+        return Visible(digest=response.headers.get(DIGEST))
+    return _snapshot_in(await _info_of(endpoint, retries))
 
 
-async def _info_of(endpoint: Endpoint) -> dict[str, Any]:
+async def _info_of(endpoint: Endpoint, retries: Retries = SHORT_RETRIES) -> dict[str, Any]:
     request = Request("GET", f"{endpoint.address.resources}/info")
-    return dict(await endpoint.session.json(request, SHORT_RETRIES, endpoint.pin))
+    return dict(await endpoint.session.json(request, retries, endpoint.pin))
 
 
 def _snapshot_in(info: dict[str, Any]) -> Visible:

@@ -1,10 +1,10 @@
 """Finds out, without a write, whether an idempotency key is stored, and with which events."""
 
-from contextlib import closing, suppress
+from contextlib import closing
 from typing import Any, NamedTuple
 
 from .._endpoint import Endpoint
-from .._errors import Cancelled, HeadwaterError, ignoring, log
+from .._errors import HeadwaterError, ignoring, with_remark
 from .._http import Request
 from .._http.retries import NEVER, backoff, is_temporary
 from .._read.bootstrap import bootstrap_request
@@ -16,6 +16,7 @@ LOOKUP_SECONDS = 3
 MAX_ROUNDS = 3
 # A stored key is worth more rounds, since only the listing says where its events are.
 MAX_ROUNDS_IF_STORED = 6
+UNKNOWN = "a refused command may be a duplicate: repeat it with the same key"
 
 
 class Records(NamedTuple):
@@ -25,56 +26,65 @@ class Records(NamedTuple):
     end: int | None
 
 
+class _Silence(HeadwaterError):
+    """The listing of the producers has not responded in time."""
+
+
 class KeyLookup:
     """A round asks for the stream's producers, and after a failure for a bootstrap's headers.
 
     Each proxy that serves a state handle passes on bootstraps, so their failure is an outage.
     """
 
-    def __init__(self, loader: Loader, key: str) -> None:
+    def __init__(self, loader: Loader[Any], key: str) -> None:
         self._loader = loader
         self._endpoint = loader.endpoint
         self._session = loader.endpoint.session
         self._producer_id = named_producer(key).id
         self._found: Records | None = None
 
-    async def find(self) -> Records | None:
-        """None if the key is new, or if the caller cannot ask. Raises in an outage."""
+    async def find(self, must_know: bool) -> Records | None:
+        """None if the key is new, or if the caller may not append. Raises in an outage.
+
+        With `must_know`, it also raises if a proxy passes on neither question.
+        """
         try:
-            await self._run_rounds()
-        except HeadwaterError:
+            if (failure := await self._run_rounds()) and must_know:
+                raise failure
+        except HeadwaterError as error:
             if not self._found:
+                if must_know:
+                    with_remark(error, UNKNOWN)
                 raise
         return self._found
 
-    async def _run_rounds(self) -> None:
+    async def _run_rounds(self) -> HeadwaterError | None:
         delays, rounds = backoff(), 1
         while failure := await self._session.retry(self._round, self._loader.retries):
-            is_worth_more = self._found and not isinstance(failure, TimeoutError)
-            if rounds >= (MAX_ROUNDS_IF_STORED if is_worth_more else MAX_ROUNDS):
+            is_worth_more = self._found and not isinstance(failure, _Silence)
+            limit = MAX_ROUNDS_IF_STORED if is_worth_more else MAX_ROUNDS
+            if rounds >= limit or not is_temporary(failure):
                 break
             await self._session.scheduler.sleep(next(delays))
             rounds += 1
-        if failure and not self._found:
-            self._warn(failure)
+        return failure
 
-    async def _round(self) -> Exception | None:
-        """Returns the failure of the listing, if another round may find out more."""
+    async def _round(self) -> HeadwaterError | None:
+        """Returns the failure of the listing, unless the key is known to be new."""
         try:
             self._found = await self._session.scheduler.run(self._ask_listing(), LOOKUP_SECONDS)
             return None
-        except Cancelled:
-            raise
-        except Exception as error:
+        except TimeoutError:
+            failure: HeadwaterError = _Silence("GET {stream}/producers has no response")
+        except HeadwaterError as error:
             failure = error
-        code = failure.code if isinstance(failure, HeadwaterError) else None
-        if code == "FORBIDDEN":
+        if failure.code == "FORBIDDEN":
             return None
         is_stored = bool(self._found) or await self._is_stored()
         self._found = Records(None, None) if is_stored else None
-        if is_stored is False or not _is_worth_repeating(failure):
+        if is_stored is False:
             return None
-        if code:
+        if failure.code and is_temporary(failure):
             raise failure
         return failure
 
@@ -102,36 +112,7 @@ class KeyLookup:
         except HeadwaterError as error:
             if is_temporary(error):
                 raise
-            self._warn(error)
-        except Exception as error:
-            # It comes from the token function, or from a mock that does not expect this request.
-            if isinstance(error, Cancelled) or session.credentials.is_per_request:
-                raise
-            self._warn(error)
         return None
-
-    def _warn(self, error: Exception) -> None:
-        text = "a refused update cannot find out whether its key %r is stored: %r"
-        log.warning(text, self._producer_id, error)
-
-
-class LookupBesideReads(KeyLookup):
-    """For `Stream.update`, whose proxies and mocks may serve nothing but the stream's own URL."""
-
-    async def _is_stored(self) -> bool | None:
-        with suppress(Exception):
-            return await self._session.scheduler.run(super()._is_stored(), LOOKUP_SECONDS)
-        # This read fails only in an outage.
-        reader = self._endpoint.gapless_reader({"offset": self._loader.offset}, NEVER)
-        with closing(reader), ignoring("OFFSET_TRIMMED"):
-            await reader.next_batch()
-        return None
-
-
-def _is_worth_repeating(failure: Exception) -> bool:
-    if isinstance(failure, HeadwaterError):
-        return is_temporary(failure)
-    return isinstance(failure, TimeoutError)
 
 
 async def events_of(endpoint: Endpoint, records: Records) -> list[Any]:

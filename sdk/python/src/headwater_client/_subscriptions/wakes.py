@@ -13,7 +13,7 @@ from .._address import segment
 from .._errors import STREAM_ENDED, Cancelled, HeadwaterError, log
 from .._http import Request, json_request
 from .._http.retries import LIVE, NEVER, Retries, backoff
-from .._messages import JSON
+from .._messages import JSON, media_type
 from .._results import Batch, Cursor, Gap, Wake
 from .._scheduler import GRACE_SECONDS
 from .._session import Session
@@ -87,6 +87,10 @@ class _LeaseLost(Exception):
     """The wake has ended, and another worker may have its streams."""
 
 
+class _Stopped(Exception):
+    """A handler has seen that its worker stops, so it may have skipped the rest of its batch."""
+
+
 class WakeRun:
     """`lease_ms` is None for the wake of a webhook, which does not name it."""
 
@@ -112,6 +116,7 @@ class WakeRun:
         self._path = f"{subscriptions_path(wake.bucket_id)}/{segment(wake.subscription_id)}"
         self._is_webhook = lease_ms is None
         self._is_lost = False
+        self._is_stopping = False
         # For each stream, the batch whose handler has returned, until it is acknowledged.
         self._handled: dict[str, dict[str, str]] = {}
 
@@ -119,7 +124,7 @@ class WakeRun:
         scheduler = self._session.scheduler
         extending = scheduler.spawn(self._extend_lease())
         try:
-            await (self._process_remaining() if self._concurrency == 1 else self._run_lanes())
+            await self._run_lanes()
             if self._is_lost:
                 return
             if self._is_webhook and self.postponed:
@@ -141,7 +146,10 @@ class WakeRun:
             extending.cancel()
 
     async def _run_lanes(self) -> None:
-        """Returns or raises only after each lane has ended."""
+        """Returns or raises only after each lane has ended.
+
+        Even one lane is a task, so that a handler cannot swallow the worker's cancellation.
+        """
         count = min(self._concurrency, len(self._remaining))
         lanes = [asyncio.create_task(self._process_remaining()) for _ in range(count)]
         if not lanes:
@@ -151,13 +159,14 @@ class WakeRun:
             for lane in ended:
                 lane.result()
         finally:
+            self._is_stopping = True
             self._remaining.clear()
             for lane in lanes:
                 lane.cancel()
             await asyncio.gather(*lanes, return_exceptions=True)
 
     async def _process_remaining(self) -> None:
-        with suppress(_LeaseLost):
+        with suppress(_LeaseLost, _Stopped):
             while self._remaining:
                 await self._process(self._remaining.popleft())
 
@@ -168,7 +177,7 @@ class WakeRun:
             return
         try:
             await self._deliver(cursor)
-        except _LeaseLost:
+        except (_LeaseLost, _Stopped):
             raise
         except Exception as error:
             if self._session.scheduler.is_closed:
@@ -201,6 +210,9 @@ class WakeRun:
             ack = {"stream": name, "offset": batch.offset}
             if (batch.messages or batch.gap) and not self._is_lost:
                 await call(self._handle, name, batch, ack)
+                if self._is_stopping:
+                    # An asynchronous handler has caught its cancellation.
+                    raise _Stopped
             self._handled[name] = ack
             answer = await self._acknowledge([ack])
             del self._handled[name]
@@ -212,7 +224,14 @@ class WakeRun:
 
     def _handle(self, name: str, batch: Batch, ack: dict[str, str]) -> object:
         """A blocking handler also runs to its end if the worker is cancelled meanwhile."""
-        result = self._handler(name, batch)
+        with self._session.runtime.watch_stop() as has_seen_stop:
+            try:
+                result = self._handler(name, batch)
+            except Cancelled:
+                if not has_seen_stop():
+                    raise
+        if has_seen_stop():
+            raise _Stopped
         if not inspect.isawaitable(result):
             self._handled[name] = ack
         return result
@@ -227,12 +246,18 @@ class WakeRun:
         body = {"wake_id": wake.wake_id, "generation": wake.generation, "acks": acks, "done": done}
         try:
             request = json_request("POST", path, body, bearer=wake.token)
-            return dict(await self._session.json(request, retries))
+            return await self._session.retry(lambda: self._send_ack(request), retries)
         except HeadwaterError as error:
             if error.code in ("FENCED", "TOKEN_INVALID", "TOKEN_EXPIRED", "SUBSCRIPTION_NOT_FOUND"):
                 self._is_lost = True
                 raise _LeaseLost from None
             raise
+
+    async def _send_ack(self, request: Request) -> dict[str, Any]:
+        """A success need not have the server's JSON."""
+        response = await self._session.send(request)
+        has_json = response.body and media_type(response.headers.get("Content-Type", "")) == JSON
+        return dict(response.json()) if has_json else {}
 
     async def _extend_lease(self) -> None:
         """Each extension is its own task, so that one without a response delays no other."""

@@ -1,13 +1,13 @@
 """One append: its request alone, and its part of a shared request."""
 
-import math
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from .._address import Address
-from .._errors import refusal, without_offset
-from .._http import Request
+from .._errors import of_write, refusal, without_offset
+from .._http import Request, number_in
 from .._messages import JSON, join_frames, json_array, media_type
 from .._pin import INCARNATION, Pin
 from .._results import Appended
@@ -27,7 +27,6 @@ class Append:
     expect_offset: str | None = None
     closes: bool = False
     numbers_each: bool = False
-    retry_for: float = math.inf
     # When the first attempt began.
     sent_at: float | None = None
     # `append-batch` uses a producer number for each message, `/-/append` one for all.
@@ -38,6 +37,10 @@ class Append:
     # Once it is stored on a JSON stream: its first record, and the one behind its last.
     first_record: int | None = None
     next_record: int | None = None
+    # For `append-batch`, which can store only some of the messages: the result of each.
+    frame_results: Sequence[dict[str, Any]] = ()
+    # The highest number of the producer that the server has accepted, if it has said so.
+    accepted_seq: int | None = None
 
     @property
     def size(self) -> int:
@@ -60,7 +63,7 @@ class Append:
         async with session.slot_for(Request("POST", self.address.path), token):
             return await self._send(session, token if session.credentials.is_per_request else None)
 
-    async def _send(self, session: Session, bearer: str | None) -> Appended:
+    async def _send(self, session: Session, token: str | None) -> Appended:
         assert self.producer
         headers = {
             "Content-Type": self.content_type,
@@ -76,26 +79,24 @@ class Append:
         is_json = media_type(self.content_type) == JSON
         if not self.is_batch:
             body = json_array(self.messages) if is_json else self.messages[0]
-            request = Request(
-                "POST", self.address.path, query, headers, body, bearer, retry_for=self.retry_for
-            )
+            request = Request("POST", self.address.path, query, headers, body, token=token)
             response = await session.send(request, self.pin)
             if (offset := response.headers.get("Stream-Next-Offset")) is None:
-                raise without_offset(response.status)
-            first_record = response.headers.get("Stream-Record-Start")
-            self.first_record = int(first_record) if first_record else None
-            next_record = response.headers.get("Stream-Record-Next")
-            self.next_record = int(next_record) if next_record else None
+                raise of_write(without_offset(response.status))
+            self.first_record = number_in(response, "Stream-Record-Start")
+            self.next_record = number_in(response, "Stream-Record-Next")
+            self.accepted_seq = number_in(response, "Producer-Seq")
             return Appended(offset, response.status == 204, response.headers.get(INCARNATION))
         self.must_go_alone = True
         frames = [json_array([each]) for each in self.messages] if is_json else self.messages
         path = f"{self.address.resources}/append-batch"
-        request = Request("POST", path, query, headers, join_frames(frames), bearer)
+        request = Request("POST", path, query, headers, join_frames(frames), token=token)
         results = (await session.send(request, self.pin)).json()
         for result in results:
             is_stored = self.was_shared and result.get("code") == "PRODUCER_FENCED"
             if "code" in result and not is_stored:
                 raise refusal(result["error"], result["status"], result["code"])
+        self.frame_results = results
         previous, last = results[-2:]
         self.next_record = last.get("stream_record_next")
         # A frame that the server stores now ends behind the previous one.
@@ -134,6 +135,7 @@ class Append:
         self.pin.check(result.get("incarnation"))
         self.first_record = result.get("record_start")
         self.next_record = result.get("record_next")
+        self.accepted_seq = result.get("producer_seq")
         return Appended(result["next_offset"], "duplicate" in result, result.get("incarnation"))
 
     def _begin_attempt(self) -> dict[str, int]:

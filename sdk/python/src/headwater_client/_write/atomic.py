@@ -30,11 +30,11 @@ async def store_atomically(
             for append in appends:
                 append.producer = pool.take(append.address)
                 taken.callback(pool.give_back, append.address, append.producer)
-        results = await session.retry(lambda: _attempt(session, appends, retries), retries)
+        results = await session.retry(lambda: _attempt(session, appends), retries)
     return [append.shared_result(result) for append, result in zip(appends, results, strict=True)]
 
 
-async def _attempt(session: Session, appends: list[Append], retries: Retries) -> Any:
+async def _attempt(session: Session, appends: list[Append]) -> Any:
     path = shared_path("append", appends[0].address.bucket)
     # The age of a retry must include the waits for the token and for a slot.
     token = await session.credentials.get(session.scheduler, session.timeout)
@@ -42,7 +42,6 @@ async def _attempt(session: Session, appends: list[Append], retries: Retries) ->
         entries = [append.entry(append.producer) for append in appends]
         messages = [message for append in appends for message in append.messages]
         body = join_frames([to_json({"appends": entries, "atomic": True}), *messages])
-        bearer = token if session.credentials.is_per_request else None
-        headers = {"Content-Type": FRAMES}
-        request = Request("POST", path, {}, headers, body, bearer, retry_for=retries.seconds)
+        own_token = token if session.credentials.is_per_request else None
+        request = Request("POST", path, {}, {"Content-Type": FRAMES}, body, token=own_token)
         return (await session.send(request)).json()["results"]

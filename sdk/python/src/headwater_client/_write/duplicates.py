@@ -1,4 +1,4 @@
-"""Finds the end of an append that the server has answered as a duplicate, with the stream's end."""
+"""Whose a writer's duplicate is, and where it ends. The server names only the stream's end."""
 
 from .._errors import HeadwaterError
 from .._http import Request
@@ -9,7 +9,26 @@ from .._session import Session
 from .append import Append
 
 # The messages are stored, so a flush must not wait long for their offset.
-LOOKUP_RETRIES = Retries(5)
+LOOKUP_RETRIES = Retries(5, is_background=True)
+
+
+def repeats_earlier_writer(
+    append: Append, offset: str, known_end: str | None, known_records: int | None
+) -> bool:
+    """Whether the server has dropped messages, because it had their producer numbers before.
+
+    `offset` is that of the response. The known values describe the stream before the append, so
+    the repetition of the writer's own request ends behind them.
+    """
+    assert append.producer
+    if (append.accepted_seq or 0) >= append.producer.seq + len(append.messages):
+        return True
+    frames = append.frame_results
+    first_end = frames[0]["stream_next_offset"] if frames else offset
+    if known_end is not None and first_end <= known_end:
+        return True
+    ends = [append.next_record, *(frame.get("stream_record_next") for frame in frames)]
+    return any(end and end <= (known_records or 0) for end in ends)
 
 
 async def end_of_duplicate(session: Session, append: Append, known_end: str | None) -> str | None:

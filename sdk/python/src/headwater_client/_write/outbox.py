@@ -11,19 +11,23 @@ from contextlib import suppress
 
 from .._address import Address
 from .._errors import Cancelled, ClientClosed, HeadwaterError, log
-from .._http import Request
+from .._http import Request, number_in
 from .._http.retries import Retries
 from .._messages import LENGTH_BYTES
 from .._pin import Pin
 from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
 from .append import Append
-from .duplicates import end_of_duplicate
+from .duplicates import end_of_duplicate, repeats_earlier_writer
 from .producers import Producer
 from .shared_appends import store
 
 MAX_QUEUED_MESSAGES = 4096
 MAX_QUEUED_BYTES = 1 << 20
+EPOCH_IN_USE = (
+    "an earlier writer has used this producer id and epoch, so the server drops these messages as "
+    "duplicates: use a higher epoch"
+)
 
 _forks = 0
 
@@ -64,6 +68,8 @@ class Outbox:
         self._needs_head = True
         # Where the stream ended before the next append.
         self._known_end: str | None = None
+        # How many records it had before the first one.
+        self._known_records: int | None = None
         self._is_sending = False
         self._report: weakref.finalize[..., Outbox] | None = None
         self._empty()
@@ -177,7 +183,7 @@ class Outbox:
             raise
 
     async def _send_all(self) -> None:
-        await self._fetch_incarnation()
+        await self._fetch_head()
         # An append that was cancelled keeps its producer, so that the server stores it once.
         while append := self._append or self._next_append():
             self._append = append
@@ -190,6 +196,9 @@ class Outbox:
     async def _store(self, append: Append) -> None:
         appended = await store(self._session, append, self._retries)
         end: str | None = appended.offset
+        known = self._known_end, self._known_records
+        if self._producer and repeats_earlier_writer(append, appended.offset, *known):
+            raise HeadwaterError(EPOCH_IN_USE, 403, "PRODUCER_FENCED")
         if appended.duplicate:
             end = await end_of_duplicate(self._session, append, self._known_end)
         self.offset = end
@@ -202,15 +211,16 @@ class Outbox:
         append.numbers_each = self._producer is not None
         return append
 
-    async def _fetch_incarnation(self) -> None:
-        """Pins the retries of the first append too, if the credential can read."""
+    async def _fetch_head(self) -> None:
+        """If the credential can read, the first append is pinned, and its duplicate is checked."""
         needs_head, self._needs_head = self._needs_head, False
-        if needs_head and not self._pin.incarnation:
+        if needs_head and (self._producer or not self._pin.incarnation):
             try:
                 head = Request("HEAD", self._address.path)
-                retries = Retries(self._retries.seconds)
+                retries = Retries(self._retries.seconds, is_background=True)
                 response = await self._session.request(head, retries, self._pin)
                 self._known_end = response.headers.get("Stream-Next-Offset")
+                self._known_records = number_in(response, "Stream-Record-Next")
             except HeadwaterError as error:
                 if error.status not in (401, 403, 404, 405, 410):
                     raise

@@ -25,7 +25,6 @@ MAX_REQUEST_BYTES = 2 << 20
 async def store(session: Session, append: Append, retries: Retries | None = None) -> Appended:
     """Stores an append once. Without a producer, it gets a temporary one."""
     appends, producers = session.part(SharedAppends), session.state.producers
-    append.retry_for = (retries or session.single).seconds
     if append.producer:
         return await session.retry(lambda: appends.attempt(append), retries)
     append.producer = producers.take(append.address)
@@ -199,8 +198,8 @@ class SharedAppends:
             return
         for ticket in tickets:
             frames += ticket.append.messages
-        headers = {"Content-Type": FRAMES}
-        request = Request("POST", shared_path("append", bucket), {}, headers, join_frames(frames))
+        path, headers = shared_path("append", bucket), {"Content-Type": FRAMES}
+        request = Request("POST", path, {}, headers, join_frames(frames), is_shared=True)
         try:
             results = (await session.send(request)).json()["results"]
         except HeadwaterError as error:
@@ -208,6 +207,9 @@ class SharedAppends:
                 raise
             if error.status not in (400, 413) and error._refused_token is None:
                 self._refused.add(bucket)
+        except Exception:
+            # A hook of the application's HTTP client can need the context of a caller.
+            self._refused.add(bucket)
         else:
             for ticket, result in zip(tickets, results, strict=True):
                 ticket.result = result
