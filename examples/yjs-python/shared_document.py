@@ -4,35 +4,34 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from headwater_client import Batch, HeadwaterError, Stream
+from headwater_client import Batch, Stream
 from pycrdt import Doc, Text, get_update, merge_updates
 
 EMPTY_UPDATE = b"\0\0"
-SNAPSHOT_EVERY = 256 * 1024
 
 
 class SharedDocument:
     """The document in an existing binary stream without a retention rule. Use it in one thread.
 
-    Reading a malformed update raises an error, so no snapshot replaces what could not be read.
+    It publishes no snapshots, because pycrdt does not always write back what Yjs has written.
+    Reading a malformed update raises an error.
     """
 
     def __init__(self, stream: Stream) -> None:
         self.doc: Doc[Any] = Doc()
         self._stream = stream.with_incarnation()
         self._offset = "-1"
-        self._snapshot_offset = "0"
         self._waiting = EMPTY_UPDATE
         self._unsent: list[bytes] = []
 
     def load(self) -> None:
         """Applies all that the stream has now."""
-        for batch in self._stream.read(self._offset, bootstrap=True, skip_gaps=False):
+        for batch in self._stream.read(self._offset, bootstrap=True):
             self._apply(batch)
 
     def follow(self) -> Iterator[None]:
         """Applies updates until the stream is closed, and yields whenever it has caught up."""
-        for batch in self._stream.follow(self._offset, bootstrap=True, skip_gaps=False):
+        for batch in self._stream.follow(self._offset, bootstrap=True):
             self._apply(batch)
             if batch.up_to_date:
                 yield
@@ -53,28 +52,6 @@ class SharedDocument:
         if self._unsent:
             self._stream.append(merge_updates(*self._unsent))
             self._unsent.clear()
-
-    def publish_if_due(self, every: int = SNAPSHOT_EVERY) -> None:
-        """Publishes a snapshot if `every` bytes of updates follow the last one.
-
-        It then discards the history before the previous snapshot.
-        """
-        if int(self._offset) - int(self._snapshot_offset) < every:
-            return
-        self._snapshot_offset = self._stream.head().snapshot_offset or "0"
-        if int(self._offset) - int(self._snapshot_offset) < every:
-            return
-        self.flush()
-        # `Doc.get_update` omits the updates that wait for a dependency.
-        snapshot = merge_updates(self.doc.get_update(), self._waiting)
-        try:
-            self._stream.publish_snapshot(self._offset, snapshot)
-            previous, self._snapshot_offset = self._snapshot_offset, self._offset
-            self._stream.retain(previous)
-        except HeadwaterError as error:
-            # Another client may have published or discarded first.
-            if error.code not in ("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT", "RETENTION_BACKWARDS"):
-                raise
 
     def _apply(self, batch: Batch) -> None:
         updates = [batch.snapshot, *batch.messages] if batch.snapshot else batch.messages

@@ -72,7 +72,7 @@ function history(random, count) {
   return { updates, text: docs[0].getText("text").toString() }
 }
 
-test("the guide's function edits after letters of several bytes, and publishes", async (t) => {
+test("the guide's function edits after letters of several bytes, and publishes nothing", async (t) => {
   const guide = readFileSync(join(ROOT, "docs/guides/offline.md"), "utf8")
   const [, code] = guide.match(/^```python\n(.*?)^```$/ms)
   const call = `tick_off(Headwater("${server.url}").bucket("demo"), "guide")`
@@ -82,17 +82,20 @@ test("the guide's function edits after letters of several bytes, and publishes",
   python(t, "-c", `${code}\nfrom headwater_client import Headwater\n${call}`)
   await until(() => !text.toString().includes("TODO"))
   assert.equal(text.toString(), "Café 🙂 done!")
-  assert.equal((await stream.head()).snapshotOffset, null)
 
   const long = "é".repeat(140_000)
   text.insert(text.length, `${long} TODO`)
   await log.flush()
-  await until(async () => (await stream.head()).snapshotOffset !== null)
+  await until(() => !text.toString().includes("TODO"))
+  // Python has finished with the long update once it has made another edit.
+  text.insert(text.length, " TODO")
+  await until(() => !text.toString().includes("TODO"))
+  assert.equal((await stream.head()).snapshotOffset, null)
   const newcomer = await openEditor(t, stream)
-  assert.equal(newcomer.text.toString(), `Café 🙂 done!${long} done`)
+  assert.equal(newcomer.text.toString(), `Café 🙂 done!${long} done done`)
 })
 
-test("updates in any order survive Python's snapshots, trims and restarts", async (t) => {
+test("updates in any order reach Python through snapshots, trims and restarts", async (t) => {
   const { stream, ask } = await startPeer(t, "shuffled")
   for (let seed = 1; seed <= SEEDS; seed++) {
     const random = randomFrom(seed)
@@ -104,12 +107,14 @@ test("updates in any order survive Python's snapshots, trims and restarts", asyn
     const editor = await openEditor(t, stream)
     while (order.length > 0) {
       const offset = await stream.append(order.splice(0, 4).map(({ update }) => update))
+      if (random() < 0.5) {
+        const publisher = await openEditor(t, stream)
+        await publisher.log.publish()
+        publisher.log.close()
+        await stream.retain(offset)
+      }
       await ask(random() < 0.3 ? "restart" : "load")
-      await ask("publish")
-      assert.equal((await stream.head()).snapshotOffset, offset)
     }
-    const { offset, retainedOffset } = await stream.head()
-    assert.ok(Number(retainedOffset) > Number(offset) / 2)
 
     assert.deepEqual(await ask("load"), { text }, `seed ${seed}`)
     assert.deepEqual(await ask("restart"), { text }, `seed ${seed}`)
@@ -144,21 +149,23 @@ test("the changes of a block that fails are stored with the next edit", async (t
   assert.equal((await openEditor(t, stream)).text.toString(), "ab")
 })
 
-test("publishing succeeds even if another client discards more history first", async (t) => {
-  const { stream, ask } = await startPeer(t, "overtaken")
-  await ask("add a")
+test("an edit that splits an emoji stays as it is for a newcomer", async (t) => {
+  const { stream, ask } = await startPeer(t, "split")
+  const { text, log } = await openEditor(t, stream)
+  text.insert(0, "Pay 🙂100 euros")
+  await log.flush()
+  text.delete(5, 1)
+  await log.flush()
   await ask("load")
-  assert.deepEqual(await ask("publish-overtaken"), { text: "a" })
-  const { offset, retainedOffset } = await stream.head()
-  assert.equal(retainedOffset, offset)
+  await ask("add Please:")
+  await until(() => text.toString().startsWith("Please:"))
+  assert.equal((await openEditor(t, stream)).text.toString(), "Please:Pay \ufffd100 euros")
 })
 
-test("no snapshot covers a malformed update, and no edit reaches a new stream", async (t) => {
+test("a malformed update is an error, and no edit reaches a new stream", async (t) => {
   const { stream, ask } = await startPeer(t, "malformed")
   await stream.append([Uint8Array.of(255, 255)])
   assert.deepEqual(await ask("load"), { error: "ValueError" })
-  await ask("publish")
-  assert.equal((await stream.head()).snapshotOffset, null)
   await stream.delete()
   await stream.create()
   assert.deepEqual(await ask("add x"), { error: "STREAM_REPLACED" })

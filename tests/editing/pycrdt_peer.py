@@ -5,21 +5,14 @@
 
 import json
 import sys
-from unittest.mock import patch
 
-from headwater_client import Headwater, HeadwaterError, Stream
+from headwater_client import Headwater, HeadwaterError
 from pycrdt import Text
 from shared_document import SharedDocument
 
 url, bucket, name = sys.argv[1:]
 stream = Headwater(url).bucket(bucket).stream(name, "application/octet-stream")
 shared = SharedDocument(stream)
-
-
-def retain_after_another_client(handle, offset, retain=Stream.retain):
-    retain(handle, handle.head().snapshot_offset)
-    retain(handle, offset)
-
 
 for line in sys.stdin:
     command, *words = line.split()
@@ -28,11 +21,6 @@ for line in sys.stdin:
             shared = SharedDocument(stream)
         if command in ("restart", "load"):
             shared.load()
-        elif command == "publish":
-            shared.publish_if_due(1)
-        elif command == "publish-overtaken":
-            with patch.object(Stream, "retain", retain_after_another_client):
-                shared.publish_if_due(1)
         elif command in ("add", "add-and-fail"):
             with shared.edit():
                 shared.doc.get("text", type=Text).insert(0, words[0])
