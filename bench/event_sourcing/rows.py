@@ -18,7 +18,7 @@ from .sides import HERE, Side, deposit, start
 
 #: Of each account in a rebuild, and after a command.
 EVENTS = 5
-WAYS = {"update": "`stream.update`", "new": "a new handle each", "kept": "kept handles"}
+WAYS = {"new": "a new handle each", "kept": "kept handles"}
 #: A small rebuild takes a fraction of a second, so each round has several.
 REBUILDS_A_ROUND = 3
 #: About as many as lie between two snapshots.
@@ -147,8 +147,7 @@ def concurrent(options: Namespace) -> None:
 
     heading(f"requests of {options.updates} concurrent updates", *_packages(options))
     with _server() as node, start(_packages(options), node) as sides:
-        for way, title in {"update": WAYS["update"], "kept": "one handle"}.items():
-            _medians(title, [[requests(side, way) for side in sides]])
+        _medians("one handle", [[requests(side, "kept") for side in sides]])
 
 
 def large_state(options: Namespace) -> None:

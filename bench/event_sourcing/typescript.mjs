@@ -18,24 +18,9 @@ const handleOf = (stream) =>
  * @type {(stream: Account, way: string) => Promise<() => Promise<number>>}
  */
 async function commandOf(stream, way) {
-  if (way === "update") return () => update(stream)
   const kept = way === "kept" ? handleOf(stream) : undefined
   await kept?.load()
   return async () => (await (kept ?? handleOf(stream)).update(decide)).state
-}
-
-/** @param {Account} stream */
-async function update(stream) {
-  let before = 0
-  const stored = await stream.update({
-    initial: 0,
-    fold,
-    decide(cents) {
-      before = cents
-      return decide()
-    },
-  })
-  return stored.reduce(fold, before)
 }
 
 await serve({

@@ -1,5 +1,4 @@
-// Runs the guide "Sharing": its server, a document with three roles, and the backend, even
-// with the function that backends have copied from 0.11.0.
+// Runs the guide "Sharing": its server, a document with three roles, and the backend.
 //
 //   HEADWATER_BINARY=PATH node --test sharing.test.mjs
 
@@ -21,7 +20,6 @@ for (const name of ["window", "document", "navigator", "Node", "requestAnimation
   Object.defineProperty(globalThis, name, { value: window[name], configurable: true })
 }
 const { writeScopes } = await import("headwater-client")
-const copied = await import("./copied-write-scopes.mjs")
 const [sharing] = await importRecipes("docs/guides/sharing.md")
 const [worker, versions] = await importRecipes("docs/guides/documents.md")
 const [tiptap] = await importRecipes("docs/guides/tiptap.md")
@@ -190,26 +188,12 @@ test("no editor can close a document or discard its history", async (t) => {
 })
 
 const MIB = 1024 * 1024
-const MAX_LIST_BYTES = 256 * 1024
 const newShare = async () => ({ id: await sharing.createDocument(backend), role: "editor" })
 const headOf = (user, { id }) => user.bucket.stream(`doc-${id}`, BINARY).head()
 
-/** What `scopesFor` returned in the guide of 0.11.0. */
-function copiedScopesFor(documents) {
-  const scopes = documents.flatMap(({ id }) => [
-    `team/doc-${id}:read,append`,
-    `team/presence-${id}:read,append`,
-  ])
-  return { scopes, documents }
-}
-
-/** Each writes a user's list of the documents that `load` returns. */
-const BACKENDS = {
-  writeScopes: (user, load, bucket = backend) =>
-    writeScopes(bucket.stream(`scopes.${user.name}`), async () => sharing.scopesFor(await load())),
-  "the copied function": (user, load, bucket = backend) =>
-    copied.writeScopes(bucket, user.name, async () => copiedScopesFor(await load())),
-}
+/** Writes a user's list of the documents that `load` returns. */
+const writeList = (user, load, bucket = backend) =>
+  writeScopes(bucket.stream(`scopes.${user.name}`), async () => sharing.scopesFor(await load()))
 
 /** Sets a limit below the bucket's 17 MiB, and returns a function that removes it. */
 async function limitBucket(t, maxBytes) {
@@ -225,10 +209,9 @@ async function limitBucket(t, maxBytes) {
 /** Scope streams may take a bucket to three times its limit plus 16 MiB. This leaves no room. */
 const blockLists = (t) => limitBucket(t, 1000)
 
-for (const [name, write] of Object.entries(BACKENDS)) {
-  const share = (user, ...documents) => write(user, () => documents)
+const share = (user, ...documents) => writeList(user, () => documents)
 
-  test(`${name}: in a full bucket, a user loses one document and keeps the other`, async (t) => {
+  test("in a full bucket, a user loses one document and keeps the other", async (t) => {
     const [first, second, user] = [await newShare(), await newShare(), newUser()]
     await share(user, first, second)
     await limitBucket(t, 8 * MIB)
@@ -239,7 +222,7 @@ for (const [name, write] of Object.entries(BACKENDS)) {
     await headOf(user, second)
   })
 
-  test(`${name}: a 507 does not block a removal, and takes no other right away`, async (t) => {
+  test("a 507 does not block a removal, and takes no other right away", async (t) => {
     const [first, second, user] = [await newShare(), await newShare(), newUser()]
     await share(user, first)
     const makeRoom = await blockLists(t)
@@ -253,19 +236,15 @@ for (const [name, write] of Object.entries(BACKENDS)) {
     await share(user, first)
     await headOf(user, first)
   })
-}
 
-// Two processes write the same stream. During a deployment, they run different functions.
-for (const [slowName, writeSlowly] of Object.entries(BACKENDS)) {
-  for (const [fastName, write] of Object.entries(BACKENDS)) {
-    const writeFast = (user, load) => write(user, load, secondBackend)
-    const pair = `${slowName}, overtaken by ${fastName},`
+/** Writes the same stream from a second process. */
+const writeFast = (user, load) => writeList(user, load, secondBackend)
 
-    test(`${pair} does not bring a removed right back`, async () => {
+    test("a backend that is overtaken does not bring a removed right back", async () => {
       const [document, user] = [await newShare(), newUser()]
       await writeFast(user, () => [])
       let documents = [document]
-      await writeSlowly(user, async () => {
+      await writeList(user, async () => {
         const loaded = documents
         documents = []
         // The removal writes the same empty list that the user had before.
@@ -275,11 +254,11 @@ for (const [slowName, writeSlowly] of Object.entries(BACKENDS)) {
       await assert.rejects(headOf(user, document), { status: 403 })
     })
 
-    test(`${pair} does not delete the newer list after a 507`, async (t) => {
+    test("a backend that is overtaken does not delete the newer list after a 507", async (t) => {
       const [first, second, user] = [await newShare(), await newShare(), newUser()]
       let documents = [first]
       await writeFast(user, () => documents)
-      const slow = writeSlowly(user, async () => {
+      const slow = writeList(user, async () => {
         const loaded = documents
         if (loaded.length === 1) {
           documents = [first, second]
@@ -291,34 +270,13 @@ for (const [slowName, writeSlowly] of Object.entries(BACKENDS)) {
       await assert.rejects(slow, { status: 507 })
       await headOf(user, second)
     })
-  }
-}
 
-test("both backends store the same list", async () => {
+test("a list keeps its stored form", async () => {
   const [document, user] = [await newShare(), newUser()]
-  for (const write of Object.values(BACKENDS)) {
-    await write(user, () => [document])
-    const { value } = await backend.stream(`scopes.${user.name}`).read({ last: 1 }).next()
-    assert.deepEqual(value.messages, [copiedScopesFor([document])])
-  }
-})
-
-/** The list of these documents, as a message of exactly `bytes` bytes. */
-function padded(bytes, ...documents) {
-  const list = { ...copiedScopesFor(documents), padding: "ü".repeat(1000) }
-  list.padding += "x".repeat(bytes - Buffer.byteLength(JSON.stringify(list)))
-  return list
-}
-
-test("the copied function refuses a list that is too large, but still removes", async () => {
-  const [first, second, user] = [await newShare(), await newShare(), newUser()]
-  const write = (...list) => copied.writeScopes(backend, user.name, () => padded(...list))
-  await assert.rejects(write(MAX_LIST_BYTES + 1, first), RangeError)
-  await write(MAX_LIST_BYTES, first)
-  await assert.rejects(write(MAX_LIST_BYTES + 1, first, second), RangeError)
-  await headOf(user, first)
-  await assert.rejects(write(MAX_LIST_BYTES + 1, second), RangeError)
-  await assert.rejects(headOf(user, first), { status: 403 })
+  await share(user, document)
+  const { value } = await backend.stream(`scopes.${user.name}`).read({ last: 1 }).next()
+  const scopes = ["doc", "presence"].map((kind) => `team/${kind}-${document.id}:read,append`)
+  assert.deepEqual(value.messages, [{ scopes, documents: [document] }])
 })
 
 test("a scope stream that was created without a rule keeps the history of rights", async () => {

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { Headwater, silenceWriteWarning } from "../../sdk/typescript/dist/index.js"
+import { Headwater } from "../../sdk/typescript/dist/index.js"
 
 export const ORIGIN = "http://127.0.0.1:1"
 const OFFSET = { "stream-next-offset": "7" }
@@ -12,16 +12,12 @@ const json = async (client, path) => (await client.request(path)).json()
 
 /** The request, its response, the call, and members of the result. */
 const STUBS = [
-  [
-    "put /demo",
-    { status: 200, headers: { "content-type": "application/json" } },
-    (client) => client.bucket("demo").create(),
-  ],
+  ["put /demo", { status: 201 }, (client) => client.bucket("demo").create()],
   ["put /demo/a", { status: 201 }, (client) => stream(client).create()],
   ["post /demo/a", { status: 204 }, (client) => stream(client).close()],
-  ["post /demo/a", { headers: OFFSET, body: "OK" }, (client) => stream(client).append([1])],
-  ["delete /demo/a", {}, (client) => stream(client).delete()],
-  ["patch /-/subscriptions/demo/a", {}, (client) => subscription(client).pause()],
+  ["post /demo/a", { status: 204, headers: OFFSET }, (client) => stream(client).append([1])],
+  ["delete /demo/a", { status: 204 }, (client) => stream(client).delete()],
+  ["patch /-/subscriptions/demo/a", { status: 204 }, (client) => subscription(client).pause()],
   [
     "get /-/subscriptions/demo/a",
     { body: '{"pending_streams":2}' },
@@ -42,7 +38,6 @@ const STUBS = [
 
 /** `stub` makes the library answer one request. */
 export function testEachStub(library, stub) {
-  silenceWriteWarning()
   for (const [request, { status = 200, ...content }, call, members = {}] of STUBS) {
     test(`${library}: a ${status} to ${request} is enough`, async (t) => {
       stub(...request.split(" "), { status, ...content })
@@ -52,4 +47,9 @@ export function testEachStub(library, stub) {
       assert.equal(counted.mock.callCount(), 1)
     })
   }
+
+  test(`${library}: a bare 200 does not confirm a write`, async () => {
+    stub("delete", "/demo/a", { status: 200 })
+    await assert.rejects(stream(new Headwater(ORIGIN)).delete(), { code: "FOREIGN_RESPONSE" })
+  })
 }

@@ -6,7 +6,6 @@ const bucket = new Headwater(Deno.args[0]).bucket("demo")
 const SUM = { name: "sum", version: 1, initial: 0, fold: (sum, amount) => sum + amount }
 
 const CALLS = {
-  "stream.update": (stream) => stream.update({ ...SUM, decide: () => [1] }),
   "the update of a handle": (stream) => stream.state(SUM).update(() => [1], { key: "once" }),
   load: (stream) => stream.state(SUM).load(),
   bootstrap: (stream) => Array.fromAsync(stream.bootstrap()),

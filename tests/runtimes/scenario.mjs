@@ -29,7 +29,7 @@ export const EXPECTED = {
 
 /** Below `front`, the first segment of a path is the status of the response. */
 export async function scenario(url, name, front) {
-  const client = new Headwater(url, async () => "token")
+  const client = new Headwater(url, async () => "token", { cacheToken: true })
   const bucket = await client.bucket(name).create()
   const results = {}
   for (const [step, run] of Object.entries(STEPS)) {
@@ -94,8 +94,11 @@ const STEPS = {
     return parts
   },
 
-  update: (bucket) =>
-    bucket.stream("sum").update({ initial: 0, fold: (sum, n) => sum + n, decide: (sum) => [sum] }),
+  async update(bucket) {
+    const fold = (sum, amount) => sum + amount
+    const definition = { name: "sum", version: 1, initial: 0, fold, migrate: { 0: Number } }
+    return (await bucket.stream("sum").state(definition).update((sum) => [sum])).events
+  },
 
   refusal: (bucket) =>
     bucket

@@ -26,7 +26,7 @@ export function setCredential(token: string | null): void {
 }
 
 export const client = (token = credential.value): Headwater =>
-  new Headwater(SERVER, token, { timeoutMs: TIMEOUT_MS, retryForMs: 0, strictWrites: true })
+  new Headwater(SERVER, token, { timeoutMs: TIMEOUT_MS, retryForMs: 0 })
 
 /** Sends a request once. */
 export async function request(path: string, options: RequestOptions = {}): Promise<Response> {

@@ -1,13 +1,12 @@
 import { formatOffset } from "./codec.js"
-import { ForeignResponse, hasCode, ignore } from "./errors.js"
+import { ignore } from "./errors.js"
 import type { CallOptions, Request } from "./http/connection.js"
 import { listingPages } from "./http/listing.js"
-import { encodeSegment } from "./path.js"
+import { encodeSegment, textOfName } from "./path.js"
 import type { WireChanges, WireEntry, WirePage } from "./projection/feed.js"
 import { type BucketBatch, BucketFollower, type BucketFollowOptions } from "./projection/follow.js"
 import { type LiveOptions, live } from "./read/live.js"
 import type { Session } from "./session.js"
-import { throwIfAborted } from "./signals.js"
 import type { AnyStateDefinition } from "./state/definition.js"
 import type { StateHandle } from "./state/handle.js"
 import { keptHandles, type StatesOptions } from "./state/handles.js"
@@ -89,21 +88,7 @@ export class Bucket {
     await this.#connection
       .send(this.#path, { method: "PUT", signal })
       .catch(ignore("BUCKET_EXISTS"))
-      .catch(async (error) => {
-        if (!(error instanceof ForeignResponse && (await this.#servesStreams(signal)))) throw error
-      })
     return this
-  }
-
-  /** For a proxy that passes on only streams. A missing bucket has another code. */
-  async #servesStreams(signal?: AbortSignal): Promise<boolean> {
-    try {
-      await this.#connection.send(`${this.#path}/hw-probe`, { signal })
-      return true
-    } catch (error) {
-      throwIfAborted(signal)
-      return hasCode(error, "STREAM_NOT_FOUND", "FORBIDDEN")
-    }
   }
 
   /** Deletes an empty bucket. Succeeds even if it does not exist. */
@@ -115,7 +100,7 @@ export class Bucket {
 
   /** Returns a handle of a stream in this bucket. Sends no request. */
   stream<T = unknown>(id: string, options: StreamOptions = {}): Stream<T> {
-    return new Stream(this.#connection, `${this.#path}/${id}`, options)
+    return new Stream(this.#connection, `${this.#path}/${textOfName(id)}`, options)
   }
 
   /**

@@ -1,4 +1,5 @@
 import { type Bytes, byteLength } from "./frames.js"
+import { toJson } from "./json.js"
 import { missingPolyfill } from "./runtime.js"
 
 export const JSON_TYPE = "application/json"
@@ -27,7 +28,7 @@ export function jsonBody(value: unknown) {
 /** JSON for a header value, which has to be ASCII. */
 export function asciiJson(value: object): string {
   const escaped = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`
-  return JSON.stringify(value).replace(/[^ -~]/g, escaped)
+  return toJson(value).replace(/[^ -~]/g, escaped)
 }
 
 /** The server checks the messages of a JSON stream, so other text comes from another type. */
@@ -55,7 +56,7 @@ export class Codec<T> {
     if (message instanceof Uint8Array) {
       if (!this.isJson && message.length > 0) return new Uint8Array(message)
     } else {
-      const text = this.isJson ? JSON.stringify(message) : message
+      const text = this.isJson ? toJson(message) : message
       if (typeof text === "string" && text !== "") return utf8(text)
     }
     throw new TypeError(`the message is empty, or does not fit ${this.contentType}`)

@@ -1,8 +1,8 @@
-import { STREAM_OFFSET_HEADER } from "@durable-streams/client"
 import type { Codec } from "./codec.js"
 import { ForeignResponse } from "./errors.js"
+import { STREAM_OFFSET_HEADER } from "./headers.js"
 import type { StreamPath } from "./path.js"
-import { Pin } from "./pin.js"
+import { Pin, replaced } from "./pin.js"
 import type { Session } from "./session.js"
 
 /** What requests to one stream need. */
@@ -14,9 +14,11 @@ export interface Endpoint<T> {
   pin?: Pin
 }
 
-/** The endpoint for one operation with several requests. */
-export function pinned<T>(endpoint: Endpoint<T>): Endpoint<T> {
-  return { ...endpoint, pin: endpoint.pin ?? new Pin() }
+/** The endpoint for one operation with several requests. `incarnation` is that of its caller. */
+export function pinned<T>(endpoint: Endpoint<T>, incarnation?: string | null): Endpoint<T> {
+  const pin = endpoint.pin ?? new Pin()
+  if (incarnation && !pin.matches(incarnation)) throw replaced()
+  return { ...endpoint, pin }
 }
 
 export function nextOffset(headers: Headers): string {

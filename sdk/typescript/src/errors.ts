@@ -1,5 +1,3 @@
-import { FetchError } from "@durable-streams/client"
-
 /** The codes for a stream that no longer exists. */
 export const STREAM_ENDED = ["STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLACED"]
 
@@ -15,16 +13,28 @@ export const STREAM_ENDED = ["STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLA
  * })
  * ```
  */
-export class HeadwaterError extends FetchError {
+export class HeadwaterError extends Error {
   /** The name of the class. */
   override name = "HeadwaterError"
   /** The error code of the server or of the client, such as `STREAM_CLOSED` or `UNREACHABLE`. */
   readonly code: string
+  /** The HTTP status, or 0 if there was no response. */
+  status: number
+  /** The explanation for people, without the code. */
+  text?: string
+  /** The headers of the response, with names in lower case. */
+  headers: Record<string, string>
+  /** Always undefined. `code` and `text` have the content of a refusal. */
+  json?: object
+  /** Always empty: a URL can contain a signed link, and errors are logged. */
+  url = ""
 
   /** `detail` is an explanation for people, and `headers` are those of the response. */
   constructor(status: number, code: string, detail: string, headers = new Headers()) {
-    // Without the URL: it can contain a signed link, and errors are logged.
-    super(status, detail, undefined, Object.fromEntries(headers), "", `${code}: ${detail}`)
+    super(`${code}: ${detail}`)
+    this.status = status
+    this.text = detail
+    this.headers = Object.fromEntries(headers)
     this.code = code
   }
 }
@@ -61,6 +71,22 @@ export function refusal(status: number, code: string, detail: string, headers?: 
 
 export function unreachable(cause: unknown): HeadwaterError {
   return Object.assign(new HeadwaterError(0, "UNREACHABLE", String(cause)), { cause })
+}
+
+/**
+ * Adds a note to the message of an error, and returns whether that can be changed. An application
+ * can throw the same error object again, so the note replaces one that matches `earlier`.
+ */
+export function addNote(error: unknown, note: string, earlier = /$/): boolean {
+  const { message: original, stack } = Object(error)
+  if (typeof original !== "string") return false
+  const message = `${original.replace(earlier, "")} (${note})`
+  if (!Reflect.set(Object(error), "message", message)) return false
+  if (typeof stack !== "string") return true
+  // Logs show the stack, which has a copy of the message.
+  const restated = stack.replace(original ? `: ${original}` : /$/m, () => `: ${message}`)
+  Reflect.set(Object(error), "stack", restated)
+  return true
 }
 
 export function hasCode(error: unknown, ...codes: string[]): boolean {

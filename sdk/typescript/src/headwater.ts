@@ -1,7 +1,7 @@
 import { Bucket } from "./bucket.js"
 import type { CallOptions, ClientOptions, RequestOptions } from "./http/connection.js"
 import type { Token } from "./http/credential.js"
-import { toResponse } from "./http/exchange.js"
+import { toResponse } from "./http/incoming.js"
 import { Keys } from "./keys.js"
 import { Session } from "./session.js"
 import { throwIfAborted, unlessAborted } from "./signals.js"
@@ -13,8 +13,8 @@ import { WebhookVerifier } from "./subscriptions/webhook.js"
 export type { RequestOptions }
 
 /**
- * A client for one server. Create it once and share it. All calls act with one credential, unless
- * you pass a token function and `cacheToken: false`, or your own `fetch` and no token.
+ * A client for one server. Create it once and share it. In a backend, a token function can return
+ * the token of the current user, and each call then acts for its own caller.
  *
  * @example
  * ```ts

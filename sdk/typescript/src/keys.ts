@@ -1,7 +1,7 @@
 import { jsonBody } from "./codec.js"
 import { hasCode, ignore } from "./errors.js"
 import type { CallOptions, Connection } from "./http/connection.js"
-import { readJson } from "./http/exchange.js"
+import { readJson } from "./http/incoming.js"
 import { encodeSegment } from "./path.js"
 
 /** What a new API key may do, and for how long. */

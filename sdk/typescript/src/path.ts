@@ -15,8 +15,18 @@ export interface StreamPath {
   id: string
 }
 
+/** Refuses a value such as `undefined`, whose text would be one name for all such callers. */
+export function textOfName(name: unknown): string {
+  if (typeof name === "string") return name
+  const text = String(name)
+  const isNumber = Number.isFinite(name) || typeof name === "bigint"
+  if (isNumber || (typeof name === "object" && name && !text.startsWith("[object "))) return text
+  throw new TypeError(`a name must be a string, not ${text}`)
+}
+
 /** Refuses names that would make a URL address another resource. */
-export function encodeSegment(name: string): string {
+export function encodeSegment(given: string): string {
+  const name = textOfName(given)
   if (/^\.{0,2}$|^~$|\//.test(name)) throw new TypeError(`invalid name ${JSON.stringify(name)}`)
   return encodeURIComponent(name)
 }

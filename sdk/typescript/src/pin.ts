@@ -2,7 +2,7 @@
 
 import { HeadwaterError } from "./errors.js"
 
-/** Older servers do not send it. */
+/** Other servers of the protocol do not send it. */
 export function incarnationOf(headers: Headers): string | undefined {
   return headers.get("stream-incarnation") ?? undefined
 }
@@ -24,6 +24,6 @@ export class Pin {
   }
 }
 
-export function replaced(): HeadwaterError {
-  return new HeadwaterError(409, "STREAM_REPLACED", "another stream has this name now")
+export function replaced(detail = "another stream has this name now"): HeadwaterError {
+  return new HeadwaterError(409, "STREAM_REPLACED", detail)
 }

@@ -42,21 +42,23 @@ const IDLE: View<never> = { messages: [], status: "idle", hasOlder: false }
 
 /**
  * Follows a stream while the component is mounted. The handle may be created on each render:
- * the hook starts again only if the stream's URL, its incarnation or an option changes.
+ * the hook starts again only if the stream's URL, its client, its incarnation or an option changes.
  */
 export function useStream<T>(
   stream: Stream<T> | null | undefined,
   options: UseStreamOptions = {},
 ): StreamState<T> & Required<Pick<StreamState<T>, "hasOlder" | "loadOlder" | "restart">> {
-  const { offset, last, bootstrap, skipGaps, waitForCreation, maxMessages } = options
-  // Programs pass a batch or their own props as the options, so `record` can mean something else.
-  const record = offset == null && typeof options.record === "number" ? options.record : undefined
-  const settings = { offset, last, record, bootstrap, skipGaps, waitForCreation, maxMessages }
+  const { offset, incarnation, last, bootstrap, skipGaps, waitForCreation, maxMessages } = options
+  const record = offset == null ? (options.record ?? undefined) : undefined
+  const start = { offset, incarnation, last, record }
+  const settings = { ...start, bootstrap, skipGaps, waitForCreation, maxMessages }
   const [restarts, setRestarts] = useState(0)
-  const key = stream && JSON.stringify([stream.url, stream.incarnation, settings, restarts])
+  const source = stream && JSON.stringify([stream.url, stream.incarnation, settings, restarts])
+  const client = useClient(stream?.endpoint.connection, source)
+  const key = useMemo(() => source && { source, client }, [source, client])
   const latest = useLatest({ stream, settings })
   const mounted = useRef<MessageWindow<T>>(undefined)
-  const [current, setCurrent] = useState<{ key: string; view: View<T> }>()
+  const [current, setCurrent] = useState<{ key: object; view: View<T> }>()
   useEffect(() => {
     const { stream, settings } = latest.current
     if (!key || !stream) return
@@ -142,11 +144,11 @@ function idleStore<T, S>(definition: AnyStateDefinition<T, S>): Store<T, S> {
 }
 
 /**
- * The client that `store` has to use. A new client counts if it is still the same when React repeats
+ * The client that `store`, or the list with that key, has to use. A new client counts if it is still the same when React repeats
  * the render. Otherwise the component creates one in each render, and the store keeps its first.
  */
-function useClient(given: Session | undefined, store: object): Session | undefined {
-  type Choice = { store: object; client?: Session; candidate?: Session; isFinal?: boolean }
+function useClient(given: Session | undefined, store: unknown): Session | undefined {
+  type Choice = { store: unknown; client?: Session; candidate?: Session; isFinal?: boolean }
   const [choice, setChoice] = useState<Choice>({ store, client: given })
   if (choice.store !== store || (given && given === choice.candidate)) {
     setChoice({ store, client: given })

@@ -1,7 +1,7 @@
-import { STREAM_CLOSED_HEADER } from "@durable-streams/client"
 import { Codec, JSON_TYPE, jsonBody, parseJson } from "./codec.js"
 import { type Endpoint, nextOffset, pinned } from "./endpoint.js"
 import { ignore } from "./errors.js"
+import { STREAM_CLOSED_HEADER } from "./headers.js"
 import type { CallOptions, Request } from "./http/connection.js"
 import { LINK_SECONDS } from "./link.js"
 import { encodeSegment, parsePath } from "./path.js"
@@ -14,7 +14,6 @@ import type { Session } from "./session.js"
 import type { AnyStateDefinition } from "./state/definition.js"
 import { StateHandle, type StateOptions } from "./state/handle.js"
 import { snapshotBody } from "./state/snapshot-body.js"
-import { type Update, update } from "./state/update.js"
 import { append } from "./write/append.js"
 import { type CreateOptions, configuration, create } from "./write/create.js"
 import { keyed } from "./write/producer.js"
@@ -195,7 +194,8 @@ export class Stream<T = unknown> {
   /**
    * Stores the messages once, even across retries, and returns an offset after them. Calls that are
    * not awaited can be stored in any order: `writer` keeps the order.
-   * Throws `STREAM_NOT_FOUND`, `STREAM_CLOSED`, or `Conflict` if a condition does not hold.
+   * Throws `STREAM_NOT_FOUND`, `STREAM_CLOSED`, `Conflict` if a condition does not hold, and a
+   * `TypeError` for a message whose content JSON drops, such as one with a map or a set.
    *
    * @example
    * ```ts
@@ -209,17 +209,6 @@ export class Stream<T = unknown> {
     const encoded = messages.map((message) => this.#endpoint.codec.encode(message))
     const request = { expectOffset, expectRecord, signal }
     return (await append(this.#endpoint, encoded, request, keyed(key))).offset
-  }
-
-  /**
-   * Its successor is `stream.state(definition).update(decide)`, which also remembers the state and
-   * can publish snapshots: see {@link Stream.state}.
-   *
-   * This method reads, decides, and appends unless another writer came first. It returns the stored
-   * messages: for a repeated `key`, those of the first time.
-   */
-  update<S>(options: Update<T, S>): Promise<T[]> {
-    return update(pinned(this.#endpoint), options)
   }
 
   /**
@@ -272,7 +261,10 @@ export class Stream<T = unknown> {
     return read(this.#endpoint, options)
   }
 
-  /** Reads the snapshot and the messages after it, up to the tail. */
+  /**
+   * Reads the snapshot and the messages after it, up to the tail. Without `skipGaps`, it throws
+   * `OFFSET_TRIMMED` if messages are discarded that no snapshot covers.
+   */
   bootstrap({
     signal,
     skipGaps,
@@ -296,7 +288,7 @@ export class Stream<T = unknown> {
 
   /**
    * Publishes the state before `offset`: a `Uint8Array` or `ArrayBuffer` as it is, any other value
-   * as JSON. Throws for a value whose content JSON drops, such as a map or a set.
+   * as JSON. Throws for a value whose content JSON drops, such as one with a map or a set.
    */
   async publishSnapshot(
     offset: string,
@@ -345,6 +337,7 @@ export class Stream<T = unknown> {
    * With `expectOffset`, it throws `Conflict` and deletes nothing if the stream ends at another
    * offset. A re-created stream of equal length matches too, unless this handle has an
    * incarnation. It then throws `STREAM_REPLACED`, which is not a `Conflict`.
+   * An `expectOffset` without a value is a `TypeError`.
    *
    * @example
    * ```ts
@@ -354,6 +347,9 @@ export class Stream<T = unknown> {
    */
   async delete(options: Pick<AppendOptions, "expectOffset" | "signal"> = {}): Promise<void> {
     const { expectOffset, signal } = options
+    if ("expectOffset" in options && !expectOffset) {
+      throw new TypeError("expectOffset has no value: omit it to delete the stream in any case")
+    }
     const request = { headers: { "stream-expected-offset": expectOffset }, signal }
     await this.#send("DELETE", "", request).catch(ignore("STREAM_NOT_FOUND", "STREAM_DELETED"))
   }

@@ -70,3 +70,56 @@ test("a number is the same key as its digits, null is none, and other keys are r
   }
   assert.deepEqual(await messagesOf(stream.read()), ["7", "null", "null"])
 })
+
+test("a missing name is refused, and a number or an id object is its text", () => {
+  const client = newClient()
+  const bucket = client.bucket("demo")
+  const namers = [
+    (name) => client.bucket(name),
+    (name) => client.subscription(name),
+    (name) => bucket.stream(name),
+    (name) => bucket.subscription(name),
+    bucket.states(SUM),
+  ]
+  for (const open of namers) {
+    for (const name of [undefined, null, NaN, {}, Promise.resolve("a"), false]) {
+      assert.throws(() => open(name), TypeError)
+    }
+  }
+  for (const name of [7, "7", { toString: () => "7" }]) {
+    assert.equal(bucket.stream(name).url, `${server.url}/demo/7`)
+  }
+})
+
+test("options that would be ignored are refused", () => {
+  const token = () => "key"
+  for (const headers of [token, { authorization: token }, new Headers({ a: "1" })]) {
+    assert.throws(() => new Headwater(server.url, null, { headers }), /token function/)
+  }
+  assert.throws(() => new Headwater(server.url, null, { strictWrites: false }), /remove the option/)
+})
+
+test("a delete whose expectOffset has no value deletes nothing", async () => {
+  const stream = await newClient().stream(newPath()).create()
+  for (const expectOffset of [undefined, null]) {
+    await assert.rejects(stream.delete({ expectOffset }), TypeError)
+  }
+  await stream.delete({ expectOffset: (await stream.head()).offset })
+  await assert.rejects(stream.head(), { status: 404 })
+})
+
+test("a value whose content JSON drops is refused, unless it is an error or empty", async () => {
+  const stream = await newClient().stream(newPath()).create()
+  const set = new Set([1])
+  const lost = { name: "TypeError", message: /JSON drops the content/ }
+  for (const value of [set, new Map([[1, 2]]), new Blob(["a"]), { toJSON: () => [set] }]) {
+    const message = { items: [value] }
+    await assert.rejects(stream.append([message]), lost)
+    await assert.rejects(stream.setAttrs(message), lost)
+    await assert.rejects(stream.create({ attrs: message }), lost)
+    assert.throws(() => stream.writer().append(message), lost)
+  }
+  const kept = [{}, new Map(), new Error("no"), Object.assign(new Set([1]), { toJSON: () => 1 })]
+  await stream.append([kept])
+  assert.deepEqual(await messagesOf(stream.read()), [[{}, {}, {}, 1]])
+})

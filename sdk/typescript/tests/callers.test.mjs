@@ -106,11 +106,16 @@ const SETUPS = {
   "a backend with multiplex": { options: { multiplex: true }, expected: 1 },
   "a backend with a polyfill": { globals: { XMLHttpRequest }, expected: 2 },
   "a backend with an empty token": { token: "", expected: 2 },
-  "a backend with jsdom and an uncached token": {
+  "a backend with jsdom and a token function": {
     token: () => "jwt",
-    options: { cacheToken: false },
     globals: { XMLHttpRequest, document: {} },
     expected: 2,
+  },
+  "a backend with a token function": { token: () => "jwt", expected: 2 },
+  "a backend with a cached token": {
+    token: () => "jwt",
+    options: { cacheToken: true },
+    expected: 1,
   },
   "a browser": { globals: { XMLHttpRequest, document: {} }, expected: 1 },
 }
@@ -128,21 +133,19 @@ for (const [name, { token, options, globals = {}, expected }] of Object.entries(
 test("an uncached token function is called again only after a failure of the network", async () => {
   const errors = [new TypeError("fetch failed"), new Error("sign in first")]
   const token = () => Promise.reject(errors.shift())
-  const client = new Headwater(NOWHERE, token, { cacheToken: false })
+  const client = new Headwater(NOWHERE, token)
   await assert.rejects(client.stream("demo/a").head(), /sign in first/)
 })
 
-test("a process warns once of a reused token, and once of a function as headers", async (t) => {
-  const { mock } = t.mock.method(console, "warn", () => {})
-  async function warningsOf(appends, options) {
-    mock.resetCalls()
-    const client = new Headwater(NOWHERE, () => "key", { fetch: async () => stored(), ...options })
-    for (const _ of range(appends)) await client.stream("demo/a").append([1])
-    return mock.calls.map((call) => call.arguments[0]).join("\n")
+test("a getter among the headers keeps the appends of callers apart", async (t) => {
+  const fetch = t.mock.method(globalThis, "fetch", async () => stored())
+  const headers = {
+    get authorization() {
+      return caller.getStore()
+    },
   }
-  for (const cacheToken of [true, false]) assert.equal(await warningsOf(3, { cacheToken }), "")
-  assert.equal(await warningsOf(1), "")
-  assert.match(await warningsOf(3), /^.*cacheToken: false.*cacheToken: true$/)
-  assert.match(await warningsOf(3, { headers: () => ({}) }), /^.*headers is ignored.*$/)
-  assert.equal(await warningsOf(3, { headers: () => ({}) }), "")
+  const stream = new Headwater(NOWHERE, null, { headers }).stream("demo/a")
+  await Promise.all(["ada", "bob"].map((name) => caller.run(name, () => stream.append([1]))))
+  const sent = fetch.mock.calls.map((call) => call.arguments[1].headers.get("authorization"))
+  assert.deepEqual(sent, ["ada", "bob"])
 })

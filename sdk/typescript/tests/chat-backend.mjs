@@ -64,6 +64,7 @@ export async function startBackend(t, bucket) {
     },
   })
   const store = new ChatStore(bucket, {
+    authorize: () => true,
     onError: (error) => errors.push(error),
     waitUntil: (writing) => writings.push(writing),
   })

@@ -21,7 +21,7 @@ function fetchAsCaller(url, init) {
 }
 
 const CLIENTS = {
-  "a token function": new Headwater(server.url, () => caller.getStore(), { cacheToken: false }),
+  "a token function": new Headwater(server.url, () => caller.getStore()),
   "an own fetch": new Headwater(server.url, null, { fetch: fetchAsCaller }),
 }
 
@@ -39,7 +39,7 @@ async function* unfinished(signal) {
 
 for (const [name, client] of Object.entries(CLIENTS)) {
   test(`with ${name}, each caller reaches only its own chat`, async () => {
-    const chats = new ChatStore(client.bucket("demo"))
+    const chats = new ChatStore(client.bucket("demo"), { authorize: () => true })
     const users = [await newUser(), await newUser()]
     const [ada, ben] = users
     const forAll = (call) => Promise.all(users.map(({ id, run }) => run(() => call(id))))

@@ -34,7 +34,7 @@ function streamed(kind, id, count) {
 }
 
 /** Stores a chat as version 0.2.0 did, and returns a function that loads it. */
-export async function storeReleased(client, messages, chunks, reason = "complete") {
+export async function storeOldChat(client, messages, chunks, reason = "complete") {
   const [bucket, id, answer] = [client.bucket("demo"), randomUUID(), "0".repeat(24)]
   const stream = await bucket.stream(`answer-${id}.${answer}`).create()
   const events = chunks.map((chunk) => ({ type: "chunk", chunk }))

@@ -5,6 +5,7 @@ import { connect, createServer } from "node:net"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Chat } from "@ai-sdk/react"
 import { generateId, lastAssistantMessageIsCompleteWithToolCalls } from "ai"
+import { HeadwaterChatTransport } from "headwater-client/ai"
 import { mountChat } from "./chat-react.mjs"
 
 /** What the devices have done in one chat, and what the backends have acknowledged. */
@@ -25,18 +26,9 @@ export class Journal {
   repeated = new Set()
   /** Questions whose request has failed. Their device sends them with its next one. */
   failed = new Set()
-  /**
-   * Questions that were under way when their page of 0.3.0 asked again. That package inserts them
-   * once more into the chat that it has read, which no backend can tell from an undone removal.
-   */
-  overlapped = new Set()
   refused = new Set()
-  /** Changes that a page of this version has sent, although its user did not make them. */
+  /** Changes that a page has sent, although its user did not make them. */
   unintended = []
-  /** The requests of 0.2.0 pages that a backend has accepted, with the questions known by then. */
-  unannounced = []
-  /** The POSTs that may have begun a turn. */
-  turns = []
   /** How many questions and changes have been sent to a backend, and how many have a result. */
   writes = { started: 0, ended: 0 }
   /** How many POSTs the devices have sent, also refused ones. */
@@ -109,15 +101,14 @@ export class Device {
   #requests = 0
   #loaded = new WeakSet()
   /** The ids of this device's questions. */
-  #asked = new Set()
 
   /** `journals` has one for each chat that the device may open. */
-  constructor({ version, Transport, useChat, journals, route, server, backends, random }) {
-    Object.assign(this, { version, Transport, useChat, journals, route, server, backends, random })
+  constructor({ useChat, journals, route, server, backends, random }) {
+    Object.assign(this, { useChat, journals, route, server, backends, random })
   }
 
   newTransport() {
-    return new this.Transport({ api: "http://127.0.0.1/", fetch: this.#fetch })
+    return new HeadwaterChatTransport({ api: "http://127.0.0.1/", fetch: this.#fetch })
   }
 
   /** The AI SDK 6 also calls it for an answer in the chat that the page has left. */
@@ -186,7 +177,7 @@ export class Device {
       this.setMessages(() => list.filter((message) => !turn.includes(message)))
     })
     const showOlderCopy = withTarget((list, index) => {
-      if (this.version !== "current" || index === 0) return
+      if (index === 0) return
       this.setMessages(() => structuredClone(list.slice(0, index)))
     })
     const giveResult = () => {
@@ -197,14 +188,7 @@ export class Device {
     }
     const ask = () => {
       if (!isIdle(chat)) return
-      if (this.version === "0.3.0") {
-        const acknowledged = new Set(journal.questions.values())
-        for (const { id } of messages) {
-          if (this.#asked.has(id) && !acknowledged.has(id)) journal.overlapped.add(id)
-        }
-      }
       const id = generateId()
-      this.#asked.add(id)
       void chat.sendMessage({ id, role: "user", parts: [{ type: "text", text }] })
     }
     const weighted = [
@@ -251,9 +235,7 @@ export class Device {
     if (last) journal.posts++
     const isIntended = ({ type, id }) =>
       type === "result" || (type === "remove" && journal.dropped.has(id))
-    if (this.version === "current") {
-      journal.unintended.push(...changes.filter((change) => !isIntended(change)))
-    }
+    journal.unintended.push(...changes.filter((change) => !isIntended(change)))
     if (last?.role === "user" && last.parts[0].text.startsWith("refuse")) {
       journal.refused.add(last.parts[0].text)
       return new Response("No credit", { status: 402 })
@@ -261,13 +243,6 @@ export class Device {
     const fail = () => {
       if (last?.role === "user") journal.failed.add(last.id)
       for (const { parts } of sent?.messages ?? []) journal.refused.delete(parts[0]?.text)
-    }
-    const known = () => [...journal.questions.values(), ...journal.failed]
-    const isUnannounced = last && this.version === "0.2.0"
-    const mayBeStored = () => {
-      if (last) journal.turns.push(write)
-      if (isUnannounced)
-        journal.unannounced.push({ write, messages: sent.messages, known: known() })
     }
     let response
     let text
@@ -277,7 +252,6 @@ export class Device {
       text = await response.text()
     } catch (error) {
       fail()
-      mayBeStored()
       throw error
     } finally {
       if (sent) journal.writes.ended++
@@ -285,7 +259,6 @@ export class Device {
     }
     write.status = response.status
     if (response.status >= 500) fail()
-    if (response.status !== 409) mayBeStored()
     if (response.ok) journal.acknowledgeChanges(changes, write)
     const { answer } = response.status === 200 ? JSON.parse(text) : {}
     write.answer = answer?.id

@@ -2,20 +2,20 @@
 
 import { randomUUID } from "node:crypto"
 import { Chat } from "@ai-sdk/react"
+import { Headwater } from "headwater-client"
+import { ChatStore, HeadwaterChatTransport } from "headwater-client/ai"
 import { shown } from "./chat-backend.mjs"
-import { packageOf } from "./releases.mjs"
 import { until } from "./support.mjs"
 
 export const line = (messages) => shown(messages).join(",")
 export const message = (id, role, text = id) => ({ id, role, parts: [{ type: "text", text }] })
 
 /** After the question `long`, the answer waits for `route.finish`. After `fail`, it fails. */
-export async function openEcho(t, server, { version = "current", ...storeOptions } = {}) {
-  const { Headwater, ChatStore } = await packageOf(version)
+export async function openEcho(t, server, storeOptions) {
   const writings = []
   const options = { waitUntil: (writing) => writings.push(writing), onError() {}, ...storeOptions }
   const bucket = new Headwater(server.url).bucket("demo")
-  const chats = new ChatStore(bucket, options)
+  const chats = new ChatStore(bucket, { authorize: () => true, ...options })
   const route = { id: randomUUID(), chats, bucket, requests: [], prompts: [] }
   route.intercept = () => undefined
   route.messagesOf = (body) => body.messages
@@ -50,8 +50,7 @@ export async function openEcho(t, server, { version = "current", ...storeOptions
   route.stored = async (id = route.id) => line(await chats.load(id))
 
   /** A page whose `ask` waits until the store has the end of each answer. */
-  route.open = async ({ version = "current", sync = true, transport: more, ...init } = {}) => {
-    const { HeadwaterChatTransport } = await packageOf(version)
+  route.open = async ({ sync = true, transport: more, ...init } = {}) => {
     const transport = new HeadwaterChatTransport({ ...route.transportOptions, ...more })
     const chat = new Chat({ id: route.id, transport, ...init })
     if (sync) await new Promise((onLoaded) => t.after(transport.sync(chat, { onLoaded })))

@@ -57,7 +57,7 @@ function openRoute(ai) {
   const tools = { pay: ai.tool({ inputSchema: z.object({}), needsApproval: true, execute }) }
   const streamText = (options) => ai.streamText({ ...options, tools })
   const code = ROUTE.replace(/^import .*|^export |: Request|(?<=STREAM_URL)!/gm, "")
-  const names = { ...ai, ...headwaterAi, Headwater, model, streamText }
+  const names = { ...ai, ...headwaterAi, Headwater, authorize: () => true, model, streamText }
   return Object.assign(route, run(`${code} return { GET, POST, PATCH, DELETE, chats }`, names))
 }
 

@@ -193,7 +193,7 @@ describe("a stale page", { concurrency: 4 }, () => {
     assert.deepEqual(backend.waitingCalls, [])
   })
 
-  test("that is a released one cannot undo a change", async (t) => {
+  test("that announces nothing cannot undo a change", async (t) => {
     const { backend, id, open, ask, stores } = await begin(t)
     const chat = open()
     ;(await ask(chat, "1")).use("confirm")
@@ -214,7 +214,7 @@ describe("a stale page", { concurrency: 4 }, () => {
     await stores("tool-confirm:yes", "2", "two", "3", "three")
   })
 
-  test("that is a released one is refused, but can regenerate", async (t) => {
+  test("that announces nothing is refused, but can regenerate", async (t) => {
     const { backend, bucket, id, open, converse, stores } = await begin(t)
     const chat = open()
     await converse(chat, "1", "one")
@@ -494,20 +494,6 @@ describe("a change of the page", { concurrency: 4 }, () => {
     await shows([chat], "ready", ...expected)
     await stores(...expected)
     assert.deepEqual(backend.errors, [])
-  })
-
-  test("lasts if the next request reaches a released backend", async (t) => {
-    const { open, converse, stores } = await begin(t)
-    const chat = open()
-    await converse(chat, "1", "one")
-    chat.messages = chat.messages.slice(0, 1)
-    await stores("1")
-    async function withoutChanges(url, init) {
-      const response = await fetch(url, init)
-      return Response.json({ ...(await response.json()), hasChanges: undefined })
-    }
-    await converse(open({ sync: false, transport: { fetch: withoutChanges } }), "2", "two")
-    await stores("1", "2", "two")
   })
 
   test("is stored if it comes with a question, of which the backend gets only the end", async (t) => {

@@ -2,14 +2,14 @@
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { PARTS, QUESTION, storeReleased } from "./chat-chunks.mjs"
+import { PARTS, QUESTION, storeOldChat } from "./chat-chunks.mjs"
 import { range, setUp } from "./support.mjs"
 
 const { client } = await setUp()
 
 test("the time of a load is linear in the number of chunks, for each kind of part", async () => {
   async function microseconds(chunks) {
-    const load = await storeReleased(client, [QUESTION], chunks)
+    const load = await storeOldChat(client, [QUESTION], chunks)
     const before = process.cpuUsage()
     await load()
     return process.cpuUsage(before).user

@@ -49,7 +49,7 @@ async function respond(generate, options, actions = "read,create,append,delete,p
   const bucket = new Headwater(server.url, token).bucket("demo")
   const chat = { id: randomUUID(), bucket, errors: [] }
   const onError = (error) => chat.errors.push(error.message)
-  const chats = new ChatStore(bucket, { ...options, onError })
+  const chats = new ChatStore(bucket, { ...options, authorize: () => true, onError })
   const { answer } = await (await chats.respond(chat.id, [QUESTION], generate)).json()
   const stream = bucket.stream(`answer-${chat.id}.${answer.id}`)
   const events = () => messagesOf(stream.read())
@@ -149,7 +149,7 @@ test("the answer of a dead backend opens at the size of its messages", async (t)
   const chunks = DRAFTS.map((chunk) => ({ type: "chunk", chunk }))
   const offset = await stream.append([{ type: "start", messages: [QUESTION] }, ...chunks])
   await (await bucket.stream("chat-dead").create()).append([{ answer }])
-  const chats = new ChatStore(bucket)
+  const chats = new ChatStore(bucket, { authorize: () => true })
   const url = `http://127.0.0.1/?id=dead&answer=${answer}&silentAt=${offset}`
   await chats.handle(new Request(url, { method: "DELETE" }))
   const events = () => messagesOf(stream.read())

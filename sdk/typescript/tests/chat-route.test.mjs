@@ -397,44 +397,8 @@ test("setMessages undoes an edit of the newest question, and with new ids any ed
   assert.equal(await route.stored(), "1,re 1,2,re 2,5,re 5")
 })
 
-describe("a page and a backend of different versions", { concurrency: 4 }, () => {
-  test("a failed answer keeps its state if only the POST reaches 0.3.0", async (t) => {
-    const route = await openEcho(t, server)
-    const old = await openEcho(t, server, { version: "0.3.0" })
-    const page = await (await route.open()).ask("fail", "2")
-    route.intercept = (request) => request.method === "POST" && old.transportOptions.fetch(request)
-    await page.ask("3", "4")
-    assert.equal(old.count("POST"), 2)
-    for (const { chats } of [route, old]) {
-      const stored = await chats.load(route.id)
-      assert.equal(line(stored), "fail,re fail,2,re 2,3,re 3,4,re 4")
-      assert.equal(answerState(stored[1]), "failed")
-    }
-    await page.shows(await route.stored())
-    assert.equal(answerState(page.messages[1]), "failed")
-  })
-
-  const released = ["0.2.0", "0.3.0"]
-  const pairs = released.flatMap((version) => [
-    [version, "current"],
-    ["current", version],
-  ])
-  for (const [pageVersion, backendVersion] of pairs) {
-    test(`work together: ${pageVersion} and ${backendVersion}`, async (t) => {
-      const route = await openEcho(t, server, { version: backendVersion })
-      const page = await route.open({ version: pageVersion })
-      await page.ask("fail", "2")
-      await page.regenerate()
-      const other = await (await route.open({ version: pageVersion })).ask("3")
-      const expected = "fail,re fail,2,re 2,3,re 3"
-      await Promise.all([page.shows(expected), other.shows(expected)])
-      assert.equal(route.count("POST"), 4)
-
-      const upgraded = await openEcho(t, server)
-      const stored = await upgraded.chats.load(route.id)
-      assert.equal(line(stored), expected)
-      assert.equal(answerState(stored[1]), backendVersion === "0.2.0" ? "complete" : "failed")
-      assert.equal(line((await upgraded.chats.history(route.id)).at(-1)), expected)
-    })
-  }
+test("a backend sends the members that the open tabs of other versions read", async (t) => {
+  const { chats, id } = await openEcho(t, server)
+  const address = await (await chats.handle(new Request(`http://backend/?id=${id}`))).json()
+  assert.deepEqual([address.hasChanges, address.restoresStates], [false, true])
 })

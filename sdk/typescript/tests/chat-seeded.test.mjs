@@ -12,7 +12,6 @@ import { answerState, ChatStore } from "headwater-client/ai"
 import { Device, isIdle, Journal, openRoute, ReactDevice } from "./chat-devices.mjs"
 import { USE_CHAT } from "./chat-react.mjs"
 import { below, SEED } from "./random.mjs"
-import { packageOf } from "./releases.mjs"
 import { range, setUp, until } from "./support.mjs"
 
 const SEEDS = range(Number(process.env.SEEDS ?? 1)).map((index) => SEED + index)
@@ -20,13 +19,8 @@ const SEEDS_AT_ONCE = 10
 const ROUNDS = 6
 const STEPS = 40
 const STEP_MS = 50
-const PAGES = [
-  { version: "current" },
-  { version: "current", useChat: USE_CHAT[6] },
-  { version: "current", useChat: USE_CHAT[7] },
-  { version: "0.3.0" },
-  { version: "0.2.0" },
-]
+/** The hook of each page. Without one, it has a plain `Chat`. */
+const PAGES = [undefined, USE_CHAT[6], USE_CHAT[7], undefined, undefined]
 
 const here = (path) => join(import.meta.dirname, path)
 const BACKENDS = [
@@ -52,23 +46,20 @@ async function startBackend(t, index) {
   return previous
 }
 
-/** The page of 0.2.0 stays in one chat, so that the other needs no allowance for it. */
 async function startRun(t, seed) {
   process.env.SEED = seed
   const random = await import(`./random.mjs?${seed}`)
-  const all = ["main", "mixed"].map((name) => [`${name}-${seed}`, new Journal()])
+  const journals = new Map(["one", "other"].map((name) => [`${name}-${seed}`, new Journal()]))
   const devices = []
-  for (const { version, useChat } of PAGES) {
-    const journals = new Map(version === "0.2.0" ? all.slice(1) : all)
-    const { HeadwaterChatTransport: Transport } = await packageOf(version)
+  for (const useChat of PAGES) {
     const route = await openRoute(t, server)
-    const options = { version, Transport, useChat, journals, route, server, backends, random }
+    const options = { useChat, journals, route, server, backends, random }
     const device = useChat ? new ReactDevice(options) : new Device(options)
     device.open([...journals.keys()][0])
     t.after(() => device.leave())
     devices.push(device)
   }
-  return { seed, random, devices, journals: new Map(all) }
+  return { seed, random, devices, journals }
 }
 
 /** No request destroys text, whichever page has sent it. */
@@ -83,43 +74,6 @@ function checkHistory({ questions, answers }, versions) {
   assert.deepEqual(lostAnswers, [], "answers are in no version")
 }
 
-/**
- * The package of 0.2.0 posts its page's list without reading the chat, so no backend can tell what
- * the page has missed from what it has changed. Its edits and regenerations replace the chat, and
- * its other requests the answers to their questions. It brings back a removed message if a turn has
- * followed the removal, because the backend then has no record of it. A question counts as a
- * regeneration if a later request of the page has overtaken it (decision 0029).
- */
-function allowanceOf({ unannounced, turns, removed, repeated, questionOf, answers }, versions) {
-  const written = [...answers.keys()].map((answer) => [answer, askedBefore(answer, versions)])
-  const replaced = new Set()
-  const posted = new Set()
-  const returned = new Set()
-  for (const { write, messages, known } of unannounced) {
-    const ids = messages.map(({ id }) => id)
-    const overtaking = unannounced
-      .filter((other) => other.write.atMs > write.atMs && other.write.atMs <= write.endMs)
-      .map((other) => other.messages.map(({ id }) => id))
-      .filter((later) => later.slice(0, -1).includes(ids.at(-1)))
-    const isRegeneration = repeated.has(ids.at(-1)) || overtaking.length > 0
-    const stored = [...known, ...overtaking.flat()]
-    const unseen = isRegeneration ? stored.filter((id) => !ids.includes(id)) : []
-    for (const id of unseen) replaced.add(id)
-    for (const id of ids) posted.add(id)
-    for (const id of ids.filter((id) => removed.has(id))) {
-      const { atMs } = removed.get(id)
-      const mayBeBetween = (turn) =>
-        turn !== write && turn.endMs >= atMs && turn.atMs <= write.endMs
-      if (write.endMs >= atMs && turns.some(mayBeBetween)) returned.add(id)
-    }
-    for (const [answer, question] of [...questionOf, ...written]) {
-      const isReplaced = ids.includes(question) || unseen.includes(question)
-      if (isReplaced && !ids.includes(answer)) replaced.add(answer)
-    }
-  }
-  return { replaced, posted, returned }
-}
-
 /** The message in front of this answer when it was written. A page may have removed it since. */
 function askedBefore(answer, versions) {
   const ids = versions.map((version) => version.map(({ id }) => id))
@@ -129,7 +83,6 @@ function askedBefore(answer, versions) {
 
 function checkMessages(journal, messages, versions) {
   const { questions, answers, questionOf, results, dropped, removed, repeated, failed } = journal
-  const released = allowanceOf(journal, versions)
   const byId = new Map(messages.map((message) => [message.id, message]))
   assert.equal(byId.size, messages.length, "a message is there twice")
   assert.deepEqual(journal.unintended, [], "a page has sent changes that nobody made")
@@ -137,14 +90,12 @@ function checkMessages(journal, messages, versions) {
   // An answer whose question was removed counts as one to the question before.
   const isReplaced = (id) =>
     dropped.has(id) ||
-    released.replaced.has(id) ||
     (answers.has(id) && repeated.has(askedBefore(id, versions))) ||
     [repeated, dropped].some((ids) => ids.has(questionOf.get(id)))
   const acknowledged = [...questions.values(), ...answers.keys()]
   const lost = acknowledged.filter((id) => !byId.has(id) && !isReplaced(id))
   assert.deepEqual(lost, [], "acknowledged messages are lost")
-  const isSentAgain = (id) =>
-    [repeated, failed, journal.overlapped, released.returned].some((ids) => ids.has(id))
+  const isSentAgain = (id) => repeated.has(id) || failed.has(id)
   const returned = [...removed.keys()].filter((id) => byId.has(id) && !isSentAgain(id))
   assert.deepEqual(returned, [], "removed messages are back")
   const isRefused = ({ id, parts: [{ text }] }) =>
@@ -152,8 +103,6 @@ function checkMessages(journal, messages, versions) {
   assert.deepEqual(messages.filter(isRefused), [], "refused questions are stored")
   for (const message of messages.filter(({ role }) => role === "assistant")) {
     const { id, parts } = message
-    // The store has only the page's copy of an answer that a page of 0.2.0 has brought back.
-    if (released.posted.has(id) && isReplaced(id)) continue
     const state = answerState(message)
     const last = parts.findLast(({ text }) => text)?.text
     const described = JSON.stringify(message)
@@ -171,14 +120,13 @@ function checkMessages(journal, messages, versions) {
 /** Brings the devices to this chat, and waits until they show what is stored. */
 async function converge(devices, id, journal) {
   const { writes } = journal
-  const present = devices.filter(({ journals }) => journals.has(id))
-  await until(() => present.every(({ chat }) => chat))
-  for (const device of present) device.switchTo(id, 0)
-  await until(() => present.every(({ chat }) => chat?.id === id && isIdle(chat)))
+  await until(() => devices.every(({ chat }) => chat))
+  for (const device of devices) device.switchTo(id, 0)
+  await until(() => devices.every(({ chat }) => chat?.id === id && isIdle(chat)))
   // A device keeps its failed question until it sees a later turn. Before its first load, it cannot
   // know which turn is later.
-  await until(() => present.every(({ chat, isLoaded }) => isLoaded || chat.messages.length === 0))
-  const [asker] = present
+  await until(() => devices.every(({ chat, isLoaded }) => isLoaded || chat.messages.length === 0))
+  const [asker] = devices
   let posts
   async function askLast() {
     posts = journal.posts + 1
@@ -187,11 +135,8 @@ async function converge(devices, id, journal) {
   await askLast()
   let stored
   let versions
-  // A page of 0.2.0 does not show changes.
-  const shownBy = ({ version }, messages) => values(messages).slice(version === "0.2.0" ? -1 : 0)
   const shows = (messages) => (device) =>
-    isIdle(device.chat) &&
-    isDeepStrictEqual(shownBy(device, device.chat.messages), shownBy(device, messages))
+    isIdle(device.chat) && isDeepStrictEqual(values(device.chat.messages), values(messages))
   async function read() {
     stored = await store.load(id)
     versions = await store.history(id)
@@ -199,17 +144,17 @@ async function converge(devices, id, journal) {
   await until(async () => {
     // A stopped request goes on although its chat is idle, so the question may not have been last.
     if (journal.posts > posts && isIdle(asker.chat)) await askLast()
-    if (!present.every(shows(asker.chat.messages))) return false
+    if (!devices.every(shows(asker.chat.messages))) return false
     // A page that was reloaded or stopped still sends its question, possibly during these reads.
     const { ended } = writes
     await read()
-    return writes.started === ended && present.every(shows(stored))
+    return writes.started === ended && devices.every(shows(stored))
   }).catch(read)
-  for (const device of present) {
+  for (const device of devices) {
     const { status, error, messages } = device.chat
     const described = `device ${devices.indexOf(device)}: ${status} ${error?.message}`
     assert.ok(isIdle(device.chat), described)
-    assert.deepEqual(shownBy(device, messages), shownBy(device, stored), described)
+    assert.deepEqual(values(messages), values(stored), described)
   }
   return { stored, versions }
 }

@@ -9,11 +9,12 @@ import { MockLanguageModelV3 } from "ai/test"
 import { drainAnswers, Headwater } from "headwater-client"
 import { answerState, ChatStore } from "headwater-client/ai"
 import { shown } from "./chat-backend.mjs"
-import { PARTS, QUESTION, storeReleased } from "./chat-chunks.mjs"
+import { PARTS, QUESTION, storeOldChat } from "./chat-chunks.mjs"
 import { below, SEED } from "./random.mjs"
 import { all, range, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
+const authorize = () => true
 const idsOf = (messages) => messages.map(({ id }) => id)
 const json = (value) => JSON.parse(JSON.stringify(value))
 
@@ -23,6 +24,7 @@ async function respond(generate) {
   await bucket.create()
   const answer = { name, bucket }
   const chats = new ChatStore(bucket, {
+    authorize,
     waitUntil: (promise) => Object.assign(answer, { promise }),
   })
   await chats.respond("chat", [QUESTION], generate)
@@ -123,12 +125,7 @@ test(`a chat of version 0.2.0 loads as the AI SDK builds it (SEED=${SEED})`, asy
     let continued
     for (const reason of ["stopped", "complete"]) {
       const chunks = randomChunks(continued)
-      const load = await storeReleased(
-        client,
-        [QUESTION, continued].filter(Boolean),
-        chunks,
-        reason,
-      )
+      const load = await storeOldChat(client, [QUESTION, continued].filter(Boolean), chunks, reason)
       const stream = ReadableStream.from(structuredClone(chunks))
       const built = json((await all(readUIMessageStream({ message: continued, stream }))).at(-1))
       while (built.parts.at(-1)?.type === "step-start") built.parts.pop()
@@ -143,7 +140,7 @@ test("a change renews the TTL of the answer, which has the messages", async () =
   const recording = (url, init) =>
     requests.push(`${init.method ?? "GET"} ${url.pathname}`) && fetch(url, init)
   const bucket = new Headwater(server.url, null, { fetch: recording }).bucket("demo")
-  const [chats, id] = [new ChatStore(bucket, { ttlSeconds: 3600 }), randomUUID()]
+  const [chats, id] = [new ChatStore(bucket, { authorize, ttlSeconds: 3600 }), randomUUID()]
   const { answer } = await (await chats.respond(id, [QUESTION], () => words(1))).json()
   await drainAnswers(bucket)
   const init = { method: "PATCH", body: '[{"type":"remove","id":"q"}]' }
@@ -154,7 +151,7 @@ test("a change renews the TTL of the answer, which has the messages", async () =
 test("the announcement of a second tab does not let stale tool results undo a removal", async () => {
   const bucket = client.bucket(randomUUID())
   await bucket.create()
-  const chats = new ChatStore(bucket)
+  const chats = new ChatStore(bucket, { authorize })
   const call = (query, init) => chats.handle(new Request(`http://backend/?id=chat${query}`, init))
   const save = (changes) => call("", { method: "PATCH", body: JSON.stringify(changes) })
   const messages = [QUESTION, { ...QUESTION, id: "r" }, { id: "a", role: "assistant", parts: [] }]
@@ -221,7 +218,7 @@ for (const [name, steps] of Object.entries({
 })) {
   test(`a late POST hides no turn: ${name}`, async (t) => {
     const bucket = client.bucket("demo")
-    const chats = new ChatStore(bucket)
+    const chats = new ChatStore(bucket, { authorize })
     const id = randomUUID()
     async function ask(ids) {
       const messages = ids.map((id) => ({ ...QUESTION, id }))
@@ -330,7 +327,7 @@ for (const [read, findsChat] of Object.entries(READS)) {
       return fetch(url, init)
     }
     const slow = new Headwater(server.url, null, { fetch: overtaken }).bucket(name)
-    assert.ok(await findsChat(new ChatStore(slow)))
+    assert.ok(await findsChat(new ChatStore(slow, { authorize })))
   })
 }
 
@@ -347,4 +344,21 @@ test("new parts for a message do not replace what its continuation adds", async 
   await drainAnswers(bucket)
   const stored = await chats.load("chat")
   assert.deepEqual([shown(stored), stored[1].metadata], [["Hi", "a|aa"], { liked: true }])
+})
+
+test("handle admits only the requests for which authorize returns true", async () => {
+  const [bucket, id] = [client.bucket("demo"), randomUUID()]
+  const requests = ["GET", "PATCH", "DELETE"].map(
+    (method) => new Request(`http://backend/?id=${id}&pending=q`, { method }),
+  )
+  for (const request of requests) {
+    await assert.rejects(new ChatStore(bucket).handle(request), /needs the option authorize/)
+    for (const verdict of [false, undefined, "true", 1, new Response(null, { status: 401 })]) {
+      const chats = new ChatStore(bucket, { authorize: async () => verdict })
+      assert.equal((await chats.handle(request)).status, 403)
+    }
+  }
+  await assert.rejects(bucket.stream(`chat-${id}`).head(), { status: 404 })
+  const isOwn = async (request, chatId) => request === requests[0] && chatId === id
+  assert.equal((await new ChatStore(bucket, { authorize: isOwn }).handle(requests[0])).status, 200)
 })

@@ -8,6 +8,7 @@ import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
 import { promisify } from "node:util"
 import { Headwater, HeadwaterError, writeAnswer } from "headwater-client"
+import { command } from "./state-support.mjs"
 import {
   all,
   BINARY,
@@ -132,7 +133,7 @@ test("a fold that changes its state leaves the initial one as it is", async () =
     return state
   }
   const decide = ({ list, url }) => [[list, url.port]]
-  const decided = await stream.update({ initial, fold, decide })
+  const decided = await command(stream, { name: "all", version: 1, initial, fold }, decide)
   assert.deepEqual(decided, [[[[1]], initial.url.port]])
   assert.deepEqual([initial.list, initial.map.get("a"), initial.set.size], [[[]], [], 0])
 })
@@ -140,7 +141,8 @@ test("a fold that changes its state leaves the initial one as it is", async () =
 test("a repeated update of a text stream returns nothing that it has not stored", async () => {
   const stream = await client.stream(newPath(), { contentType: "text/plain" }).create()
   const [fold, decide] = [(count) => count + 1, (count) => [`${count}`, "!"]]
-  const update = () => stream.update({ initial: 0, fold, decide, key: "k" })
+  const update = () =>
+    command(stream, { name: "count", version: 1, initial: 0, fold }, decide, { key: "k" })
   assert.deepEqual([await update(), await update()], [["0", "!"], []])
 })
 

@@ -97,11 +97,18 @@ test("with a batch as its options, the list continues after that batch", async (
   assert.equal(page.shown(), "live 345")
 })
 
-test("a prop called record that is not a number is ignored", async (t) => {
+test("the hook takes each record that a read takes", async (t) => {
   const stream = await numbers()
-  const circular = {}
-  circular.self = circular
-  for (const record of [null, "invoice-7", circular]) {
-    await mount(t, stream, { record, last: 2 }).shows("live 45")
-  }
+  await mount(t, stream, { record: "4" }).shows("live 45")
+  await mount(t, stream, { record: null, last: 2 }).shows("live 45")
+  await mount(t, stream, { record: "invoice-7" }).shows("failed INVALID_QUERY")
+})
+
+test("the option incarnation ties the list to the stream of its offset", async (t) => {
+  const stream = await numbers()
+  const [{ offset, incarnation }] = await all(stream.read({ record: 0, before: 4 }))
+  await mount(t, stream, { offset, incarnation }).shows("live 45")
+  await stream.delete()
+  await (await stream.create()).append([6, 6, 6, 6, 6, 6])
+  await mount(t, stream, { offset, incarnation }).shows("gone STREAM_REPLACED")
 })

@@ -2,6 +2,7 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { Conflict, openSharedLog, writeAnswer } from "headwater-client"
 import { ANY_REQUEST, afterServer, breakAfter, drop, pass } from "../../scenarios/tests/proxy.mjs"
+import { command, SUM } from "./state-support.mjs"
 import {
   all,
   messagesOf,
@@ -15,7 +16,6 @@ import {
 
 const { server, client } = await setUp()
 const REPLACED = { status: 409, code: "STREAM_REPLACED" }
-const sum = { initial: 0, fold: (total, number) => total + number }
 
 async function recreate(stream, messages = [7]) {
   await stream.delete()
@@ -37,13 +37,16 @@ for (const surface of SURFACES) {
     await writer.flush()
     const { offset, incarnation } = (await live.next()).value
     assert.equal((await stream.head()).incarnation, incarnation)
-    await assert.rejects(stream.update({ ...sum, decide: () => recreate(stream) }), REPLACED)
+    await assert.rejects(
+      command(stream.withIncarnation(), SUM, () => recreate(stream)),
+      REPLACED,
+    )
     writer.append(2)
     const saved = stream.withIncarnation(incarnation)
     const reads = [live.next(), all(saved.read({ offset })), all(saved.bootstrap()), saved.head()]
     const writes = [writer.flush(), saved.publishSnapshot(offset, 1), saved.close(), saved.delete()]
     await Promise.all([...reads, ...writes].map((result) => assert.rejects(result, REPLACED)))
-    assert.deepEqual(await stream.update({ ...sum, decide: (total) => [total] }), [7])
+    assert.deepEqual(await command(stream, SUM, (total) => [total]), [7])
   })
 }
 
@@ -148,4 +151,31 @@ test("only an incarnation protects a new stream of equal length from a condition
   await stream.delete({ expectOffset })
   await assert.rejects(stream.head(), { status: 404 })
   await saved.delete({ expectOffset })
+})
+
+test("the option incarnation ties a read to the stream of its offset", async () => {
+  const stream = await client.stream(newPath()).create()
+  await stream.append([1])
+  const { offset, incarnation } = await stream.head()
+  await stream.append([2])
+  assert.deepEqual(await messagesOf(stream.read({ offset, incarnation })), [2])
+  await recreate(stream, [7, 8, 9])
+  const current = stream.withIncarnation((await stream.head()).incarnation)
+  for (const handle of [stream, current]) {
+    for (const start of [{ offset }, { last: 1, before: 2 }]) {
+      await assert.rejects(all(handle.read({ ...start, incarnation })), REPLACED)
+    }
+    await assert.rejects(handle.follow({ offset, incarnation }).next(), REPLACED)
+  }
+})
+
+test("an offset beyond the end fails a read, unless that has the stream's incarnation", async () => {
+  const stream = await client.stream(newPath()).create()
+  const offset = "1000".padStart(20, "0")
+  const learning = stream.withIncarnation()
+  for (const handle of [stream, learning, learning]) {
+    await assert.rejects(all(handle.read({ offset })), REPLACED)
+  }
+  const { incarnation } = await stream.head()
+  assert.deepEqual(await messagesOf(stream.read({ offset, incarnation })), [])
 })

@@ -1,9 +1,7 @@
 // What only this package has, behind redirects and sign-in pages. sdk/scenarios has the rest.
 
 import assert from "node:assert/strict"
-import { execFile } from "node:child_process"
 import { test } from "node:test"
-import { promisify } from "node:util"
 import { Headwater, writeAnswer } from "headwater-client"
 import { listen, openProxy, refuse } from "../../scenarios/tests/proxy.mjs"
 import { Backend } from "../dist/ai/backend.js"
@@ -141,58 +139,31 @@ test("a chat's route may answer a stop in its own way, but not with a web page",
   assert.deepEqual(methods, ["DELETE", "DELETE", "DELETE"])
 })
 
-test("a mock may answer writes with a bare status, or with its own JSON", async () => {
-  const bare = [200, 201, 204].map((status) => new Response(null, { status }))
-  for (const response of [...bare, Response.json({ ok: true })]) {
-    const methods = []
-    const mock = async (_, { method }) => methods.push(method) && response.clone()
-    const stream = await new Headwater(server.url, null, { fetch: mock }).stream("/demo/a").create()
-    await stream.close()
-    await stream.delete()
-    assert.deepEqual(methods, ["PUT", "POST", "DELETE"])
-  }
-})
+const stubbed = (respond) => new Headwater(server.url, null, { fetch: async () => respond() })
 
-/** How often a new process warns. `own` is a bucket behind a route with its own response. */
-async function warningsOf(code) {
-  const program = `
-    import { Headwater, silenceWriteWarning } from "headwater-client"
-    const fetch = async () => Response.json({ paused: false, lease_ttl_ms: 1 })
-    const own = new Headwater("${server.url}", null, { fetch }).bucket("demo")
-    ${code}`
-  const args = ["--input-type=module", "--eval", program]
-  const { stderr } = await promisify(execFile)(process.execPath, args, { cwd: import.meta.dirname })
-  return stderr.split("writes may be lost").length - 1
-}
-
-test("doubtful writes cause one warning in a process, unless it is turned off", async () => {
-  const writes = 'await own.stream("a").create(); await own.stream("a").delete()'
-  assert.equal(await warningsOf(writes), 1)
-  assert.equal(await warningsOf(`silenceWriteWarning(); ${writes}`), 0)
-})
-
-test("a result causes the warning only if it contradicts the write", async () => {
-  assert.equal(await warningsOf('await own.subscription("a").pause()'), 1)
-  assert.equal(await warningsOf('await own.subscription("a").resume()'), 0)
-})
-
-test("a bare stub gets no probe under strict writes", async (t) => {
-  const fetch = t.mock.fn(async () => Response.json({ ok: true }))
-  const stream = new Headwater(server.url, null, { fetch, strictWrites: true }).stream("demo/a")
-  await stream.create()
-  await stream.delete()
-  assert.equal(fetch.mock.callCount(), 2)
-})
-
-test("the retry time of a writer limits its probe", async (t) => {
-  const headers = { "stream-next-offset": "2", "retry-after": "0", date: new Date().toUTCString() }
-  const fetch = t.mock.fn(async (_, { method, body }) =>
-    Response.json({}, { status: method === "POST" && !body ? 429 : 200, headers }),
+test("a raw write follows the same rule as the methods", async () => {
+  const write = (respond) => stubbed(respond).request("/demo/a/attrs", { method: "PUT" })
+  assert.equal((await write(() => new Response(null, { status: 204 }))).status, 204)
+  await assert.rejects(
+    write(() => Response.json({ ok: true })),
+    {
+      code: "FOREIGN_RESPONSE",
+      message: /may have been stored/,
+    },
   )
-  const stream = new Headwater(server.url, null, { fetch, strictWrites: true }).stream("demo/a")
-  const writer = stream.writer({ retryForMs: 0 })
-  writer.append(1)
-  await assert.rejects(writer.flush(), { code: "FOREIGN_RESPONSE" })
-  const posts = fetch.mock.calls.filter((call) => call.arguments[1].method === "POST")
-  assert.equal(posts.length, 2)
+})
+
+test("a result fails a write only if it contradicts it", async () => {
+  const running = stubbed(() => Response.json({ paused: false, lease_ttl_ms: 1 }))
+  const subscription = running.bucket("demo").subscription("a")
+  await subscription.resume()
+  await assert.rejects(subscription.pause(), { code: "FOREIGN_RESPONSE" })
+})
+
+test("the body of a refusal fails a write, even with a member of the route", async () => {
+  const problem = { type: "urn:headwater:error:FORBIDDEN", bucket_id: "demo" }
+  const created = stubbed(() => Response.json(problem))
+    .bucket("demo")
+    .create()
+  await assert.rejects(created, /hides the server's refusal FORBIDDEN/)
 })

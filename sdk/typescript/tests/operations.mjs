@@ -27,7 +27,7 @@ function fetchAsCaller(url, init) {
 }
 
 const PER_CALLER = {
-  token: [() => caller.getStore(), { cacheToken: false }],
+  token: [() => caller.getStore()],
   http: [null, { fetch: fetchAsCaller }],
 }
 
@@ -51,10 +51,11 @@ function connect({ client, url, token, token_url, headers, multiplex, ...rest })
     if (response.status === 500) throw new Error("the token endpoint failed")
     return response.text()
   }
-  const { retry_for_ms: retryForMs, timeout_ms: timeoutMs, strict_writes: strictWrites } = rest
-  const options = { retryForMs, timeoutMs, headers, multiplex, strictWrites }
+  const { retry_for_ms: retryForMs, timeout_ms: timeoutMs } = rest
+  const cacheToken = rest.per_caller || rest.default_cache ? undefined : true
+  const options = { retryForMs, timeoutMs, headers, multiplex, cacheToken }
   const [source, more] = PER_CALLER[rest.per_caller] ?? [token_url ? renew : token]
-  clients.set(client, new Headwater(url, source, { cacheToken: true, ...options, ...more }))
+  clients.set(client, new Headwater(url, source, { ...options, ...more }))
 }
 
 function operations(request, signal, emit) {
@@ -92,7 +93,7 @@ function operations(request, signal, emit) {
     append: () =>
       stream.append(messages(), { key: request.key, expectOffset: request.expect_offset, signal }),
     async write() {
-      const writer = stream.writer({ signal, producerId: request.producer })
+      const writer = stream.writer({ signal, producerId: request.producer, epoch: request.epoch })
       for (const message of messages()) {
         writer.append(message)
         await pause()
@@ -137,11 +138,6 @@ function operations(request, signal, emit) {
         emit(streams.map(({ id }) => id))
       }
     },
-    async update() {
-      const [fold, decide] = [(count) => count + 1, (count) => [{ seat: count + 1 }]]
-      const stored = await stream.update({ initial: 0, fold, decide, key: request.key })
-      return Math.max(0, ...stored.map(({ seat }) => seat))
-    },
     async state_update() {
       function decide(state) {
         emit(state)
@@ -167,11 +163,12 @@ function operations(request, signal, emit) {
     },
     fork: async () => void (await stream.fork(request.to, { offset: request.offset })),
     close: () => stream.close(),
-    delete: () => stream.delete({ expectOffset: request.expect_offset }),
+    delete: () =>
+      stream.delete(request.expect_offset ? { expectOffset: request.expect_offset } : {}),
     head: async () => (await stream.head()).offset,
     link: async () => (await stream.link()).url,
     async bootstrap() {
-      for await (const { snapshot } of stream.bootstrap()) {
+      for await (const { snapshot } of stream.bootstrap({ skipGaps: request.skip_gaps })) {
         return snapshot && new TextDecoder().decode(snapshot)
       }
     },

@@ -66,6 +66,27 @@ test("useStream has each message once through kill -9, and ends with its stream"
   assert.ok(!page.renders.includes("live "))
 })
 
+test("useStream drops the messages of its client when it gets another one", async (t) => {
+  const path = newPath()
+  await (await client.stream(path).create()).append([1])
+  const page = mount(t, Messages, { path })
+  await page.shows("live 1")
+  const fetch = async () => new Response(null, { status: 403 })
+  page.render({ on: new Headwater(server.url, null, { fetch }) })
+  await page.shows("failed HTTP_403")
+})
+
+test("useStream keeps its list if the component creates a client in each render", async (t) => {
+  const path = newPath()
+  const stream = await client.stream(path).create()
+  const page = mount(t, (props) => Messages({ ...props, on: new Headwater(server.url) }), { path })
+  await page.shows("live ")
+  const earlier = page.renders.length
+  await stream.append([1])
+  await page.shows("live 1")
+  assert.ok(page.renders.slice(earlier).every((text) => text.startsWith("live")))
+})
+
 test("useStream sends no request on the server, and holds none after unmount", async (t) => {
   const [proxy, path] = [await proxyWithClient(t, server), newPath()]
   await client.stream(path).create()

@@ -6,6 +6,8 @@ import { syncPresence, syncYDoc } from "headwater-client/yjs"
 import { LoroDoc } from "loro-crdt"
 import { Awareness } from "y-protocols/awareness"
 import { Doc } from "yjs"
+import { refuse } from "../../scenarios/tests/proxy.mjs"
+import { command, SUM } from "./state-support.mjs"
 import {
   all,
   BINARY,
@@ -37,9 +39,9 @@ test("after a trim, readers of a log get what is left and a gap", async () => {
   const follow = (options) => client.bucket("ruled").follow({ prefix: "log", ...options })
   const open = () => [
     stream.follow({ offset: "oldest" }),
-    stream.follow({ bootstrap: true }),
+    stream.follow({ bootstrap: true, skipGaps: true }),
     follow({ skipGaps: true }),
-    follow({ bootstrap: true }),
+    follow({ bootstrap: true, skipGaps: true }),
   ]
   const early = open()
   for (const reader of early) assert.equal((await reader.next()).value.gap, undefined)
@@ -60,8 +62,14 @@ test("after a trim, readers of a log get what is left and a gap", async () => {
     }
   }
   assert.equal((await stream.head()).snapshotIsPlaceholder, true)
-  const strict = { skipGaps: false }
-  for (const reader of [stream.follow(), stream.bootstrap(strict), follow()]) {
+  const bootstrap = true
+  for (const reader of [
+    stream.follow(),
+    stream.follow({ bootstrap }),
+    stream.bootstrap(),
+    follow(),
+    follow({ bootstrap }),
+  ]) {
     await assert.rejects(reader.next(), { code: "OFFSET_TRIMMED" })
   }
 })
@@ -77,19 +85,18 @@ test("a running or resumed projection fails if it falls behind a trim", async ()
     running,
     follow({ positions: { projected: offset } }),
     follow({ positions: { projected: { offset, incarnation } } }),
-    follow({ bootstrap: true, skipGaps: false }),
+    follow({ bootstrap: true }),
   ]) {
-    await assert.rejects(projection.next(), { code: "OFFSET_TRIMMED" })
+    await assert.rejects(projection.next(), {
+      code: "OFFSET_TRIMMED",
+      message: /while reading projected from offset \d{20}/,
+    })
   }
 })
 
 test("update fails if it falls behind a trim", async () => {
   const stream = await create()
-  const update = stream.update({
-    initial: 0,
-    fold: () => 0,
-    decide: async () => [await trim(stream)],
-  })
+  const update = command(stream, SUM, async () => [Number(await trim(stream))])
   await assert.rejects(update, { code: "OFFSET_TRIMMED", message: /no snapshot covers them/ })
 })
 
@@ -156,6 +163,18 @@ for (const surface of ["/ruled", "/ds/ruled"]) {
     assert.equal((await all(stream.bootstrap()))[0].snapshot, undefined)
   })
 }
+
+test("an editor that may not make a rule wait stores no update", async (t) => {
+  const [proxy, path] = [await proxyWithClient(t, server), newPath("/ruled")]
+  const stream = await client.stream(path, BINARY).create()
+  proxy.always(/^PUT .*snapshot/, refuse(403))
+  const doc = new Doc()
+  const { log } = watched(t, (options) => syncYDoc(doc, proxy.client.stream(path, BINARY), options))
+  await until(() => log.status === "live")
+  doc.getText("text").insert(0, "a")
+  await assert.rejects(log.flush(), { status: 403, message: /allow the action publish/ })
+  assert.deepEqual(await messagesOf(stream.read()), [])
+})
 
 test("presence goes on after a trim", async (t) => {
   const stream = await create(BINARY)

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
-import { hideHeader, LIST, openStream, recreate, SUM } from "./state-support.mjs"
-import { range, setUp } from "./support.mjs"
+import { hideHeader, LIST, openStream, SUM } from "./state-support.mjs"
+import { messagesOf, range, setUp } from "./support.mjs"
 
 const { server } = await setUp()
 const BALANCE = { ...SUM, name: "balance" }
@@ -19,6 +19,11 @@ async function snapshotOf({ url }) {
   return response.ok ? `${label} ${text}` : undefined
 }
 
+async function storeSnapshot({ url }, offset, label, body) {
+  const headers = { "content-type": `application/json; ${label}` }
+  assert.ok((await fetch(`${url}/snapshot/${offset}`, { method: "PUT", headers, body })).ok)
+}
+
 const discardHistory = async (stream) => stream.retain((await stream.head()).snapshotOffset)
 
 test("a second state neither reads nor replaces the first one's snapshot", async (t) => {
@@ -28,13 +33,12 @@ test("a second state neither reads nor replaces the first one's snapshot", async
   await early.load()
   await stream.state(BALANCE, EACH).update(() => [500, 500])
   const late = stream.state({ ...COUNT, version: 2, migrate: { 1: Number } }, { ...EACH, onError })
-  const unnamed = stream.state({ ...COUNT, name: undefined }, { ...EACH, onError })
-  for (const [index, handle] of [early, late, unnamed, early, late, unnamed].entries()) {
+  for (const [index, handle] of [early, late, early, late].entries()) {
     assert.equal((await handle.update(() => [0])).state, 3 + index)
   }
   assert.equal(await snapshotOf(stream), "state-version=1; state-name=balance 1000")
-  assert.equal(onError.mock.callCount(), 3)
-  assert.equal(await load(await stream.fork("/demo/fork"), COUNT), 8)
+  assert.equal(onError.mock.callCount(), 2)
+  assert.equal(await load(await stream.fork("/demo/fork"), COUNT), 6)
   await discardHistory(stream)
   await assert.rejects(load(stream, COUNT), {
     code: "OFFSET_TRIMMED",
@@ -42,20 +46,19 @@ test("a second state neither reads nor replaces the first one's snapshot", async
   })
 })
 
-test("a program adds its name in a rolling deploy, even without its history", async () => {
+test("a stored snapshot without a name loads under any name, and is then replaced", async () => {
   const { stream, other, network } = await openStream(server)
-  await other.state(SUM, EACH).update(() => [5, 5])
+  await storeSnapshot(other, await other.append([5, 5]), "state-version=1", "10")
   assert.equal(await load(stream, COUNT), 2)
   await discardHistory(other)
   assert.equal(await load(other, BALANCE), 10)
   hideHeader(network, "stream-retained-offset")
   await stream.state(BALANCE, { snapshots: true }).update(() => [1])
   assert.equal(await snapshotOf(other), "state-version=1; state-name=balance 11")
-  assert.equal(await load(stream, SUM), 11)
 })
 
-test("each member `name` lets a handle publish and read its snapshots", async (t) => {
-  for (const name of ['Ä "b"; state-version=9\n', "\ud83d", "ü".repeat(999), "", 7, () => {}]) {
+test("any name lets a handle publish and read its snapshots", async (t) => {
+  for (const name of ['Ä "b"; state-version=9\n', "\ud83d", "ü".repeat(999)]) {
     const { stream } = await openStream(server)
     await stream.state({ ...SUM, name }, EACH).update(() => [5])
     const fold = t.mock.fn()
@@ -63,7 +66,7 @@ test("each member `name` lets a handle publish and read its snapshots", async (t
   }
 })
 
-test("the result of a named state says where it comes from", async () => {
+test("the result of a state says where it comes from", async () => {
   const { stream } = await openStream(server)
   const { offset, incarnation } = await stream.head()
   const path = decodeURIComponent(new URL(stream.url).pathname.slice(1))
@@ -73,51 +76,35 @@ test("the result of a named state says where it comes from", async () => {
 
 test("the built-in name of a class is not the name of its state", async () => {
   const { stream } = await openStream(server)
-  const { origin } = await stream.state(Object.assign(class Cart {}, SUM), EACH).update(() => [1])
-  assert.deepEqual([origin, await snapshotOf(stream)], [undefined, "state-version=1 1"])
+  const { name: _, ...members } = SUM
+  assert.throws(() => stream.state(Object.assign(class Cart {}, members)), /needs a name/)
 })
 
 const positives = (all, number) => (number > 0 ? { ...all, [number]: true } : undefined)
 
-test("after a fold has returned nothing, the handle warns and publishes nothing", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
-  const { stream } = await openStream(server)
-  const onError = t.mock.fn()
-  const open = () =>
-    stream.state({ name: "all", version: 1, initial: {}, fold: positives }, { ...EACH, onError })
-  const [writer, reader] = [open(), open()]
-  await writer.update(() => [1, 0, 2, 0, 3])
-  for (const handle of [reader, writer]) await handle.update(() => [4])
-  assert.equal(await snapshotOf(stream), undefined)
-  assert.deepEqual([warn.mock.callCount(), onError.mock.callCount()], [2, 3])
-  assert.match(textsOf(warn)[1], /returned nothing for the event at offset 0+2 of demo\//)
-  await recreate(stream, [7])
-  await reader.load()
-  assert.equal(await snapshotOf(stream), 'state-version=1; state-name=all {"7":true}')
-})
-
-test("without a name, a fold that returns nothing gets one warning, and its snapshots", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
-  const { stream } = await openStream(server)
-  const assignee = { version: 1, initial: "triage", fold: (_, event) => event.user }
-  for (const user of ["ada", "bob"]) {
-    await stream.state(assignee, EACH).update(() => [{}, { user }])
-    assert.equal(await snapshotOf(stream), `state-version=1 "${user}"`)
-  }
-  assert.equal(warn.mock.callCount(), 1)
-})
-
-test("a state that begins as undefined may return to that, with one warning", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
-  for (const _ of range(2)) {
+test("a fold that returns nothing fails the call, and such an event is not stored", async () => {
+  for (const initial of [{}, undefined]) {
     const { stream } = await openStream(server)
-    const fold = (state, event) => positives(state, event)
-    await stream.append([1, 0])
-    await stream.state({ ...BALANCE, initial: undefined, fold }, EACH).update(() => [1, 0, 2])
-    assert.equal(await snapshotOf(stream), 'state-version=1; state-name=balance {"2":true}')
+    const definition = { name: "all", version: 1, initial, fold: positives }
+    const lost = { name: "TypeError", message: /returned nothing/ }
+    await assert.rejects(
+      stream.state(definition).update(() => [1, 0, 2]),
+      lost,
+    )
+    assert.deepEqual(await messagesOf(stream.read()), [])
+    await stream.append([1, 0, 2])
+    const message = /returned nothing.* the event at offset 0+2 of demo\//
+    await assert.rejects(stream.state(definition, EACH).load(), { message })
+    await assert.rejects(stream.state(definition).update(assert.fail), { message })
+    assert.equal(await snapshotOf(stream), undefined)
   }
-  assert.equal(warn.mock.callCount(), 1)
-  assert.match(textsOf(warn)[0], /event at offset 0+2 .* use null/)
+})
+
+test("a state may stay undefined until its first event, and may become null", async () => {
+  const { stream } = await openStream(server)
+  await stream.append([0, 1])
+  assert.deepEqual(await load(stream, { ...SUM, initial: undefined, fold: positives }), { 1: true })
+  assert.equal(await load(stream, { ...SUM, fold: () => null }), null)
 })
 
 const failingAtZero = (error) => ({
@@ -153,15 +140,6 @@ test("the error of a fold keeps its type, and names the stored event", async () 
   }
 })
 
-test("without a name, the error keeps its message, and a warning names the event", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
-  const { stream } = await openStream(server)
-  await stream.append([1, 0])
-  const unnamed = { ...failingAtZero(new Error("zero")), name: undefined }
-  await assert.rejects(load(stream, unnamed), { message: "zero" })
-  assert.match(textsOf(warn)[0], /fold failed on the event at offset 0+2 of demo\//)
-})
-
 test("if the thrown value cannot name the event, a warning does", async (t) => {
   const warn = t.mock.method(console, "warn", () => {})
   const { stream } = await openStream(server)
@@ -180,18 +158,8 @@ test("with a function as `initial`, a reset shares nothing between streams", asy
   for (const item of ["tea", "milk"]) {
     const { stream } = await openStream(server)
     await stream.append(["salt", "clear", item])
-    assert.deepEqual(await load(stream, { version: 1, initial, fold }), { cart: { items: [item] } })
+    assert.deepEqual(await load(stream, { ...SUM, initial, fold }), { cart: { items: [item] } })
   }
-})
-
-test("without a name, a function of an event can be the state itself", async () => {
-  const { stream } = await openStream(server)
-  const paid = () => paid
-  const open = ({ cents }) => (cents > 0 ? paid : open)
-  await stream.append([{ cents: 0 }, { cents: 5 }])
-  const machine = { version: 1, initial: open, fold: (state, event) => state(event) }
-  assert.equal(await load(stream, machine), paid)
-  assert.equal(await load(stream, { ...COUNT, initial: (start) => start ?? 10 }), 12)
 })
 
 test("each decide that can reach the state gets a copy", async () => {
@@ -210,7 +178,7 @@ test("an immutable state is neither copied nor visited", async () => {
   const { proxy: untouchable, revoke } = Proxy.revocable({}, {})
   revoke()
   const handle = stream.state({
-    version: 1,
+    ...SUM,
     immutable: true,
     initial: { untouchable },
     fold: merge,
@@ -237,7 +205,7 @@ test("an update copies a large state for its result only if the caller reads it"
   }
   const { stream } = await openStream(server)
   const initial = { counted: new Counted(), items: range(1000).map(() => ({})) }
-  const handle = stream.state({ version: 1, initial, fold: Object.assign })
+  const handle = stream.state({ ...SUM, initial, fold: Object.assign })
   await handle.load()
   copies = 0
   const first = await handle.update(() => [{ visits: 1 }])
@@ -258,7 +226,7 @@ test("the copy of a large dictionary has all its members", async () => {
   for (const unusual of ["__proto__", Symbol()]) {
     const initial = Object.fromEntries([...range(200), unusual].map((id) => [id, { id }]))
     initial.self = initial
-    const state = await load(stream, { version: 1, initial, fold: merge })
+    const state = await load(stream, { ...SUM, initial, fold: merge })
     assert.deepEqual(state, initial)
     assert.ok(state[0] !== initial[0] && state.self === state)
   }
@@ -293,8 +261,7 @@ test("a running handle does not undo a repaired snapshot", async () => {
   const running = stream.state(LIST, EACH)
   await running.update(() => ["secret"])
   const offset = await other.append(["a"])
-  const headers = { "content-type": "application/json; state-version=1" }
-  await fetch(`${other.url}/snapshot/${offset}`, { method: "PUT", headers, body: '["a"]' })
+  await storeSnapshot(other, offset, "state-version=1; state-name=list", '["a"]')
   for (const item of "bcd") await running.update(() => [item])
-  assert.equal(await snapshotOf(other), 'state-version=1 ["a","b","c","d"]')
+  assert.equal(await snapshotOf(other), 'state-version=1; state-name=list ["a","b","c","d"]')
 })

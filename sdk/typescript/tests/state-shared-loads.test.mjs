@@ -5,7 +5,7 @@ import { execFile } from "node:child_process"
 import { afterEach, mock, test } from "node:test"
 import { promisify } from "node:util"
 import { Headwater } from "headwater-client"
-import { recreate, SUM } from "./state-support.mjs"
+import { command, recreate, SUM } from "./state-support.mjs"
 import { newPath, range, SURFACES, setUp } from "./support.mjs"
 
 const { server } = await setUp()
@@ -35,7 +35,9 @@ for (const surface of SURFACES) {
   test(`${surface}: only a stream with a snapshot needs its own request`, async () => {
     const { streams, reads } = await accounts(4, { surface })
     await streams[0].publishSnapshot((await streams[0].head()).offset, 70)
-    const updates = streams.map((stream) => stream.update({ ...SUM, decide: (sum) => [sum] }))
+    const updates = streams.map((stream) =>
+      command(stream, { ...SUM, migrate: { 0: Number } }, (sum) => [sum]),
+    )
     assert.deepEqual(await Promise.all(updates), [[70], [1], [2], [3]])
     assert.deepEqual(reads, ["read", "bootstrap"])
   })
@@ -143,8 +145,8 @@ test("no load or append waits for timers that were faked before the import", asy
     mock.timers.reset()
     const stream = await new Headwater("${server.url}", "key").stream("${newPath()}").create()
     await Promise.all([stream.append([1]), stream.append([2])])
-    const sum = { initial: 0, fold: (sum, amount) => sum + amount }
-    console.log(String(await stream.update({ ...sum, decide: (total) => [total] })))`
+    const sum = { name: "sum", version: 1, initial: 0, fold: (sum, amount) => sum + amount }
+    console.log(String((await stream.state(sum).update((total) => [total])).events))`
   const args = ["--input-type=module", "--eval", program]
   const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: import.meta.dirname })
   assert.equal(stdout, "3\n")

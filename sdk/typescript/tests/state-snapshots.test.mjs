@@ -5,7 +5,7 @@ import { answerWith, hideHeader, LIST, openStream } from "./state-support.mjs"
 import { range, SURFACES, setUp, until } from "./support.mjs"
 
 const { server } = await setUp()
-const COUNT = { version: 1, initial: 0, fold: (count) => count + 1 }
+const COUNT = { name: "count", version: 1, initial: 0, fold: (count) => count + 1 }
 const ON = { snapshots: true }
 /** One such event makes the first snapshot due. */
 const large = () => ["x".repeat(8 << 10)]
@@ -14,7 +14,7 @@ const publishes = ({ requests }) => requests.filter((request) => request === "PU
 
 async function snapshotOf({ url }) {
   const response = await fetch(`${url}${url.includes("/v1/stream/") ? "/~" : ""}/snapshot`)
-  const version = /^application\/json; state-version=(\d+)$/.exec(
+  const version = /^application\/json; state-version=(\d+); state-name=\w+$/.exec(
     response.headers.get("content-type"),
   )
   const text = await response.text()
@@ -36,7 +36,6 @@ for (const surface of SURFACES) {
     assert.equal((await other.state({ ...COUNT, fold }).load()).state, 4)
     assert.equal(fold.mock.callCount(), 1)
     assert.equal(Number((await other.head()).retainedOffset) > 0, surface === "/ds/demo")
-    assert.deepEqual(await other.update({ ...COUNT, decide: (count) => [count] }), [4])
   })
 
   test(`${surface}: older code that loses a race leaves the newer snapshot`, async (t) => {
@@ -154,6 +153,23 @@ test("a failure to make a rule wait is reported, and retried unless it is a refu
   assert.deepEqual(statuses, [503, 403])
 })
 
+test("an update appends nothing until it has made a rule wait", async () => {
+  for (const options of [{}, { ...ON, onError() {} }]) {
+    const { stream, other, network } = await openStream(server, { retryForMs: 0 })
+    await other.setRetentionRule("max-age=1d")
+    const handle = stream.state(COUNT, options)
+    for (const status of [403, 403, 503]) {
+      answerWith(network, "PUT snapshot", status)
+      await handle.load()
+      await assert.rejects(handle.update(small), { status })
+    }
+    assert.ok(!network.requests.includes("POST"))
+    network.intercept = (_, send) => send()
+    assert.equal((await handle.update(small)).state, 1)
+    assert.equal(await snapshotOf(other), "")
+  }
+})
+
 test("a snapshot whose version a proxy hides is neither used nor replaced blindly", async () => {
   const { stream, other, network } = await openStream(server)
   await other.state({ ...COUNT, version: 2, initial: 100 }, ON).update(large)
@@ -178,7 +194,7 @@ test("a state is published only if it survives its encoding", async () => {
   const load = (definition) =>
     stream
       .state(
-        { version: 1, fold: (state) => state, ...definition },
+        { ...COUNT, fold: (state) => state, ...definition },
         { ...ON, onError: (error) => errors.push(error) },
       )
       .load()
@@ -196,7 +212,7 @@ test("a state is published only if it survives its encoding", async () => {
 
 test("an undefined member counts as missing", async (t) => {
   const { stream } = await openStream(server)
-  const noted = { version: 1, initial: {}, fold: (_state, event) => ({ note: event.note }) }
+  const noted = { ...COUNT, initial: {}, fold: (_state, event) => ({ note: event.note }) }
   const decode = (json) => ({ note: "a default", ...json })
   const onError = t.mock.fn()
   await stream.state({ ...noted, decode }, { ...ON, onError }).update(large)
@@ -205,9 +221,8 @@ test("an undefined member counts as missing", async (t) => {
   assert.equal(await snapshotOf(stream), "v1 {}")
 })
 
-test("publishSnapshot keeps the content of a value, or says that it cannot", async (t) => {
+test("publishSnapshot keeps the content of a value, or says that it cannot", async () => {
   const { stream } = await openStream(server)
-  const warn = t.mock.method(console, "warn", () => {})
   const publish = async (state) => {
     await stream.publishSnapshot(await stream.append(small()), state)
     return snapshotOf(stream)
@@ -228,7 +243,5 @@ test("publishSnapshot keeps the content of a value, or says that it cannot", asy
   ]) {
     assert.equal(await publish(state), stored)
   }
-  assert.equal(warn.mock.callCount(), 0)
-  assert.equal(await publish({ items: set }), '{"items":{}}')
-  assert.match(warn.mock.calls[0].arguments[0], /Set "items"/)
+  await assert.rejects(publish({ items: set }), { name: "TypeError", message: /Set/ })
 })

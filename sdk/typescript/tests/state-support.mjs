@@ -1,10 +1,11 @@
 import { Headwater } from "headwater-client"
 import { newPath } from "./support.mjs"
 
-export const SUM = { version: 1, initial: 0, fold: (sum, amount) => sum + amount }
+export const SUM = { name: "sum", version: 1, initial: 0, fold: (sum, amount) => sum + amount }
 
 /** Its fold changes its argument. */
 export const LIST = {
+  name: "list",
   version: 1,
   initial: [],
   fold(items, item) {
@@ -12,6 +13,11 @@ export const LIST = {
     items.push(item)
     return items
   },
+}
+
+/** One command with a new handle. Returns the stored events. */
+export async function command(stream, definition, decide, options) {
+  return (await stream.state(definition).update(decide, options)).events
 }
 
 /**

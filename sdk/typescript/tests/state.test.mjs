@@ -3,7 +3,7 @@ import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import {
   answerWith,
-  hideHeader,
+  command,
   LIST,
   loseNextAnswer,
   openStream,
@@ -29,7 +29,8 @@ for (const surface of SURFACES) {
     assert.deepEqual(network.requests, ["GET bootstrap", ...range(50).map(() => "POST")])
     const { offset, incarnation } = await other.head()
     const state = range(50).map((n) => 2 * n)
-    assert.deepEqual(await handle.load(), { state, offset, incarnation })
+    const { origin: _, ...loaded } = await handle.load()
+    assert.deepEqual(loaded, { state, offset, incarnation })
   })
 }
 
@@ -66,55 +67,39 @@ test("a stored key gives the first events, whatever decide says now", async () =
     for (const decide of [withdraw, () => [], () => [5]]) {
       const { state, events, duplicate } = await stream.state(SUM).update(decide, { key })
       assert.deepEqual([state, events, duplicate], [21, [-50, -30], true])
-      assert.deepEqual(await stream.update({ ...SUM, decide, key }), [-50, -30])
     }
   }
   const prefix = key.slice(0, -1)
   await assert.rejects(stream.state(SUM).update(withdraw, { key: prefix }), /no funds/)
-  await assert.rejects(stream.update({ ...SUM, decide: withdraw, key: prefix }), /no funds/)
 })
 
-test("a caller who cannot ask for the key gets the refusal", async () => {
+test("without /producers, the bootstrap shows that a key is not stored", async () => {
   const { stream, network } = await openStream(server)
   for (const status of [200, 403, 404, 500]) {
     answerWith(network, "GET producers", status)
-    assert.deepEqual(await stream.update({ ...SUM, decide: () => [], key: "k" }), [])
     await assert.rejects(stream.state(SUM).update(withdraw, { key: "k" }), /no funds/)
   }
 })
 
-test("the lookup of a key outlasts an outage, and ends on a mock that lacks it", async (t) => {
-  const { stream, other, network } = await openStream(server)
-  await other.append([1], { key: "k" })
-  const failAfterBootstrap = (times) => {
-    let failures = 0
-    network.intercept = (request, send) =>
-      request !== "GET bootstrap" && failures++ < times ? Promise.reject(new TypeError()) : send()
-  }
-  const update = () => stream.update({ ...SUM, decide: () => [], key: "k" })
-  // The shortest delays: five of them take 1.55 seconds.
-  t.mock.method(Math, "random", () => 0.999)
-  failAfterBootstrap(5)
-  assert.deepEqual(await update(), [1])
-  failAfterBootstrap(3)
-  assert.deepEqual((await stream.state(SUM).update(withdraw, { key: "k" })).events, [1])
-  failAfterBootstrap(20)
-  assert.deepEqual(await update(), [])
+test("the lookup of a key outlasts an outage", async () => {
+  let failures = 0
+  const failAtFirst = (request, send) =>
+    request === "GET producers" && failures++ < 3 ? Promise.reject(new TypeError()) : send()
+  assert.deepEqual(await repeatUpdate({}, failAtFirst), [1])
 })
 
-/** A refused `stream.update` with a stored key. `intercept` gets the requests after its load. */
-async function repeatUpdate({ hidden, ...options }, intercept) {
+/** A refused command with a stored key. `intercept` gets the requests after its load. */
+async function repeatUpdate(options, intercept) {
   const { stream, other, network } = await openStream(server, options)
-  if (hidden) hideHeader(network, hidden)
   await other.append([1], { key: "k" })
   const decide = () => {
     network.intercept = intercept
     return []
   }
-  return stream.update({ ...SUM, decide, key: "k" })
+  return command(stream, SUM, decide, { key: "k" })
 }
 
-test("stream.update does not take a proxy's 502 for a refusal", async () => {
+test("a command does not take a proxy's 502 for a refusal", async () => {
   const badGateway = (headers) => new Response("", { status: 502, headers })
   const responses = [badGateway(), badGateway({ "retry-after": "4" })]
   assert.deepEqual(await repeatUpdate({}, (_, send) => responses.shift() ?? send()), [1])
@@ -125,33 +110,26 @@ test("stream.update does not take a proxy's 502 for a refusal", async () => {
   )
 })
 
-const failFetch = () => Promise.reject(new TypeError("fetch failed"))
-
-test("stream.update takes neither silence nor a failed connection for a refusal", async () => {
+test("a command takes neither silence nor a failed connection for a refusal", async () => {
   const silence = sleep(4500)
   assert.deepEqual(await repeatUpdate({}, (_, send) => silence.then(send)), [1])
   const ofBun = Object.assign(new Error("Unable to connect"), { code: "ConnectionRefused" })
   const wrapped = new Error("no server", { cause: new TypeError("fetch failed") })
-  for (const error of [wrapped.cause, wrapped, ofBun]) {
+  for (const error of [wrapped.cause, wrapped, ofBun, new Error("No match")]) {
     const update = repeatUpdate({ retryForMs: 0 }, () => Promise.reject(error))
-    await assert.rejects(update, { code: "UNREACHABLE" })
+    await assert.rejects(update, { code: "UNREACHABLE", message: /may be a duplicate/ })
   }
 })
 
-test("stream.update fails if an outage hides the messages of a stored key", async () => {
-  const halfDead = (request, send) =>
-    request === "GET producers" ? new Response("", { status: 502 }) : send()
-  await assert.rejects(repeatUpdate({ retryForMs: 0 }, halfDead), { status: 502 })
-})
-
-test("on a mock that serves only the load, stream.update warns and refuses", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
-  const retryForMs = Infinity
-  const written = repeatUpdate({ retryForMs, hidden: "stream-incarnation" }, failFetch)
-  const recorded = repeatUpdate({ retryForMs }, () => Promise.reject(new Error("No match")))
-  assert.deepEqual(await Promise.all([written, recorded]), [[], []])
-  assert.equal(warn.mock.callCount(), 2)
-  assert.match(warn.mock.calls[0].arguments[0], /may be a duplicate/)
+test("a refused command fails if a proxy breaks one lookup and hides the other", async () => {
+  async function proxy(request, send) {
+    if (request === "GET producers") return new Response("", { status: 502 })
+    const response = await send()
+    const hidden = new Response(response.body, response)
+    hidden.headers.delete("producer-expected-seq")
+    return hidden
+  }
+  await assert.rejects(repeatUpdate({}, proxy), { status: 502, message: /may be a duplicate/ })
 })
 
 for (const contentType of ["application/json", "text/plain"]) {
@@ -236,7 +214,12 @@ class Tally {
 test("nobody changes the initial state, the kept one, or one that was handed out", async () => {
   const { stream, other } = await openStream(server)
   const initial = new Tally()
-  const handle = stream.state({ version: 1, initial, fold: (tally, amount) => tally.add(amount) })
+  const handle = stream.state({
+    name: "own",
+    version: 1,
+    initial,
+    fold: (tally, amount) => tally.add(amount),
+  })
   const first = await stateOf(handle.update((tally) => tally.add(50) && [1]))
   await other.append([2])
   const second = await stateOf(handle.load())
@@ -258,7 +241,12 @@ test("a class with bound functions needs a method clone", async () => {
     count = () => this.#count
   }
   const { stream } = await openStream(server)
-  const handle = stream.state({ version: 1, initial: new Counter(), fold: (sum, n) => sum.add(n) })
+  const handle = stream.state({
+    name: "own",
+    version: 1,
+    initial: new Counter(),
+    fold: (sum, n) => sum.add(n),
+  })
   await assert.rejects(handle.load(), /Counter .* clone/)
   Counter.prototype.clone = function () {
     return new Counter().add(this.count())
@@ -284,7 +272,15 @@ test("follow yields each state once through kill -9, beside updates", async () =
 
 test("an invalid definition is refused at once", async () => {
   const { stream } = await openStream(server)
-  for (const wrong of [{ version: 0 }, { version: "1" }, { version: 1.5 }, { fold: undefined }]) {
+  for (const wrong of [
+    { version: 0 },
+    { version: "1" },
+    { version: 1.5 },
+    { fold: undefined },
+    { name: undefined },
+    { name: "" },
+    { name: 7 },
+  ]) {
     assert.throws(() => stream.state({ ...SUM, ...wrong }), TypeError)
   }
 })
@@ -294,7 +290,7 @@ test("a fold that returns the initial state does not change it later", async () 
   const initial = []
   const fold = (items, item) => (item === "clear" ? initial : LIST.fold(items, item))
   await stream.append(["clear", "tea", "clear", "milk"])
-  const { state } = await stream.state({ version: 1, initial, fold }).load()
+  const { state } = await stream.state({ name: "own", version: 1, initial, fold }).load()
   assert.deepEqual([state, initial], [["milk"], []])
 })
 
@@ -310,7 +306,7 @@ test("a fold that returns a shallow copy of the initial state does not change it
   ]) {
     const fold = (state, item) =>
       item === "clear" ? clear(initial, state) : itemsOf(state).push(item) && state
-    const { state } = await stream.state({ version: 1, initial, fold }).load()
+    const { state } = await stream.state({ name: "own", version: 1, initial, fold }).load()
     assert.deepEqual([state, initial].map(itemsOf), [["milk"], []])
   }
 })

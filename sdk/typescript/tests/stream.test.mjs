@@ -1,10 +1,10 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { Conflict, frame, Headwater, HeadwaterError, Unframer } from "headwater-client"
+import { command, SUM } from "./state-support.mjs"
 import { all, BINARY, messagesOf, newPath, range, SURFACES, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
-const sum = { initial: 0, fold: (total, number) => total + number }
 const SAMPLES = {
   "application/json": [{ text: "🐄" }, [1, 2], null, "", 0],
   "text/plain; charset=utf-8": ["\ufeffone\r\n", "🐄"],
@@ -87,7 +87,7 @@ for (const surface of SURFACES) {
       return [count]
     }
     const work = async () => {
-      for (const _ of range(3)) await stream.update({ initial: 0, fold: (n) => n + 1, decide })
+      for (const _ of range(3)) await command(stream, { ...SUM, fold: (n) => n + 1 }, decide)
     }
     await Promise.all(range(8).map(work))
     await crashed
@@ -107,36 +107,33 @@ for (const surface of SURFACES) {
       await stream.append([4])
       return [-1]
     }
-    assert.deepEqual(await stream.update({ ...sum, decide }), [7])
-    assert.deepEqual(await stream.update({ ...sum, decide: () => [] }), [])
+    const migrating = { ...SUM, migrate: { 0: (total) => total } }
+    assert.deepEqual(await command(stream, migrating, decide), [7])
+    assert.deepEqual(await command(stream, migrating, () => []), [])
     await assert.rejects(all(stream.read()), { status: 410, code: "OFFSET_TRIMMED" })
     assert.deepEqual(await messagesOf(stream.bootstrap()), [4, 7])
   })
 
-  test(`${surface}: update converts a snapshot by restore, or folds without it`, async () => {
-    const stream = await create()
-    const offset = await stream.append([1, 2])
-    await stream.publishSnapshot(offset, { total: 30 })
-    await stream.append([4])
-    const totalWith = async (restore) => {
-      let found
-      const decide = (total) => {
-        found = total
-        return []
-      }
-      await stream.update({ ...sum, restore, decide })
-      return found
+  test(`${surface}: migrate[0] gets a snapshot without a label, as JSON or as bytes`, async () => {
+    for (const [snapshot, convert] of [
+      [{ total: 30 }, ({ total }) => total],
+      [new TextEncoder().encode('{"total":30}'), ({ total }) => total],
+      [Uint8Array.of(30, 255), (bytes) => bytes[0]],
+    ]) {
+      const stream = await create()
+      const offset = await stream.append([1, 2])
+      await stream.publishSnapshot(offset, snapshot)
+      await stream.append([4])
+      const totalWith = async (migrate) => (await stream.state({ ...SUM, migrate }).load()).state
+      assert.equal(await totalWith({ 0: convert }), 34)
+      if (surface !== "/ds/demo") assert.equal(await totalWith(undefined), 7)
+      await stream.retain(offset)
+      assert.equal(await totalWith({ 0: convert }), 34)
+      await assert.rejects(totalWith(undefined), {
+        code: "OFFSET_TRIMMED",
+        message: /migrate\[0\]/,
+      })
     }
-    const convert = (snapshot) => JSON.parse(new TextDecoder().decode(snapshot)).total
-    assert.equal(await totalWith(convert), 34)
-    assert.equal(await totalWith(async () => 0), 4)
-    if (surface !== "/ds/demo") assert.equal(await totalWith(() => undefined), 7)
-    await stream.retain(offset)
-    assert.equal(await totalWith(convert), 34)
-    await assert.rejects(
-      totalWith(() => undefined),
-      { code: "OFFSET_TRIMMED" },
-    )
   })
 
   test(`${surface}: update does not decide on history that a rule has cut`, async () => {
@@ -144,7 +141,10 @@ for (const surface of SURFACES) {
     await stream.append([1, 2, 3])
     await stream.setRetentionRule("max-messages=1")
     await until(async () => Number((await stream.head()).retainedOffset) > 0)
-    await assert.rejects(stream.update({ ...sum, decide: () => [1] }), { code: "OFFSET_TRIMMED" })
+    await assert.rejects(
+      command(stream, SUM, () => [1]),
+      { code: "OFFSET_TRIMMED" },
+    )
   })
 }
 
@@ -209,7 +209,7 @@ test("a key of any text is escaped as in the other clients", async () => {
 test("update gives up if another writer always comes first", async () => {
   const stream = await client.stream(newPath()).create()
   const decide = async () => [await stream.append([1])]
-  await assert.rejects(stream.update({ initial: 0, fold: () => 0, decide }), Conflict)
+  await assert.rejects(command(stream, { ...SUM, fold: () => 0 }, decide), Conflict)
 })
 
 test("frames are found in chunks of every size", () => {

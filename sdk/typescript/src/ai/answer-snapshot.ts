@@ -1,6 +1,6 @@
 /**
  * The snapshot of an answer that has ended: its events, without the chunks that its message does not
- * need. The stream keeps all events, for live readers and for released packages.
+ * need. The stream keeps all events, for live readers.
  */
 
 import type { UIMessageChunk } from "ai"
@@ -30,7 +30,7 @@ export async function loadEvents(
 ): Promise<{ events: ChatEvent[]; offset: string }> {
   const compacted = new CompactedEvents()
   let offset = "-1"
-  for await (const batch of answer.read({ bootstrap, skipGaps: false, signal })) {
+  for await (const batch of answer.read({ bootstrap, signal })) {
     if (batch.snapshot) {
       const json = new TextDecoder().decode(batch.snapshot)
       if (!json.startsWith(PREFIX)) return loadEvents(answer, signal, false)

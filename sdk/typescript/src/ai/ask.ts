@@ -6,11 +6,10 @@ import { hasCode, STREAM_ENDED } from "../errors.js"
 import { Backoff, isTemporary } from "../http/retry.js"
 import { abortError, sleep } from "../signals.js"
 import type { AnswerCache } from "./answer-cache.js"
-import { answerState, withLastState, withState } from "./answer-state.js"
+import { withLastState, withState } from "./answer-state.js"
 import { type AnswerAddress, type Backend, CHANGED_ELSEWHERE, type ChatState } from "./backend.js"
 import { apply, type Change, textOf } from "./changes.js"
-import { readEvents, requestKey, type StoredChat, toStoredChat } from "./events.js"
-import { within } from "./within.js"
+import { requestKey, type StoredChat } from "./events.js"
 
 /** How often a request starts again after another device has written to the chat. */
 const MAX_ATTEMPTS = 10
@@ -102,12 +101,8 @@ export async function ask(
     if (isUnannounced) pendingPosts.set(backend.chatId, announce)
     try {
       // The route's schema for metadata need not know `answerState`.
-      const sent = state.restoresStates ? messages.map(withoutState) : messages
-      const begun = await question.post(copy(sent), answer?.id)
+      const begun = await question.post(copy(messages.map(withoutState)), answer?.id)
       cache.addStart(begun)
-      if (state.restoresStates && !begun.start && !begun.isShared) {
-        await within(BRIEFLY.retryForMs, saveStates(backend, begun, messages)).catch(() => {})
-      }
       return { answer: begun, messages: begun.isShared ? undefined : messages }
     } catch (error) {
       failed = { error, version, wasNew: !chat?.messages.some(({ id }) => id === last?.id) }
@@ -120,31 +115,9 @@ export async function ask(
 
 const withoutState = (message: UIMessage) => withState(message, "complete")
 
-/**
- * During a deploy, the POST can reach a backend of 0.3.0 although the GET has not. That backend puts
- * no state back. An update cannot set one either, so each such message is inserted again.
- */
-async function saveStates(backend: Backend, answer: AnswerAddress, messages: UIMessage[]) {
-  const incomplete = messages.filter((message) => answerState(message) !== "complete")
-  if (incomplete.length === 0) return
-  // The route may have changed the messages.
-  const { asked } = await toStoredChat(await readEvents(backend.events(answer)), [])
-  const changes = asked.flatMap((stored, index): Change[] => {
-    const { id } = stored
-    const own = incomplete.find((message) => message.id === id)
-    if (!own || answerState(stored) !== "complete") return []
-    const message = withState(stored, answerState(own))
-    return [
-      { type: "remove", id },
-      { type: "insert", id, message, before: asked[index + 1]?.id },
-    ]
-  })
-  if (changes.length > 0) await backend.save(changes)
-}
-
-/** Changes with each write that makes the backend refuse a POST. For 0.3.0, any change does. */
-function versionOf({ answer, restoresStates }: ChatState, chat?: StoredChat): string {
-  const changes = chat?.changes.filter(({ type }) => type === "insert" || !restoresStates)
+/** Changes with each write that makes the backend refuse a POST. */
+function versionOf({ answer }: ChatState, chat?: StoredChat): string {
+  const changes = chat?.changes.filter(({ type }) => type === "insert")
   const isComplete = answer?.closed && chat?.state === "complete"
   return `${answer?.id} ${isComplete} ${changes?.length}`
 }

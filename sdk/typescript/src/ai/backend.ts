@@ -5,7 +5,7 @@ import { jsonBody } from "../codec.js"
 import { ForeignResponse, HeadwaterError } from "../errors.js"
 import { Headwater } from "../headwater.js"
 import { Connection, type Fields, type Request } from "../http/connection.js"
-import { type Incoming, readAll, readJson } from "../http/exchange.js"
+import { type Incoming, readAll, readJson } from "../http/incoming.js"
 import { unlessAborted } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES } from "../write/page-exit.js"
@@ -20,7 +20,7 @@ export interface Address {
   url: string
   token: string | null
   offset: string
-  /** Of the chat's stream, in which `offset` is valid. Released backends omit it. */
+  /** Of the chat's stream, in which `offset` is valid. */
   incarnation?: string | null
 }
 
@@ -45,14 +45,12 @@ export interface Start {
   offset?: string
 }
 
-/** Released backends answer beside newer ones during a deploy. */
 export interface ChatAddress {
   chat: Address
   answer: AnswerAddress | null
-  /** 0.2.0 omits it. */
-  hasChanges?: boolean
-  /** The backend puts each `answerState` back into the messages of a POST. 0.3.0 omits it. */
-  restoresStates?: boolean
+  hasChanges: boolean
+  /** The backend puts each `answerState` back into the messages of a POST. Open tabs read this. */
+  restoresStates: true
 }
 
 export interface ChatState extends ChatAddress {
@@ -94,7 +92,7 @@ export class Backend {
   /** The chat, with the changes since the end of its answer. */
   async read(request: Request, page: PageState): Promise<ChatState> {
     const address = await this.locate(request, page)
-    const { chat, answer, hasChanges = chat.offset !== "-1" } = address
+    const { chat, answer, hasChanges } = address
     const mayBeExpired = !answer && chat.offset !== "-1"
     const log =
       hasChanges || mayBeExpired
@@ -102,9 +100,7 @@ export class Backend {
         : undefined
     const isExpired = mayBeExpired && log?.answer !== undefined
     const changes = log && !isExpired ? changesAfter(answer?.id ?? null, log.records) : []
-    // Backends record no announcement for a chat without a stream, and 0.3.0 none while an answer runs.
-    const isRecorded = address.restoresStates || (address.hasChanges && answer?.closed !== false)
-    const isOvertaken = !!page.announce && isRecorded && log?.isOvertaken(page.announce)
+    const isOvertaken = !!page.announce && log?.isOvertaken(page.announce)
     return { ...address, changes, isOvertaken, isExpired }
   }
 
@@ -145,7 +141,8 @@ export class Backend {
 
   #delete(parameters: Fields, request: Request) {
     const query = { ...this.#query, ...parameters }
-    const deletion: Request = { ...request, method: "DELETE", query, form: "no content" }
+    // The application's route may have its own response to a stop.
+    const deletion: Request = { ...request, method: "DELETE", query, form: "not a page" }
     return this.#connection.open(this.#path, deletion, async (incoming) => {
       const { body } = await readAll(incoming)
       const isOfGet = incoming.isRedirected && new TextDecoder().decode(body).includes('"chat":')

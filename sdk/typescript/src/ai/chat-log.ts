@@ -11,7 +11,7 @@ const RECORDS_OF_A_TURN = 4
 /** No POST comes later after its announcement. One that the route has refused never comes. */
 const LATE_POST_MS = 120_000
 
-/** Each record names the current answer, because released backends read only that. */
+/** Each record names the current answer. */
 export type ChatRecord =
   | TurnRecord
   | AnnouncementRecord
@@ -21,7 +21,7 @@ export type ChatRecord =
 type TurnRecord = {
   answer: string
   request?: string
-  /** Whether the previous answer has text that this one lacks. Released backends omit it. */
+  /** Whether the previous answer has text that this one lacks. Older records lack it. */
   hides?: boolean
 }
 
@@ -33,7 +33,7 @@ type AnnouncementRecord = {
   first?: string
   /** The answer had not ended yet. */
   running?: boolean
-  /** The time of the backend. Released backends omit it. */
+  /** The time of the backend. Older records lack it. */
   atMs?: number
 }
 

@@ -49,6 +49,11 @@ const MAX_START_LENGTH = 2_000_000
 
 /** The options of `ChatStore`. */
 export interface ChatStoreOptions extends ThrottleOptions {
+  /**
+   * Says whether the sender of a request may use the chat `id`. `handle` needs it, and responds
+   * with 403 unless it returns `true`. Call the same function in your POST, before `respond`.
+   */
+  authorize?: (request: Request, id: string) => boolean | PromiseLike<boolean>
   /** Deletes a chat that is not used for so long. */
   ttlSeconds?: number
   /** Keeps a serverless function alive while it writes, such as `after` of Next.js. */
@@ -59,8 +64,7 @@ export interface ChatStoreOptions extends ThrottleOptions {
 
 /**
  * Chats in a bucket, for `HeadwaterChatTransport`. The client needs an API key with the actions
- * `read`, `create`, `append` and `delete`, and `publish` for snapshots. Check that the user may use
- * a chat before each call.
+ * `read`, `create`, `append` and `delete`, and `publish` for snapshots.
  *
  * @example
  * ```ts
@@ -68,11 +72,13 @@ export interface ChatStoreOptions extends ThrottleOptions {
  * import { ChatStore, repairMessages } from "headwater-client/ai"
  *
  * declare const model: LanguageModel
- * const chats = new ChatStore(bucket)
+ * declare function authorize(request: Request, id: string): Promise<boolean>
+ * const chats = new ChatStore(bucket, { authorize })
  * export const { handle: GET, handle: PATCH, handle: DELETE } = chats
  *
  * export async function POST(request: Request) {
  *   const { id, messages } = await request.json()
+ *   if (!(await authorize(request, id))) return new Response(null, { status: 403 })
  *   const prompt = await convertToModelMessages(repairMessages(messages))
  *   return chats.respond(id, messages, (abortSignal) =>
  *     streamText({ model, prompt, abortSignal }).toUIMessageStream(),
@@ -141,8 +147,17 @@ export class ChatStore {
     }
   }
 
-  /** Responds to the transport's GET, PATCH and DELETE. The chat is in the query parameter `id`. */
+  /**
+   * Responds to the transport's GET, PATCH and DELETE. The chat is in the query parameter `id`.
+   * Throws a `TypeError` if the store lacks the option `authorize`.
+   */
   readonly handle = async (request: Request): Promise<Response> => {
+    const { authorize } = this.#options
+    if (typeof authorize !== "function") {
+      const advice =
+        "pass it a function (request, id) that returns true if the user may use the chat"
+      throw new TypeError(`handle needs the option authorize of ChatStore: ${advice}`)
+    }
     const query = new URL(request.url).searchParams
     const { id, answer, silentAt, known, announce, first, pending } = Object.fromEntries(query)
     // The application may have checked another one of several ids.
@@ -153,6 +168,9 @@ export class ChatStore {
     }
     const keys = [announce, first, pending]
     if (keys.some((key) => key && key.length > MAX_KEY_LENGTH)) return badRequest()
+    if ((await authorize(request, id)) !== true) {
+      return new Response("You may not use this chat.", { status: 403 })
+    }
     if (request.method === "GET") {
       if (pending) await this.#announcePending(id, pending)
       const address = await this.#locate(id, answer, announce, first)

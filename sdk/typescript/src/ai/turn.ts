@@ -5,7 +5,7 @@
 
 import type { UIMessage } from "ai"
 import { answerState, withState } from "./answer-state.js"
-import { apply, type Change, isEqual, isRemoval, newResults, partsOf, textOf } from "./changes.js"
+import { apply, type Change, isEqual, isRemoval, newResults, textOf } from "./changes.js"
 import type { Announced } from "./chat-log.js"
 import { isEarlierCopy } from "./copies.js"
 import { continuedMessage, type StoredChat } from "./events.js"
@@ -38,7 +38,6 @@ export function toTurn(
   if (mayBeBehind && lacksNewestQuestion(messages, stored, wasNew)) return undefined
   if (announced?.running) messages = withRunningAnswer(messages, stored.messages)
   messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
-  if (!announced) messages = withCutAnswersStopped(messages, stored.messages)
   const missed = missedChanges(stored.changes, announced, wasNew)
   if (continuesRemoved(messages, missed, stored.messages)) return undefined
   const changes = carriedOver(missed, messages, stored.messages)
@@ -69,7 +68,7 @@ function withBeginning(sent: UIMessage[], stored: UIMessage[], first?: string): 
   return [...stored.slice(from, to < 0 ? undefined : to), ...sent]
 }
 
-/** An edit or a regeneration may drop later turns. Pages of 0.2.0 do not see inserted messages. */
+/** An edit or a regeneration may drop later turns. A program need not know inserted messages. */
 function lacksNewestQuestion(messages: UIMessage[], stored: Stored, wasNew: boolean): boolean {
   const ids = new Set(stored.messages.map(({ id }) => id))
   const last = messages.at(-1)
@@ -114,18 +113,6 @@ function withStoredEnds(messages: UIMessage[], stored: UIMessage[], mayLackEnd: 
       return withState(message, answerState(known))
     }
     return apply([known], newResults(known, message))[0] as UIMessage
-  })
-}
-
-/** A page of 0.2.0 can bring back the beginning of an answer that another device has replaced. */
-function withCutAnswersStopped(messages: UIMessage[], stored: UIMessage[]): UIMessage[] {
-  const ids = new Set(stored.map(({ id }) => id))
-  const isCut = (message: UIMessage) =>
-    partsOf(message).some((part) => "state" in part && part.state === "streaming")
-  return messages.map((message, index) => {
-    const isNew = index < messages.length - 1 && !ids.has(message.id)
-    const lacksState = message.role === "assistant" && answerState(message) === "complete"
-    return isNew && lacksState && isCut(message) ? withState(message, "stopped") : message
   })
 }
 

@@ -7,10 +7,10 @@
  * A run has its heartbeats in its own stream, where a reader with a signed link sees them.
  */
 
-import { STREAM_CLOSED_HEADER, STREAM_TTL_HEADER } from "@durable-streams/client"
 import { jsonBody } from "../codec.js"
 import type { Endpoint } from "../endpoint.js"
 import { hasCode, ignore } from "../errors.js"
+import { STREAM_CLOSED_HEADER, STREAM_TTL_HEADER } from "../headers.js"
 import type { Connection, Request } from "../http/connection.js"
 import { childController, sleep } from "../signals.js"
 

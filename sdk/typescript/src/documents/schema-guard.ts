@@ -35,8 +35,9 @@ export interface EditorSchema {
 /** The options of `guardSchema`. */
 export interface GuardOptions {
   /**
-   * With `false`, the editor deletes wrong nesting while the document loads. Two valid edits then
-   * cannot lock a document for good, but an old version can delete new nesting. Default: `true`.
+   * By default, the editor deletes wrong nesting while the document loads, so a reload helps if
+   * concurrent edits leave some. With `true`, that locks the document until you correct it, but a
+   * tab with an old schema cannot delete new nesting. Without `syncYDoc`, only `true` checks nesting.
    */
   strictNesting?: boolean
 }
@@ -44,14 +45,12 @@ export interface GuardOptions {
 /**
  * Destroys the document, which ends its sync, as soon as `fragment` gets content that does not fit
  * `schema`, and then calls `onMismatch`. Call it before the document has content.
- *
- * Pass `{ strictNesting: false }`, so that a reload helps if concurrent edits leave wrong nesting.
  */
 export function guardSchema(
   fragment: XmlFragment,
   schema: EditorSchema,
   onMismatch: (error: Error) => void,
-  { strictNesting = true }: GuardOptions = {},
+  { strictNesting = false }: GuardOptions = {},
 ): void {
   const { doc } = fragment
   if (!doc) throw new TypeError("guardSchema needs a fragment of a document")

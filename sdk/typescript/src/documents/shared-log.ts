@@ -461,6 +461,8 @@ export class SharedLog<T> {
         await connection.send(path.encoded, { ...request, method: "HEAD", pin })
       }
     } catch (error) {
+      // A retention rule would discard the updates, and so the whole document.
+      if (!this.#options.skipGaps && hasStatus(error, 403)) throw error
       // The append and the reader report a stream that is gone, and with a precise code.
       if (!hasCode(error, "HTTP_404", "HTTP_410", "STREAM_REPLACED")) this.report(error)
     }

@@ -1,7 +1,8 @@
 /** Requests to one server, with credentials and retries. */
 
-import { hasCode, hasStatus } from "../errors.js"
+import { addNote, ForeignResponse, hasCode, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
+import { PRODUCER_ID_HEADER } from "../headers.js"
 import { LINK_PREFIX } from "../link.js"
 import type { Pin } from "../pin.js"
 import {
@@ -12,21 +13,18 @@ import {
   requireStandardUrl,
 } from "../runtime.js"
 import { sleep, throwIfAborted } from "../signals.js"
+import { tagOf } from "../state/values.js"
 import { Credential, type MaybeToken, type Token, TokenFailure } from "./credential.js"
-import { exchange, type Incoming, readAll } from "./exchange.js"
+import { exchange } from "./exchange.js"
 import { FirstContact } from "./first-contact.js"
-import { type Form, formOf, routeOf } from "./forms.js"
+import { type Form, formOf, isWrite, routeOf } from "./forms.js"
 import { frameworkRefusalIn } from "./framework-signals.js"
+import { type Incoming, readAll } from "./incoming.js"
 import { RequestLimit } from "./request-limit.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
-import { warnOnce } from "./warnings.js"
 
 /** A live reader fails when the server has refused so many new tokens in a row. */
 const MAX_REFUSED_TOKENS = 3
-
-const HEADERS_WARNING =
-  "the option headers is ignored, because it is a function. Pass an object. " +
-  "To send each caller's own token, pass a token function and cacheToken: false"
 
 /** Whether a live reader is connected, tries to reconnect, or has lost its stream. */
 export type ConnectionState = "live" | "retrying" | "gone"
@@ -37,8 +35,10 @@ export type Fields = Record<string, string | number | boolean | null | undefined
 /** The options of `new Headwater()`. */
 export interface ClientOptions {
   /**
-   * With true, the default, all calls use one result of the token function. With false, each request
-   * calls the function in its caller's async context, so that a backend can act for its current user.
+   * By default, a backend calls the token function for each request, in its caller's async context,
+   * and a page reuses the result for 5 seconds. With false, a page also calls it for each request.
+   * With true, all calls use one result until a 401, a 403 or `forgetToken`, which suits a service's
+   * own token.
    */
   cacheToken?: boolean
   /** How long a request is retried. Default: 60,000. Live readers retry without a limit. */
@@ -50,7 +50,7 @@ export interface ClientOptions {
    * add each caller's own credential, provided that the client has no token.
    */
   fetch?: (url: URL, init: RequestInit) => Promise<Response>
-  /** Sent with each request. They must be the same for all callers. */
+  /** Sent with each request. For a credential that differs by caller, use a token function. */
   headers?: Fields
   /**
    * By default, concurrent calls share requests, unless a backend's credential can differ by call.
@@ -58,8 +58,6 @@ export interface ClientOptions {
    * With false, streams share no requests, and only their own URLs are used.
    */
   multiplex?: boolean
-  /** If the response to a write is not the server's, sends a probe, and fails unless that is refused. */
-  strictWrites?: boolean
   /** Called with each failure that is retried. */
   onRetry?: (error: unknown) => void
 }
@@ -96,7 +94,7 @@ export interface Request extends RequestOptions {
   limit?: RequestLimit
   /** A shorter timeout for the beginning of the response. */
   firstChunkMs?: number
-  /** Older servers and proxies may lack this route, so its 404 is not an outage. */
+  /** Proxies and other servers may lack this route, so its 404 is not an outage. */
   isOptional?: boolean
   /** Replaces the form of the route. */
   form?: Form
@@ -106,6 +104,8 @@ export interface Request extends RequestOptions {
   showsRetries?: boolean
   /** It belongs to a writer or a follower, although its retries have a limit. */
   isLongLived?: boolean
+  /** It continues a live read, and so does not wait for a newer token. */
+  isReconnect?: boolean
 }
 
 export type Consumer<R> = (incoming: Incoming) => Promise<R>
@@ -134,6 +134,7 @@ export class Connection {
 
   constructor(url: string | URL, token: Token | null | undefined, options: ClientOptions) {
     requireStandardUrl()
+    requireValidOptions(options)
     const { protocol, origin, pathname } = absoluteUrl(url)
     if (!/^https?:$/.test(protocol)) throw new TypeError("the URL must begin with http or https")
     this.url = origin + pathname.replace(/\/+$/, "")
@@ -143,12 +144,12 @@ export class Connection {
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs, options.cacheToken)
     this.#firstContact = new FirstContact(origin)
-    const leavesItToFetch = Boolean(options.fetch) && !token
+    const hasGetter = propertiesOf(options.headers).some(({ get }) => get)
+    const leavesItToOptions = !token && (Boolean(options.fetch) || hasGetter)
     this.credentialVaries = this.#credential.isPerRequest
       ? mayBeBackend()
-      : leavesItToFetch && isBackend()
+      : leavesItToOptions && isBackend()
     if (!this.sharesAppends && !isolatesRequests) this.#limit = new RequestLimit(this.timeoutMs)
-    if (typeof options.headers === "function") warnOnce(HEADERS_WARNING)
   }
 
   /** Whether the credential lets the appends of different calls share a request. */
@@ -157,7 +158,7 @@ export class Connection {
   }
 
   /**
-   * Whether calls wait for those of other tasks, to share a request. A proxy or a stub may know only
+   * Whether calls wait for those of other tasks, to share a request. A proxy may know only
    * the URLs of streams, and the application's `fetch` may replace the token by each caller's.
    */
   get sharesAcrossTasks(): boolean {
@@ -198,18 +199,27 @@ export class Connection {
     const send = (token: MaybeToken) => this.#exchange(path, request, token)
     // A live read stays open, so a limit would keep further readers out.
     const limit = request.query?.live ? undefined : (request.limit ?? this.#limit)
-    // A token function can be slow or use this client, so it runs before the request is counted.
-    const result = limit
-      ? await this.#withToken(request, (token) =>
-          limit.run(path, { ...request, token }, () => send(token).then(consume)),
-        )
-      : await consume(await this.#withToken(request, send))
-    this.#hasAnswered = true
-    return result
+    try {
+      // A token function can be slow or use this client, so it runs before the request is counted.
+      const result = limit
+        ? await this.#withToken(request, (token) =>
+            limit.run(path, { ...request, token }, () => send(token).then(consume)),
+          )
+        : await consume(await this.#withToken(request, send))
+      this.#hasAnswered = true
+      return result
+    } catch (error) {
+      if (error instanceof ForeignResponse && isWrite(routeOf(request.method ?? "GET", path))) {
+        addNote(error, "the write may have been stored")
+      }
+      throw error
+    }
   }
 
-  #withToken<R>({ token, signal }: Request, send: (token: MaybeToken) => Promise<R>): Promise<R> {
-    return token ? send(token) : this.#credential.use(send, signal)
+  #withToken<R>(request: Request, send: (token: MaybeToken) => Promise<R>): Promise<R> {
+    const { token, signal, keepalive, isReconnect } = request
+    // A page that is closing has no time to fetch a token.
+    return token ? send(token) : this.#credential.use(send, signal, keepalive || isReconnect)
   }
 
   async retry<R>(request: Request, attempt: (isRetry: boolean) => Promise<R>): Promise<R> {
@@ -222,12 +232,20 @@ export class Connection {
         return await attempt(isRetry)
       } catch (error) {
         throwIfAborted(signal)
-        const refusal = error instanceof TokenFailure && frameworkRefusalIn(error.cause)
-        if (refusal && request.retryForMs !== Infinity && !request.isLongLived) throw refusal
+        const isLongLived = request.retryForMs === Infinity || request.isLongLived
+        if (error instanceof TokenFailure && !isLongLived) {
+          if (error.isOfCaller) throw error.cause
+          const refusal = frameworkRefusalIn(error.cause)
+          if (refusal) throw refusal
+        }
         refusedTokens = hasStatus(error, 401) ? refusedTokens + 1 : 0
+        // `Credential` renews only a token that it holds.
+        const renews = retryForMs === Infinity || (isLongLived && this.#credential.isPerRequest)
         const canRetry =
           isTemporary(error) ||
-          (retryForMs === Infinity && this.#isRetriedWithoutLimit(error, request, refusedTokens))
+          (refusedTokens > 0
+            ? renews && this.#mayGetOtherToken(request, refusedTokens)
+            : retryForMs === Infinity && this.#isRetriedWithoutLimit(error, request))
         const pauseMs = retryAfterMs(error)
         if (!canRetry || performance.now() + pauseMs >= deadline) {
           throw error instanceof TokenFailure ? error.final : error
@@ -239,11 +257,12 @@ export class Connection {
     }
   }
 
+  #mayGetOtherToken(request: Request, refusedTokens: number): boolean {
+    return this.#credential.isRenewable && !request.token && refusedTokens < MAX_REFUSED_TOKENS
+  }
+
   /** Failures that end a single request, but not a live reader or a shared document. */
-  #isRetriedWithoutLimit(error: unknown, request: Request, refusedTokens: number): boolean {
-    if (refusedTokens > 0) {
-      return this.#credential.isRenewable && !request.token && refusedTokens < MAX_REFUSED_TOKENS
-    }
+  #isRetriedWithoutLimit(error: unknown, request: Request): boolean {
     if (hasStatus(error, 301) && !request.showsRetries) return false
     const isOutage = this.#hasAnswered && !request.isOptional && isFromProxy(error, request.method)
     return isOutage || hasCode(error, "DISK_FULL")
@@ -258,7 +277,7 @@ export class Connection {
     if (token?.startsWith(LINK_PREFIX)) query.token = token
     else if (token) headers.set("authorization", `Bearer ${token}`)
     const url = new URL(`${this.url}${path}?${new URLSearchParams(query)}`)
-    const { fetch = globalThis.fetch, strictWrites } = this.#options
+    const { fetch = globalThis.fetch } = this.#options
     const onBody = (isStreamed: boolean) => {
       this.hasStreamingFetch = isStreamed
     }
@@ -266,8 +285,7 @@ export class Connection {
     const route = routeOf(method ?? "GET", path)
     const { form = formOf(route), isRaw } = request
     const { timeoutMs } = this
-    const retryForMs = Math.min(request.retryForMs ?? Infinity, this.retryForMs)
-    const checks = { route, form, isRaw, pin, strictWrites, retryForMs }
+    const checks = { route, form, isRaw, pin, body, hasProducer: headers.has(PRODUCER_ID_HEADER) }
     // In Node.js 20, new members behind a leading spread are slow.
     const options = { fetch, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
     const init = { method, headers, body, keepalive, signal }
@@ -279,6 +297,22 @@ export class Connection {
     return { token, ...incoming }
   }
 }
+
+/** Plain JavaScript has no compiler that would report these. */
+function requireValidOptions(options: ClientOptions): void {
+  if ("strictWrites" in options) {
+    throw new TypeError("remove the option strictWrites: the response to each write is checked")
+  }
+  const { headers } = options
+  const hasFunction = propertiesOf(headers).some(({ value }) => typeof value === "function")
+  if (hasFunction || (headers && tagOf(headers) !== "Object")) {
+    const advice = "to send each caller's own token, pass a token function"
+    throw new TypeError(`the option headers takes a plain object with values: ${advice}`)
+  }
+}
+
+const propertiesOf = (fields?: Fields): PropertyDescriptor[] =>
+  Object.values(Object.getOwnPropertyDescriptors(fields ?? {}))
 
 /** Resolves a path as `fetch` does. A host and port without a scheme is a mistake, not a path. */
 function absoluteUrl(url: string | URL): URL {

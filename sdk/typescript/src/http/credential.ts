@@ -1,21 +1,21 @@
 /** The token of a client, and its renewal. */
 
 import { ForeignResponse, HeadwaterError, hasStatus } from "../errors.js"
-import { isBackend, isolatesRequests } from "../runtime.js"
+import { isolatesRequests, mayBeBackend } from "../runtime.js"
 import { childController, sleep, unlessAborted } from "../signals.js"
 import { SingleFlight } from "../single-flight.js"
 import { frameworkSignalIn } from "./framework-signals.js"
-import { warnOnce } from "./warnings.js"
 
 /**
- * An API key, a JWT, the token of a signed link, or a function that returns one. The client uses a
- * function's result for all calls, until a 401, a 403 or `forgetToken`. If the result depends on the
- * current user of a backend, pass `cacheToken: false`.
+ * An API key, a JWT, the token of a signed link, or a function that returns one. A backend calls the
+ * function for each request, and a page reuses its result for 5 seconds: see `cacheToken`.
  */
 export type Token = string | (() => MaybeToken | Promise<MaybeToken>)
 
 /** The result of a token function. If it is empty, the client sends no credential. */
 export type MaybeToken = string | null | undefined
+type Source = Exclude<Token, string>
+type Held = { token: MaybeToken; receivedAt: number }
 type Send<R> = (token: MaybeToken) => Promise<R>
 
 /** RFC 6750. Anything else is likely the error page of the token endpoint. */
@@ -24,14 +24,16 @@ const BEARER_TOKEN = /^[\w.~+/-]*=*$/
 /** The least time between two calls of the token function that are caused by a 403. */
 const RECHECK_INTERVAL_MS = 1000
 
-const REUSE_WARNING =
-  "a client uses one result of its token function for all callers. " +
-  "If the token depends on the current user, pass cacheToken: false. " +
-  "If it is the same for all, pass cacheToken: true"
+/** How long a page uses a token by default. Its user may have signed out since. */
+const PAGE_REUSE_MS = 5000
 
 /** The token function has failed, which counts as a network failure. */
 export class TokenFailure extends HeadwaterError {
-  constructor(override readonly cause: unknown) {
+  /** With `isOfCaller`, it may be a refusal of the current user, and ends a single request. */
+  constructor(
+    override readonly cause: unknown,
+    readonly isOfCaller = false,
+  ) {
     super(0, "UNREACHABLE", `the token function failed: ${cause}`)
   }
 
@@ -46,11 +48,10 @@ export class Credential {
   readonly isPerRequest: boolean
   readonly #source: Token | null | undefined
   readonly #timeoutMs: number
-  readonly #warnsOfReuse: boolean
-  #wasUsed = false
+  readonly #reuseMs: number
   /** `forget` replaces it, which discards the result of a call that still runs. */
-  #renewal = new SingleFlight<{ token: MaybeToken }>()
-  #held?: { token: MaybeToken }
+  #renewal = new SingleFlight<Held>()
+  #held?: Held
   /** The last call that a 403 has caused. */
   #recheck?: { startedAt: number; running?: Promise<unknown> }
   #startedRechecks = 0
@@ -60,8 +61,8 @@ export class Credential {
   constructor(source: Token | null | undefined, timeoutMs: number, cacheToken?: boolean) {
     this.#source = source
     this.#timeoutMs = timeoutMs
-    this.isPerRequest = this.isRenewable && cacheToken === false
-    this.#warnsOfReuse = this.isRenewable && typeof cacheToken !== "boolean" && isBackend()
+    this.isPerRequest = this.isRenewable && !(cacheToken ?? !mayBeBackend())
+    this.#reuseMs = cacheToken ? Infinity : PAGE_REUSE_MS
   }
 
   /** Whether there is a token that all requests carry. */
@@ -82,16 +83,16 @@ export class Credential {
     this.#renewal = new SingleFlight()
     this.#held = undefined
     this.#recheck = undefined
-    this.#wasUsed = false
   }
 
-  /** Sends with a valid token, and after a 403 once more if there is another one. */
-  async use<R>(send: Send<R>, signal?: AbortSignal): Promise<R> {
+  /**
+   * Sends with a valid token, and after a 403 once more if there is another one.
+   * With `takesHeld`, a token that the client holds is valid whatever its age.
+   */
+  async use<R>(send: Send<R>, signal?: AbortSignal, takesHeld = false): Promise<R> {
     if (this.isPerRequest && typeof this.#source === "function") {
-      return send(await unlessAborted(this.#callUncached(this.#source), signal))
+      return this.#sendNew(send, await unlessAborted(this.#call(this.#source), signal))
     }
-    if (this.#warnsOfReuse && this.#wasUsed) warnOnce(REUSE_WARNING)
-    this.#wasUsed = true
     const { rechecks } = this
     let forbidden: { token: MaybeToken } | undefined
     const sendFirst = (token: MaybeToken) =>
@@ -100,7 +101,7 @@ export class Credential {
         throw error
       })
     try {
-      return await this.#sendValid(sendFirst, signal)
+      return await this.#sendValid(sendFirst, signal, takesHeld)
     } catch (error) {
       if (!forbidden || !(await this.hasOtherThan(forbidden.token, rechecks, signal))) throw error
       return this.#sendValid(send, signal)
@@ -124,7 +125,7 @@ export class Credential {
     return !this.#held || this.#held.token !== token
   }
 
-  #startRecheck(source: Exclude<Token, string>): Promise<unknown> {
+  #startRecheck(source: Source): Promise<unknown> {
     const number = ++this.#startedRechecks
     const startedAt = performance.now()
     const end = () => {
@@ -137,28 +138,41 @@ export class Credential {
   }
 
   /** Sends with the present token, and after a 401 once more with a new one. */
-  async #sendValid<R>(send: Send<R>, signal?: AbortSignal): Promise<R> {
+  async #sendValid<R>(send: Send<R>, signal?: AbortSignal, takesHeld = false): Promise<R> {
     if (typeof this.#source !== "function") return send(this.#source)
+    const first = takesHeld ? this.#held : this.#fresh
     try {
-      if (this.#held) return await this.#send(send, this.#held)
+      if (first) return await this.#send(send, first)
     } catch (error) {
       if (!hasStatus(error, 401)) throw error
     }
-    let held = this.#held
+    let held = this.#fresh
     while (!held) {
       const renewal = this.#renewal
       const renewed = await unlessAborted(this.#renew(this.#source), signal)
-      held = renewal === this.#renewal ? renewed : this.#held
+      held = renewal === this.#renewal ? renewed : this.#fresh
     }
+    return this.#sendNew(send, held)
+  }
+
+  /** By the wall clock, since `performance.now` can stand still while a device sleeps. */
+  get #fresh(): Held | undefined {
+    const held = this.#held
+    return held && Math.abs(Date.now() - held.receivedAt) < this.#reuseMs ? held : undefined
+  }
+
+  async #sendNew<R>(send: Send<R>, held: Held): Promise<R> {
     try {
       return await this.#send(send, held)
     } catch (error) {
-      const isToken = held.token !== undefined && BEARER_TOKEN.test(held.token ?? "")
-      throw hasStatus(error, 401) && !isToken ? new TokenFailure(error) : error
+      // A backend has no token for a visitor. Elsewhere, `undefined` comes from an error's JSON.
+      const isMissing = held.token === undefined && !this.isPerRequest
+      const isToken = !isMissing && BEARER_TOKEN.test(held.token ?? "")
+      throw hasStatus(error, 401) && !isToken ? new TokenFailure(error, this.isPerRequest) : error
     }
   }
 
-  async #send<R>(send: Send<R>, held: { token: MaybeToken }): Promise<R> {
+  async #send<R>(send: Send<R>, held: Held): Promise<R> {
     try {
       return await send(held.token)
     } catch (error) {
@@ -167,33 +181,29 @@ export class Credential {
     }
   }
 
-  #renew(source: Exclude<Token, string>) {
-    return this.#renewal.run(() => this.#call(source))
-  }
-
-  async #call(source: Exclude<Token, string>) {
+  #renew(source: Source): Promise<Held> {
     const renewal = this.#renewal
-    try {
-      const held = { token: toToken(await this.#callWithTimeout(source)) }
+    return renewal.run(async () => {
+      const held = await this.#call(source)
       if (renewal === this.#renewal) this.#held = held
       return held
+    })
+  }
+
+  async #call(source: Source): Promise<Held> {
+    let hasResult = false
+    try {
+      const result = await this.#callWithTimeout(source)
+      hasResult = true
+      return { token: toToken(result), receivedAt: Date.now() }
     } catch (error) {
-      const isRefusal = error instanceof HeadwaterError && !(error instanceof ForeignResponse)
-      throw isRefusal ? error : (frameworkSignalIn(error) ?? new TokenFailure(error))
+      if (error instanceof HeadwaterError && !(error instanceof ForeignResponse)) throw error
+      const isOfNetwork = error instanceof TypeError && !hasResult
+      throw frameworkSignalIn(error) ?? new TokenFailure(error, this.isPerRequest && !isOfNetwork)
     }
   }
 
-  /** Only a failure of the network is retried. Other exceptions, such as a redirect, are final. */
-  async #callUncached(source: Exclude<Token, string>): Promise<MaybeToken> {
-    const result = await this.#callWithTimeout(source).catch((error) => {
-      throw (
-        frameworkSignalIn(error) ?? (error instanceof TypeError ? new TokenFailure(error) : error)
-      )
-    })
-    return toToken(result)
-  }
-
-  async #callWithTimeout(source: Exclude<Token, string>): Promise<MaybeToken> {
+  async #callWithTimeout(source: Source): Promise<MaybeToken> {
     const deadline = childController()
     const timer = setTimeout(() => deadline.abort(new TypeError("timed out")), this.#timeoutMs)
     try {

@@ -1,5 +1,5 @@
 import type { Connection, Request } from "./connection.js"
-import { readJson } from "./exchange.js"
+import { readJson } from "./incoming.js"
 
 /** Yields each page of a listing, following `next_cursor`. */
 export async function* listingPages<P>(connection: Connection, path: string, request: Request) {

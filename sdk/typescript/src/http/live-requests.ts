@@ -4,8 +4,8 @@ import { createParser } from "eventsource-parser"
 import { ForeignResponse, hasCode, isTimeout, unreachable } from "../errors.js"
 import { sleep, throwIfAborted } from "../signals.js"
 import type { Connection, Consumer, Request } from "./connection.js"
-import { type Incoming, readJson } from "./exchange.js"
 import { holdConnection } from "./hidden-tabs.js"
+import { type Incoming, readJson } from "./incoming.js"
 import { Backoff } from "./retry.js"
 import { Suspensions } from "./suspensions.js"
 
@@ -29,7 +29,8 @@ export class LiveRequests {
   }
 
   /** Long-polls. A hidden tab polls instead if it may not keep a connection. */
-  async poll<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
+  async poll<R>(path: string, base: Request, consume: Consumer<R>): Promise<R> {
+    const request = { ...base, isReconnect: true }
     const connection = this.#connection
     const held = await this.#hold(request)
     const plain = { ...request, signal: held.signal }
@@ -60,8 +61,8 @@ export class LiveRequests {
    */
   async *answers<T>(path: string, current: () => Request): AsyncGenerator<T, void> {
     const backoff = new Backoff()
-    for (let isPolling = false; ; ) {
-      const request = current()
+    for (let isPolling = false, isReconnect = false; ; isReconnect = true) {
+      const request: Request = { isReconnect, ...current() }
       const canStream = this.#connection.hasStreamingFetch !== false
       const held = canStream && !this.#withoutEvents.has(path) && (await this.#hold(request))
       if (!held || held.signal.aborted) {

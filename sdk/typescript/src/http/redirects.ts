@@ -3,9 +3,10 @@
  * application's `fetch` would add its credentials to a request that we sent to another origin.
  */
 
-import { JSON_TYPE, utf8 } from "../codec.js"
-import { ForeignResponse, HeadwaterError } from "../errors.js"
+import { JSON_TYPE } from "../codec.js"
+import { addNote, ForeignResponse, HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
+import { ANSWER_TO_GET, type Call } from "./foreign.js"
 
 export type Fetch = (url: URL, init: RequestInit) => Promise<Response>
 export type Init = RequestInit & { body?: Bytes }
@@ -50,19 +51,12 @@ export class Redirects {
     throw new ForeignResponse(`is a ${status}, which turns a write into a GET`, status)
   }
 
-  /** For an idempotent write of JSON: the server refuses an invalid body, but a GET has none. */
-  async requireKeptMethod({ status }: Response): Promise<void> {
-    if (!this.#target || status !== 200) return
-    const probe = await this.#follow(utf8("?"))
-    discard(probe)
-    if (probe.ok) throw answerToGet()
-    const isKept = probe.status === 400 && probe.redirected !== false
-    if (!isKept) throw new Error("the write may have arrived as a GET")
-  }
-
-  /** For a write that the server answers with 204. Behind a 303, it answers the GET with JSON. */
-  requireOwnSuccess({ status, headers }: Response): void {
+  /** A browser hides whether it has followed a 303. Throws for what a GET would have got. */
+  requireKeptMethod({ status, headers }: Response, { route, form }: Call): void {
     if (!this.#target || this.#hasSeenStatus || status !== 200) return
+    if (/^POST \/-\/(split|purge)$/.test(route)) throw answerToGet()
+    // A read of a stream shows itself by its headers.
+    if (form !== "no result" || /^(PUT|POST) stream$/.test(route)) return
     const isJson = headers.get("content-type") === JSON_TYPE
     if (isJson && headers.get("cache-control") === "no-store") throw answerToGet()
   }
@@ -79,12 +73,8 @@ export class Redirects {
 
   /** Adds the target to the message of a failure. */
   explain(error: unknown): unknown {
-    if (this.#target && error instanceof HeadwaterError) {
-      const { message, stack } = error
-      error.message += ` (redirected to ${this.#target})`
-      // Logs show the stack, which has a copy of the message.
-      error.stack = stack?.replace(message, () => error.message)
-    }
+    if (this.#target && error instanceof HeadwaterError)
+      addNote(error, `redirected to ${this.#target}`)
     return error
   }
 
@@ -92,7 +82,8 @@ export class Redirects {
     return this.#method === "GET" || this.#method === "HEAD"
   }
 
-  async #follow(body = this.#init.body): Promise<Response> {
+  async #follow(): Promise<Response> {
+    const { body } = this.#init
     const isBlob = body && needsBlob.has(this.#fetch)
     try {
       return await this.#send({ body: isBlob ? new Blob([body]) : body })
@@ -101,7 +92,7 @@ export class Redirects {
       if (LOOP.test(text)) throw new ForeignResponse("is a loop of redirects", 300)
       if (!body || isBlob || !text.includes("detached")) throw error
       needsBlob.add(this.#fetch)
-      return this.#follow(body)
+      return this.#follow()
     }
   }
 
@@ -131,7 +122,7 @@ function shown(location: string, base: URL): string {
   }
 }
 
-const answerToGet = () => new ForeignResponse("is that to a GET, not to the write")
+const answerToGet = () => new ForeignResponse(ANSWER_TO_GET)
 
 function discard({ body }: Response) {
   body?.cancel?.().catch(() => {})

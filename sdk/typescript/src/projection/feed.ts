@@ -2,7 +2,7 @@
 
 import { ForeignResponse, hasStatus } from "../errors.js"
 import type { Request } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import { listingPages } from "../http/listing.js"
 import type { Session } from "../session.js"
 import { throwIfAborted } from "../signals.js"

@@ -1,6 +1,7 @@
 /** `Bucket.follow`: compares the feed with the positions, and yields what the application lacks. */
 
-import { hasCode, STREAM_ENDED } from "../errors.js"
+import { formatOffset } from "../codec.js"
+import { addNote, hasCode, STREAM_ENDED } from "../errors.js"
 import { type LiveOptions, live } from "../read/live.js"
 import { type Position, Positions } from "../read/positions.js"
 import { type Batch, openBootstrap } from "../read/reader.js"
@@ -14,6 +15,7 @@ import { SnapshotReader } from "./snapshots.js"
 
 /** After so many further failures of a group's request, its streams are read one by one. */
 const MAX_GROUP_RETRIES = 3
+const EARLIER_NOTE = / \(while reading .*\)$/
 
 /** The new messages of one stream of a bucket. */
 export interface BucketBatch<T> extends Batch<T> {
@@ -40,7 +42,7 @@ export interface BucketFollowOptions extends LiveOptions {
   positions?: Record<string, string | Position>
   /** Begins each stream with its snapshot, as in `Stream.follow`. */
   bootstrap?: boolean
-  /** Yields a `gap` instead of throwing `OFFSET_TRIMMED`. The default is as in `Stream.follow`. */
+  /** Yields a `gap` instead of throwing `OFFSET_TRIMMED`. */
   skipGaps?: boolean
   /** Yields an empty batch with `deleted` for each stream that has a position and is gone. */
   deletions?: boolean
@@ -163,7 +165,7 @@ export class BucketFollower<T> {
       if (batch?.upToDate) continue
       yield ready.splice(0)
       if (stream.needsSnapshot) {
-        const open = (next: Unread<T>) => openBootstrap(this.#streamOf(next).endpoint, signal)
+        const open = async (next: Unread<T>) => openBootstrap(this.#streamOf(next).endpoint, signal)
         this.#snapshots.request(group.slice(index), open, signal)
       }
       yield* this.#readAlone(stream)
@@ -194,9 +196,13 @@ export class BucketFollower<T> {
         if (batch.upToDate) return
       }
     } catch (error) {
-      if (!hasCode(error, ...STREAM_ENDED)) throw error
+      const { entry, offset = formatOffset(0) } = unread
+      if (!hasCode(error, ...STREAM_ENDED)) {
+        addNote(error, `while reading ${entry.stream_id} from offset ${offset}`, EARLIER_NOTE)
+        throw error
+      }
       // The next changes have the new stream, if there is one.
-      yield this.#delete(unread.entry.stream_id)
+      yield this.#delete(entry.stream_id)
     }
   }
 

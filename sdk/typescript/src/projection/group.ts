@@ -2,7 +2,7 @@
 
 import { BYTES_CODEC, Codec, JSON_TYPE, jsonBody } from "../codec.js"
 import { hasStatus, isTimeout } from "../errors.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
 import { Suspensions } from "../http/suspensions.js"
 import { hasPartialCharacter } from "../read/characters.js"

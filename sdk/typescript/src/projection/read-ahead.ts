@@ -1,6 +1,6 @@
 /** Receives the beginning of a response before its stream's turn. */
 
-import type { Incoming } from "../http/exchange.js"
+import type { Incoming } from "../http/incoming.js"
 import { hasFewConnections } from "../runtime.js"
 import { childController, sleep } from "../signals.js"
 

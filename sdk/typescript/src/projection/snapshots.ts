@@ -1,6 +1,6 @@
 /** Requests the snapshots of several streams at the same time, since no shared request has them. */
 
-import type { Incoming } from "../http/exchange.js"
+import type { Incoming } from "../http/incoming.js"
 import type { Batch } from "../read/reader.js"
 import type { Unread } from "./group.js"
 import { type Progress, ReadAhead } from "./read-ahead.js"

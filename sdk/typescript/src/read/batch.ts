@@ -1,6 +1,6 @@
 /** What a read takes, and what it yields. */
 
-import type { Incoming } from "../http/exchange.js"
+import type { Incoming } from "../http/incoming.js"
 import type { Gap } from "./retention.js"
 
 /** The messages that a reader has received together. */
@@ -32,6 +32,8 @@ export interface Batch<T> {
 export interface ReadOptions {
   /** The `offset` of an earlier batch, `oldest`, `now` or `tail-N`. Default: the beginning. */
   offset?: string
+  /** The `incarnation` of that batch. The read throws `STREAM_REPLACED` if the stream has another. */
+  incarnation?: string
   /** Instead of `offset`, on JSON streams: begins this many messages before the tail or `before`. */
   last?: number
   /** Instead of `offset`, on JSON streams: begins with the first message from this time on. */
@@ -49,7 +51,7 @@ export interface ReadOptions {
   bootstrap?: boolean
   /**
    * Continues after discarded messages with a `gap`, instead of throwing `OFFSET_TRIMMED`.
-   * Default: true with `oldest` or `bootstrap`. Code that folds state passes false.
+   * Default: true only with the offset `oldest`.
    */
   skipGaps?: boolean
   /** Ends the loop. `read` then throws the signal's reason, and `follow` returns. */

@@ -14,6 +14,7 @@ export interface Entry {
   record_next?: number
   up_to_date?: boolean
   closed?: boolean
+  beyond_tail?: boolean
   encoding?: "base64"
   retention_rule?: string
   code?: string

@@ -5,7 +5,7 @@ import { nextOffset } from "../endpoint.js"
 import { ForeignResponse, unreachable } from "../errors.js"
 import { type Bytes, byteLength, FRAMES_TYPE, Unframer } from "../frames.js"
 import type { Fields, Request } from "../http/connection.js"
-import { type Incoming, readAll } from "../http/exchange.js"
+import { type Incoming, readAll } from "../http/incoming.js"
 import { retainedOffset } from "./retention.js"
 
 export const RECORDS_TYPE = "application/vnd.durable-stream-records+ndjson"

@@ -1,10 +1,10 @@
 /** Reads the messages of a JSON stream that come before a record. */
 
-import { STREAM_CLOSED_HEADER, STREAM_UP_TO_DATE_HEADER } from "@durable-streams/client"
 import { formatOffset } from "../codec.js"
 import { type Endpoint, nextOffset, pinned } from "../endpoint.js"
 import { ForeignResponse, HeadwaterError } from "../errors.js"
 import { FRAMES_TYPE } from "../frames.js"
+import { STREAM_CLOSED_HEADER, STREAM_UP_TO_DATE_HEADER } from "../headers.js"
 import type { Fields, Request } from "../http/connection.js"
 import { incarnationOf } from "../pin.js"
 import type { Batch, ReadOptions } from "./batch.js"
@@ -28,7 +28,7 @@ export async function* readBefore<T>(
   if (!hasOneStart || offset != null || since != null || bootstrap) {
     throw new TypeError("before needs either last or record, and no other start")
   }
-  const reader = new RangeReader(pinned(endpoint), options, base)
+  const reader = new RangeReader(pinned(endpoint, options.incarnation), options, base)
   const end = wholeNumber("before", before)
   yield* last == null
     ? reader.from(wholeNumber("record", record), end)

@@ -1,16 +1,12 @@
 /** Reads a stream in batches: from pages, the shared connection and bootstraps. */
 
-import {
-  STREAM_CLOSED_HEADER,
-  STREAM_CURSOR_HEADER,
-  STREAM_UP_TO_DATE_HEADER,
-} from "@durable-streams/client"
 import { BYTES_CODEC, formatOffset, fromBase64 } from "../codec.js"
 import { type Endpoint, nextOffset, pinned } from "../endpoint.js"
 import { hasCode, ignore, refusal, unreachable } from "../errors.js"
 import { type Bytes, concat, FRAMES_TYPE, Unframer } from "../frames.js"
+import { STREAM_CLOSED_HEADER, STREAM_CURSOR_HEADER, STREAM_UP_TO_DATE_HEADER } from "../headers.js"
 import type { Fields, Request } from "../http/connection.js"
-import { type Incoming, readJson } from "../http/exchange.js"
+import { type Incoming, readJson } from "../http/incoming.js"
 import type { RequestLimit } from "../http/request-limit.js"
 import { isTemporary } from "../http/retry.js"
 import { incarnationOf } from "../pin.js"
@@ -49,14 +45,15 @@ export async function* read<T>(endpoint: Endpoint<T>, options: ReadOptions, base
 
 /** Ends only when the stream is closed. Sends no request until the first batch is asked for. */
 export function batches<T>(
-  endpoint: Endpoint<T>,
+  stream: Endpoint<T>,
   options: FollowOptions,
   base: Request,
 ): AsyncGenerator<Batch<T>, void> {
   if ((options as ReadOptions).before != null) throw new TypeError("only read takes before")
+  const endpoint = pinned(stream, options.incarnation)
   // Only JSON streams have times, and their records are values.
   if (!endpoint.codec.isText || options.times) return storedBatches(endpoint, options, base)
-  const binary = { ...pinned(endpoint), codec: BYTES_CODEC }
+  const binary = { ...endpoint, codec: BYTES_CODEC }
   return textBatches(binary, options, base) as AsyncGenerator<Batch<T>, void>
 }
 
@@ -98,11 +95,11 @@ async function* storedBatches<T>(endpoint: Endpoint<T>, options: FollowOptions, 
     ...base,
     headers: { accept },
     query: { times: options.times },
-    pin: pinned(endpoint).pin,
+    pin: endpoint.pin,
   }
   let { offset, opened } = options
   let start = startOf(options)
-  const { skipGaps = options.bootstrap || offset === "oldest" } = options
+  const { skipGaps = offset === "oldest" } = options
   let mayBeMissing = options.waitForCreation && !request.pin?.incarnation
   // `isBehind` holds until a new start has yielded a batch, so that a failed one is not repeated.
   for (let isBehind = options.bootstrap && (!start || opened !== undefined); ; opened = undefined) {
@@ -197,10 +194,11 @@ async function* pages<T>(
     if (end.closed) return
     query = { offset: end.next_offset }
   }
-  for (let upToDate = Boolean(last); ; ) {
+  for (let upToDate = Boolean(last), isFirst = !last; ; isFirst = false) {
     const limit = nextLimit
     nextLimit = undefined
-    const request: Request = { ...base, limit, query: { ...base.query, ...query } }
+    const isReconnect = !isFirst && base.retryForMs === Infinity
+    const request: Request = { ...base, limit, isReconnect, query: { ...base.query, ...query } }
     const page: Page<T> = await (upToDate && !limit
       ? connection.live.poll(path.encoded, request, consume)
       : connection.open(path.encoded, request, consume))

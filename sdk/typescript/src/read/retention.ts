@@ -2,8 +2,12 @@
 
 import { formatOffset } from "../codec.js"
 import type { Endpoint } from "../endpoint.js"
-import { HeadwaterError, ignore } from "../errors.js"
+import { addNote, HeadwaterError, hasCode, hasStatus } from "../errors.js"
 import type { Request } from "../http/connection.js"
+
+const ADVICE =
+  "a retention rule would discard the events of this state: " +
+  "allow the action publish, or create the stream without the rule"
 
 /** The messages between these offsets were discarded before the reader got them. */
 export interface Gap {
@@ -24,7 +28,7 @@ export const hasPlaceholder = (headers: Headers) => headers.has("stream-snapshot
 
 export function historyLost({ to }: Gap): HeadwaterError {
   const detail = `retention has discarded the messages before ${to}, and no snapshot covers them`
-  return new HeadwaterError(410, "OFFSET_TRIMMED", `the state cannot be loaded: ${detail}`)
+  return new HeadwaterError(410, "OFFSET_TRIMMED", detail)
 }
 
 export const discardsMessages = (rule?: string | null): boolean =>
@@ -46,7 +50,10 @@ export async function publishEmptySnapshot<T>(
 ): Promise<void> {
   // Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
   const target = `${path.resources.replace(/^\/ds\//, "/")}/snapshot/${formatOffset(0)}`
-  await connection
-    .send(target, { ...request, method: "PUT" })
-    .catch(ignore("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT"))
+  try {
+    await connection.send(target, { ...request, method: "PUT" })
+  } catch (error) {
+    if (hasStatus(error, 403)) addNote(error, ADVICE)
+    if (!hasCode(error, "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT")) throw error
+  }
 }

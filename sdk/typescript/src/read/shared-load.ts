@@ -2,7 +2,7 @@
 
 import { jsonBody } from "../codec.js"
 import type { Connection } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { afterPendingIo } from "../runtime.js"

@@ -193,6 +193,8 @@ class Group {
       signal,
       retryForMs: Infinity,
       isOptional: true,
+      // Each reader has begun with a request of its own.
+      isReconnect: true,
       onRetry: (error) => {
         // A proxy withholds the body, so the readers need requests of their own.
         if (hasStatus(error, 408) && !this.#hasAnswered) throw error
@@ -208,7 +210,8 @@ class Group {
     }
     const start = cursor.offset
     // A stream that is not created yet has the status 404, and the offset -1.
-    const hasFailed = entry.status !== 200 && !(start === "-1" && entry.next_offset === start)
+    const isRefused = entry.status !== 200 && !(start === "-1" && entry.next_offset === start)
+    const hasFailed = isRefused || (entry.beyond_tail === true && !cursor.incarnation)
     if (!hasFailed) cursor.offset = entry.next_offset
     for (const [index, follower] of [...cursor.followers].entries()) {
       follower.hasFailed = hasFailed

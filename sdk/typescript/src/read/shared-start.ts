@@ -4,7 +4,7 @@ import { jsonBody } from "../codec.js"
 import { copy } from "../copy.js"
 import { isTimeout } from "../errors.js"
 import type { Connection } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
 import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
@@ -105,7 +105,6 @@ export class SharedStarts {
       const { streams } = await this.#connection.attempt(`/-/read${scope}`, request, consume)
       return new Map(streams.map((entry) => [entry.stream, entry]))
     } catch (error) {
-      // Servers before 0.11.0 refuse `tail-N` here.
       const willFailAgain = !isTemporary(error) || isTimeout(error)
       if (willFailAgain && !signal.aborted) this.#suspended.add(suspensionOf(scope))
       return undefined

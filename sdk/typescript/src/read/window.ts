@@ -12,7 +12,10 @@ const DEFAULT_COUNT = 50
 
 /** The options of `useStream`. */
 export interface UseStreamOptions
-  extends Pick<FollowOptions, "offset" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"> {
+  extends Pick<
+    FollowOptions,
+    "offset" | "incarnation" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"
+  > {
   /**
    * On JSON streams: begins with this message, counted from 0, such as the first unread one.
    * It is ignored if there is an `offset`.

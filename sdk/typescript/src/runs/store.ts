@@ -159,7 +159,7 @@ export class RunStore<E = unknown> {
     const thread = this.#bucket.stream(name).withIncarnation()
     const tail = await readTail(thread, { last: 2, signal }).catch(ignore(...STREAM_ENDED))
     if (!tail?.messages.length) return { thread, offset: tail?.offset }
-    // The `finishInterrupted` of 0.7.0 takes a thread for an answer, and ends it.
+    // A stored thread can have the end of an answer, which `finishInterrupted` of 0.7.0 gave it.
     const { run: key } = Object(tail.messages.at(endOf(tail) ? -2 : -1))
     if (!isKey(key))
       throw new TypeError(`the stream ${name} has messages that are not of a RunStore`)

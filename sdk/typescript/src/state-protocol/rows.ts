@@ -1,7 +1,7 @@
 import type { StateDefinition } from "../state/definition.js"
 import { type Change, isChange, isRecord, isReset, rowId } from "./events.js"
 
-/** One event for each row, because handles of 0.9.0 keep only the last one of a snapshot. */
+/** A row as snapshots store it: one event. */
 interface Row extends Change {
   /** The value of the last change, if it lacks members of the merged `value`. */
   lastValue?: unknown

@@ -1,6 +1,6 @@
 /** One update of one or several streams: decide, append on a condition, repeat after a conflict. */
 
-import { Conflict, hasCode } from "../errors.js"
+import { addNote, Conflict, HeadwaterError, hasCode } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import { appendAtomically } from "../write/atomic.js"
 import { keyed, keyOf } from "../write/producer.js"
@@ -8,8 +8,8 @@ import type { Appended } from "../write/shared-append.js"
 import type { Folded, Loaded } from "./fold.js"
 import { type CommandRequest, type Context, Participant, type Proposal } from "./participant.js"
 import { findKey, type StoredKey, storedMessages } from "./stored-key.js"
-import { MAX_ATTEMPTS } from "./update.js"
 
+const MAX_ATTEMPTS = 1000
 /** The last of so many refusals holds, although the streams keep changing. */
 const MAX_REFUSALS = 3
 /** It divides `MAX_ATTEMPTS`, so that a stored key never ends in a `Conflict`. */
@@ -114,7 +114,6 @@ export class Command<T, S> {
 
   async #append(proposals: Proposal<T, S>[]): Promise<Outcome<T, S>[] | undefined> {
     const producer = keyed(this.options.key)
-    await allInOrder(this.#participants.map((participant) => participant.protectFromRule()))
     const appends = proposals.map(({ participant, encoded }) => ({
       endpoint: participant.endpoint,
       messages: encoded,
@@ -126,6 +125,7 @@ export class Command<T, S> {
     }
     let results: Appended[]
     try {
+      await allInOrder(this.#participants.map((participant) => participant.protectFromRule()))
       results = await appendAtomically(appends, { onRetry, ...this.#request }, producer)
     } catch (error) {
       return this.#afterFailure(error, wasRetried)
@@ -161,7 +161,11 @@ export class Command<T, S> {
 
   /** The events of its own first time can be the reason why a command is refused. */
   async #refuse(refused: Refused): Promise<Outcome<T, S>[]> {
-    const stored = await this.#findKey()
+    const stored = await this.#findKey().catch((error) => {
+      const note = "the refused command may be a duplicate: repeat it with the same key"
+      if (error instanceof HeadwaterError) addNote(error, note)
+      throw error
+    })
     if (stored) return this.#duplicate(stored)
     if ("error" in refused) throw refused.error
     return this.#participants.map(({ folded }) => ({ after: folded, events: [], duplicate: false }))

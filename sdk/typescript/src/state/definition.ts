@@ -1,22 +1,19 @@
 /** An application's definition of a state, and the snapshots of that state. */
 
-import { jsonBody, parseJson } from "../codec.js"
+import { parseJson, utf8 } from "../codec.js"
 import type { Endpoint } from "../endpoint.js"
 import { HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { Reducer, StateOrigin } from "./fold.js"
-import { annotate, warnOfError } from "./fold-error.js"
 import { detacherOf } from "./initial.js"
 import {
   explainOwner,
-  haveTwoNames,
   type Label,
   labelOf,
   nameOf,
   parseLabel,
   SNAPSHOT_TYPE_HEADER,
 } from "./label.js"
-import { lossReporterOf } from "./loss.js"
 import { clone, findDifference } from "./values.js"
 
 // biome-ignore lint/suspicious/noExplicitAny: as from `JSON.parse`
@@ -40,7 +37,7 @@ type Json = any
  */
 export interface StateDefinition<T, S, Initial = S> {
   /** Snapshots carry this name, so that no other definition starts from them. Never change it. */
-  name?: string
+  name: string
   /** A whole number from 1. Raise it when `fold` or the shape of the state changes. */
   version: number
   /**
@@ -52,10 +49,14 @@ export interface StateDefinition<T, S, Initial = S> {
   initial: Initial
   /**
    * Returns the next state, even for an unknown event. It can run twice for one event.
-   * Without `immutable`, it may change its argument.
+   * Without `immutable`, it may change its argument. If it returns nothing, the call throws a
+   * `TypeError`, so use `null` for an empty state.
    */
   fold(state: S, event: T): S
-  /** Converts snapshots of other versions. Without an entry, the whole stream is folded. */
+  /**
+   * Converts snapshots of other versions. Without an entry, the whole stream is folded.
+   * A snapshot from `publishSnapshot` has version 0, and comes as a `Uint8Array` if it is not JSON.
+   */
   migrate?: Record<number, (json: Json) => S>
   /** Turns a state with maps, sets, dates or classes into a JSON value, for snapshots. */
   encode?(state: S): unknown
@@ -71,13 +72,11 @@ const same = <S>(state: S): S => state
 const copierOf = ({ immutable }: { immutable?: boolean }): typeof same =>
   immutable === true ? same : clone
 
-/** Undefined for a definition without a name. */
 export function originOf<T, S>(
   { path }: Endpoint<T>,
   definition: AnyStateDefinition<T, S>,
-): StateOrigin | undefined {
-  const name = nameOf(definition)
-  return name ? { stream: path.name, name, version: definition.version } : undefined
+): StateOrigin {
+  return { stream: path.name, name: nameOf(definition), version: definition.version }
 }
 
 export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T, S> {
@@ -88,24 +87,25 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
   if (typeof definition.fold !== "function") throw new TypeError("a state needs a function fold")
   const label = labelOf(definition)
   const copy = copierOf(definition)
-  // Definitions of 0.7.0 have no name. Their state can be a function of an event or `undefined`,
-  // and their callers can compare the message of an error.
-  const hasName = label.name !== ""
-  const isFactory = typeof initial === "function" && (initial.length === 0 || hasName)
+  const isFactory = typeof initial === "function"
   const initialState = () => (isFactory ? (initial as () => S).call(definition) : (initial as S))
   const detach = isFactory || copy === same ? same : detacherOf(initial as S)
   return {
     // A function can return a constant too.
     initial: () => copy(initialState()),
-    fold: (state, event) => definition.fold(detach(state), event),
+    fold(state, event) {
+      const next = definition.fold(detach(state), event)
+      if (next !== undefined || state === undefined) return next
+      throw new TypeError("fold has returned nothing: return the state for each event")
+    },
     copy,
-    reportError: hasName ? annotate : warnOfError,
-    reportLoss: lossReporterOf(definition.fold, () => !hasName || initialState() === undefined),
     restore(snapshot, headers, isHistoryDiscarded) {
       const type = headers.get(SNAPSHOT_TYPE_HEADER)
       if (!type) return undefined
       const found = parseLabel(type)
-      const isOwn = isHistoryDiscarded ? !haveTwoNames(label, found) : found.name === label.name
+      // One without a name can belong to another state, so the events come first.
+      const isClaimed = found.version === 0 && definition.migrate?.[0] !== undefined
+      const isOwn = found.name ? found.name === label.name : isHistoryDiscarded || isClaimed
       return isOwn ? decodeSnapshot(definition, snapshot, found.version) : undefined
     },
     unusableSnapshot(headers) {
@@ -117,9 +117,8 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
 
 /** Throws unless a reader of the snapshot would get an equal state. */
 export function encodeSnapshot<T, S>(definition: AnyStateDefinition<T, S>, state: S): Bytes {
-  const { body } = jsonBody(
-    definition.encode ? definition.encode(copierOf(definition)(state)) : state,
-  )
+  const json = definition.encode ? definition.encode(copierOf(definition)(state)) : state
+  const body = utf8(JSON.stringify(json) ?? "null")
   const path = findDifference(state, decode(definition, parseJson(body)))
   if (path === undefined) return body
   throw new TypeError(`state${path} does not survive JSON: convert it in encode and decode`)
@@ -136,8 +135,9 @@ function decodeSnapshot<T, S>(
 ): S | undefined {
   try {
     if (version === definition.version) return decode(definition, parseJson(snapshot))
+    const parse = version === 0 ? jsonOrBytes : parseJson
     // A migration can return parts of `initial`.
-    return copierOf(definition)(definition.migrate?.[version]?.(parseJson(snapshot)))
+    return copierOf(definition)(definition.migrate?.[version]?.(parse(snapshot)))
   } catch (cause) {
     const advice = "to ignore it, use a higher version without a migration"
     const message = `the snapshot of version ${version} cannot be read (${cause}): ${advice}`
@@ -145,10 +145,18 @@ function decodeSnapshot<T, S>(
   }
 }
 
+function jsonOrBytes(snapshot: Uint8Array): unknown {
+  try {
+    return parseJson(snapshot)
+  } catch {
+    return snapshot.slice()
+  }
+}
+
 function explainMismatch(own: Label, contentType: string | null): string {
   if (!contentType) return `a proxy hides the snapshot's version: pass on ${SNAPSHOT_TYPE_HEADER}`
   const found = parseLabel(contentType)
-  if (haveTwoNames(own, found)) return explainOwner(own, found)
+  if (found.name && found.name !== own.name) return explainOwner(own, found)
   const { version } = found
   const advice =
     version > own.version ? "run the newer code" : `add migrate[${version}] to convert it`

@@ -6,8 +6,7 @@ import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { type Batch, batches } from "../read/reader.js"
 import { retainedOffset } from "../read/retention.js"
-import { describeEvent } from "./fold-error.js"
-import { isLost, type ReportLoss } from "./loss.js"
+import { annotate, describeEvent } from "./fold-error.js"
 
 /** The state after the events before `offset`. */
 export interface Loaded<S> {
@@ -17,7 +16,7 @@ export interface Loaded<S> {
   offset: string
   /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
   incarnation?: string
-  /** Lets `useStreamState` check a result from a backend. Only a definition with a name has it. */
+  /** Lets `useStreamState` check a result from a backend. */
   origin?: StateOrigin
 }
 
@@ -35,8 +34,6 @@ export interface StateOrigin {
 export interface Folded<S> extends Loaded<S> {
   /** The number of events since the restored snapshot or the beginning. */
   eventCount?: number
-  /** Describes the first of these events for which `fold` has returned nothing. */
-  lostAt?: string
 }
 
 export interface Reducer<T, S> {
@@ -45,16 +42,9 @@ export interface Reducer<T, S> {
   /** Protects a state that was passed in or yielded from `fold`. */
   copy(state: S): S
   /** With `undefined`, the stream is folded from its beginning. */
-  restore(
-    snapshot: Uint8Array,
-    headers: Headers,
-    isHistoryDiscarded: boolean,
-  ): S | undefined | Promise<S | undefined>
+  restore(snapshot: Uint8Array, headers: Headers, isHistoryDiscarded: boolean): S | undefined
   /** The error if `restore` has declined a snapshot, and the beginning is discarded. */
-  unusableSnapshot?(headers: Headers): Error
-  /** Says on which event `fold` has thrown `error`. */
-  reportError?(event: string, error: unknown): void
-  reportLoss?: ReportLoss
+  unusableSnapshot(headers: Headers): Error
   onBootstrap?(headers: Headers, snapshotBytes: number): void
 }
 
@@ -75,7 +65,7 @@ export async function* states<T, S>(
       if (!hasCode(error, "OFFSET_TRIMMED")) throw error
       // The trim may have followed a new snapshot, and the reducer now accepts more snapshots.
       declined = yield* foldFrom(endpoint, reducer, undefined, request, true)
-      if (declined) throw reducer.unusableSnapshot?.(declined) ?? error
+      if (declined) throw reducer.unusableSnapshot(declined)
       return
     }
     yield loaded
@@ -107,23 +97,19 @@ function foldBatch<T, S>(
   from: Folded<S>,
   batch: Batch<T>,
 ): Folded<S> {
-  let { state, lostAt, eventCount = 0 } = from
+  let { state, eventCount = 0 } = from
   let index = 0
-  const describe = () =>
-    `${describeEvent(codec, Number(from.offset), batch, index)} of ${path.name}`
   try {
     for (const event of batch.messages) {
-      const next = reducer.fold(state, event)
-      if (isLost(state, next)) lostAt ??= reducer.reportLoss?.(describe)
-      state = next
+      state = reducer.fold(state, event)
       index++
     }
   } catch (error) {
-    reducer.reportError?.(describe(), error)
+    annotate(`${describeEvent(codec, Number(from.offset), batch, index)} of ${path.name}`, error)
     throw error
   }
   const { offset, incarnation } = batch
-  return { state, offset, incarnation, eventCount: eventCount + index, lostAt }
+  return { state, offset, incarnation, eventCount: eventCount + index }
 }
 
 /** Ends early at a snapshot that the reducer declines, and returns its headers. */
@@ -144,14 +130,13 @@ async function* foldFrom<T, S>(
   const options = {
     offset: from?.offset,
     bootstrap: true,
-    skipGaps: false,
     sharesLoad: !endpoint.connection.credentialVaries,
     onBootstrap,
   }
   for await (const batch of batches(endpoint, options, request)) {
     if (batch.snapshot && headers) {
       isHistoryDiscarded ||= retainedOffset(headers) > 0
-      const state = await reducer.restore(batch.snapshot, headers, isHistoryDiscarded)
+      const state = reducer.restore(batch.snapshot, headers, isHistoryDiscarded)
       if (state === undefined) return headers
       folded = { state, offset: headers.get("stream-snapshot-offset") ?? "0" }
     }

@@ -16,6 +16,7 @@ import type { Folded, Loaded } from "./fold.js"
 import type { Context } from "./participant.js"
 import { Publisher } from "./publisher.js"
 import { Results } from "./results.js"
+import { RuleGuard } from "./rule-guard.js"
 import { addToAll, UpdateQueue } from "./update-queue.js"
 
 /** The options of `stream.state`. */
@@ -42,9 +43,13 @@ export class StateHandle<T, S> {
   /** @internal */
   constructor(endpoint: Endpoint<T>, definition: AnyStateDefinition<T, S>, options: StateOptions) {
     const publisher = publisherOf(endpoint, definition, options)
-    const reducer = { ...reducerOf(definition), onBootstrap: publisher?.onBootstrap }
-    const cache = new StateCache(endpoint, reducer)
-    this.#context = { cache, publisher, create: creatorOf(endpoint, options) }
+    const guard = new RuleGuard(endpoint)
+    const onBootstrap = (headers: Headers, snapshotBytes: number) => {
+      guard.onBootstrap(headers)
+      publisher?.onBootstrap(headers, snapshotBytes)
+    }
+    const cache = new StateCache(endpoint, { ...reducerOf(definition), onBootstrap })
+    this.#context = { cache, guard, publisher, create: creatorOf(endpoint, options) }
     this.#results = new Results(endpoint, definition)
     this.#updates = new UpdateQueue(endpoint.connection)
   }
@@ -70,6 +75,9 @@ export class StateHandle<T, S> {
    * Appends the events of `decide`, and returns the new state. If another writer came first,
    * `decide` runs again; after 1,000 attempts, the call throws `Conflict`. It also throws what
    * `decide` throws. Updates through one handle run one at a time.
+   *
+   * If the stream has a retention rule and no snapshot, the call first publishes an empty snapshot,
+   * which keeps the rule from discarding the events. If that is refused, it appends nothing.
    *
    * @example
    * ```ts
@@ -129,8 +137,9 @@ export class StateHandle<T, S> {
 
   /** Waits for a snapshot that is due, so that a job can exit after any call. */
   async #publish(folded: Folded<S>, signal?: AbortSignal): Promise<void> {
-    await this.#context.publisher?.protectFromRule(folded, signal)
-    await this.#context.publisher?.publishIfDue(folded, signal)
+    const { guard, publisher } = this.#context
+    await publisher?.protectFromRule(guard, folded, signal)
+    await publisher?.publishIfDue(folded, signal)
   }
 }
 

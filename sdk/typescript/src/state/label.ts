@@ -7,16 +7,17 @@ export const SNAPSHOT_TYPE_HEADER = "stream-snapshot-content-type"
 const MAX_NAME_LENGTH = 128
 
 export interface Label {
-  /** Percent-encoded, and empty without a name. */
+  /** Percent-encoded. A stored snapshot can lack a name, and then has an empty one. */
   name: string
   version: number
 }
 
-/** An application's definition can have a member `name` of any type. Empty without a name. */
 export function nameOf(definition: { name?: unknown }): string {
+  const { name } = definition
   // A class with static members also has a built-in name, which a minifier changes.
-  if (typeof definition === "function" && !Object.keys(definition).includes("name")) return ""
-  return typeof definition.name === "string" ? definition.name : ""
+  const isBuiltIn = typeof definition === "function" && !Object.keys(definition).includes("name")
+  if (typeof name === "string" && name && !isBuiltIn) return name
+  throw new TypeError('a state needs a name: add one to its definition, such as name: "balance"')
 }
 
 export function labelOf(definition: { name?: unknown; version: number }): Label {
@@ -31,7 +32,7 @@ function encodeByte(byte: number): string {
 }
 
 export function snapshotType({ name, version }: Label): string {
-  return `${JSON_TYPE}; state-version=${version}${name && `; state-name=${name}`}`
+  return `${JSON_TYPE}; state-version=${version}; state-name=${name}`
 }
 
 /** A snapshot that was not published by a state handle has version 0. */
@@ -41,12 +42,9 @@ export function parseLabel(contentType: string): Label {
   return { name: name.toLowerCase(), version: Number(version) }
 }
 
-export const haveTwoNames = (a: Label, b: Label): boolean =>
-  a.name !== "" && b.name !== "" && a.name !== b.name
-
 export function explainOwner(own: Label, found: Label): string {
-  const ownName = own.name ? `is named ${quote(own.name)}` : "has no name"
-  return `the snapshot belongs to the state ${quote(found.name)}, but this definition ${ownName}`
+  const owner = `the snapshot belongs to the state ${quote(found.name)}`
+  return `${owner}, but this definition is named ${quote(own.name)}`
 }
 
 function quote(name: string): string {

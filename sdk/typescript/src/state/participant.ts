@@ -7,12 +7,13 @@ import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import type { StateCache } from "./cache.js"
 import { type Folded, foldEncoded } from "./fold.js"
-import { isLost } from "./loss.js"
 import type { Publisher } from "./publisher.js"
+import type { RuleGuard } from "./rule-guard.js"
 
 /** What the commands of a handle share. */
 export interface Context<T, S> {
   cache: StateCache<T, S>
+  guard: RuleGuard<T>
   publisher?: Publisher<T, S>
   create?: (signal?: AbortSignal) => Promise<void>
 }
@@ -26,8 +27,6 @@ export interface Proposal<T, S> {
   encoded: Bytes[]
   /** The state after the events. */
   state: S
-  /** `fold` has returned nothing for one of the events. */
-  losesState: boolean
 }
 
 /** A state on which a command decides. */
@@ -107,32 +106,27 @@ export class Participant<T, S> {
   propose(events: T[]): Proposal<T, S> {
     const { reducer, endpoint } = this.#context.cache
     const encoded = events.map((event) => endpoint.codec.encode(event))
-    let losesState = false
-    const fold = (state: S, event: T) => {
-      const next = reducer.fold(state, event)
-      losesState ||= isLost(state, next)
-      return next
-    }
-    const state = foldEncoded(endpoint, { ...reducer, fold }, this.folded.state, encoded)
-    return { participant: this, events, encoded, state, losesState }
+    const state = foldEncoded(endpoint, reducer, this.folded.state, encoded)
+    return { participant: this, events, encoded, state }
   }
 
+  /** Throws if a retention rule could discard the events that follow. */
   async protectFromRule(): Promise<void> {
-    await this.#context.publisher?.protectFromRule(this.folded, this.#request.signal)
+    const { guard, publisher } = this.#context
+    if (!guard.isNeeded) return
+    const request = { ...this.#request, pin: this.endpoint.pin }
+    if (await guard.protect(request)) await publisher?.onEmptySnapshot(request)
   }
 
   /** Goes on behind stored events. `offset` is that of the response. */
-  async advance({ encoded, state, losesState }: Proposal<T, S>, offset: string): Promise<void> {
+  async advance({ encoded, state }: Proposal<T, S>, offset: string): Promise<void> {
     const { cache } = this.#context
-    const { reducer, endpoint } = cache
     const before = this.folded
-    const end = Number(before.offset) + endpoint.codec.lengthOf(encoded)
+    const end = Number(before.offset) + cache.endpoint.codec.lengthOf(encoded)
     // The response to a retry has the tail, which can be after the events of other writers.
     if (Number(offset) !== end) return this.catchUp()
     const eventCount = (before.eventCount ?? 0) + encoded.length
-    const describe = () => `an event after offset ${before.offset} of ${endpoint.path.name}`
-    const lostAt = before.lostAt ?? (losesState ? reducer.reportLoss?.(describe) : undefined)
-    this.#continueWith(cache.keep({ ...before, state, offset, eventCount, lostAt }))
+    this.#continueWith(cache.keep({ ...before, state, offset, eventCount }))
   }
 
   #continueWith(folded: Folded<S>): void {

@@ -13,7 +13,7 @@ export function isUsable<T, S>(
 ): boolean {
   const { origin, incarnation, offset, state } = preloaded
   if (!origin || !incarnation || !offset) {
-    return warn("pass the whole result of load(), and give the definition a name")
+    return warn("pass the whole result of load()")
   }
   if (findDifference({ ...origin }, originOf(endpoint, definition)) !== undefined) return false
   try {

@@ -1,11 +1,11 @@
 /** Publishes the snapshots of a state handle. It replaces only a snapshot whose label it knows. */
 
 import type { Endpoint } from "../endpoint.js"
-import { HeadwaterError, hasCode, hasStatus } from "../errors.js"
+import { hasCode, hasStatus } from "../errors.js"
 import type { Request } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import { Pin } from "../pin.js"
-import { discardsMessages, hasPlaceholder, publishEmptySnapshot } from "../read/retention.js"
+import { hasPlaceholder } from "../read/retention.js"
 import { withDeadline } from "../signals.js"
 import { type SnapshotRule, snapshotThreshold } from "../snapshot-rule.js"
 import { type AnyStateDefinition, encodeSnapshot, reducerOf } from "./definition.js"
@@ -18,7 +18,7 @@ import {
   SNAPSHOT_TYPE_HEADER,
   snapshotType,
 } from "./label.js"
-import { explainLoss } from "./loss.js"
+import type { RuleGuard } from "./rule-guard.js"
 
 const RULE: SnapshotRule = { minBytes: 8 << 10, maxSizeRatio: 1 }
 /** A call waits so long for a request, plus the time of an upload at `UPLOAD_BYTES_PER_MS`. */
@@ -38,11 +38,6 @@ interface Visible {
   placeholder?: boolean
 }
 
-interface Info {
-  snapshot: Visible | null
-  retention_rule?: string
-}
-
 export class Publisher<T, S> {
   readonly #endpoint: Endpoint<T>
   readonly #definition: AnyStateDefinition<T, S>
@@ -57,9 +52,8 @@ export class Publisher<T, S> {
   #eventsAtAttempt = 0
   #hasReportedOwner = false
   #hasLostRace = false
-  #mustCheckRule = false
-  /** Null if the bootstrap has not named it. */
-  #retentionRule: string | null = null
+  /** Loads do not repeat a refused request for the empty snapshot. Updates do, and then fail. */
+  #wasRefused = false
 
   constructor(
     endpoint: Endpoint<T>,
@@ -79,30 +73,33 @@ export class Publisher<T, S> {
     this.#visible = visibleIn(headers, headers.get(SNAPSHOT_TYPE_HEADER), bytes)
     this.#notBefore = 0
     this.#eventsAtAttempt = 0
-    this.#mustCheckRule = this.#visible === null
-    this.#retentionRule = headers.get("stream-retention")
+    this.#wasRefused = false
   }
 
-  /** Makes a retention rule wait for the first snapshot. Never rejects. */
-  async protectFromRule({ incarnation }: Folded<S>, signal?: AbortSignal): Promise<void> {
-    if (!this.#mustCheckRule) return
+  /** Makes a retention rule wait for the first snapshot, even without an update. Never rejects. */
+  async protectFromRule(
+    guard: RuleGuard<T>,
+    { incarnation }: Folded<S>,
+    signal?: AbortSignal,
+  ): Promise<void> {
+    if (!guard.isNeeded || this.#wasRefused) return
     const request = { pin: new Pin(incarnation), retryForMs: 0, signal }
     try {
-      const rule = this.#retentionRule ?? (await this.#fetchVisible(request)).retention_rule
-      if (!this.#visible && discardsMessages(rule)) {
-        await withDeadline(DEADLINE_MS, signal, (deadline) =>
-          publishEmptySnapshot(this.#endpoint, { ...request, signal: deadline }),
-        )
-        await this.#fetchVisible(request)
-      }
-      this.#mustCheckRule = false
+      const protect = (deadline: AbortSignal) => guard.protect({ ...request, signal: deadline })
+      if (await withDeadline(DEADLINE_MS, signal, protect)) await this.onEmptySnapshot(request)
     } catch (error) {
-      const isRefused = error instanceof HeadwaterError && REFUSED_STATUSES.includes(error.status)
       // The next caller's credential may allow it.
       const isCallersFault = this.#endpoint.connection.credentialVaries && hasStatus(error, 403)
-      if (isRefused && !isCallersFault) this.#mustCheckRule = false
+      this.#wasRefused = hasStatus(error, ...REFUSED_STATUSES) && !isCallersFault
       if (!signal?.aborted) this.#report(error).catch(console.error)
     }
+  }
+
+  /** Another snapshot, or the placeholder of the rule, may have come first. Never rejects. */
+  async onEmptySnapshot(request: Request): Promise<void> {
+    await this.#fetchVisible({ ...request, retryForMs: 0 }).catch(() => {
+      this.#visible = undefined
+    })
   }
 
   /** Never rejects. */
@@ -169,8 +166,7 @@ export class Publisher<T, S> {
     return firstOf(states(endpoint, reducerOf(this.#definition), undefined, request))
   }
 
-  async #publish({ state, offset, lostAt }: Folded<S>, request: Request): Promise<void> {
-    if (lostAt) throw new TypeError(explainLoss(lostAt))
+  async #publish({ state, offset }: Folded<S>, request: Request): Promise<void> {
     const { connection, path } = this.#endpoint
     const body = encodeSnapshot(this.#definition, state)
     this.#notBefore = Number(offset) + snapshotThreshold(body.length, RULE)
@@ -191,13 +187,16 @@ export class Publisher<T, S> {
     }
   }
 
-  async #fetchVisible(request: Request): Promise<Info> {
+  async #fetchVisible(request: Request): Promise<void> {
     const { connection, path } = this.#endpoint
     const info = await withDeadline(DEADLINE_MS, request.signal, (signal) =>
-      connection.open(`${path.resources}/info`, { ...request, signal }, readJson<Info>),
+      connection.open(
+        `${path.resources}/info`,
+        { ...request, signal },
+        readJson<{ snapshot: Visible | null }>,
+      ),
     )
     this.#visible = info.snapshot
-    return info
   }
 
   /** Rejects if the application's function throws or rejects. */

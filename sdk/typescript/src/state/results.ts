@@ -9,7 +9,7 @@ import { clone } from "./values.js"
 const MIN_DEFERRED_OBJECTS = 500
 
 export class Results<T, S> {
-  readonly #origin?: StateOrigin
+  readonly #origin: StateOrigin
   readonly #isImmutable: boolean
   #objectsInLastCopy = 0
 
@@ -40,7 +40,7 @@ export class Results<T, S> {
   }
 
   #positionOf({ offset, incarnation }: Folded<S>): Omit<Loaded<S>, "state"> {
-    return { offset, incarnation, ...(this.#origin && { origin: { ...this.#origin } }) }
+    return { offset, incarnation, origin: { ...this.#origin } }
   }
 
   #copy(state: S): S {

@@ -2,21 +2,14 @@
 
 import { jsonBody } from "../codec.js"
 import type { Request } from "../http/connection.js"
+import { lostContent } from "../json.js"
 import { isObject, tagOf } from "./values.js"
 
 export function snapshotBody(state: unknown): Pick<Request, "headers" | "body"> {
   const bytes = bytesOf(state)
   if (bytes) return { body: bytes.slice() }
-  if (losesContent(state)) {
-    throw new TypeError(
-      `JSON drops the content of a ${tagOf(state)}: publish an array or an object`,
-    )
-  }
-  const request = jsonBody(state)
-  const lost = findLostMember(state)
-  // A program may not need the member.
-  if (lost) console.warn(`headwater: the snapshot has {} in place of ${lost}`)
-  return request
+  if (losesContent(state)) throw lostContent(state)
+  return jsonBody(state)
 }
 
 function bytesOf(state: unknown): Uint8Array | undefined {
@@ -28,17 +21,8 @@ function bytesOf(state: unknown): Uint8Array | undefined {
 }
 
 /** True for a built-in object that JSON writes as `{}`, such as a map, a blob or a promise. */
-function losesContent(value: unknown): boolean {
+function losesContent(value: unknown): value is object {
   if (!isObject(value) || Array.isArray(value) || tagOf(value) === "Object") return false
   const { size, byteLength } = value as { size?: number; byteLength?: number }
   return (size ?? byteLength) !== 0 && JSON.stringify(value) === "{}"
-}
-
-function findLostMember(state: unknown): string | undefined {
-  let lost: string | undefined
-  JSON.stringify(state, (name, value) => {
-    if (losesContent(value)) lost ??= `the ${tagOf(value)} "${name}"`
-    return value
-  })
-  return lost
 }

@@ -1,17 +1,16 @@
 /** Finds the messages that an earlier append with an idempotency key has stored. */
 
-import { PRODUCER_ID_HEADER } from "@durable-streams/client"
 import type { Endpoint } from "../endpoint.js"
-import { HeadwaterError, hasCode, hasStatus, ignore, isTimeout, STREAM_ENDED } from "../errors.js"
+import { HeadwaterError, hasCode, ignore, isTimeout, STREAM_ENDED } from "../errors.js"
 import { FRAMES_TYPE } from "../frames.js"
+import { PRODUCER_ID_HEADER } from "../headers.js"
 import type { Request } from "../http/connection.js"
-import { type Incoming, readJson } from "../http/exchange.js"
+import { type Incoming, readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
-import { type ReadOptions, read } from "../read/reader.js"
+import { read } from "../read/reader.js"
 import { childController, throwIfAborted, withDeadline } from "../signals.js"
 import { encodeId } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
-import { isRealFailure } from "./network-failure.js"
 
 /** A proxy may never respond to a request that it does not know. */
 const DEADLINE_MS = 3000
@@ -21,55 +20,54 @@ const MAX_ROUNDS = 3
 const MAX_ROUNDS_IF_STORED = 6
 
 /** Without `records`, the server does not say where the messages are. */
-export interface StoredKey extends Pick<Appended, "records"> {
-  /** The last error of `/producers`, if only a bootstrap has found the key. */
-  failure?: unknown
-}
+export type StoredKey = Pick<Appended, "records">
+
+/** Neither request has said whether the key is stored, and a retry would not help. */
+type Unknown = { failure: unknown }
 
 interface Producers {
   producers: { producer_id: string; record_start?: number | null; record_next?: number | null }[]
 }
 
 /**
- * Undefined if the key is not stored, or if the credential or a proxy does not let us ask.
- * Throws in an outage. Each round asks `/producers`, and after a failure a bootstrap.
+ * Undefined if the key is not stored. Throws if neither request can tell.
+ * Each round asks `/producers`, and after a failure a bootstrap.
  */
 export async function findKey<T>(
   endpoint: Endpoint<T>,
   key: string,
-  request: Pick<Request, "signal" | "retryForMs" | "onRetry">,
+  request: Pick<Request, "signal" | "retryForMs">,
 ): Promise<StoredKey | undefined> {
   const { signal } = request
   let isStored: boolean | undefined
   let rounds = 0
-  const afterFailure = async (error: unknown): Promise<StoredKey | undefined> => {
+  const afterFailure = async (error: unknown): Promise<StoredKey | Unknown | undefined> => {
     throwIfAborted(signal)
     if (!isFailedLookup(error)) throw error
-    if (hasStatus(error, 403) && hasServerCode(error)) return isStored ? {} : undefined
-    isStored ??= await askBootstrap(endpoint, key, signal).catch((failure) => {
-      // A mock that refuses `/producers` need not serve a second bootstrap.
-      const isOutage = isTemporary(error) ? isTemporary(failure) : isRealFailure(failure)
-      if (isOutage || !isFailedLookup(failure)) throw failure
-      warnOfUnknownKey(endpoint, failure, "repeat it with the same key")
-      return undefined
-    })
+    let failure: unknown = error
+    try {
+      isStored ??= await askBootstrap(endpoint, key, signal)
+    } catch (second) {
+      if (isTemporary(second) || !isFailedLookup(second)) throw second
+      failure = second
+    }
     if (isStored === false) return undefined
     if (isTemporary(error)) {
       const maxRounds = isStored && !isTimeout(error) ? MAX_ROUNDS_IF_STORED : MAX_ROUNDS
       if (hasServerCode(error) || ++rounds < maxRounds) throw error
-      if (!isStored)
-        warnOfUnknownKey(endpoint, error, "let your proxy pass on GET {stream}/producers")
     }
-    return isStored ? { failure: error } : undefined
+    return isStored ? {} : { failure }
   }
   const round = () =>
     withDeadline(DEADLINE_MS, signal, (deadline) => askProducers(endpoint, key, deadline)).catch(
       afterFailure,
     )
   try {
-    return await endpoint.connection.retry({ ...request, isOptional: true }, round)
+    const result = await endpoint.connection.retry({ ...request, isOptional: true }, round)
+    if (result && "failure" in result) throw result.failure
+    return result
   } catch (error) {
-    if (isStored && isTemporary(error)) return { failure: error }
+    if (isStored && isTemporary(error)) return {}
     throw error
   }
 }
@@ -79,11 +77,6 @@ const isFailedLookup = (error: unknown): error is HeadwaterError =>
 
 const hasServerCode = (error: HeadwaterError): boolean =>
   !hasCode(error, "UNREACHABLE", `HTTP_${error.status}`)
-
-export function warnOfUnknownKey<T>({ path }: Endpoint<T>, error: unknown, advice: string): void {
-  const problem = `a refused command on ${path.name} may be a duplicate (${error})`
-  console.warn(`headwater: ${problem}: ${advice}`)
-}
 
 /** Whether the key is stored. Undefined if the response does not say. */
 async function askBootstrap<T>(
@@ -125,19 +118,11 @@ export async function storedMessages<T>(
   signal?: AbortSignal,
 ): Promise<T[]> {
   if (!records) return []
-  return take(endpoint, { record: records.start, signal }, records.next - records.start)
-}
-
-/** The first messages from a position on. None if they are discarded. */
-export async function take<T>(
-  endpoint: Endpoint<T>,
-  from: ReadOptions,
-  count: number,
-): Promise<T[]> {
+  const count = records.next - records.start
   let taken: T[] = []
   if (!(count > 0)) return taken
   try {
-    for await (const { messages } of read(endpoint, from)) {
+    for await (const { messages } of read(endpoint, { record: records.start, signal })) {
       taken = taken.concat(messages.slice(0, count - taken.length))
       if (taken.length === count) break
     }

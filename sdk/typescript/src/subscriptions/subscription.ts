@@ -2,7 +2,7 @@
 
 import { jsonBody } from "../codec.js"
 import type { CallOptions } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import { listingPages } from "../http/listing.js"
 import { encodeSegment } from "../path.js"
 import type { Session } from "../session.js"

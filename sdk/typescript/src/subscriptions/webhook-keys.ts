@@ -2,7 +2,7 @@
 
 import { Timeout, unreachable } from "../errors.js"
 import type { Connection } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import { isolatesRequests } from "../runtime.js"
 import { sleep } from "../signals.js"
 

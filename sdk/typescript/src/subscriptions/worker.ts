@@ -4,7 +4,7 @@ import { Codec, JSON_TYPE, jsonBody } from "../codec.js"
 import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse, hasCode, ignore, STREAM_ENDED } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import { Backoff } from "../http/retry.js"
 import { parsePath } from "../path.js"
 import { Pin } from "../pin.js"
@@ -12,6 +12,7 @@ import { type Batch, batches, read } from "../read/reader.js"
 import type { Session } from "../session.js"
 import { childController, sleep, unlessAborted } from "../signals.js"
 import { randomId } from "../write/producer.js"
+import { HandlerSignal } from "./handler-signal.js"
 import { sharedAcks } from "./shared-acks.js"
 import { type Cursor, toWake, type Wake, type WireWake } from "./wake.js"
 
@@ -21,7 +22,10 @@ const DEFAULT_LEASE_MS = 30_000
 const NOTHING_TO_CLAIM = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"]
 const WAKE_ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID"]
 
-/** Processes a batch of stream `id`. `signal` aborts when the worker stops or loses its lease. */
+/**
+ * Processes a batch of stream `id`. `signal` aborts if the worker stops or loses its lease meanwhile.
+ * If the handler then reads the signal's `aborted` or `reason`, its batch is not acknowledged.
+ */
 export type Handler<T> = (batch: Batch<T> & { id: string }, signal: AbortSignal) => unknown
 
 /** The options of `Subscription.process`. */
@@ -137,11 +141,13 @@ export class Worker {
     const handled = new Map<string, Promise<Ack[]>>()
     const handle = (batch: Batch<T> & { id: string }) => {
       signal.throwIfAborted()
-      const result = Promise.resolve(handler(batch, signal))
+      const own = new HandlerSignal(signal)
+      const result = new Promise((resolve) => resolve(handler(batch, own.signal)))
       const acks = result.then(
-        () => [ackOf(batch.id, batch)],
+        () => (own.hasSeenStop ? [] : [ackOf(batch.id, batch)]),
         () => [],
       )
+      void acks.then(own.release)
       handled.set(batch.id, acks)
       return unlessAborted(result, signal)
     }

@@ -1,17 +1,17 @@
 /** An append of encoded messages, with its retries. */
 
+import { utf8 } from "../codec.js"
+import { type Endpoint, nextOffset } from "../endpoint.js"
+import { ForeignResponse, refusal } from "../errors.js"
+import { type Bytes, byteLength, concat, frame } from "../frames.js"
 import {
   PRODUCER_EPOCH_HEADER,
   PRODUCER_ID_HEADER,
   PRODUCER_SEQ_HEADER,
   STREAM_CLOSED_HEADER,
-} from "@durable-streams/client"
-import { utf8 } from "../codec.js"
-import { type Endpoint, nextOffset } from "../endpoint.js"
-import { ForeignResponse, refusal } from "../errors.js"
-import { type Bytes, byteLength, concat, frame } from "../frames.js"
+} from "../headers.js"
 import type { Request } from "../http/connection.js"
-import { type Incoming, readAll, readJson } from "../http/exchange.js"
+import { type Incoming, readAll, readJson } from "../http/incoming.js"
 import { replaced } from "../pin.js"
 import { encodeId, type Producer } from "./producer.js"
 import { type Appended, MAX_SHARED_BYTES } from "./shared-append.js"
@@ -219,12 +219,14 @@ async function readAppended(incoming: Incoming): Promise<Appended> {
   return {
     offset: nextOffset(headers),
     isDuplicate: incoming.status === 204 && headers.has(PRODUCER_SEQ_HEADER),
+    sequence: Number(headers.get(PRODUCER_SEQ_HEADER) ?? NaN),
     records: { start: record("start"), next: record("next") },
   }
 }
 
 async function readBatch(incoming: Incoming, wasShared: boolean): Promise<Appended> {
   let offset = ""
+  let firstOffset: string | undefined
   let isDuplicate = false
   for (const result of await readJson<FrameResult[]>(incoming)) {
     if (!result?.status) throw new ForeignResponse("has no result for a message")
@@ -233,6 +235,7 @@ async function readBatch(incoming: Incoming, wasShared: boolean): Promise<Append
     // A frame that the server stores now ends behind the previous one.
     isDuplicate = result.stream_next_offset === offset
     offset = result.stream_next_offset
+    firstOffset ??= offset
   }
-  return { offset, isDuplicate }
+  return { offset, firstOffset, isDuplicate }
 }

@@ -2,7 +2,7 @@
 
 import { FRAMES_TYPE } from "../frames.js"
 import type { Request } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { readJson } from "../http/incoming.js"
 import { append, elementOf, type StreamAppend } from "./append.js"
 import type { Producer } from "./producer.js"
 import { type Appended, framedBody, type Result, toAppended } from "./shared-append.js"

@@ -1,10 +1,11 @@
 /** The request that creates a stream. */
 
-import { STREAM_TTL_HEADER } from "@durable-streams/client"
 import { asciiJson } from "../codec.js"
 import { type Endpoint, nextOffset } from "../endpoint.js"
 import { hasCode } from "../errors.js"
+import { STREAM_TTL_HEADER } from "../headers.js"
 import type { CallOptions } from "../http/connection.js"
+import { type Incoming, readAll } from "../http/incoming.js"
 import { jsonArray } from "./append.js"
 
 /** The options of `stream.create`. */
@@ -51,8 +52,8 @@ export async function createWith<T>(
   const settings = configuration({ ttlSeconds, retentionRule: "none" })
   const headers = { "content-type": codec.contentType, ...settings }
   const body = jsonArray([codec.encode(message)])
-  const response = await connection.send(path.encoded, { method: "PUT", headers, body })
-  return nextOffset(response.headers)
+  const consume = async (incoming: Incoming) => nextOffset((await readAll(incoming)).headers)
+  return connection.open(path.encoded, { method: "PUT", headers, body }, consume)
 }
 
 export function configuration({ attrs, ttlSeconds, retentionRule }: CreateOptions) {

@@ -4,14 +4,10 @@
  * without a producer passes only batches that it has never sent, and waits for the result.
  */
 
-import {
-  PRODUCER_EPOCH_HEADER,
-  PRODUCER_ID_HEADER,
-  PRODUCER_SEQ_HEADER,
-} from "@durable-streams/client"
 import type { Endpoint } from "../endpoint.js"
 import { type Bytes, concat, frame } from "../frames.js"
-import { readJson } from "../http/exchange.js"
+import { PRODUCER_EPOCH_HEADER, PRODUCER_ID_HEADER, PRODUCER_SEQ_HEADER } from "../headers.js"
+import { readJson } from "../http/incoming.js"
 import { jsonArray } from "./append.js"
 import { page } from "./page-exit.js"
 import { encodeId, type Producer } from "./producer.js"
@@ -28,6 +24,8 @@ export interface Batch {
   cost: number
   /** Whether a `keepalive` request with it is in flight. */
   outlivesPage?: boolean
+  /** Whether a copy may have stored it, at any time since. */
+  isCopied?: boolean
   /** Whether a request with it has begun, so that the server may have it. */
   isSent?: boolean
   /** Set if a copy is sent in place of the writer's own request: whether that has stored it. */
@@ -56,7 +54,7 @@ export async function sendCopy<T>(
   )
   const body = concat(appends.map(frame))
   const request = { method: "POST", headers, body, pin, signal, keepalive: true, retryForMs: 0 }
-  for (const batch of batches) batch.outlivesPage = true
+  for (const batch of batches) batch.outlivesPage = batch.isCopied = true
   const url = `${path.resources}/append-batch`
   const response = connection.open(url, request, readJson<{ status: number }[]>)
   await page.reserve(body.length, response).catch(() => {})

@@ -4,7 +4,7 @@ import { utf8 } from "../codec.js"
 import { ForeignResponse, hasStatus, refusal } from "../errors.js"
 import { type Bytes, byteLength, concat, FRAMES_TYPE, frame } from "../frames.js"
 import type { Connection } from "../http/connection.js"
-import { type Incoming, readJson } from "../http/exchange.js"
+import { type Incoming, readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
 import type { Suspensions } from "../http/suspensions.js"
 import { afterPendingIo, hasFewConnections, isolatesRequests } from "../runtime.js"
@@ -32,6 +32,10 @@ export interface Appended {
   isDuplicate?: boolean
   /** On JSON streams: the numbers of the first record, and of the one behind the last. */
   records?: { start: number; next: number }
+  /** The highest number of the producer that the server has accepted. */
+  sequence?: number
+  /** For `append-batch`: the offset in the result of the first message. */
+  firstOffset?: string
 }
 
 /** One attempt of an append, in both forms. */
@@ -210,6 +214,7 @@ export function toAppended(result?: Result): Appended {
     offset: result.next_offset,
     incarnation: result.incarnation,
     isDuplicate: result.duplicate === true,
+    sequence: Number(result.producer_seq),
     records: { start: Number(record_start), next: Number(record_next) },
   }
 }

@@ -1,7 +1,7 @@
-import { STREAM_OFFSET_HEADER } from "@durable-streams/client"
 import { type Endpoint, pinned } from "../endpoint.js"
 import { HeadwaterError, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
+import { STREAM_OFFSET_HEADER } from "../headers.js"
 import type { Request } from "../http/connection.js"
 import { childController, requireSignal } from "../signals.js"
 import { type AppendRequest, append } from "./append.js"
@@ -9,6 +9,7 @@ import { endOfDuplicate } from "./duplicate.js"
 import { type Batch, costOf, sendCopy } from "./keepalive-copy.js"
 import { KEEPALIVE_BYTES, page } from "./page-exit.js"
 import type { Producer } from "./producer.js"
+import type { Appended } from "./shared-append.js"
 
 const BATCH_MESSAGES = 4096
 const BATCH_BYTES = 1 << 20
@@ -19,7 +20,10 @@ export const CLOSE_TIMEOUT_MS = 10_000
 export interface WriterOptions {
   /** Fences off writers with this id and a lower epoch. With `null`, retries can store twice. */
   producerId?: string | null
-  /** Must be higher for each new writer with the same `producerId`. Default: `Date.now()`. */
+  /**
+   * Must be higher for each new writer with the same `producerId`, or the writer fails with
+   * `PRODUCER_FENCED`. Default: `Date.now()`.
+   */
   epoch?: number
   /** `append` throws `QUEUE_FULL` beyond this many unsent bytes. Default: 32 MiB. */
   maxQueueBytes?: number
@@ -29,7 +33,10 @@ export interface WriterOptions {
   retryForMs?: number
   /** Cancels at once, which is a failure if messages are queued. `close` sends them first. */
   signal?: AbortSignal
-  /** Gets the writer's failure, and `UNSENT` if a browser tab closes with more than it can send. */
+  /**
+   * Gets the writer's failure, and `UNSENT` if a browser tab closes with more than it can send.
+   * Default: `console.error`, unless a call of `flush` or `close` is waiting to throw the failure.
+   */
   onError?: (error: unknown) => void
   /** @internal The text of `QUEUE_FULL`, for a caller that does not have the writer's options. */
   explainFull?: (messageBytes: number, limit: number) => string
@@ -61,6 +68,8 @@ export class Writer<T> {
   #knownEnd?: string
   #isPrepared = false
   #isClosed = false
+  /** Whether a call of `flush` waits for `#sending`. */
+  #isAwaited = false
   #sending?: Promise<void>
   #requests?: AbortController
   #failure?: { error: unknown }
@@ -124,6 +133,7 @@ export class Writer<T> {
 
   /** Waits until all messages are stored. */
   async flush(): Promise<void> {
+    if (this.#sending) this.#isAwaited = true
     await this.#sending
     if (this.#failure) throw this.#failure.error
   }
@@ -205,7 +215,9 @@ export class Writer<T> {
     this.#sending = undefined
     stopListening()
     requests.abort()
-    if (this.#failure) this.#report(this.#failure.error)
+    const mustReport = this.#options.onError || !this.#isAwaited
+    this.#isAwaited = false
+    if (this.#failure && mustReport) this.#report(this.#failure.error)
   }
 
   async #sendBatches(signal: AbortSignal) {
@@ -236,7 +248,9 @@ export class Writer<T> {
   async #prepare(request: Request) {
     const { prepare } = this.#options
     if (prepare) await prepare(this.#endpoint, request)
-    else this.#knownEnd = await fetchIncarnation(this.#endpoint, request)
+    else if (!this.incarnation || this.#isNamed) {
+      this.#knownEnd = await fetchTail(this.#endpoint, request)
+    }
   }
 
   /** Returns the offset behind the batch, if that can be found. */
@@ -249,9 +263,25 @@ export class Writer<T> {
     batch.outlivesPage ||= keepalive
     const request = { ...base, keepalive, alone }
     const appended = await append(this.#endpoint, messages, request, producer && { ...producer })
-    if (!appended.isDuplicate) return appended.offset
     const duplicate = { messages, nextRecord: appended.records?.next, knownEnd: this.#knownEnd }
-    return endOfDuplicate(this.#endpoint, duplicate, base.signal)
+    const end = appended.isDuplicate
+      ? await endOfDuplicate(this.#endpoint, duplicate, base.signal)
+      : appended.offset
+    if (this.#isNamed && this.#repeatsEarlierWriter(batch, appended, end)) throw reusedEpoch()
+    return end
+  }
+
+  get #isNamed(): boolean {
+    return typeof this.#options.producerId === "string"
+  }
+
+  /** A retry or a proxy can repeat a batch too, but that ends behind the tail from before it. */
+  #repeatsEarlierWriter(batch: Batch, appended: Appended, end?: string): boolean {
+    const { offset, firstOffset = offset, sequence } = appended
+    if (Number(sequence) >= Number(this.#producer?.sequence)) return true
+    // A copy can have overtaken the request for the tail.
+    if (batch.isCopied) return false
+    return [firstOffset, end].some((reached) => Number(reached) <= Number(this.#knownEnd))
   }
 
   /** Fixes the messages and producer numbers of the next append. It has one message at least. */
@@ -273,7 +303,8 @@ export class Writer<T> {
 
   #report(error: unknown) {
     try {
-      this.#options.onError?.(error)
+      const { onError = console.error } = this.#options
+      onError(error)
     } catch (thrown) {
       console.error(thrown)
     }
@@ -286,17 +317,19 @@ function explainFullQueue(messageBytes: number, limit: number): string {
   return `a message of ${messageBytes} bytes is larger than the whole queue of ${limit} bytes`
 }
 
+function reusedEpoch(): HeadwaterError {
+  const cause = "an earlier writer has used this producer id and epoch"
+  const detail = `${cause}, so the server drops these messages as duplicates: use a higher epoch`
+  return new HeadwaterError(403, "PRODUCER_FENCED", detail)
+}
+
 /** The server has not acknowledged some messages, and the client may never send them again. */
 export function unsentError(reason: string): HeadwaterError {
   return new HeadwaterError(0, "UNSENT", `the last messages may not be stored: ${reason}`)
 }
 
-/**
- * Pins the retries of the first append too, and returns the tail if it has asked for it.
- * A credential that cannot read goes on without.
- */
-async function fetchIncarnation<T>({ connection, path, pin }: Endpoint<T>, request: Request) {
-  if (pin?.incarnation) return undefined
+/** Also pins the retries of the first append. A credential that cannot read goes on without. */
+async function fetchTail<T>({ connection, path, pin }: Endpoint<T>, request: Request) {
   try {
     const { headers } = await connection.send(path.encoded, { ...request, method: "HEAD", pin })
     return headers.get(STREAM_OFFSET_HEADER) ?? undefined

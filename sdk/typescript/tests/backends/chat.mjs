@@ -8,7 +8,7 @@ import { drainAnswers, Headwater } from "headwater-client"
 import { ChatStore } from "headwater-client/ai"
 
 const bucket = new Headwater(process.argv[2]).bucket("demo")
-const chats = new ChatStore(bucket, { onError() {} })
+const chats = new ChatStore(bucket, { authorize: () => true, onError() {} })
 
 async function* model(last) {
   const text = last.role === "user" ? last.parts[0].text : "results"

@@ -1,0 +1,78 @@
+/** A successful response, and the ways to read its body. */
+
+import { parseJson } from "../codec.js"
+import { ForeignResponse, unreachable } from "../errors.js"
+import { concat } from "../frames.js"
+
+export interface Incoming {
+  status: number
+  headers: Headers
+  chunks: AsyncGenerator<Uint8Array, void>
+  /** Closes the response, even if `chunks` has not been started. */
+  cancel: () => void
+  /** The response itself, if its body is not a stream. */
+  buffered?: Response
+  /** The body, if the check of its form has read it. */
+  whole?: { bytes: Uint8Array; json?: unknown }
+  isRedirected?: boolean
+  /** The token with which the request was sent. */
+  token?: string | null
+}
+
+/** Reads the body, and keeps it for the caller. */
+export async function keepBody(incoming: Incoming): Promise<Uint8Array> {
+  incoming.whole ??= { bytes: (await readAll(incoming)).body }
+  return incoming.whole.bytes
+}
+
+/** The rest of a response, whose body is read on demand. */
+export function toResponse({
+  status,
+  headers,
+  chunks,
+  cancel,
+  buffered,
+  whole,
+}: Incoming): Response {
+  // React Native's `Response` does not decode bytes as UTF-8.
+  if (whole) {
+    const text = whole.bytes.length === 0 ? null : new TextDecoder().decode(whole.bytes)
+    return new Response(text, { status, headers })
+  }
+  if (buffered) {
+    // Without a `body` it is complete, so this only removes the listener from the caller's signal.
+    if (!buffered.body) cancel()
+    return buffered
+  }
+  const body = new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      const { done, value } = await chunks.next()
+      if (done) controller.close()
+      else controller.enqueue(value)
+    },
+    cancel,
+  })
+  return new Response(status === 204 ? null : body, { status, headers })
+}
+
+export async function readAll({ headers, chunks, whole }: Incoming) {
+  const parts = whole ? [whole.bytes] : []
+  for await (const chunk of chunks) parts.push(chunk)
+  return { headers, body: concat(parts) }
+}
+
+export async function readJson<T>(incoming: Incoming): Promise<T> {
+  if (incoming.whole?.json) return incoming.whole.json as T
+  const { headers, body } = await readAll(incoming)
+  if (!headers.get("content-type")?.includes("json")) throw new ForeignResponse("is not JSON")
+  return parseComplete(body)
+}
+
+export function parseComplete<T>(body: Uint8Array): T {
+  try {
+    return parseJson(body)
+  } catch (cause) {
+    // Without keep-alive, a response that breaks off can look complete.
+    throw unreachable(cause)
+  }
+}
