@@ -214,17 +214,4 @@ export default {
     await Promise.all(appends)
     assert.ok(waitedMs >= 250 + 500 + 1000, `${waitedMs}`)
   },
-
-  async "a repeated update does not return what was never stored"({ client, stream, stored }) {
-    const [call, path] = [await client(), await stream()]
-    assert.equal(await call("update", { path, key: "request-1" }), 1)
-    assert.equal(await call("update", { path, key: "request-1" }), 1)
-    assert.deepEqual(await stored(path), [{ seat: 1 }])
-  },
-
-  async "an update returns its events if its response is lost"({ client, proxy, stream }) {
-    const [call, path] = [await client(), await stream()]
-    proxy.inject(/^POST/, afterServer(drop))
-    assert.equal(await call("update", { path, key: "request-1" }), 1)
-  },
 }

@@ -66,7 +66,29 @@ const forEachLiveRead = Object.entries({ SSE: true, "long-polls": false }).map(
   ],
 )
 
+const forEachLongCall = Object.entries({
+  follower: async (call, path, { append }) => {
+    await append(path, 1)
+    await receives(call("follow", { path }), [1])
+  },
+  writer: async (call, path, { stored }) => {
+    await call("write", { path, messages: [1] })
+    assert.deepEqual(await stored(path), [1])
+  },
+}).map(([name, run]) => [
+  `by default, a ${name} outlasts a failing token function and an expired token`,
+  async (context) => {
+    // Rust caches the token by default, and a writer ends if the server refuses a new one.
+    const isRenewed = name === "follower" || !process.env.CLIENT.startsWith("rust")
+    const expired = isRenewed ? send(200, "hw_expired") : undefined
+    const { token_url } = await context.tokenEndpoint(refuse(500), expired)
+    const call = await context.client({ token_url, default_cache: true })
+    await run(call, await context.stream(), context)
+  },
+])
+
 export default {
+  ...Object.fromEntries(forEachLongCall),
   ...Object.fromEntries(forEachFailure),
   ...Object.fromEntries(forEachLiveRead),
 

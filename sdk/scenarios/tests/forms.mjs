@@ -4,7 +4,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { startServer } from "../../../tests/support/server.mjs"
-import { findMismatch } from "../../typescript/dist/http/exchange.js"
+import { requireOwnSuccess } from "../../typescript/dist/http/foreign.js"
 import { formOf, routeOf } from "../../typescript/dist/http/forms.js"
 import { startDriver } from "./driver.mjs"
 
@@ -12,8 +12,7 @@ const UNKNOWN = "no web page"
 
 /** The routes on which the tables differ, with the forms of TypeScript, Python and Rust. */
 const DIFFERENCES = [
-  // The server's response fits all three. A stricter table would refuse mocks that work today, and
-  // a laxer one would accept responses that are now reported as foreign.
+  // The server's response fits all three.
   [/^POST \/-\/links$/, ["{expires_at_ms} {token} {url}", "{expires_at_ms}", "{url}"]],
   [/^POST \/-\/keys$/, ["{key_id} {token}", "{key_id}", "{key_id}"]],
   [/^POST .*\/claim$/, ["{streams} {wake_id}", "{wake_id}", "{wake_id}"]],
@@ -41,7 +40,7 @@ const DIFFERENCES = [
   [/^(GET|POST|DELETE) \/-\/split$/, [UNKNOWN, UNKNOWN, "{phase}"]],
   [/^POST \/-\/split\/plan$/, [UNKNOWN, UNKNOWN, "{objects}"]],
   [/^(PUT|POST) .*\/restore$/, [UNKNOWN, UNKNOWN, "receipt"]],
-  [/^PUT .*\/restore\/snapshot\//, [UNKNOWN, UNKNOWN, "status 204"]],
+  [/^PUT .*\/restore\/snapshot\//, [UNKNOWN, UNKNOWN, "receipt"]],
 ]
 
 const response = (status, headers = {}, body = "") => ({ status, headers, body })
@@ -57,9 +56,7 @@ const samplesWith = (members) => [
   {
     ...Object.fromEntries(members.map((name) => [`{${name}}`, json({ [name]: 1 })])),
     "a list": json([{ status: 204 }]),
-    "status 201": response(201),
     "status 202": response(202),
-    "status 204": response(204),
   },
   { content: response(200, { ...OFFSET, "stream-up-to-date": "true" }, "a message") },
   { receipt: response(201, OFFSET) },
@@ -76,10 +73,16 @@ async function formIn(fits, request, samples) {
 }
 
 function fitsTypeScript({ method, path, responses }) {
-  const form = formOf(routeOf(method, path))
-  const verdicts = responses.map(async ({ status, headers, body }) => {
-    const incoming = { status, headers: new Headers(headers), whole: { bytes: Buffer.from(body) } }
-    return !(await findMismatch(form, incoming, false))
+  const route = routeOf(method, path)
+  const verdicts = responses.map(({ status, headers, body }) => {
+    const whole = { bytes: Buffer.from(body) }
+    const incoming = { status, headers: new Headers(headers), whole, chunks: [].values() }
+    // A HEAD has the form of its GET, which the method that sends it checks.
+    const call = { route: route.replace(/^HEAD/, "GET"), form: formOf(route) }
+    return requireOwnSuccess(incoming, call).then(
+      () => true,
+      () => false,
+    )
   })
   return Promise.all(verdicts)
 }

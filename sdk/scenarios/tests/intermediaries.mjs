@@ -4,7 +4,7 @@ import assert from "node:assert/strict"
 import { buffer } from "node:stream/consumers"
 import { BINARY, base64, ROOT_KEY, receives, TEXT, until } from "./context.mjs"
 import { NGINX, startNginx } from "./nginx.mjs"
-import { afterServer, drop, openProxy, pass } from "./proxy.mjs"
+import { afterServer, openProxy, pass } from "./proxy.mjs"
 import { filledStream, PACKAGES, PROGRAMS, WRITES } from "./writes.mjs"
 
 const { CLIENT } = process.env
@@ -14,8 +14,7 @@ const EXPOSED = { "access-control-expose-headers": "*" }
 const UNCACHED = { ...CORS, "cache-control": "no-store" }
 const ANY_WRITE = /^(POST|PUT|PATCH|DELETE) /
 const FOREIGN = "something else has answered"
-/** For responses that a route can also send after it has stored the write. */
-const STRICT = { strict_writes: true }
+const MAY_BE_STORED = new RegExp(`${FOREIGN}.*the write may have been stored`, "s")
 
 const respond =
   (type, body) =>
@@ -30,12 +29,12 @@ const redirect =
 const moved = (status) => redirect(status, (url) => `/moved${url}`)
 const signInPage = respond("text/html", "<!doctype html><h1>Sign in</h1>")
 
-/** Each has its fault, words of the error, and the options of the client. */
+/** Each has its fault, and words of the error. */
 const IMPOSTORS = {
   "a sign-in page": [signInPage, FOREIGN],
   "a redirect to a sign-in page": [redirect(302, () => "/sign-in"), "/sign-in"],
-  "a catch-all application": [respond("application/json", '{"ok":true}'), FOREIGN, STRICT],
-  "an empty 200": [respond("text/plain", ""), FOREIGN, STRICT],
+  "a catch-all application": [respond("application/json", '{"ok":true}'), FOREIGN],
+  "an empty 200": [respond("text/plain", ""), FOREIGN],
 }
 
 /** Applies `fault` to the requests that match. The server is also below `/moved`. */
@@ -110,16 +109,17 @@ for (const status of [301, 302, 303, 307, 308]) {
   }
 }
 
-for (const [name, [fault, cause, options]] of Object.entries(IMPOSTORS)) {
+for (const [name, [fault, cause]] of Object.entries(IMPOSTORS)) {
   scenarios[`${name} fails each read and each write`] = async (context) => {
     const call = await context.client()
     intercept(context.proxy, ANY_READ, fault)
     for (const [op, members] of await prepareReads(context)) {
       // These commands also work behind a proxy that drops the headers, so they only warn.
-      if (CLIENT === "cli" && ["bootstrap", "head"].includes(op) && options === STRICT) continue
+      const isPage = name.includes("sign-in")
+      if (CLIENT === "cli" && ["bootstrap", "head"].includes(op) && !isPage) continue
       await assert.rejects(call(op, members), new RegExp(cause), op)
     }
-    await tryEachWrite(context, options ? await context.client(options) : call, { fault, cause })
+    await tryEachWrite(context, call, { fault, cause })
   }
 }
 
@@ -141,11 +141,6 @@ const withOwnJson = rewriting((headers) => ({
   headers: { ...headers, "content-type": "application/json" },
   body: '{"ok":true}',
 }))
-
-const busy =
-  (status, seconds = 0) =>
-  ({ response }) =>
-    response.writeHead(status, { ...CORS, ...EXPOSED, "retry-after": seconds }).end()
 
 /** A route that passes on the server's headers, but turns each refusal into `status`. */
 const refusingWith =
@@ -181,40 +176,25 @@ async function asRead({ response, forward }) {
   response.writeHead(upstream.statusCode, headers).end(await buffer(upstream))
 }
 
-/** A route with its own response, whose `fetch` follows a 301 of the server. */
-async function withPostAsRead({ response, forward }) {
-  const method = response.req.method.replace("POST", "GET")
-  const { statusCode } = (await forward(undefined, method)).resume()
-  const headers = { ...CORS, "content-type": "application/json" }
-  response.writeHead(statusCode < 300 ? 200 : statusCode, headers).end("{}")
+/** A route that passes on only the status and the offset, and sends each request as a GET. */
+async function withOffsetOfRead({ response, forward }) {
+  const { statusCode, headers } = (await forward(undefined, "GET")).resume()
+  const offset = { "stream-next-offset": headers["stream-next-offset"] ?? [] }
+  response.writeHead(statusCode, { ...CORS, ...EXPOSED, ...offset }).end()
 }
 
-/** A route that passes on only the status and the offset, and sends each request with `method`. */
-const withOnlyOffset =
-  (method, body) =>
-  async ({ response, forward }) => {
-    const { statusCode, headers } = (await forward(undefined, method)).resume()
-    const offset = { "stream-next-offset": headers["stream-next-offset"] ?? [] }
-    response.writeHead(statusCode, { ...CORS, ...EXPOSED, ...offset }).end(body)
-  }
-
 /** A route like one in PHP, whose default is a 200 with the content type of web pages. */
-const withOffsetAs200 =
+const withHeadersAs200 =
   (body) =>
   async ({ response, forward }) => {
     const { statusCode, headers } = (await forward()).resume()
-    const offset = { "stream-next-offset": headers["stream-next-offset"] ?? [] }
-    const sent = { ...CORS, ...EXPOSED, ...offset, "content-type": "text/html" }
+    const passed = Object.entries(headers).filter(([name]) => /^(stream|producer)-/.test(name))
+    const sent = { ...CORS, ...EXPOSED, ...Object.fromEntries(passed), "content-type": "text/html" }
     response.writeHead(statusCode < 300 ? 200 : statusCode, sent).end(body)
   }
 
-/** The probes among the requests. */
-async function emptyPosts(proxy) {
-  const posts = proxy.matching(/^POST /).filter(({ headers }) => !headers["stream-closed"])
-  // A worker that is cancelled can break off its request.
-  const bodies = await Promise.allSettled(posts.map(({ body }) => body))
-  return posts.filter((_, index) => bodies[index].value?.length === 0).map(({ line }) => line)
-}
+const hiding = (header) =>
+  rewriting(({ [header]: _, ...headers }) => ({ status: 200, headers }))
 
 /** Each of these writes succeeds after `setUp`, and is stored. */
 async function storesEach(context, call, names, setUp) {
@@ -227,72 +207,77 @@ async function storesEach(context, call, names, setUp) {
 }
 
 if (PROGRAMS.includes(CLIENT)) {
-  const withoutResult = ["close", "snapshot", "new bucket", "deletion of a subscription"]
+  const toStreams = ["append", "close", "snapshot", "new stream", "fork", "deletion of a stream"]
 
-  scenarios["writes work behind a route that hides their refusals"] = async (context) => {
-    const setUp = () => intercept(context.proxy, ANY_WRITE, hidingRefusals)
-    const names = ["append", "attributes", "deletion of a stream", ...withoutResult]
+  scenarios["writes to streams work if a gateway rewrites their bodies"] = async (context) => {
+    const setUp = () => intercept(context.proxy, ANY_WRITE, withOwnJson)
+    const names = [...toStreams, "attributes", "retention", "rule"]
     await storesEach(context, await context.client(), names, setUp)
   }
 
-  scenarios["writes work if that route is behind a 307"] = async (context) => {
+  scenarios["writes work if that gateway is behind a 307"] = async (context) => {
     const setUp = () => {
       intercept(context.proxy, ANY_WRITE, moved(307))
       context.proxy.always(/^(POST|PUT|DELETE) \/moved\//, ({ response, forward }) =>
-        hidingRefusals({
+        withOwnJson({
           response,
           forward: () => forward(response.req.url.slice("/moved".length)),
         }),
       )
     }
-    await storesEach(context, await context.client(), ["append", ...withoutResult], setUp)
+    await storesEach(context, await context.client(), ["append", "close", "new stream"], setUp)
+  }
+
+  scenarios["a route that hides the server's response fails a stored write"] = async (context) => {
+    const call = await context.client()
+    for (const name of ["append", "close", "snapshot", "new bucket", "pause"]) {
+      const { run, isStored } = await WRITES[name].prepare(context)
+      intercept(context.proxy, ANY_WRITE, hidingAll)
+      await assert.rejects(run(call), MAY_BE_STORED, name)
+      assert.ok(await isStored(), name)
+    }
   }
 
   scenarios["behind a gateway that passes on only bodies, a refusal fails"] = async (context) => {
-    const call = await context.client(STRICT)
+    const call = await context.client()
     const setUp = () => intercept(context.proxy, ANY_WRITE, passingBodies)
-    await storesEach(context, call, withoutResult, setUp)
+    await storesEach(context, call, ["pause", "new subscription"], setUp)
     await assert.rejects(call("close", { path: `/${context.bucket}/missing` }), /STREAM_NOT_FOUND/)
     intercept(context.proxy, /./, passingBodies)
     const withWrongKey = await context.client({ token: "wrong" })
     await assert.rejects(withWrongKey("create_bucket", { bucket: `${context.bucket}-other` }))
   }
 
-  scenarios["a hidden refusal fails, even if the route rejects the probe"] = async (context) => {
-    const call = await context.client(STRICT)
-    const first = [passingBodies]
-    intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy(500))(exchange))
-    const refused = call("set_attrs", { path: `/${context.bucket}/missing`, attrs: {} })
-    await assert.rejects(refused, new RegExp(FOREIGN))
-  }
-
   scenarios["a stream can have the content type of refusals"] = async (context) => {
     const stream = { path: `/${context.bucket}/problems`, content_type: "application/problem+json" }
-    const call = await context.client(STRICT)
+    const call = await context.client()
     await call("create", stream)
     await call("create", stream)
     await call("append", { ...stream, messages: [base64("1")] })
     await call("close", stream)
-    assert.deepEqual(await emptyPosts(context.proxy), [])
   }
 
-  scenarios["writes work behind a route that looks like a catch-all"] = async (context) => {
-    const names = CLIENT === "cli" ? [...withoutResult, "append", "writer"] : withoutResult
-    const setUp = () => intercept(context.proxy, /./, hidingAll)
-    await storesEach(context, await context.client(), names, setUp)
-  }
-
-  scenarios["a route that hides a read in place of a write fails only a strict one"] = async (
-    context,
-  ) => {
+  scenarios["an append fails if a route answers with the offset of a read"] = async (context) => {
     const call = await context.client()
-    const strict = await context.client(STRICT)
-    const path = await context.stream(undefined, { "content-type": BINARY.content_type })
-    for (const fault of [withPostAsRead, withOnlyOffset("GET", "[0]"), asRead]) {
+    const path = await context.stream()
+    for (const fault of [withOffsetOfRead, asRead]) {
       intercept(context.proxy, /^POST /, fault)
-      await call("close", { path })
-      await assert.rejects(strict("close", { path }), new RegExp(FOREIGN))
+      await assert.rejects(call("append", { path, messages: [1] }), MAY_BE_STORED)
     }
+  }
+
+  scenarios["a result that contradicts the write fails"] = async (context) => {
+    const { run } = await WRITES.pause.prepare(context)
+    intercept(context.proxy, ANY_WRITE, asRead)
+    await assert.rejects(run(await context.client()), MAY_BE_STORED)
+  }
+
+  scenarios["a result without the slashes around a name is no contradiction"] = async (context) => {
+    const call = await context.client()
+    await context.stream("wakes")
+    const members = { bucket: context.bucket, subscription: "jobs", pattern: "/job-*/" }
+    await call("subscribe", { ...members, wake_stream: "/wakes/" })
+    await call("subscribe", { ...members, wake_stream: "/wakes/" })
   }
 
   scenarios["messages are no answer to a write"] = async (context) => {
@@ -327,88 +312,33 @@ if (PROGRAMS.includes(CLIENT)) {
     }
   }
 
-  scenarios["a 200 with only an offset causes no probe"] = async (context) => {
-    const setUp = () => intercept(context.proxy, /^POST /, withOffsetAs200(""))
-    await storesEach(context, await context.client(), ["append", "close"], setUp)
-    assert.deepEqual(await emptyPosts(context.proxy), [])
-  }
-
-  scenarios["HTML with an offset is no web page"] = async (context) => {
-    const setUp = () => intercept(context.proxy, /^POST /, withOffsetAs200("stored"))
-    await storesEach(context, await context.client(), ["append", "close"], setUp)
-  }
-
-  scenarios["the server's own responses cause no probe"] = async (context) => {
-    const call = await context.client(STRICT)
-    await tryEachWrite(context, call, {})
-    const { run } = await WRITES["new subscription"].prepare(context)
-    await context.direct("DELETE", `/-/subscriptions/${context.bucket}/new`)
-    await run(call)
-    await run(call)
-    assert.deepEqual(await emptyPosts(context.proxy), [])
-  }
-
-  scenarios["strict writes tell the offset of a read from a receipt"] = async (context) => {
-    const call = await context.client(STRICT)
-    const names = ["append", "close"]
-    await storesEach(context, call, names, () =>
-      intercept(context.proxy, /^POST /, withOnlyOffset()),
-    )
-    intercept(context.proxy, /^POST /, withOnlyOffset("GET"))
-    for (const name of names) {
-      const { run } = await WRITES[name].prepare(context)
-      await assert.rejects(run(call), new RegExp(FOREIGN), name)
+  scenarios["a 200 with the server's headers can have the type of web pages"] = async (context) => {
+    for (const body of ["", "stored"]) {
+      const setUp = () => intercept(context.proxy, /^POST /, withHeadersAs200(body))
+      await storesEach(context, await context.client(), ["append", "close"], setUp)
     }
   }
 
-  scenarios["a proxy's fixed 200 without a date confirms no strict write"] = async (context) => {
-    const call = await context.client(STRICT)
-    const { run } = await WRITES.close.prepare(context)
-    intercept(context.proxy, ANY_WRITE, ({ response }) => {
-      response.sendDate = false
-      response.writeHead(200, { ...CORS, "content-length": 0 }).end()
-    })
-    await assert.rejects(run(call), new RegExp(FOREIGN))
-  }
-
-  scenarios["a catch-all with 204 confirms no strict write"] = async (context) => {
-    const call = await context.client(STRICT)
-    const { run } = await WRITES.close.prepare(context)
-    const empty = ({ response }) => response.writeHead(204, CORS).end()
-    intercept(context.proxy, /./, empty)
-    await assert.rejects(run(call), new RegExp(FOREIGN))
-  }
-
-  scenarios["a probe does not wait beyond the time for retries"] = async (context) => {
-    const call = await context.client(STRICT)
-    const { run } = await WRITES.close.prepare(context)
-    const first = [withOwnJson]
-    intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy(429, 900))(exchange))
-    await assert.rejects(run(call), new RegExp(FOREIGN))
-    assert.equal((await emptyPosts(context.proxy)).length, 1)
-  }
-
-  scenarios["a gateway's refusal of a probe confirms no write"] = async (context) => {
-    const call = await context.client(STRICT)
-    for (const status of [429, 503]) {
-      const { run } = await WRITES.close.prepare(context)
-      const first = [respond("application/json", '{"ok":true}')]
-      intercept(context.proxy, ANY_WRITE, (exchange) => (first.pop() ?? busy(status))(exchange))
-      await assert.rejects(run(call), new RegExp(FOREIGN))
+  scenarios["a bare 201 or 204 confirms a write, and other responses do not"] = async (context) => {
+    const call = await context.client()
+    const path = await context.stream()
+    const answerWith = (status, body) =>
+      intercept(context.proxy, ANY_WRITE, ({ response }) => response.writeHead(status, CORS).end(body))
+    for (const op of ["create", "close", "delete"]) {
+      for (const status of [201, 204]) {
+        answerWith(status)
+        await call(op, { path })
+      }
+      for (const [status, body] of [[200], [201, "created"], [202]]) {
+        answerWith(status, body)
+        await assert.rejects(call(op, { path }), MAY_BE_STORED, `${op} with ${status}`)
+      }
     }
-  }
-
-  scenarios["a probe is repeated after a gateway's refusal"] = async (context) => {
-    const call = await context.client(STRICT)
-    const { run, isStored } = await WRITES.attributes.prepare(context)
-    const faults = [withOwnJson, drop, busy(429), busy(503)]
-    intercept(context.proxy, ANY_WRITE, (exchange) => (faults.shift() ?? withOwnJson)(exchange))
-    await run(call)
-    assert.deepEqual([faults, await isStored()], [[], true])
+    assert.equal(context.proxy.matching(ANY_WRITE).length, 15)
   }
 
   scenarios["an append works if a route changes the status of refusals"] = async (context) => {
-    const call = await context.client(STRICT)
+    const call = await context.client()
     for (const status of [200, 502]) {
       const { run, isStored } = await WRITES.append.prepare(context)
       intercept(context.proxy, ANY_WRITE, refusingWith(status))
@@ -425,9 +355,14 @@ if (PROGRAMS.includes(CLIENT)) {
     await assert.rejects(call("append", { path, messages: [1] }))
   }
 
-  scenarios["each write works if a proxy rewrites its status and body"] = async (context) => {
-    await tryEachWrite(context, await context.client(), { fault: withOwnJson })
-    assert.deepEqual(await emptyPosts(context.proxy), [])
+  scenarios["other writes fail if a gateway rewrites their bodies"] = async (context) => {
+    const call = await context.client()
+    // These have no header of a stream that could confirm them.
+    for (const name of ["seek", "deletion of a bucket", "revocation of a key"]) {
+      const { run } = await WRITES[name].prepare(context)
+      intercept(context.proxy, ANY_WRITE, withOwnJson)
+      await assert.rejects(run(call), MAY_BE_STORED, name)
+    }
   }
 
   scenarios["a write without a result works if a proxy drops its headers"] = async (context) => {
@@ -470,32 +405,10 @@ scenarios["a loop of redirects ends a write"] = async ({ client, proxy, stream }
 }
 
 if (PACKAGES.includes(CLIENT)) {
-  scenarios["an append to a catch-all also fails without strict writes"] = async (context) => {
-    const [fault, cause] = IMPOSTORS["a catch-all application"]
-    const updates = ["update", "update of several streams"]
-    const appends = ["append", "writer", "batch", "concurrent appends", ...updates]
-    const except = Object.keys(WRITES).filter((name) => !appends.includes(name))
-    await tryEachWrite(context, await context.client(), { fault, cause, except })
-  }
-
-  scenarios["a route that wraps each body stores no probe"] = async (context) => {
-    const { proxy, server } = context
-    const path = await context.stream()
-    intercept(proxy, /^POST /, async ({ response }) => {
-      const { headers: received, body } = proxy.matching(/^POST /).at(-1)
-      const passed = Object.entries(received).filter(([name]) => /^(auth|producer)/.test(name))
-      const headers = [...passed, ["content-type", "application/json"]]
-      const wrapped = JSON.stringify({ text: `${await body}` })
-      const upstream = await fetch(server.url + path, { method: "POST", headers, body: wrapped })
-      const offset = { "stream-next-offset": upstream.headers.get("stream-next-offset") ?? [] }
-      response.writeHead(upstream.status, { ...CORS, ...EXPOSED, ...offset }).end("stored")
-    })
-    proxy.always(/^PUT /, refusingWith(502))
-    const call = await context.client(STRICT)
-    await call("create", { path })
-    await call("append", { path, messages: [1] })
-    assert.equal((await emptyPosts(proxy)).length, 2)
-    assert.deepEqual(await context.stored(path), [{ text: "[1]" }])
+  scenarios["a 200 to an append with a producer needs Producer-Seq"] = async (context) => {
+    const { run } = await WRITES.append.prepare(context)
+    intercept(context.proxy, ANY_WRITE, hiding("producer-seq"))
+    await assert.rejects(run(await context.client()), MAY_BE_STORED)
   }
 
   scenarios["a writer that has failed has its unsent messages"] = async (context) => {
@@ -522,31 +435,6 @@ if (PACKAGES.includes(CLIENT)) {
     const { run } = await WRITES.acknowledgement.prepare(context)
     intercept(context.proxy, /^GET \/(?!-\/)/, passingBodies)
     await assert.rejects(run(await context.client()), new RegExp(FOREIGN))
-  }
-
-  scenarios["a bare 201 confirms no strict write"] = async ({ client, proxy, stream }) => {
-    const call = await client(STRICT)
-    intercept(proxy, ANY_WRITE, ({ response }) => response.writeHead(201, CORS).end())
-    for (const op of ["create", "close"]) {
-      await assert.rejects(call(op, { path: await stream() }), new RegExp(FOREIGN), op)
-    }
-  }
-
-  scenarios["if a proxy passes on only streams, a bucket has to exist"] = async (context) => {
-    const { bucket, proxy } = context
-    const call = await context.client()
-    const { token } = await context.key(`${bucket}/own-*:read`)
-    const strict = await context.client(STRICT)
-    const withNarrowKey = await context.client({ token })
-    for (const fault of [signInPage, respond("application/json", "{}")]) {
-      intercept(proxy, /^\w+ \/[^/]*(\/streams\b.*)?$/, fault)
-      await call("create_bucket", { bucket })
-      await withNarrowKey("create_bucket", { bucket })
-      await strict("create_bucket", { bucket })
-      const failing = fault === signInPage ? call : strict
-      const created = failing("create_bucket", { bucket: `${bucket}-new` })
-      await assert.rejects(created, new RegExp(FOREIGN))
-    }
   }
 
   scenarios["another origin gets a write, but not its credential"] = async (context) => {

@@ -12,9 +12,11 @@ import following from "./following.mjs"
 import intermediaries from "./intermediaries.mjs"
 import methods from "./methods.mjs"
 import { newCertificate } from "./nginx.mjs"
+import positions from "./positions.mjs"
 import records from "./records.mjs"
 import retries from "./retries.mjs"
 import scopes from "./scopes.mjs"
+import states from "./states.mjs"
 import transactions from "./transactions.mjs"
 import workers from "./workers.mjs"
 import writers from "./writers.mjs"
@@ -29,6 +31,8 @@ const TABLE = {
   writers,
   workers,
   transactions,
+  states,
+  positions,
   scopes,
   credentials,
   records,

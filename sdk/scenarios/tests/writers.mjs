@@ -85,10 +85,42 @@ const forEachKind = Object.entries(KINDS).flatMap(([name, kind]) => [
       assert.equal((await write(["<b>"])).offset, null)
     },
   ],
+  ...[
+    [1, 1],
+    [3, 1],
+    [1, 3],
+  ].map(([before, count]) => [
+    `${count} ${name} messages fail if a writer has sent ${before} with their epoch`,
+    async (context) => {
+      const { write, endOf } = await setUp(context, kind)
+      const named = { producer: "sensor", epoch: 7 }
+      await write(words(before), named)
+      const messages = words(count).map((word) => `new ${word}`)
+      await assert.rejects(write(messages, named), { code: "PRODUCER_FENCED", detail: /epoch/ })
+      assert.equal((await write(["<a>"], { ...named, epoch: 8 })).offset, await endOf("<a>"))
+    },
+  ]),
+  [
+    `a named writer stores ${name} messages once if a proxy sends each request twice`,
+    async (context) => {
+      const { write, endOf } = await setUp(context, kind)
+      context.proxy.always(/^POST/, afterServer(pass))
+      await write(words(3), { producer: "sensor", epoch: 7, pause_ms: 20 })
+      for (const word of words(3)) await endOf(word)
+    },
+  ],
 ])
 
 export default {
   ...Object.fromEntries(forEachKind),
+
+  async "a used epoch is noticed although another writer appends meanwhile"(context) {
+    const { write, stop } = await setUp(context, KINDS.JSON)
+    const named = { producer: "sensor", epoch: 7 }
+    await write(["<a>"], named)
+    context.proxy.inject(/^POST/, (exchange) => stop().then(() => pass(exchange)))
+    await assert.rejects(write(["<b>"], named), { code: "PRODUCER_FENCED" })
+  },
 
   async "a flush without messages has no offset"(context) {
     const { write } = await setUp(context, KINDS.JSON)

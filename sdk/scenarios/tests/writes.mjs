@@ -131,7 +131,7 @@ export const WRITES = {
     async prepare({ stream, stored }) {
       const path = await stream()
       return {
-        run: (call) => call("update", { path }),
+        run: (call) => call("state_update", { path, messages: [1] }),
         isStored: async () => (await stored(path)).length === 1,
       }
     },

@@ -3,9 +3,8 @@
 import { execFile } from "node:child_process"
 import { serve } from "./serve.mjs"
 
-function headwater({ url, token, strict_writes }, args, input) {
+function headwater({ url, token }, args, input) {
   const env = { ...process.env, STREAM_URL: url, STREAM_AUTH: `Bearer ${token}` }
-  if (strict_writes) env.STREAM_STRICT_WRITES = "1"
   return new Promise((resolve, reject) => {
     const done = (error, stdout, stderr) =>
       error ? reject(new Error(`exit code ${error.code}: ${stderr}`)) : resolve(stdout)
