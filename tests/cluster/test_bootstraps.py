@@ -6,7 +6,6 @@ import json
 import os
 
 from tests.cluster.nodes import is_ready, metric, wait_until
-from tests.cluster.relay import RecordingRelay
 from tests.cluster.uplinks import JSON, STREAM, ClusterTest, proxied, served, wait_for_uplinks
 from tests.cluster.workload import AUTH, ROOT_KEY
 
@@ -91,17 +90,6 @@ class Bootstraps(ClusterTest):
         expected = 4 * len(snapshot) + 2 * len(update)
         wait_until("the last report", lambda: read_bytes() >= expected)
         self.assertEqual(read_bytes(), expected)
-
-    def test_an_owner_of_version_2_sends_the_snapshot_itself(self):
-        relay = RecordingRelay(self, replace=(b"headwater-uplink/[34]", b"headwater-uplink/0"))
-        owner = self.node("owner", *relay.flags, port=relay.target)
-        standby = self.node("standby", "--insecure-peers")
-        wait_for_uplinks(standby)
-        snapshot = text()
-        self.document(owner, snapshot)
-        self.check(standby, snapshot)
-        self.assertTrue(relay.has_seen("headwater-uplink/2"))
-        self.assertEqual((served(standby), proxied(standby)), (0, 2))
 
     def test_a_revoked_key_is_refused(self):
         owner, standby = self.cluster(*AUTH, standbys=1, put_seconds=0)

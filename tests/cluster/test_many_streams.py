@@ -50,9 +50,8 @@ class ManyStreams(ClusterTest):
         self.assertEqual(node.ask("HEAD", "/demo/log")["stream-record-next"], "10202")
         self.assertEqual(json.loads(node.ask("GET", "/demo/streams").body)["stream_count"], 65)
 
-    def test_the_level_of_the_owner_refuses_half_a_repetition_through_a_standby(self):
-        owner = self.node("owner", "--defaults", "0.9", "--allowed-hosts", "localhost")
-        standby = self.node("standby", "--allowed-hosts", "localhost", "--whole-reads")
+    def test_half_a_repetition_is_refused_through_a_standby(self):
+        owner, standby = self.node("owner"), self.node("standby")
         wait_for_uplinks(standby)
         key = {"id": "order-7", "epoch": 0, "seq": 0}
         post(standby, "/-/append/demo", appends=creating(["a", "shop"], producer=key), atomic=True)

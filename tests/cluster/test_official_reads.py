@@ -78,8 +78,8 @@ class OfficialReads(ClusterTest):
     def test_a_standby_with_other_settings_names_them_and_responds_like_the_owner(self):
         owner = self.node("owner")
         self.expect(201, owner, "PUT", STREAM, json.dumps(event("a")), JSON)
-        for flag in BOTH:
-            standby = self.node(flag.strip("-"), flag)
-            wait_for_log(standby, "settings differ: read-page-size or whole-reads or state-offsets")
+        for setting, value in [("whole-reads", "false"), ("state-offsets", "true")]:
+            standby = self.node(setting, f"--{setting}={value}")
+            wait_for_log(standby, f"settings differ: {setting}")
             answer = self.expect(200, standby, "GET", STREAM)
             self.assertEqual(json.loads(answer.body), [event("a")])

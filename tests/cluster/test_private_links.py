@@ -52,13 +52,24 @@ class Links(ClusterTest):
         wait_for_log(insecure, "has no TLS")
         wait_until("the metric", lambda: clear_text_links(insecure) == workers(insecure))
 
-    def test_an_uplink_of_version_1_works_and_its_recording_ends_with_its_node(self):
-        relay = RecordingRelay(self, replace=(rb"headwater-uplink/[2-4]", b"headwater-uplink/0"))
+    def test_a_standby_with_another_protocol_proxies_and_can_take_over(self):
+        relay = RecordingRelay(self, replace=(rb"headwater-uplink/\d", b"headwater-uplink/0"))
+        owner, standby = self.behind(relay), self.node("standby", "--insecure-peers")
+        wait_for_log(standby, "the owner has another version")
+        self.expect(201, standby, "PUT", STREAM, b"")
+        self.expect(204, standby, "POST", STREAM, b"a")
+        self.assertEqual((served(standby), proxied(standby, "no_uplink")), (0, 2))
+        self.assertEqual(owner.stop(), 0)
+        self.expect(204, standby, "POST", STREAM, b"b")
+        self.assertEqual(read_all(standby, STREAM), b"ab")
+
+    def test_the_recording_of_an_uplink_without_tls_ends_with_its_node(self):
+        relay = RecordingRelay(self)
         owner, standby = self.behind(relay), self.node("standby", "--insecure-peers")
         wait_for_uplinks(standby)
         self.expect(201, owner, "PUT", STREAM, b"")
         self.expect(204, standby, "POST", STREAM, b"once")
-        self.assertTrue(relay.has_seen("headwater-uplink/1") and served(standby) == 1)
+        self.assertTrue(relay.has_seen("headwater-uplink/") and served(standby) == 1)
         wait_until("the metric", lambda: clear_text_links(owner) == workers(standby))
         self.assertEqual(standby.stop(), 0)
         wait_until("its removal", lambda: len(self.status()["nodes"]) == 1)

@@ -313,7 +313,7 @@ class Forwarding(StandbyTest):
 
 
 class Peer(http.server.BaseHTTPRequestHandler):
-    """An owner that does not know the check of standbys. It answers writes from `server.script`."""
+    """It answers writes from `server.script`, and names no epoch unless `server.is_owner`."""
 
     protocol_version = "HTTP/1.1"
 
@@ -321,16 +321,18 @@ class Peer(http.server.BaseHTTPRequestHandler):
         body = b"" if value is None else json.dumps(value).encode()
         self.send_response_only(status)
         self.send_header("Content-Length", len(body))
+        if self.command == "OPTIONS" and self.server.is_owner:
+            self.send_header("Headwater-Epoch", 1)
         if self.command == "PUT" and not self.server.is_owner:
             self.send_header("Connection", "close")
         self.end_headers()
         self.wfile.write(body)
 
     def do_OPTIONS(self):
+        self.server.checks += 1
         self.respond(204)
 
     def do_GET(self):
-        self.server.checks += 1
         self.respond(200, {"recovered": self.server.is_owner})
 
     def do_POST(self):
@@ -405,13 +407,12 @@ class Identity(StandbyTest):
         self.assertRegex(standby.sock.recv(999), rb'(?s)^HTTP/1.1 503 .*"effect":"not-applied"')
         self.assertEqual(client.sock.recv(999), b"")
 
-    def test_only_a_write_that_was_not_applied_is_sent_again_also_to_an_older_release(self):
+    def test_only_a_write_that_was_not_applied_is_sent_again(self):
         peer = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Peer)
         peer.is_owner, peer.bodies, peer.checks, peer.block_on_close = False, [], 0, False
         threading.Thread(target=peer.serve_forever, args=[0.05], daemon=True).start()
         self.addCleanup(peer.server_close)
         self.addCleanup(peer.shutdown)
-        # The claim of an older release names no key either.
         url = f"http://127.0.0.1:{peer.server_port}"
         self.node("a", "--insecure-peers", "--advertise-url", url).kill()
         hasty, standby = self.hasty("b"), self.node("c", *LONG_HOLD)

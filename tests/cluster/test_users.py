@@ -38,14 +38,14 @@ class Users(ClusterTest):
         answer = self.expect(200, node, "POST", "/-/append/demo", body, self.signed_in(user))
         return [result["status"] for result in json.loads(answer.body)["results"]]
 
-    def test_a_running_cluster_adopts_the_recommended_defaults_node_by_node(self):
-        owner, standby = self.start(claim=())
+    def test_a_running_cluster_drops_a_scope_claim_node_by_node(self):
+        owner, standby = self.start(claim=("--jwt-scope-claim", "scope"))
         intruder = self.signed_in("eve", scope="*:admin")
         self.expect(200, standby, "GET", "/demo/ada.chat", None, intruder)
         for restarted, other in [(standby, owner), (owner, standby)]:
             self.assertEqual(restarted.stop(), 0)
             self.assertEqual(self.append_many(other, "ada", 1), [204])
-            restarted.environment["HEADWATER_DEFAULTS"] = "0.7"
+            restarted.flags = ["none" if flag == "scope" else flag for flag in restarted.flags]
             restarted.start()
             wait_until(
                 "readiness", lambda it=restarted: it.ask("GET", "/-/readyz?role=any").status == 200
@@ -54,9 +54,9 @@ class Users(ClusterTest):
         for node in (owner, standby):
             self.expect(403, node, "GET", "/demo/ada.chat", None, intruder)
 
-    def test_a_standby_refuses_a_close_without_create_even_if_it_lacks_the_level(self):
+    def test_a_standby_refuses_a_close_without_create_with_and_without_an_uplink(self):
         shared = ("--jwt-scope", "demo/ada.chat:read,append")
-        owner, standby = self.start("--defaults=0.11", *shared)
+        owner, standby = self.start(*shared)
         close = {"Stream-Closed": "true"}
         many = json.dumps({"appends": [{"stream": "ada.chat", "close": True}], "atomic": True})
 
@@ -70,10 +70,9 @@ class Users(ClusterTest):
         self.assertEqual(proxied(standby), 0)
 
         self.assertEqual(standby.stop(), 0)
-        standby.flags = [flag for flag in standby.flags if flag != "--defaults=0.11"]
-        standby.flags.append("--defaults=0.9")
+        standby.flags.append("--sse-keep-alive=7s")
         standby.start()
-        wait_for_log(standby, "its settings differ: jwt-* or defaults")
+        wait_for_log(standby, "its settings differ: sse-keep-alive")
         assert_bob_cannot_close()
         self.expect(204, standby, "POST", "/demo/ada.chat", None, self.signed_in("ada") | close)
         self.expect(409, owner, "POST", "/demo/ada.chat", b"1", self.signed_in("bob"))

@@ -11,6 +11,8 @@ FAST = {
     "HEADWATER_ROOT_KEY": ROOT_KEY,
     "HEADWATER_STORE_WINDOW": "1ms",
     "HEADWATER_STORE_DELETE_AFTER": "1s",
+    # A 421 shows which cluster has a bucket.
+    "HEADWATER_FORWARD_MOVED": "false",
     # Clients pause for a whole split, however long that takes.
     "HEADWATER_BODY_TIMEOUT": "10m",
     "HEADWATER_IDLE_TIMEOUT": "10m",

@@ -5,8 +5,8 @@ from tests.split.clusters import CONFLICT, FAST, SplitTest, wait_until_it_serves
 
 
 class Settings(SplitTest):
-    def node_without_auth(self, name):
-        node = self.serve(name, "--durable-in", self.target, "--split-from", self.url)
+    def node_without_auth(self, name, *flags):
+        node = self.serve(name, "--durable-in", self.target, "--split-from", self.url, *flags)
         self.wait_until_listed(self.target, node)
         return node
 
@@ -51,20 +51,11 @@ class Settings(SplitTest):
         self.expect(200, new, "GET", "/acme/orders")
         self.assertNotIn("is ignored", new.log())
 
-    def test_a_node_without_level_0_11_has_weaker_access(self):
-        old = self.old_node("old", "--defaults=0.11")
-        self.create(old, "/acme", "/acme/orders")
-        new = self.new_node("new", "--defaults=0.9")
-        self.split(old, "--bucket=acme", code=CONFLICT, says=f"--defaults differs at {new.url}")
-
-    def test_without_forwarding_a_node_without_auth_causes_a_warning(self):
+    def test_a_node_without_auth_is_refused_even_if_no_node_forwards(self):
         old = self.old_node("old")
         self.create(old, "/acme", "/acme/orders")
-        new = self.node_without_auth("new")
-        weakness = f"--auth differs at {new.url}"
-        self.split(old, "--bucket=acme", "--dry-run", says=weakness)
-        self.split(old, "--bucket=acme", says=weakness)
-        self.expect(200, new, "GET", "/acme/orders", key=None)
+        new = self.node_without_auth("new", "--forward-moved=false")
+        self.split(old, "--bucket=acme", code=CONFLICT, says=f"--auth differs at {new.url}")
 
     def test_a_node_warns_if_it_has_begun_a_cluster_without_split_from(self):
         old = self.old_node("old")

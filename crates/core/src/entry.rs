@@ -64,8 +64,7 @@ pub enum Entry {
     ProducerForgotten {
         /// The incarnation.
         id: StreamId,
-        /// The time of its last write. Older programs replay the entry as an append of nothing at
-        /// this time, which changes nothing else.
+        /// The time of its last write. The entry is stored as an append of nothing at this time.
         written_at: NodeTime,
         /// The id of the producer.
         producer: Arc<str>,

@@ -109,7 +109,6 @@ pub enum Refusal {
         /// The maximum number of producers per stream.
         limit: usize,
         /// The number of the stream's keys, if a lack of memory has lowered the limit.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
         lowered_at: Option<usize>,
     },
     /// A temporary producer retries an append, and the stream may have forgotten the first attempt.
@@ -487,24 +486,5 @@ fn json_status(error: JsonError) -> u16 {
 impl From<Invalid> for Refusal {
     fn from(invalid: Invalid) -> Self {
         Self::Invalid(invalid)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nodes_of_version_0_10_and_later_read_each_others_limit_of_producers() {
-        #[derive(Debug, PartialEq, Serialize, Deserialize)]
-        enum Older {
-            ProducerLimit { limit: usize },
-        }
-        let older = Older::ProducerLimit { limit: 5 };
-        let newer = |lowered_at| Refusal::ProducerLimit { limit: 5, lowered_at };
-        let from_older = serde_json::to_string(&older).unwrap();
-        assert_eq!(serde_json::from_str::<Refusal>(&from_older).unwrap(), newer(None));
-        let from_newer = serde_json::to_string(&newer(Some(7))).unwrap();
-        assert_eq!(serde_json::from_str::<Older>(&from_newer).unwrap(), older);
     }
 }

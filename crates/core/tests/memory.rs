@@ -145,14 +145,13 @@ fn measure_freed<T>(change: impl FnOnce() -> T) -> (T, usize) {
 }
 
 #[test]
-fn a_stream_with_few_keys_costs_no_more_than_in_version_0_9() {
+fn a_stream_with_few_keys_stays_within_its_memory() {
     const STREAMS: usize = 128;
-    for (keys, released_bytes) in [(1, 346), (16, 2_026), (17, 4_258), (65, 12_560), (300, 57_826)]
-    {
+    for (keys, bytes_max) in [(1, 346), (16, 2_026), (17, 4_258), (65, 12_560), (300, 57_826)] {
         let (_state, of_all) = measure_bytes(|| with_keys(STREAMS as u64, keys));
         let bytes = of_all / STREAMS;
         println!("{keys} keys: {bytes} bytes");
-        assert!(bytes <= released_bytes, "{bytes} bytes for a stream with {keys} keys");
+        assert!(bytes <= bytes_max, "{bytes} bytes for a stream with {keys} keys");
     }
 }
 

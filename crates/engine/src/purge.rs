@@ -307,9 +307,9 @@ fn resume(
 ) -> Option<Running> {
     let oldest = stored.oldest?;
     let progress = stored.in_store.iter().copied().find_map(Progress::decode);
-    // An older program may have ended the purge, and kept the entry.
+    // A stored entry can be left from a purge that has ended.
     let progress = progress.filter(|it| oldest < it.deleted_before);
-    // It may also have deleted more, so the time of the progress counts as that of a deletion.
+    // More may have been deleted since, so the time of the progress counts as that of a deletion.
     waiting.note(progress.map_or(oldest, |it| it.deleted_before.min(now)));
     Some(Running {
         oldest,

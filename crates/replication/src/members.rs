@@ -57,14 +57,12 @@ impl Client {
         Ok(Standbys::among(self.members()?.iter().map(|(_, member)| member), now))
     }
 
-    /// A running node whose program is older than `release`.
-    pub(crate) fn member_before(&self, release: [u64; 2]) -> Result<Option<Member>> {
+    /// The members that have reported lately, with their keys.
+    pub(crate) fn running_members(&self) -> Result<Vec<(String, Member)>> {
         let now = self.clock().wall_time();
-        let is_older = |version: &str| {
-            version.split('.').map(|number| number.parse::<u64>().unwrap_or(0)).lt(release)
-        };
-        let mut members = self.members()?.into_iter().map(|(_, member)| member);
-        Ok(members.find(|member| member.is_responsive(now) && is_older(&member.version)))
+        let mut members = self.members()?;
+        members.retain(|(_, member)| member.is_responsive(now));
+        Ok(members)
     }
 
     /// All members with their keys.

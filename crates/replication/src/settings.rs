@@ -44,8 +44,7 @@ pub struct Settings {
     /// A log file ends after this many slots. A failover needs one request for each slot of the
     /// last file.
     pub file_slots_max: u64,
-    /// A store gets segment lists once it has this many segments. Releases before 0.6.0 cannot read
-    /// it from then on.
+    /// A store gets segment lists once it has this many segments. Fewer fit into the body.
     pub lists_from_segments: usize,
     /// The most segments in one list. Not 0.
     pub list_segments_max: usize,

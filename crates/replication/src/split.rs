@@ -32,7 +32,7 @@ pub use self::follower::Follower;
 pub use self::nodes::RunningNode;
 pub use self::target::{AuditObstacle, Connect, Target};
 use crate::client::Client;
-use crate::layout::{Audited, Member, OpenSplit, Version};
+use crate::layout::{Audited, OpenSplit, Version};
 use crate::owner::Owner;
 use crate::versions;
 
@@ -43,7 +43,7 @@ impl Owner {
         self.uploader.keeps_garbage.store(keeps, Ordering::SeqCst);
     }
 
-    /// Whether the newest manifest version makes programs without splits refuse the store.
+    /// Whether the newest manifest version has the format of a store with a split.
     pub fn allows_splits(&self) -> bool {
         let newest = self.uploader.published();
         newest.is_some_and(|(version, ..)| version.has_split())
@@ -52,12 +52,6 @@ impl Owner {
     /// The first group that a failover from the newest manifest version would replay.
     pub fn replays_from(&self) -> Lsn {
         self.uploader.published().map_or(Lsn::ZERO, |(_, full, _)| full.body.manifest.floor_lsn)
-    }
-
-    /// The URL and the release of a running node that could not read the store after a split.
-    pub fn older_node(&self) -> Result<Option<(String, String)>> {
-        let older = self.client().member_before(Member::RELEASE_WITH_SPLITS)?;
-        Ok(older.map(|member| (member.url, member.version)))
     }
 
     /// Shows operators the open split, or that there is none.

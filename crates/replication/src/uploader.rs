@@ -23,7 +23,7 @@ use crate::file_set::FileSet;
 use crate::full_body::{FullBody, NamedList};
 use crate::garbage::{self, Garbage, Queued};
 use crate::health::Health;
-use crate::layout::{BodyName, History, ListName, Member, Mode, Version};
+use crate::layout::{BodyName, History, ListName, Mode, Version};
 use crate::list_plan::ListPlan;
 use crate::log::{LogEnd, RemoteLog};
 use crate::position::Position;
@@ -209,9 +209,6 @@ impl Uploader {
             kept_for_ms: millis(client.settings().delete_after),
         };
         let version = self.create_version(before, next, history)?;
-        if version.has_segment_lists && !before.has_segment_lists {
-            tracing::warn!("this store now has segment lists, and version 0.5.0 cannot read it");
-        }
         self.drop_replaced(before, version);
         let old_lists = std::mem::replace(&mut work.lists, next.full.lists.clone());
         let old_lists = old_lists.iter().map(|list| list.reference);
@@ -244,7 +241,7 @@ impl Uploader {
         let due = self.disk.inventory.lock().file_set.clone().filter(is_due);
         let is_long =
             due.is_some_and(|set| set.manifest.segments.len() >= settings.lists_from_segments);
-        let has_lists = before.has_segment_lists || (is_long && self.may_begin_lists());
+        let has_lists = before.has_segment_lists || is_long;
 
         let Some(pinned) = self.disk.pin_set(is_due) else { return Ok(None) };
         let file_set = Arc::clone(&pinned.file_set);
@@ -262,13 +259,6 @@ impl Uploader {
         work.unsent_lists = new_lists;
         let full = Arc::new(full);
         Ok(Some(Uploaded { file_set, full, log: Arc::clone(log), version: OnceLock::new() }))
-    }
-
-    /// Whether all running nodes are known to read segment lists. During a split, those of the
-    /// target read this store too.
-    fn may_begin_lists(&self) -> bool {
-        !self.keeps_garbage.load(Ordering::SeqCst)
-            && matches!(self.claim.client.member_before(Member::RELEASE_WITH_LISTS), Ok(None))
     }
 
     /// After an error, the next call goes on with the rest.

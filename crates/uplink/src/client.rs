@@ -26,7 +26,7 @@ pub use self::watch::Watch;
 use self::watch::Watched;
 use crate::wire::{AccessUpdate, AccessVersion, Answer, Call, Location, Piece, Query};
 use crate::wire::{ToOwner, ToStandby};
-use crate::{Fault, PIECE_BYTES_MAX, Protocol};
+use crate::{Fault, PIECE_BYTES_MAX};
 
 /// How often [`Client::tick`] has to be called.
 pub const PING_INTERVAL: Duration = Duration::from_millis(500);
@@ -49,7 +49,6 @@ const LEASE_KNOWN_FOR: Duration = Duration::from_secs(2);
 
 /// The standby's end. All times are of one monotonic clock.
 pub struct Client {
-    protocol: Protocol,
     salt: u64,
     state: Mutex<State>,
     /// See [`Self::is_usable`].
@@ -66,49 +65,27 @@ struct State {
     bucket_readers: HashMap<BucketId, u32>,
     lease_known_until: Duration,
     received_at: Duration,
-    successor: Option<u128>,
 }
 
 impl Client {
     /// An uplink that the owner of the data with `salt` has just accepted.
-    pub fn new(protocol: Protocol, salt: u64, now: Duration) -> Arc<Self> {
-        let (calls, cache, watches, bucket_readers, successor) = Default::default();
+    pub fn new(salt: u64, now: Duration) -> Arc<Self> {
+        let (calls, cache, watches, bucket_readers) = Default::default();
         let lease_known_until = now + LEASE_KNOWN_FOR;
-        let state = State {
-            calls,
-            cache,
-            watches,
-            bucket_readers,
-            lease_known_until,
-            received_at: now,
-            successor,
-        };
+        let state =
+            State { calls, cache, watches, bucket_readers, lease_known_until, received_at: now };
         let (is_usable, has_messages) = (AtomicBool::new(true), Notify::new());
-        Arc::new(Self { protocol, salt, state: Mutex::new(state), is_usable, has_messages })
+        Arc::new(Self { salt, state: Mutex::new(state), is_usable, has_messages })
     }
 
-    /// The version that both ends speak. The owner ends an uplink that has a later message.
-    pub fn protocol(&self) -> Protocol {
-        self.protocol
-    }
-
-    /// Tells the owner that this node has got a stop signal, if the protocol can say that.
+    /// Tells the owner that this node has got a stop signal.
     pub fn announce_stop(&self) {
-        if self.protocol >= Protocol::V2 {
-            self.queue(|state| state.calls.send(ToOwner::Stopping));
-        }
+        self.queue(|state| state.calls.send(ToOwner::Stopping));
     }
 
-    /// Tells the owner whether this node has the state in memory, if the protocol can say that.
+    /// Tells the owner whether this node has the state in memory.
     pub fn announce_preparedness(&self, preparedness: Preparedness) {
-        if self.protocol >= Protocol::V4 {
-            self.queue(|state| state.calls.send(ToOwner::Preparedness(preparedness)));
-        }
-    }
-
-    /// The id of the member that the owner has named as its successor.
-    pub fn successor(&self) -> Option<u128> {
-        self.state.lock().successor
+        self.queue(|state| state.calls.send(ToOwner::Preparedness(preparedness)));
     }
 
     /// The number that identifies the owner's data in entity tags.
@@ -222,9 +199,6 @@ impl Client {
     pub fn receive(&self, message: ToStandby, now: Duration) -> Option<AccessUpdate> {
         let mut state = self.state.lock();
         state.received_at = now;
-        if let ToStandby::ByeWithSuccessor(_, member) = message {
-            state.successor = Some(member);
-        }
         match message {
             ToStandby::Reply(no, result) => {
                 if let Some((stream, piece)) = state.calls.answer(no, result) {
@@ -249,7 +223,7 @@ impl Client {
                 state.lease_known_until = sent_at.min(now) + LEASE_KNOWN_FOR;
                 self.check_usable(&state, now);
             }
-            ToStandby::Bye(last) | ToStandby::ByeWithSuccessor(last, _) => {
+            ToStandby::Bye(last, _) => {
                 state.calls.end_after(last);
                 self.check_usable(&state, now);
             }

@@ -24,7 +24,6 @@ mod access;
 mod client;
 pub mod codec;
 mod fault;
-mod protocol;
 mod reads;
 mod session;
 pub mod trust;
@@ -36,9 +35,13 @@ pub use client::{
     SILENCE_MAX, Watch,
 };
 pub use fault::{Cause, Fault};
-pub use protocol::Protocol;
 pub use reads::ReadCounts;
 pub use session::{Host, Session};
+
+/// The name of the protocol in the header `Upgrade`. Its number rises with each change in the bytes
+/// of a message, or in the settings that a hello has. A standby whose owner has another number gets
+/// no uplink, and proxies all requests.
+pub const PROTOCOL: &str = "headwater-uplink/5";
 
 /// The most calls of an uplink without a reply. Further ones wait at the standby.
 const CALLS_MAX: usize = 8192;

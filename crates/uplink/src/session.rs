@@ -21,12 +21,11 @@ use tokio::sync::futures::OwnedNotified;
 
 pub use self::host::Host;
 use crate::wire::{AccessUpdate, AccessVersion, Answer, Call, Lookup, ToOwner, ToStandby};
-use crate::{CALLS_MAX, Fault, Protocol, access};
+use crate::{CALLS_MAX, Fault, access};
 
 /// The owner's end.
 pub struct Session<H: Host> {
     host: Arc<H>,
-    protocol: Protocol,
     /// The keys that the standby has.
     access: AccessVersion,
     access_changed: Pin<Box<OwnedNotified>>,
@@ -63,17 +62,11 @@ impl<P> Drop for Watch<P> {
 
 impl<H: Host> Session<H> {
     /// Accepts a standby that has the keys of version `known`. Returns what it lacks of them.
-    pub fn new(
-        host: Arc<H>,
-        protocol: Protocol,
-        epoch: u64,
-        known: Option<AccessVersion>,
-    ) -> (Self, AccessUpdate) {
+    pub fn new(host: Arc<H>, epoch: u64, known: Option<AccessVersion>) -> (Self, AccessUpdate) {
         let access_changed = Box::pin(host.engine().access.changed());
         let update = access::update(host.engine(), epoch, known);
         let session = Self {
             host,
-            protocol,
             access: update.version,
             access_changed,
             ready: VecDeque::new(),
@@ -146,10 +139,7 @@ impl<H: Host> Session<H> {
     /// `successor` is the id of the member that should take over.
     pub fn close(&mut self, successor: Option<u128>) {
         if !std::mem::replace(&mut self.is_closing, true) {
-            self.ready.push_back(match successor.filter(|_| self.protocol >= Protocol::V2) {
-                Some(member) => ToStandby::ByeWithSuccessor(self.last_call, member),
-                None => ToStandby::Bye(self.last_call),
-            });
+            self.ready.push_back(ToStandby::Bye(self.last_call, successor));
             self.watches.clear();
             for (no, creation) in self.creations.drain() {
                 creation.abort();

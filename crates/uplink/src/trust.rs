@@ -6,7 +6,7 @@
 //! | standby | the hash of its *token*, in its member object | the *secret* behind the token |
 //! | standby, to another cluster | the same hash | [`node_id_mac`], and then a TLS handshake |
 //!
-//! Older releases and nodes with `--insecure-peers` have random ids and tokens without the mark.
+//! Nodes with `--insecure-peers` have random ids and tokens without the mark.
 //! Such an owner gets clear text, and the token instead of the secret. Whoever records that token
 //! can neither remove its mark nor derive the secret, so an owner with TLS refuses it.
 
@@ -22,7 +22,7 @@ const TOKEN_CONTEXT: &str = "headwater 2026 node token";
 pub enum Policy {
     /// It does, unless the store shows that the other node does not.
     Private,
-    /// `--insecure-peers`. Other nodes treat it like an older release.
+    /// `--insecure-peers`. Its links have no TLS, unless their URL is `https`.
     Insecure,
 }
 

@@ -1,5 +1,5 @@
 //! The messages. [`crate::codec`] has their bytes, which depend on the order of all fields and
-//! variants, including those in the types of `core`. Any change needs a new [`crate::Protocol`].
+//! variants, including those in the types of `core`. Any change needs a new [`crate::PROTOCOL`].
 
 use std::time::Duration;
 
@@ -31,21 +31,18 @@ pub struct Hello {
     pub settings: Vec<(String, [u8; 32])>,
     /// The keys that the standby has already.
     pub access: Option<AccessVersion>,
-}
-
-/// What follows [`Hello`] from version 2 on.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct StandbyInfo {
     /// The time since the start of the standby's process.
     pub uptime: Duration,
 }
 
-/// The answer to [`Hello`]: the changes that the standby lacks, or why it is refused.
-pub type Welcome = Result<AccessUpdate, String>;
+/// The answer to [`Hello`]. An error says why the standby is refused.
+pub type Welcome = Result<Accepted, String>;
 
-/// What follows [`Welcome`] from version 2 on. It is empty after a refusal.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct OwnerInfo {
+/// What a standby needs to admit requests.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Accepted {
+    /// The changes that the standby lacks.
+    pub access: AccessUpdate,
     /// The hashes of the owner's root keys, which replace those of the standby.
     pub root_keys: Vec<KeyHash>,
 }
@@ -65,9 +62,9 @@ pub enum ToOwner {
     Ping(Duration),
     /// A live reader has left a bucket, and at most this many remain.
     LeaveBucket(BucketId, u32),
-    /// From version 2 on: the standby has got a stop signal. It still makes calls.
+    /// The standby has got a stop signal. It still makes calls.
     Stopping,
-    /// From version 4 on: whether the standby has the state in memory.
+    /// Whether the standby has the state in memory.
     Preparedness(Preparedness),
 }
 
@@ -83,9 +80,8 @@ pub enum ToStandby {
     /// The time of a ping, if the owner has its lease.
     Pong(Option<Duration>),
     /// The owner stops. It answers the calls up to this number, and ignores later ones.
-    Bye(u64),
-    /// From version 2 on: like `Bye`, with the id of the member that should take over.
-    ByeWithSuccessor(u64, u128),
+    /// It may name the member that should take over.
+    Bye(u64, Option<u128>),
 }
 
 /// What a standby asks for. Each variant names its [`Answer`].
@@ -116,7 +112,7 @@ pub enum Call {
     JoinBucket(BucketId),
     /// Adds to the bytes that readers of buckets were sent: `Done`.
     CountReads(Vec<(BucketId, u64)>),
-    /// From version 3 on: whether a purge may have erased a snapshot that was visible this long
+    /// Whether a purge may have erased a snapshot that was visible this long
     /// ago: `IsErased`.
     IsErased(BlobId, Duration),
 }
@@ -139,7 +135,7 @@ pub enum Query {
     Locate(Location),
     /// The bytes between two offsets, or the first ones of them: `Piece`.
     Read(Offset, Offset),
-    /// From version 3 on: bytes of the visible snapshot, from this position on: `SnapshotBytes`.
+    /// Bytes of the visible snapshot, from this position on: `SnapshotBytes`.
     ReadSnapshot(BlobId, u64),
 }
 
@@ -182,9 +178,9 @@ pub enum Answer {
     MultiAppended(Vec<Result<Receipt, Refused>>, Option<Cause>),
     /// The append with this index has refused an atomic request.
     MultiRefused(usize, Refused),
-    /// From version 3 on: at least one byte.
+    /// At least one byte.
     SnapshotBytes(Bytes),
-    /// From version 3 on.
+    /// Whether the snapshot may be erased.
     IsErased(bool),
 }
 
@@ -249,8 +245,7 @@ pub enum RateKey {
     Token(u64),
     /// An IPv4 address, or the first 64 bits of an IPv6 address.
     Address(u128),
-    /// From version 3 on: like `Token`, in the rate limit of users. Nodes share that setting, so an
-    /// owner that lacks it never gets this.
+    /// Like `Token`, in the rate limit of users.
     User(u64),
 }
 

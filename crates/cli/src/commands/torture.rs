@@ -276,7 +276,6 @@ fn run_cluster(
         fields.extend([
             ("lost_commits", world.counted("lost commits").into()),
             ("hedges", world.counted("hedges").into()),
-            ("clear_text_with_old_nodes", world.counted("clear text with old nodes").into()),
         ]);
     }
     Ok((world, fields))

@@ -16,8 +16,8 @@ pub const SCOPE_BYTES_MAX: usize = 512;
 /// Characters that are percent-encoded in a pattern because they have a special meaning.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'*').add(b':').add(b',').add(b'"');
 
-/// A key stores a deleted bucket as a scope: its id between these texts. No path has this prefix.
-/// Older programs thus grant no stream for it, and write it back unchanged.
+/// A key stores a deleted bucket as a scope: its id between these texts. No path has this prefix,
+/// so the scope grants no stream.
 const DELETED_BUCKET: [&str; 2] = ["/../", "*:read"];
 
 /// The reason why a text is not a scope.

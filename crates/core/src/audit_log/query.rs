@@ -29,7 +29,7 @@ pub struct AuditLogQuery {
 pub struct Cursor {
     /// The number of records before it, in each of [`super::AuditStream::ALL`].
     pub records: [u64; 2],
-    /// The salt of its data directory. `None` at the start of the log, and from older versions.
+    /// The salt of its data directory. `None` at the start of the log, and in some saved cursors.
     salt: Option<u64>,
 }
 

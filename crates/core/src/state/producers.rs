@@ -24,10 +24,10 @@ pub const PRODUCER_IDLE_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 pub(crate) const REPLACED_FROM: usize = 10_000;
 
 /// The id under which a stream keeps [`Producers::forgotten_until`]. No request can have this id.
-/// Older programs take it for a temporary producer.
+/// It is stored like a temporary producer.
 pub(crate) const LAST_FORGOTTEN: &str = "hw-tmp-\x7f";
 
-/// The last batch of [`LAST_FORGOTTEN`]. Version 0.4.0 has a real batch there.
+/// The last batch of [`LAST_FORGOTTEN`]. Images of version 0.4.0 have a real one.
 const NO_BATCH: RecordRange = RecordRange { start: Record(0), next: Record(0) };
 
 /// Up to this many producers are in an array of their exact size.

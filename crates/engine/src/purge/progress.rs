@@ -1,8 +1,7 @@
 //! What the manifest keeps of a running purge, so that the next run goes on with it.
 //!
-//! The manifest has no room for a field that older programs would skip. So the progress is an entry
-//! among the purges that wait for the object store, with an epoch that no store reaches. An older
-//! program takes that for an unknown epoch, and drops the entry before its own purge ends.
+//! The manifest has no room for a further field. So the progress is an entry among the purges
+//! that wait for the object store, with an epoch that no store reaches.
 
 use headwater_core::ids::NodeTime;
 use headwater_format::segment::SegmentNo;

@@ -60,11 +60,6 @@ impl Engine {
     pub fn check_split(&self, request: &SplitRequest, connect: &Connect) -> Result<Split, Refusal> {
         let owner = self.owner_for_split()?;
         self.writer.check_split(SplitStep::Begin(request.split(owner.store_id(), 0)))?;
-        if let Some((url, release)) = owner.older_node().map_err(store_refusal)? {
-            return Err(Refusal::split(format!(
-                "the node at {url} runs version {release}, which cannot read a store after a split"
-            )));
-        }
         if owner.health().missing_objects > 0 {
             return Err(Refusal::split("the store has lost objects, which the split would copy"));
         }
@@ -122,7 +117,7 @@ impl Engine {
         split: Split,
         recording: Option<&Recording>,
     ) -> Result<DurableResult<()>, EngineError> {
-        // An older program must refuse the store before its log has an entry of a split.
+        // The store needs the format for splits before its log has an entry of one.
         if let Some(owner) = self.owner().filter(|owner| !owner.allows_splits()) {
             self.log.store.allow_splits()?;
             let clock = owner.client().clock();

@@ -32,9 +32,8 @@ mod tests {
         assert_eq!(excess(810, 600), 101);
     }
 
-    /// Version 0.10.0 let keys grow while the total was below half of the limit.
     #[test]
-    fn keys_grow_in_each_state_in_which_version_0_10_let_them() {
+    fn keys_grow_while_the_total_is_below_half_of_the_limit() {
         for limit in 0..60 {
             for total in 0..limit / 2 {
                 for without_temporary in 0..=total {

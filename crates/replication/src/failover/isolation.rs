@@ -19,7 +19,7 @@ use super::contact::Contact;
 use crate::layout::Member;
 use crate::settings::Settings;
 
-/// The shortest limit. A standby of an earlier release whose uplink is refused asks every 5 s.
+/// The shortest limit. A standby whose uplink is refused asks every 5 s.
 const LIMIT_MIN: Duration = Duration::from_secs(6);
 
 /// The limit of an owner that no standby has reached. It doubles from the first value to the

@@ -61,11 +61,8 @@ impl Member {
     /// How often a node writes its object.
     pub const INTERVAL: Duration = Duration::from_secs(15);
 
-    /// The first release that can read a store with a split: its major and minor number.
-    pub(crate) const RELEASE_WITH_SPLITS: [u64; 2] = [0, 5];
-
-    /// The same for segment lists.
-    pub(crate) const RELEASE_WITH_LISTS: [u64; 2] = [0, 6];
+    /// The version of this program.
+    pub const OWN_VERSION: &str = env!("CARGO_PKG_VERSION");
 
     /// The key of the member with this id.
     pub fn key(id: u128) -> String {

@@ -35,7 +35,7 @@ pub struct Audited {
 pub type SettingValues = BTreeMap<String, BTreeSet<String>>;
 
 /// The settings of a [`Member`] that a split compares. They have an object of their own, because
-/// released programs ignore a member with further fields.
+/// the format of a member has no room for further fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeSettings {
     /// That of the member. With another one, the object is left from an earlier process.

@@ -28,9 +28,7 @@ impl Client {
 
     /// The nodes of this store, with their settings.
     pub fn running_nodes(&self) -> Result<Vec<RunningNode>> {
-        let now = self.clock().wall_time();
-        let mut members = self.members()?;
-        members.retain(|(_, member)| member.is_responsive(now));
+        let members = self.running_members()?;
         parallel::map(&members, self.settings().concurrency, |(member_key, member)| {
             let key = NodeSettings::key(member_key);
             let found = self.get(&key, |bytes| NodeSettings::decode(&key, &bytes))?;

@@ -97,22 +97,23 @@ impl Target {
         Err(Error::format("", format!("{} {problem}", self.url)))
     }
 
-    /// Like [`Self::reservation`], and also fails unless a node of the target runs, and all of them
-    /// can read the copy.
+    /// Like [`Self::reservation`], and also fails unless a node of the target runs, and the nodes
+    /// of both clusters have this version. Only then can their settings be compared.
     pub fn reservation_with_node(&self) -> Result<Version> {
         let reservation = self.reservation()?;
-        let members = self.client.members()?;
-        let now = self.client.clock().wall_time();
-        if !members.iter().any(|(_, member)| member.is_responsive(now)) {
+        let mut members = self.client.running_members()?;
+        if members.is_empty() {
             return Err(Error::format("", format!("no node of {} is running", self.url)));
         }
-        let published = self.owner.uploader.published();
-        if published.is_some_and(|(version, ..)| version.has_segment_lists)
-            && let Some(Member { url, version, .. }) =
-                self.client.member_before(Member::RELEASE_WITH_LISTS)?
+        members.extend(self.owner.client().running_members()?);
+        let own = Member::OWN_VERSION;
+        if let Some((_, Member { url, version, .. })) =
+            members.iter().find(|(_, member)| member.version != own)
         {
-            let detail =
-                format!("{url} has version {version}, which cannot read this store: upgrade it");
+            let detail = format!(
+                "the node at {url} runs version {version}, and the owner {own}: a split needs the \
+                 same version on all nodes"
+            );
             return Err(Error::format("", detail));
         }
         Ok(reservation)

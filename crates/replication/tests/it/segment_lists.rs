@@ -69,21 +69,14 @@ fn filled(disk: &MemDisk) -> (Arc<World>, Arc<Owner>, Store<()>, History) {
 }
 
 #[test]
-fn a_store_gets_lists_only_with_many_segments_and_without_an_older_node_or_an_open_split() {
+fn a_store_gets_lists_only_with_many_segments() {
     for segments in [99, 100] {
         let world = store_with_segments(segments);
         let mut history = History::new();
         let (owner, store) = world.take_over(&MemDisk::new(), from_100_segments()).unwrap();
-        let formats = [("0.5.0", false), ("0.6.0", true), ("0.10.0", false), ("0.5.0", false)].map(
-            |(release, is_splitting)| {
-                add_member(&world, release);
-                owner.keep_garbage(is_splitting);
-                publish_a_log_file(&world, &owner, &store, &mut history);
-                assert_eq!(body(&world).encode()[8], newest(&world).encode()[8]);
-                newest(&world).encode()[8]
-            },
-        );
-        assert_eq!(formats, if segments == 100 { [3, 3, 5, 5] } else { [3; 4] });
+        publish_a_log_file(&world, &owner, &store, &mut history);
+        let formats = [body(&world).encode()[8], newest(&world).encode()[8]];
+        assert_eq!(formats, if segments == 100 { [5; 2] } else { [3; 2] });
     }
 }
 
@@ -195,7 +188,7 @@ fn a_replica_that_restarts_and_loses_lists_stays_complete_and_leaves_no_list_beh
 }
 
 #[test]
-fn a_split_copies_each_list_and_segment_once_to_nodes_that_can_read_them() {
+fn a_split_copies_each_list_and_segment_once_and_needs_one_version_on_all_nodes() {
     let source = store_with_segments(600);
     let (owner, _store) = source.take_over(&MemDisk::new(), from_100_segments()).unwrap();
     source.settle(&owner).unwrap();
@@ -204,9 +197,11 @@ fn a_split_copies_each_list_and_segment_once_to_nodes_that_can_read_them() {
     let objects = Arc::clone(copy);
     let connect = move |_: &_| Ok(Arc::clone(&objects) as _);
     let mut target = Target::connect(&owner, "s3://bucket/b", &connect).unwrap();
-    add_member(copy, "0.5.0");
-    assert!(target.reservation_with_node().unwrap_err().detail.contains("0.5.0"));
-    add_member(copy, "0.6.0");
+    for side in [copy, &source] {
+        add_member(side, "99.0.0");
+        assert!(target.reservation_with_node().unwrap_err().detail.contains("version 99.0.0"));
+        add_member(side, Member::OWN_VERSION);
+    }
     let reservation = target.reservation_with_node().unwrap();
 
     let cut = Cut::of(&owner).unwrap();

@@ -2,11 +2,9 @@
 //! owner compare settings when an uplink opens, and both clusters compare them before a split.
 //!
 //! [`table`] has one row for each compared setting. [`uplink`] and [`published`] turn the rows into
-//! what a node sends, and [`split`] reports the differences that a split finds. [`released`] has
-//! all that exists only for the nodes of older releases.
+//! what a node sends, and [`split`] reports the differences that a split finds.
 
 mod published;
-mod released;
 mod row;
 pub(crate) mod split;
 mod table;

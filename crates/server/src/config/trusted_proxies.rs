@@ -23,11 +23,11 @@ pub(crate) const X_FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwa
 
 /// The addresses of trusted proxies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Network(pub(super) IpNet);
+pub struct Network(IpNet);
 
 /// All trusted proxies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Proxies(pub(super) Vec<Network>);
+pub struct Proxies(Vec<Network>);
 
 /// The original client of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,6 @@ use futures_util::{Stream, stream};
 use headwater_core::ids::{BucketId, WallTime};
 use headwater_core::state::Now;
 use headwater_engine::Engine;
-use headwater_uplink::Protocol;
 use http::request::Parts;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
@@ -237,13 +236,9 @@ impl Service {
     }
 
     /// Serves a connection that a standby has upgraded. Only an owner accepts the upgrade.
-    pub(crate) async fn serve_uplink(
-        &self,
-        io: &mut (impl AsyncRead + AsyncWrite + Unpin),
-        protocol: Protocol,
-    ) {
+    pub(crate) async fn serve_uplink(&self, io: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
         if let (CurrentRole::Owner(it), Some(standby)) = (self.current(), self.standby()) {
-            uplink::serve(&self.app, &it.owner, io, protocol, &standby.cluster).await;
+            uplink::serve(&self.app, &it.owner, io, &standby.cluster).await;
         }
     }
 

@@ -126,10 +126,10 @@ impl Http1 {
                     signals.reset();
                     Plain(socket).into()
                 }
-                Http1Outcome::Upgraded(mut io, Upgrade::Uplink(protocol)) => {
+                Http1Outcome::Upgraded(mut io, Upgrade::Uplink) => {
                     // An uplink has its own time limits.
                     state.step(Stage::Answering);
-                    Box::pin(service.serve_uplink(&mut io, protocol)).await;
+                    Box::pin(service.serve_uplink(&mut io)).await;
                     return ConnectionOutcome::Close(io);
                 }
                 Http1Outcome::Upgraded(plain, Upgrade::Tls) => {

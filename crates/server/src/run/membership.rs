@@ -153,7 +153,7 @@ fn describe(
     Member {
         url: cluster.url.to_string(),
         token_hash: cluster.identity.token_hash(),
-        version: env!("CARGO_PKG_VERSION").into(),
+        version: Member::OWN_VERSION.into(),
         commit: cluster.commit.into(),
         wall: cluster.own_time().wall,
         epoch: state.epoch,

@@ -93,7 +93,7 @@ fn the_parameter_last_event_id_resumes_a_read_unless_the_header_does() {
     }
 }
 
-/// Version 0.3.0 ignores the parameter, so an application may send its own values in it.
+/// An application may send its own values in the parameter.
 #[test]
 fn the_parameter_last_event_id_is_ignored_unless_it_has_the_form_of_an_id() {
     let server = Headwater::start();

@@ -6,8 +6,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use headwater_core::ids::Offset;
-use headwater_uplink::wire::{Hello, OwnerInfo, StandbyInfo, ToOwner, ToStandby, Welcome};
-use headwater_uplink::{Client, Protocol, codec};
+use headwater_uplink::wire::{Hello, ToOwner, ToStandby, Welcome};
+use headwater_uplink::{Client, codec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -16,11 +16,9 @@ use serde::de::DeserializeOwned;
 pub(crate) fn run(data: &[u8]) {
     round_trip::<Hello>(data);
     round_trip::<Welcome>(data);
-    round_trip::<(Hello, StandbyInfo)>(data);
-    round_trip::<(Welcome, OwnerInfo)>(data);
     round_trip::<ToOwner>(data);
     let Some(message) = round_trip::<ToStandby>(data) else { return };
-    let client = Client::new(Protocol::V2, 0, Duration::ZERO);
+    let client = Client::new(0, Duration::ZERO);
     client.receive(message.clone(), Duration::ZERO);
     if let ToStandby::Update(stream, _, Some(piece)) = message {
         let (from, to) = (Offset(piece.offset.0.saturating_add(1)), piece.end());

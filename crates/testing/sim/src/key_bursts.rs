@@ -281,9 +281,9 @@ impl World {
         let need = self.need()?;
         let freeable = self.freeable_bytes();
         let is_at_limit = count >= self.settings.keys_max();
-        // Version 0.10.0 forgot all expired keys, and then took a new one below half of the quota.
-        let was_refused_before = self.memory() - freeable >= self.settings.quota_bytes / 2;
-        let lacks_memory = was_refused_before && need.for_keys() > freeable;
+        // Without the expired keys, a new one is always taken below half of the quota.
+        let is_above_half = self.memory() - freeable >= self.settings.quota_bytes / 2;
+        let lacks_memory = is_above_half && need.for_keys() > freeable;
         match *refusal {
             Refusal::ProducerLimit { .. } if self.has_expired_key(stream) => {
                 return violation!("a key does not replace an expired one");

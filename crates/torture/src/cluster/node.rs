@@ -93,8 +93,11 @@ impl Node {
         let launch = Launch { binary, ..self.launch.clone() };
         match launch.start(&self.addresses).map_err(|what| self.named(&what))? {
             Start::Listening(server) => {
-                let (name, is_old) = (self.name, self.old_binary.is_some());
-                self.peers.add(Peer { name, pid: server.pid(), address: server.address, is_old });
+                self.peers.add(Peer {
+                    name: self.name,
+                    pid: server.pid(),
+                    address: server.address,
+                });
                 Ok(self.server.insert(server).address)
             }
             Start::Exited(status) => Err(self.exited_unexpectedly(status)),

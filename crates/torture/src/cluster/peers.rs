@@ -46,8 +46,6 @@ pub(super) struct Peer {
     pub(super) name: &'static str,
     pub(super) pid: u32,
     pub(super) address: SocketAddr,
-    /// Whether it runs an older binary, which may send clear text.
-    pub(super) is_old: bool,
 }
 
 /// The names of the node that connects and of the one that accepts.
@@ -64,12 +62,9 @@ pub(super) struct Peers(Arc<Mutex<State>>);
 #[derive(Debug, Default)]
 struct State {
     running: BTreeMap<&'static str, Peer>,
-    has_had_old_node: bool,
     cuts: BTreeMap<Route, Cut>,
-    /// The first clear text between current nodes since the last check.
+    /// The first clear text since the last check.
     leak: Option<String>,
-    /// The connections of old nodes with clear text since the last check.
-    old_leaks: u64,
 }
 
 /// The relay in front of the node `to`.
@@ -95,9 +90,7 @@ impl Peers {
     }
 
     pub(super) fn add(&self, peer: Peer) {
-        let mut state = self.lock();
-        state.has_had_old_node |= peer.is_old;
-        state.running.insert(peer.name, peer);
+        self.lock().running.insert(peer.name, peer);
     }
 
     /// Removes a node that ends. Another program may get its port.
@@ -112,9 +105,7 @@ impl Peers {
 
     /// Reports the clear text that the relays have seen since the last call.
     pub(super) fn check_privacy(&self, world: &World) {
-        let mut state = self.lock();
-        world.count("clear text with old nodes", std::mem::take(&mut state.old_leaks));
-        if let Some(leak) = state.leak.take() {
+        if let Some(leak) = self.lock().leak.take() {
             world.breach(leak);
         }
     }
@@ -138,13 +129,9 @@ impl Peers {
         if connection.has_leaked.swap(true, Ordering::SeqCst) {
             return;
         }
-        let (from, mut state) = (self.origin(connection), self.lock());
-        if connection.to.is_old || from.map_or(state.has_had_old_node, |from| from.is_old) {
-            state.old_leaks += 1;
-        } else {
-            let (from, to) = (from.map_or("a node", |from| from.name), connection.to.name);
-            state.leak.get_or_insert(format!("{what} is readable between {from} and {to}"));
-        }
+        let from = self.origin(connection).map_or("a node", |from| from.name);
+        let to = connection.to.name;
+        self.lock().leak.get_or_insert(format!("{what} is readable between {from} and {to}"));
     }
 
     fn origin(&self, connection: &Connection) -> Option<Peer> {
@@ -220,11 +207,11 @@ mod tests {
     use crate::message::{Key, Recipe};
 
     /// Sends `bytes` from this process, which is node "a", to node "b". Returns what arrives.
-    fn send(peers: &Peers, is_old: bool, bytes: &[u8]) -> String {
+    fn send(peers: &Peers, bytes: &[u8]) -> String {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = listener.local_addr().unwrap();
-        peers.add(Peer { name: "a", pid: std::process::id(), address, is_old });
-        peers.add(Peer { name: "b", pid: 0, address, is_old: false });
+        peers.add(Peer { name: "a", pid: std::process::id(), address });
+        peers.add(Peer { name: "b", pid: 0, address });
         let mut client = TcpStream::connect(peers.relay("b").unwrap()).unwrap();
         client.write_all(bytes).unwrap();
         // After a cut, the connection may be closed already.
@@ -237,7 +224,7 @@ mod tests {
         let arrives = |from, to, cut| {
             let peers = Peers::default();
             peers.set_cuts([(Route { from, to }, cut)]);
-            send(&peers, false, b"call") == "call"
+            send(&peers, b"call") == "call"
         };
         assert!(!arrives("a", "b", Cut::Close));
         assert!(arrives("a", "b", Cut::OneWay(Direction::Response)));
@@ -248,8 +235,7 @@ mod tests {
     #[test]
     fn the_end_of_a_connection_is_never_discarded() {
         let (peers, route) = (Peers::default(), Route { from: "a", to: "b" });
-        let to =
-            Peer { name: "b", pid: 0, address: (Ipv4Addr::LOCALHOST, 0).into(), is_old: false };
+        let to = Peer { name: "b", pid: 0, address: (Ipv4Addr::LOCALHOST, 0).into() };
         let (has_lost_bytes, has_leaked) = Default::default();
         let connection =
             Connection { to, ports: [0; 2], from: None.into(), has_lost_bytes, has_leaked };
@@ -266,19 +252,15 @@ mod tests {
     }
 
     #[test]
-    fn clear_text_is_a_violation_unless_a_node_is_old() {
+    fn clear_text_is_a_violation() {
         let message = Recipe::new(0).message(1, Key { writer: 1, n: 1 });
-        for (bytes, is_old, violations) in [
-            (&message[..], false, 1),
-            (KEY_MARK.as_bytes(), false, 1),
-            (&message[..], true, 0),
-            (b"OPTIONS / HTTP/1.1", false, 0),
-        ] {
+        for (bytes, violations) in
+            [(&message[..], 1), (KEY_MARK.as_bytes(), 1), (b"OPTIONS / HTTP/1.1", 0)]
+        {
             let (peers, world) = (Peers::default(), World::new(0));
-            send(&peers, is_old, bytes);
+            send(&peers, bytes);
             peers.check_privacy(&world);
             assert_eq!(world.breaches().len(), violations);
-            assert_eq!(world.counted("clear text with old nodes"), u64::from(is_old));
         }
     }
 }

@@ -44,7 +44,6 @@ impl Cluster {
         fault: Fault,
         rng: &mut Rng,
     ) -> Result<(), String> {
-        let has_old_node = self.nodes().iter().any(|node| node.old_binary.is_some());
         match fault {
             Fault::Partition | Fault::Idle => {
                 // With one node at least, or none.
@@ -58,9 +57,8 @@ impl Cluster {
                 self.end_cuts();
                 Ok(())
             }
-            Fault::KeyRotation if !has_old_node => self.rotate_root_key(world, rng),
-            // An old node takes only one key.
-            Fault::RollingRestart | Fault::KeyRotation => {
+            Fault::KeyRotation => self.rotate_root_key(world, rng),
+            Fault::RollingRestart => {
                 self.nodes_mut().into_iter().find_map(|node| node.old_binary.take());
                 self.restart_each(world, rng, &root_key(self.key_rotations))
             }
@@ -77,7 +75,6 @@ impl Cluster {
     }
 
     /// Cuts clients and standbys off from the owner, and waits until a node acknowledges a write.
-    /// An old owner does not hand over, so its cut ends after a while.
     pub(super) fn isolate_owner(&mut self, world: &World, rng: &mut Rng) -> Result<(), String> {
         self.addresses.set_unreachable(self.owner.address());
         let mut routes = self.routes();
@@ -85,12 +82,7 @@ impl Cluster {
         // An owner that still gets calls cannot know that its responses are lost.
         let cut = if rng.one_in(2) { Cut::Close } else { Cut::Silent };
         self.peers.set_cuts(routes.into_iter().map(|route| (route, cut)));
-        if self.owner.old_binary.is_none() {
-            return self.await_takeover(world);
-        }
-        thread::sleep(self.draw_fault_duration(rng));
-        self.end_cuts();
-        self.find_owner(world)
+        self.await_takeover(world)
     }
 
     /// Lets all nodes and clients reach each other again.

@@ -1,4 +1,4 @@
-//! The calls by which a standby serves snapshots. They need version 3 of the protocol.
+//! The calls by which a standby serves snapshots.
 
 use std::time::Duration;
 
@@ -6,15 +6,10 @@ use bytes::Bytes;
 use headwater_core::ids::{BlobId, StreamId};
 
 use super::Client;
+use crate::Fault;
 use crate::wire::{Answer, Call, Query};
-use crate::{Fault, Protocol};
 
 impl Client {
-    /// Whether the owner knows the calls of this module. An older one would end the uplink.
-    pub fn can_read_snapshots(&self) -> bool {
-        self.protocol >= Protocol::V3
-    }
-
     /// The `len` bytes of the visible snapshot of a stream. Fails if it is replaced meanwhile.
     pub async fn read_snapshot(
         &self,

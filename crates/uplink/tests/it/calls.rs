@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt as _;
 use headwater_core::ids::{Offset, Record, StreamId};
 use headwater_uplink::wire::{Answer, Call, Piece, ToOwner, ToStandby};
-use headwater_uplink::{Client, Fault, Protocol, SILENCE_MAX};
+use headwater_uplink::{Client, Fault, SILENCE_MAX};
 
 const START: Duration = Duration::ZERO;
 
@@ -17,13 +17,13 @@ fn sent(client: &Client) -> Vec<ToOwner> {
 #[test]
 fn only_a_call_that_the_owner_may_have_accepted_is_unanswered_when_the_uplink_ends() {
     for (bye, second) in [(Some(1), Fault::Unsent), (None, Fault::Unanswered)] {
-        let client = Client::new(Protocol::V2, 0, START);
+        let client = Client::new(0, START);
         let call = || client.call(None, Call::Confirm);
         let mut calls = vec![call(), call()];
         assert_eq!(sent(&client).len(), 2);
         calls.push(call());
         if let Some(last) = bye {
-            client.receive(ToStandby::Bye(last), START);
+            client.receive(ToStandby::Bye(last, None), START);
         }
         assert_eq!(client.is_usable(), bye.is_none());
         client.close();
@@ -35,7 +35,7 @@ fn only_a_call_that_the_owner_may_have_accepted_is_unanswered_when_the_uplink_en
 
 #[test]
 fn calls_above_the_limit_wait_for_a_reply_and_a_ping_does_not() {
-    let client = Client::new(Protocol::V2, 0, START);
+    let client = Client::new(0, START);
     let _calls: Vec<_> = (0..10_000).map(|_| client.call(None, Call::Confirm)).collect();
     assert_eq!(sent(&client).len(), 8192);
     client.tick(START);
@@ -46,7 +46,7 @@ fn calls_above_the_limit_wait_for_a_reply_and_a_ping_does_not() {
 
 #[test]
 fn readers_of_the_same_messages_share_one_call_and_later_ones_need_none() {
-    let client = Client::new(Protocol::V2, 0, START);
+    let client = Client::new(0, START);
     let read = |from| client.read(StreamId(1), Offset(from), Offset(4));
     let (mut first, mut second) = (pin!(read(0)), pin!(read(0)));
     assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
@@ -64,7 +64,7 @@ fn readers_of_the_same_messages_share_one_call_and_later_ones_need_none() {
 
 #[test]
 fn an_uplink_is_usable_for_two_seconds_after_the_sending_of_an_answered_ping() {
-    let (client, at) = (Client::new(Protocol::V2, 0, START), Duration::from_millis);
+    let (client, at) = (Client::new(0, START), Duration::from_millis);
     assert!(client.tick(at(2_000)) && !client.is_usable());
     for (pong, is_usable) in [(None, false), (Some(at(100)), false), (Some(at(101)), true)] {
         client.receive(ToStandby::Pong(pong), at(2_100));
@@ -75,24 +75,15 @@ fn an_uplink_is_usable_for_two_seconds_after_the_sending_of_an_answered_ping() {
 
 #[test]
 fn a_dropped_reader_leaves_although_its_join_has_no_reply_yet() {
-    let client = Client::new(Protocol::V2, 0, START);
+    let client = Client::new(0, START);
     assert!(client.watch(StreamId(1)).now_or_never().is_none());
     let messages = sent(&client);
     assert!(matches!(messages[..], [ToOwner::Call(_, _, Call::Join(_, 1)), ToOwner::Leave(_, 0)]));
 }
 
 #[test]
-fn a_stop_is_announced_only_in_a_protocol_that_has_the_message() {
-    for (protocol, count) in [(Protocol::V1, 0), (Protocol::V2, 1)] {
-        let client = Client::new(protocol, 0, START);
-        client.announce_stop();
-        assert_eq!(sent(&client).len(), count);
-    }
-}
-
-#[test]
 fn a_bye_with_a_successor_also_ends_the_calls() {
-    let client = Client::new(Protocol::V2, 0, START);
-    client.receive(ToStandby::ByeWithSuccessor(0, 7), START);
-    assert_eq!((client.successor(), client.is_usable()), (Some(7), false));
+    let client = Client::new(0, START);
+    client.receive(ToStandby::Bye(0, Some(7)), START);
+    assert!(!client.is_usable());
 }

@@ -1,6 +1,6 @@
 //! The bytes of each kind of message. Nodes of different versions talk to each other if they have
-//! a `Protocol` in common, so these never change. The file of a version has the messages that it
-//! adds. `GOLDEN=write` writes a file that is missing.
+//! the same `PROTOCOL`, so a change needs a new number. `GOLDEN=write` then writes the new file.
+//! After an empty line, the tests of `server/config/compared/uplink.rs` add the compared settings.
 
 use std::fmt::Write as _;
 use std::num::NonZeroU32;
@@ -27,12 +27,13 @@ use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::{Conditions, IfMatch, Tag};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::values::{Life, ProducerStamp, Properties, Snapshot, Volatile, WaitsFor};
+use headwater_engine::Preparedness::{Cold, Off, Prepared, Preparing};
+use headwater_uplink::wire::{Accepted, Piece, Query, RateKey, Refused, Shortage, Tokens};
 use headwater_uplink::wire::{
     AccessUpdate, AccessVersion, Answer, BucketAccess, Call, Hello, Location, Lookup,
 };
-use headwater_uplink::wire::{OwnerInfo, Piece, Query, RateKey, Refused, Shortage, Tokens};
-use headwater_uplink::wire::{StandbyInfo, ToOwner, ToStandby, Welcome};
-use headwater_uplink::{Cause, Fault, Protocol, codec};
+use headwater_uplink::wire::{ToOwner, ToStandby, Welcome};
+use headwater_uplink::{Cause, Fault, PROTOCOL, codec};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -105,6 +106,9 @@ fn calls() -> Vec<Call> {
         Call::BucketRate(bucket(), Tokens::Request),
         Call::JoinBucket(bucket()),
         Call::CountReads(vec![(bucket(), 300)]),
+        Call::Rate(RateKey::User(1), Tokens::Request),
+        Call::Query(ID, Query::ReadSnapshot(BlobId(2), 3)),
+        Call::IsErased(BlobId(2), Duration::new(3, 4)),
     ]
 }
 
@@ -170,6 +174,8 @@ fn results() -> Vec<Result<Answer, Fault>> {
         Ok(Answer::Appended(appended)),
         Ok(Answer::MultiAppended(many, Some(Cause::Full))),
         Ok(Answer::MultiRefused(1, Refused(Refusal::ProducerGap { expected: 2, received: 3 }))),
+        Ok(Answer::SnapshotBytes("abc".into())),
+        Ok(Answer::IsErased(true)),
         Err(Refusal::from(Invalid::new(code::INVALID_HEADER, "a \"text\"")).into()),
         Err(Fault::AccessChanged),
         Err(Fault::Declined),
@@ -212,85 +218,51 @@ fn line<T: Serialize + DeserializeOwned + std::fmt::Debug>(out: &mut String, mes
 
 fn hello() -> Hello {
     let settings = vec![("auth".to_owned(), [3; 32])];
-    Hello { member: 1, proof: [2; 32], settings, access: Some(VERSION) }
+    Hello {
+        member: 1,
+        proof: [2; 32],
+        settings,
+        access: Some(VERSION),
+        uptime: Duration::new(4, 5),
+    }
 }
 
-fn compare(protocol: Protocol, lines: &str) {
+fn compare(lines: &str) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden");
-    let file = folder.join(protocol.name().replace('/', "-")).with_extension("txt");
+    let file = folder.join(PROTOCOL.replace('/', "-")).with_extension("txt");
     if std::env::var_os("GOLDEN").is_some() && !file.exists() {
-        std::fs::write(&file, lines).expect("the folder is writable");
+        std::fs::write(&file, format!("{lines}\n")).expect("the folder is writable");
     }
-    assert_eq!(lines, std::fs::read_to_string(file).expect("each version has a file"));
+    let golden = std::fs::read_to_string(file).expect("the protocol has a golden file");
+    let (messages, _settings) = golden.split_once("\n\n").expect("it has two parts");
+    assert_eq!(lines.trim_end(), messages, "raise the number of the protocol");
 }
 
 #[test]
-fn each_message_of_version_1_has_its_bytes() {
+fn each_message_has_its_bytes() {
     let (mut out, time) = (String::new(), Duration::new(1, 2));
     line(&mut out, &hello());
-    for welcome in [Welcome::Ok(access()), Welcome::Err("why".into())] {
+    let accepted = Accepted { access: access(), root_keys: vec![KeyHash([6; 32])] };
+    for welcome in [Welcome::Ok(accepted), Welcome::Err("why".into())] {
         line(&mut out, &welcome);
     }
     let calls = calls().into_iter().map(|call| ToOwner::Call(1, Some(VERSION), call));
     let leaves = [ToOwner::Leave(ID, 2), ToOwner::LeaveBucket(bucket(), 2)];
-    for message in calls.chain(leaves).chain([ToOwner::Cancel(3), ToOwner::Ping(time)]) {
+    let others = [ToOwner::Cancel(3), ToOwner::Ping(time), ToOwner::Stopping];
+    let preparedness = [Off, Preparing, Prepared, Cold].map(ToOwner::Preparedness);
+    for message in calls.chain(leaves).chain(others).chain(preparedness) {
         line(&mut out, &message);
     }
     let others = [
         ToStandby::Update(ID, Ok(metadata()), Some(piece())),
         ToStandby::Access(access()),
         ToStandby::Pong(Some(time)),
-        ToStandby::Bye(1),
+        ToStandby::Bye(1, Some(2)),
     ];
     for message in results().into_iter().map(|result| ToStandby::Reply(1, result)).chain(others) {
         line(&mut out, &message);
     }
-    compare(Protocol::V1, &out);
-}
-
-#[test]
-fn each_message_of_version_2_has_its_bytes() {
-    let mut out = String::new();
-    line(&mut out, &(hello(), StandbyInfo { uptime: Duration::new(4, 5) }));
-    let root_keys = vec![KeyHash([6; 32]), KeyHash([7; 32])];
-    line(&mut out, &(Welcome::Ok(access()), OwnerInfo { root_keys }));
-    line(&mut out, &ToOwner::Stopping);
-    line(&mut out, &ToStandby::ByeWithSuccessor(1, 2));
-    compare(Protocol::V2, &out);
-}
-
-#[test]
-fn each_message_of_version_3_has_its_bytes() {
-    let mut out = String::new();
-    let read = Call::Query(ID, Query::ReadSnapshot(BlobId(2), 3));
-    for call in [read, Call::IsErased(BlobId(2), Duration::new(3, 4))] {
-        line(&mut out, &ToOwner::Call(1, None, call));
-    }
-    for answer in [Answer::SnapshotBytes("abc".into()), Answer::IsErased(true)] {
-        line(&mut out, &ToStandby::Reply(1, Ok(answer)));
-    }
-    compare(Protocol::V3, &out);
-}
-
-#[test]
-fn each_message_of_version_4_has_its_bytes() {
-    use headwater_engine::Preparedness::{Cold, Off, Prepared, Preparing};
-    let mut out = String::new();
-    for preparedness in [Off, Preparing, Prepared, Cold] {
-        line(&mut out, &ToOwner::Preparedness(preparedness));
-    }
-    compare(Protocol::V4, &out);
-}
-
-#[test]
-fn only_version_2_has_fields_behind_the_hello() {
-    let info = StandbyInfo { uptime: Duration::new(4, 5) };
-    for (protocol, uptime) in [(Protocol::V1, None), (Protocol::V2, Some(info.uptime))] {
-        let frame = &protocol.encode_first(&hello(), &info).unwrap()[4..];
-        let (_, decoded) = protocol.decode_first::<Hello, StandbyInfo>(frame).unwrap();
-        assert_eq!(decoded.map(|it| it.uptime), uptime);
-        assert_eq!(codec::decode::<Hello>(frame).is_ok(), protocol == Protocol::V1);
-    }
+    compare(&out);
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use headwater_uplink::trust::Policy::{Insecure, Private};
 use headwater_uplink::trust::{Identity, Policy, Proof, Transport};
 
-/// The id in the claim of an older release.
-const OLD_OWNER: u128 = 7;
+/// The id in the claim of an owner with `--insecure-peers`.
+const INSECURE_OWNER: u128 = 7;
 
 fn node(policy: Policy, number: u8) -> Identity {
     Identity::new(policy, [number; 32], &[number])
@@ -15,9 +15,11 @@ fn only_the_claim_or_a_setting_allows_clear_text() {
     let (standby, owner) = (node(Private, 1), node(Private, 2).node_id);
     assert_eq!(standby.transport_to(owner, false), Transport::Pinned(owner));
     assert_eq!(standby.transport_to(owner, true), Transport::Https);
-    for (standby, owner) in
-        [(&standby, OLD_OWNER), (&standby, node(Insecure, 2).node_id), (&node(Insecure, 1), owner)]
-    {
+    for (standby, owner) in [
+        (&standby, INSECURE_OWNER),
+        (&standby, node(Insecure, 2).node_id),
+        (&node(Insecure, 1), owner),
+    ] {
         assert_eq!(standby.transport_to(owner, false), Transport::ClearText);
     }
 }
@@ -44,10 +46,10 @@ fn the_owner_admits_each_member_with_its_own_proof_only() {
 }
 
 #[test]
-fn a_token_that_an_older_owner_has_got_does_not_open_a_private_uplink() {
+fn a_token_that_an_insecure_owner_has_got_does_not_open_a_private_uplink() {
     let standby = node(Private, 1);
-    let recorded = standby.proof_for(OLD_OWNER);
-    assert_eq!(blake3::hash(&recorded), standby.token_hash(), "the check of an older owner");
+    let recorded = standby.proof_for(INSECURE_OWNER);
+    assert_eq!(blake3::hash(&recorded), standby.token_hash(), "the check of an insecure owner");
     assert_eq!(Private.admit(&recorded, &standby.token_hash()), None);
 }
 
@@ -55,7 +57,7 @@ fn a_token_that_an_older_owner_has_got_does_not_open_a_private_uplink() {
 #[test]
 fn the_id_and_the_token_keep_their_values() {
     let node = node(Private, 1);
-    let token = blake3::Hash::from(node.proof_for(OLD_OWNER));
+    let token = blake3::Hash::from(node.proof_for(INSECURE_OWNER));
     assert_eq!(format!("{:032x}", node.node_id), "48544c53858bf09b05886cf69c35a4ef");
     assert_eq!(
         token.to_string(),

@@ -1,5 +1,5 @@
 //! The encoding of an append. Restored messages and forgotten producers share it, in forms that no
-//! client's append has. So older programs replay them, and can still open the directory.
+//! client's append has.
 
 use std::sync::Arc;
 

@@ -64,7 +64,7 @@ pub(crate) async fn list(
     if !bucket.is_base() {
         page["bucket_id"] = bucket.as_str().into();
     }
-    // Older servers ignore these parameters. A client can tell that by the missing members.
+    // These members show a client that the parameters were applied.
     for name in ["contains", "attr"] {
         if let Some(value) = query::first(head.uri.query(), name) {
             page[name] = value.into();

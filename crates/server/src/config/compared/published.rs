@@ -16,19 +16,18 @@ pub(crate) fn to_publish(config: &Config) -> Option<SettingValues> {
 }
 
 pub(super) fn values(config: &Config) -> SettingValues {
-    ROWS.iter().filter_map(|row| Some((row.name.to_owned(), row.published(config)?))).collect()
+    ROWS.iter().filter_map(|row| Some((row.name.to_owned(), (row.values)(config)?))).collect()
 }
 
-/// The flags that both nodes have published, but with different values. A switch that the target
-/// has not published is off there.
+/// The flags that apply to both nodes, but have different values.
 pub(super) fn differing(
     source: Settings<'_>,
     target: Settings<'_>,
 ) -> impl Iterator<Item = &'static str> {
-    let known = ROWS.iter().filter(move |row| {
-        source.0.contains_key(row.name) && (row.is_switch() || target.0.contains_key(row.name))
-    });
-    known.filter(move |row| source.values(row.name).ne(target.values(row.name))).map(|row| row.flag)
+    let differs = move |name: &&str| {
+        source.0.get(*name).zip(target.0.get(*name)).is_some_and(|(one, other)| one != other)
+    };
+    ROWS.iter().map(|row| row.name).filter(differs)
 }
 
 /// The flags with which the target admits requests for `buckets` that the source refuses.
@@ -39,5 +38,5 @@ pub(super) fn weaker(
 ) -> Vec<&'static str> {
     let sides = |name| Sides { name, source, target, buckets };
     let rows = ROWS.iter().filter(|row| row.is_weaker.is_some_and(|it| it(sides(row.name))));
-    rows.map(|row| row.flag).collect()
+    rows.map(|row| row.name).collect()
 }

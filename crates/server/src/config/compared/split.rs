@@ -24,10 +24,9 @@ pub(crate) struct Comparison<'a> {
     /// The URLs of the nodes, by the setting with which they protect the buckets less.
     weaker: BTreeMap<&'static str, BTreeSet<&'a str>>,
     /// The same for all other differences.
-    different: BTreeMap<String, BTreeSet<&'a str>>,
+    different: BTreeMap<&'static str, BTreeSet<&'a str>>,
+    /// The nodes that have published no settings.
     unknown: BTreeSet<&'a str>,
-    /// Whether one of the nodes has `--forward-moved`, which asks for the strict check.
-    is_strict: bool,
 }
 
 impl<'a> Comparison<'a> {
@@ -37,17 +36,16 @@ impl<'a> Comparison<'a> {
         buckets: &BTreeSet<BucketId>,
     ) -> Self {
         let own = published::values(config);
-        let mut comparison = Self { is_strict: config.store.forward_moved, ..Self::default() };
+        let mut comparison = Self::default();
         for RunningNode { url, settings } in nodes {
             let Some(settings) = settings else {
                 comparison.unknown.insert(url);
                 continue;
             };
-            comparison.is_strict |= Settings(settings).is_set(FORWARD_MOVED);
             let weaker = published::weaker(Settings(&own), Settings(settings), buckets);
             for name in published::differing(Settings(&own), Settings(settings)) {
                 if name != FORWARD_MOVED && !weaker.contains(&name) {
-                    comparison.different.entry(name.to_owned()).or_default().insert(url);
+                    comparison.different.entry(name).or_default().insert(url);
                 }
             }
             for name in weaker {
@@ -59,7 +57,7 @@ impl<'a> Comparison<'a> {
 
     /// Why the split needs the consent of the operator, as a clause.
     pub(crate) fn objection(&self) -> Option<String> {
-        let weaknesses = self.weaknesses().filter(|_| self.is_strict)?;
+        let weaknesses = self.weaknesses()?;
         Some(format!(
             "{weaknesses}; restart them with the settings of this cluster, or split with \
              --allow-weaker-access"
@@ -68,24 +66,19 @@ impl<'a> Comparison<'a> {
 
     /// One line for each difference that is no weakness.
     pub(crate) fn notes(&self) -> Vec<String> {
-        let mut notes = Vec::new();
-        for (name, nodes) in &self.different {
-            notes.push(format!("--{name} differs from that of this cluster at {}", list(nodes)));
-        }
-        if !self.unknown.is_empty() {
-            notes.push(format!(
-                "the settings of {} are unknown, as with version 0.5.0: check that --auth and the \
-                 other access settings are those of this cluster",
-                list(&self.unknown)
-            ));
-        }
-        notes
+        let describe = |(name, nodes)| {
+            format!("--{name} differs from that of this cluster at {}", list(nodes))
+        };
+        self.different.iter().map(describe).collect()
     }
 
     /// How the target protects less, as a clause.
     pub(crate) fn weaknesses(&self) -> Option<String> {
         let describe = |(name, nodes)| format!("--{name} differs at {}", list(nodes));
-        let all: Vec<_> = self.weaker.iter().map(describe).collect();
+        let mut all: Vec<_> = self.weaker.iter().map(describe).collect();
+        if !self.unknown.is_empty() {
+            all.push(format!("the settings of {} are unknown", list(&self.unknown)));
+        }
         (!all.is_empty()).then(|| {
             format!("new nodes would admit requests that this cluster refuses ({})", all.join("; "))
         })

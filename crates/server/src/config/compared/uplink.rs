@@ -1,39 +1,39 @@
 //! The settings that decide responses. The owner accepts an uplink only if the standby has the same
 //! ones, so that clients see one server. Limits for connections and memory are each node's own.
 
-use headwater_uplink::Protocol;
+#[cfg(test)]
+mod tests;
 
-use super::released;
 use super::table::ROWS;
+use super::values::Values;
 use crate::config::Config;
 
-/// The name of a setting, and the hash of its text.
+/// The BLAKE3 context of the hashes.
+const CONTEXT: &str = "headwater 2026 shared setting";
+
+/// The name of a setting, and the hash of its values.
 type Shared = (String, [u8; 32]);
 
 /// What a standby sends to its owner.
-pub(crate) fn shared_settings(config: &Config, protocol: Protocol) -> Vec<Shared> {
-    let hash = |text: String| blake3::derive_key(released::UPLINK_CONTEXT, text.as_bytes());
-    texts(config, protocol).map(|(name, text)| (name.to_owned(), hash(text))).collect()
+pub(crate) fn shared_settings(config: &Config) -> Vec<Shared> {
+    values(config).map(|(name, values)| (name.to_owned(), hash(&values))).collect()
 }
 
-/// The names of the owner's settings that a standby does not share. A standby that is too old to
-/// know a setting has its default.
-pub(crate) fn differing(config: &Config, protocol: Protocol, of_standby: &[Shared]) -> Vec<String> {
-    let defaults = shared_settings(&Config::default(), protocol);
-    let differs = |own: Shared| {
-        let is_the_same = |other: &str| other == own.0 || released::replaces(other, &own.0);
-        match of_standby.iter().find(|(other, _)| is_the_same(other)) {
-            Some(other) => (*other != own).then(|| other.0.clone()),
-            None => (!defaults.contains(&own)).then_some(own.0),
-        }
-    };
-    shared_settings(config, protocol).into_iter().filter_map(differs).collect()
+/// The names of the owner's settings that a standby does not share.
+pub(crate) fn differing(config: &Config, of_standby: &[Shared]) -> Vec<String> {
+    let own = shared_settings(config).into_iter();
+    own.filter(|setting| !of_standby.contains(setting)).map(|(name, _)| name).collect()
 }
 
-pub(super) fn texts(
-    config: &Config,
-    protocol: Protocol,
-) -> impl Iterator<Item = (&'static str, String)> {
-    let rows = ROWS.iter().filter_map(|row| Some((row.name, row.uplink_text(config)?)));
-    rows.filter_map(move |row| released::for_uplink(row, config, protocol))
+fn values(config: &Config) -> impl Iterator<Item = (&'static str, Values)> {
+    let rows = ROWS.iter().filter(|row| row.is_for_uplink);
+    rows.map(|row| (row.name, (row.values)(config).unwrap_or_default()))
+}
+
+fn hash(values: &Values) -> [u8; 32] {
+    let mut hasher = blake3::Hasher::new_derive_key(CONTEXT);
+    for value in values {
+        hasher.update(&(value.len() as u64).to_le_bytes()).update(value.as_bytes());
+    }
+    hasher.finalize().into()
 }

@@ -1,10 +1,12 @@
-//! The form in which a node publishes its settings for a split: a set of strings for each name.
+//! The form in which nodes compare their settings: a set of strings for each name.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 
 use headwater_replication::layout::SettingValues;
 
-use super::released::{self, ComparedText};
+/// The BLAKE3 context of a digest. The hash of a root key signs links, so it is a secret too.
+const DIGEST_CONTEXT: &str = "headwater 2027 published setting";
 
 /// The values of one setting.
 pub(super) type Values = BTreeSet<String>;
@@ -19,26 +21,28 @@ impl<'a> Settings<'a> {
         self.0.get(name).unwrap_or(&NONE)
     }
 
-    /// Like [`Self::get`], without the values that are only for older releases.
-    pub(super) fn values(self, name: &str) -> impl Iterator<Item = &'a String> {
-        self.get(name).iter().filter(|value| !released::is_marker(value))
-    }
-
     pub(super) fn is_set(self, name: &str) -> bool {
         !self.get(name).is_empty()
     }
 }
 
-/// Values that other nodes can read. Other releases parse them, so they have the syntax of a flag.
+/// Values in the syntax of their flag, which other nodes can parse.
 pub(super) fn texts(values: impl IntoIterator<Item = impl ToString>) -> Values {
     values.into_iter().map(|value| value.to_string()).collect()
 }
 
-/// Values that other nodes can only compare.
-pub(super) fn digests(values: impl IntoIterator<Item = impl ComparedText>) -> Values {
-    values.into_iter().map(|value| digest(&value.text())).collect()
+/// Secrets, which other nodes can only compare.
+pub(super) fn digests(values: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Values {
+    let digest = |value: &[u8]| blake3::Hash::from(blake3::derive_key(DIGEST_CONTEXT, value));
+    texts(values.into_iter().map(|value| digest(value.as_ref())))
 }
 
-pub(super) fn digest(text: &str) -> String {
-    blake3::Hash::from(blake3::derive_key(released::SPLIT_CONTEXT, text.as_bytes())).to_string()
+/// A setting that has a value only while it is on.
+pub(super) fn switch(is_on: bool) -> Values {
+    texts(is_on.then_some(true))
+}
+
+/// A value that no node parses.
+pub(super) fn debug(value: impl Debug) -> Values {
+    [format!("{value:?}")].into()
 }

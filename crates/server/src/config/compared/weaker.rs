@@ -37,13 +37,6 @@ pub(super) fn origins(sides: Sides<'_>) -> bool {
     sides.open_buckets().any(|bucket| limited_before(bucket) && !limited_after(bucket))
 }
 
-/// Whether `append` alone would close a stream. That is no change if everybody has `create`.
-pub(super) fn closing(sides: Sides<'_>) -> bool {
-    let before = anonymous_scopes(sides.source);
-    let is_guarded = |bucket| !before.allow(Action::Create, Subject::Listing(bucket, ""));
-    sides.is_dropped() && sides.buckets.iter().any(is_guarded)
-}
-
 /// A further template makes ordinary streams grant scopes. A missing one lets ordinary keys write
 /// streams that grant them again when the template returns.
 pub(super) fn scope_streams(Sides { name, source, target, .. }: Sides<'_>) -> bool {
@@ -80,7 +73,7 @@ impl<'a> Sides<'a> {
     }
 
     fn adds_values(self) -> bool {
-        self.target.values(self.name).any(|value| !self.source.get(self.name).contains(value))
+        !self.target.get(self.name).is_subset(self.source.get(self.name))
     }
 
     /// Whether a request without a credential may do more at the target.
@@ -132,7 +125,7 @@ fn exceeds(scope: &Scope, before: &Scopes, buckets: &BTreeSet<BucketId>) -> bool
     buckets.iter().any(|bucket| !before.include_within(scope, bucket))
 }
 
-/// What a request without a credential may do. Scopes that this release cannot read may allow all.
+/// What a request without a credential may do. Scopes that cannot be parsed may allow all.
 fn anonymous_scopes(settings: Settings<'_>) -> Scopes {
     let parsed: Result<_, _> =
         settings.get("anonymous").iter().map(|text| Scope::parse(text)).collect();

@@ -2,7 +2,6 @@
 
 use std::io;
 
-use headwater_uplink::Protocol;
 use headwater_uplink::trust::{Transport, node_id_mac};
 use http::request::Builder;
 use http::{Request, Response, StatusCode, header};
@@ -14,14 +13,14 @@ use crate::config::node_url::NodeUrl;
 use crate::dispatch::uplink::identity::{EPOCH, STANDBY, STORE, Upgrade};
 use crate::node::cluster::Claim;
 
-/// Checks that the peer has made the connection's claim. Returns false if it does not know this
-/// check. A successor at the same URL is refused, since only its own claim says if it needs TLS.
+/// Checks that the peer has made the connection's claim. A successor at the same URL is refused,
+/// since only its own claim says if it needs TLS.
 pub(in crate::dispatch) async fn check(
     connection: &mut Connection,
     url: &NodeUrl,
-) -> io::Result<bool> {
+) -> io::Result<()> {
     let response = connection.ask(request(connection.claim, url)).await?;
-    has_epoch(&response, connection.claim)
+    if has_epoch(&response, connection.claim)? { Ok(()) } else { Err(not_the_owner()) }
 }
 
 /// Like [`check`], and begins TLS. The handshake is the proof; the response can be forged.
@@ -47,22 +46,12 @@ pub(in crate::dispatch) async fn secure(
     Connection::with_tls(socket, transport, claim, descriptor).await
 }
 
-/// Turns a checked connection into an uplink. `None` if the nodes have no protocol in common.
+/// Turns a checked connection into an uplink. `None` if the owner has another protocol.
 pub(in crate::dispatch) async fn uplink(
     connection: &mut Connection,
     url: &NodeUrl,
-) -> io::Result<Option<(Upgraded, Protocol)>> {
-    for protocol in Protocol::ALL {
-        let response = ask_for(Upgrade::Uplink(protocol), connection, url).await?;
-        if let Some(socket) = upgraded(response).await? {
-            return Ok(Some((socket, protocol)));
-        }
-        // A proxy may close the connection after it has refused an upgrade.
-        if connection.ready().await.is_err() {
-            break;
-        }
-    }
-    Ok(None)
+) -> io::Result<Option<Upgraded>> {
+    upgraded(ask_for(Upgrade::Uplink, connection, url).await?).await
 }
 
 async fn ask_for(
@@ -96,15 +85,6 @@ fn request(claim: Claim, url: &NodeUrl) -> Builder {
     let request = Request::options("/").header(header::HOST, url.authority.as_str());
     let request = if claim.is_of_standby() { request.header(STANDBY, "?") } else { request };
     request.header(STORE, format!("{:032x}", claim.store))
-}
-
-/// The check for older releases. They only report that they are no standby.
-pub(in crate::dispatch) async fn check_readiness(
-    connection: &mut Connection,
-    url: &NodeUrl,
-) -> io::Result<()> {
-    let is_owner = readiness(connection, url).await?["recovered"] == true;
-    if is_owner { Ok(()) } else { Err(not_the_owner()) }
 }
 
 /// The body of the peer's `/-/readyz`, or null if that is no JSON.

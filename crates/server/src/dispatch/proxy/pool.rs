@@ -132,14 +132,7 @@ impl Pool {
         claim: Claim,
     ) -> io::Result<Connection> {
         let connecting = async {
-            let (mut connection, is_identified) = self.open(url, claim).await?;
-            if !is_identified {
-                identity::check_readiness(&mut connection, url).await?;
-                // In its shutdown delay, an owner closes the connection after that response.
-                if connection.ready().await.is_err() {
-                    (connection, _) = self.open(url, claim).await?;
-                }
-            }
+            let mut connection = self.open(url, claim).await?;
             connection.ready().await.map(|()| connection)
         };
         timeout(CONNECT_TIMEOUT, connecting).await?
@@ -167,17 +160,16 @@ impl Pool {
         Connection::open(url, unknown, tls, self.descriptor().await?).await
     }
 
-    /// A new connection, and whether its peer knows [`identity::check`].
-    async fn open(&self, url: &NodeUrl, claim: Claim) -> io::Result<(Connection, bool)> {
+    /// A new connection whose peer has made `claim`.
+    async fn open(&self, url: &NodeUrl, claim: Claim) -> io::Result<Connection> {
         let (tls, descriptor) = (self.shared.tls.as_ref(), self.descriptor().await?);
         let mut connection = Connection::open(url, claim, tls, descriptor).await?;
         match self.shared.identity.as_ref().map(|it| it.transport_to(claim.owner, url.is_https)) {
             Some(pinned @ Transport::Pinned(_)) => {
-                Ok((Box::pin(identity::secure(connection, url, pinned)).await?, true))
+                Box::pin(identity::secure(connection, url, pinned)).await
             }
             Some(Transport::Https | Transport::ClearText) | None => {
-                let is_identified = identity::check(&mut connection, url).await?;
-                Ok((connection, is_identified))
+                identity::check(&mut connection, url).await.map(|()| connection)
             }
         }
     }

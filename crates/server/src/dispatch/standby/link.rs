@@ -14,7 +14,7 @@ use futures_util::StreamExt as _;
 use headwater_core::access::KeyHash;
 use headwater_os::abort::AbortOnPanic;
 use headwater_uplink::trust::Transport;
-use headwater_uplink::wire::{AccessUpdate, Hello, OwnerInfo, StandbyInfo, ToStandby, Welcome};
+use headwater_uplink::wire::{Accepted, AccessUpdate, Hello, ToStandby, Welcome};
 use headwater_uplink::{
     Client, KeyChanges, PAUSE_AFTER_REFUSAL, PING_INTERVAL, RETRY_PAUSE, codec,
 };
@@ -171,32 +171,29 @@ impl Standby {
         let mut connection = self.check_owner(url, claim).await?;
         let _only_welcome = timeout(welcome_timeout.duration(), cluster.welcoming.lock()).await;
         let upgrade = timeout(HELLO_TIMEOUT, identity::uplink(&mut connection, url));
-        let Some((socket, protocol)) = upgrade.await?? else {
+        let Some(socket) = upgrade.await?? else {
             return Ok(Err("the owner has another version, or a proxy is in between".into()));
         };
         let (reader, mut writer) = tokio::io::split(TokioIo::new(socket));
         let hello = Hello {
             member: cluster.member_id(),
             proof: cluster.identity.proof_for(claim.owner),
-            settings: shared_settings(&self.app.config, protocol),
+            settings: shared_settings(&self.app.config),
             access: cluster.access.version(),
+            uptime: cluster.uptime(),
         };
-        let info = StandbyInfo { uptime: cluster.uptime() };
-        timeout(HELLO_TIMEOUT, writer.write_all(&protocol.encode_first(&hello, &info)?)).await??;
+        let mut bytes = Vec::new();
+        codec::encode(&hello, &mut bytes)?;
+        timeout(HELLO_TIMEOUT, writer.write_all(&bytes)).await??;
         timeout(HELLO_TIMEOUT, writer.flush()).await??;
         let mut frames = FramedRead::new(reader, codec::frames(codec::TO_STANDBY_BYTES_MAX));
         let frame = welcome_timeout.receive(&mut frames).await?;
-        let (welcome, info) = protocol.decode_first::<Welcome, OwnerInfo>(&frame)?;
-        let update = match welcome {
-            Ok(update) => update,
+        let Accepted { access: update, root_keys } = match codec::decode::<Welcome>(&frame)? {
+            Ok(accepted) => accepted,
             Err(reason) => return Ok(Err(format!("the owner has refused it: {reason}"))),
         };
         let (client, epoch) =
-            (Client::new(protocol, update.version.salt, Duration::ZERO), update.version.epoch);
-        // In version 1, the owner has compared the first root key.
-        let first =
-            || self.app.config.auth.iter().filter_map(|rules| Some(rules.root?.0)).collect();
-        let root_keys = info.map_or_else(first, |info| info.root_keys);
+            (Client::new(update.version.salt, Duration::ZERO), update.version.epoch);
         self.apply_access(update, &root_keys);
         Ok(Ok(Open { client, frames, writer, epoch, root_keys, opened_at: Instant::now() }))
     }
@@ -210,7 +207,9 @@ impl Standby {
                 let frame = frames.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
                 let message = codec::decode(&frame)?;
                 has_received.store(true, Ordering::Relaxed);
-                self.note_if_bye(&message, *epoch);
+                if let ToStandby::Bye(_, successor) = message {
+                    self.cluster.note_bye(*epoch, successor);
+                }
                 if let Some(update) = client.receive(message, opened_at.elapsed()) {
                     self.apply_access(update, root_keys);
                 }
@@ -256,14 +255,6 @@ impl Standby {
         self.app.telemetry.worker().uplinks.fall();
         self.cluster.note(|contact, now| contact.note_uplink_end(now, *epoch));
         ended.err().unwrap_or_else(|| io::Error::other("the owner has changed"))
-    }
-
-    fn note_if_bye(&self, message: &ToStandby, epoch: u64) {
-        match message {
-            ToStandby::Bye(_) => self.cluster.note_bye(epoch, None),
-            ToStandby::ByeWithSuccessor(_, member) => self.cluster.note_bye(epoch, Some(*member)),
-            _ => {}
-        }
     }
 
     fn apply_access(&self, update: AccessUpdate, root_keys: &[KeyHash]) {

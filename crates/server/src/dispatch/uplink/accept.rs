@@ -11,8 +11,8 @@ use std::time::Duration;
 use futures_util::{FutureExt as _, StreamExt as _};
 use headwater_engine::{Preparedness, Remote};
 use headwater_uplink::trust::Proof;
-use headwater_uplink::wire::{Hello, OwnerInfo, StandbyInfo, Welcome};
-use headwater_uplink::{Protocol, SILENCE_MAX, Session, codec};
+use headwater_uplink::wire::{Accepted, Hello, Welcome};
+use headwater_uplink::{SILENCE_MAX, Session, codec};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
@@ -41,7 +41,7 @@ struct Admitted {
     /// The welcome, which is still to be sent.
     output: Vec<u8>,
     proof: Proof,
-    successor: Option<Arc<Successor>>,
+    successor: Arc<Successor>,
 }
 
 /// Serves an uplink until the standby is gone, or this node has drained.
@@ -49,13 +49,12 @@ pub(crate) async fn serve(
     app: &Arc<App>,
     owner: &OwnerHandle,
     io: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    protocol: Protocol,
     cluster: &Cluster,
 ) {
     let (_load, metrics) = (app.load.add_uplink(), app.telemetry.worker());
     let mut frames = FramedRead::new(io, codec::frames(codec::HELLO_BYTES_MAX));
     let host = OwnerHost { app: Arc::clone(app), owner: owner.clone() };
-    let ended = match admit_standby(host, cluster, protocol, &mut frames).await {
+    let ended = match admit_standby(host, cluster, &mut frames).await {
         Ok(Admitted { session, output, proof, successor }) => {
             frames.decoder_mut().set_max_frame_length(codec::TO_OWNER_BYTES_MAX);
             let _counted = (proof == Proof::Token && !cluster.url.is_https)
@@ -77,32 +76,30 @@ pub(crate) async fn serve(
 async fn admit_standby<T: AsyncRead + AsyncWrite + Unpin>(
     host: OwnerHost,
     cluster: &Cluster,
-    protocol: Protocol,
     frames: &mut Frames<'_, T>,
 ) -> io::Result<Admitted> {
     let frame = timeout(HELLO_TIMEOUT, frames.next()).await?;
     let frame = frame.ok_or(io::ErrorKind::UnexpectedEof)??;
-    let (hello, info) = protocol.decode_first::<Hello, StandbyInfo>(&frame)?;
-    match check_hello(&host.app.config, &host.owner, protocol, &hello).await {
+    let hello: Hello = codec::decode(&frame)?;
+    match check_hello(&host.app.config, &host.owner, &hello).await {
         Ok((epoch, proof)) => {
             let root_keys = host.app.config.auth.iter().flat_map(Rules::root_keys).collect();
             // The welcome may have all keys and buckets, and this worker has other connections.
             let welcome = blocking::spawn(move || {
-                let (session, access) = Session::new(Arc::new(host), protocol, epoch, hello.access);
-                let output = protocol.encode_first(&Welcome::Ok(access), &OwnerInfo { root_keys });
-                output.map(|output| (session, output))
+                let (session, access) = Session::new(Arc::new(host), epoch, hello.access);
+                let mut output = Vec::new();
+                let welcome = Welcome::Ok(Accepted { access, root_keys });
+                codec::encode(&welcome, &mut output).map(|()| (session, output))
             });
             let (session, output) = welcome.await??;
-            let successor = info.map(|it| cluster.successors.add(hello.member, it.uptime));
-            if let Some(successor) = successor.as_ref().filter(|_| protocol >= Protocol::V4) {
-                // Until its first report, so that a stop signal before that waits for it too.
-                successor.set_preparedness(Preparedness::Preparing);
-            }
+            let successor = cluster.successors.add(hello.member, hello.uptime);
+            // Until its first report, so that a stop signal before that waits for it too.
+            successor.set_preparedness(Preparedness::Preparing);
             Ok(Admitted { session, output, proof, successor })
         }
         Err(reason) => {
-            let output =
-                protocol.encode_first(&Welcome::Err(reason.clone()), &OwnerInfo::default())?;
+            let mut output = Vec::new();
+            codec::encode(&Welcome::Err(reason.clone()), &mut output)?;
             timeout(HELLO_TIMEOUT, frames.get_mut().write_all(&output)).await??;
             Err(io::Error::other(reason))
         }
@@ -113,7 +110,6 @@ async fn admit_standby<T: AsyncRead + AsyncWrite + Unpin>(
 async fn check_hello(
     config: &Config,
     node: &OwnerHandle,
-    protocol: Protocol,
     hello: &Hello,
 ) -> Result<(u64, Proof), String> {
     let Some(Remote::Owner(owner)) = node.engine.remote() else {
@@ -121,7 +117,7 @@ async fn check_hello(
     };
     let admit = node.members().admit(owner, config.store.peer_policy(), hello.member, hello.proof);
     let proof = admit.await.ok_or("it has not found this node in the store")?;
-    match differing(config, protocol, &hello.settings).join(", ") {
+    match differing(config, &hello.settings).join(", ") {
         names if names.is_empty() => Ok((owner.epoch(), proof)),
         names => Err(format!("its settings differ: {names}")),
     }
@@ -130,10 +126,11 @@ async fn check_hello(
 async fn run<T: AsyncRead + AsyncWrite + Unpin>(
     app: &App,
     cluster: &Cluster,
-    mut successor: Option<Arc<Successor>>,
+    successor: Arc<Successor>,
     mut pump: Pump<'_, T>,
 ) -> io::Result<()> {
     let mut drain = pin!(app.shutdown.drain().fuse());
+    let mut successor = Some(successor);
     let mut silence = pin!(sleep(SILENCE_MAX));
     poll_fn(|cx| {
         if drain.as_mut().poll(cx).is_ready() {

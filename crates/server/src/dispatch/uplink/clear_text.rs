@@ -7,10 +7,7 @@ pub(in crate::dispatch) struct ClearTextLink<'a>(&'a WorkerMetrics);
 
 impl<'a> ClearTextLink<'a> {
     pub(in crate::dispatch) fn new(metrics: &'a WorkerMetrics) -> Self {
-        tracing::warn!(
-            "a link to another node has no TLS: one of both is an older version, or has \
-             --insecure-peers"
-        );
+        tracing::warn!("a link to another node has no TLS: one of both has --insecure-peers");
         metrics.clear_text_links.rise();
         Self(metrics)
     }

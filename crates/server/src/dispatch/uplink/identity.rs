@@ -15,7 +15,7 @@
 
 use headwater_core::wire::problem::MEDIA_TYPE;
 use headwater_engine::Remote;
-use headwater_uplink::Protocol;
+use headwater_uplink::PROTOCOL;
 use headwater_uplink::trust::node_id_mac;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
 
@@ -32,21 +32,20 @@ pub(crate) const STANDBY: HeaderName = HeaderName::from_static("headwater-standb
 pub(crate) enum Upgrade {
     /// TLS with the key of the owner's claim. Inside it, the connection has HTTP/1.1 again.
     Tls,
-    Uplink(Protocol),
+    Uplink,
 }
 
 impl Upgrade {
     /// The upgrade that a request asks for, or a response agrees to.
     pub(crate) fn of(headers: &HeaderMap) -> Option<Self> {
         let name = headers.get(header::UPGRADE)?;
-        let mut all = Protocol::ALL.map(Self::Uplink).into_iter().chain([Self::Tls]);
-        all.find(|it| name == it.name())
+        [Self::Uplink, Self::Tls].into_iter().find(|it| name == it.name())
     }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Tls => "headwater-tls/1",
-            Self::Uplink(protocol) => protocol.name(),
+            Self::Uplink => PROTOCOL,
         }
     }
 

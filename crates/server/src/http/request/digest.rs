@@ -57,7 +57,7 @@ impl DigestCheck {
 }
 
 /// Whether a client has sent the right digest as `sha256sum` prints it, in place of base64 or
-/// encoded in base64. The body is then intact, and 0.3.0 has stored it.
+/// encoded in base64. The body is then intact.
 fn is_hexadecimal_of(stated: &[u8], actual: &Digest) -> bool {
     let digits = actual.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
     let text: Vec<u8> = digits.map(|digit| b"0123456789abcdef"[usize::from(digit)]).collect();

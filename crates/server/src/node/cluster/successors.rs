@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use headwater_engine::Preparedness;
 use parking_lot::Mutex;
 
-/// One entry for each uplink whose standby has reported its uptime, and no stop signal.
+/// One entry for each uplink whose standby has reported no stop signal.
 #[derive(Default)]
 pub(crate) struct Successors {
     candidates: Mutex<Vec<Weak<Successor>>>,

@@ -41,12 +41,12 @@ impl EngineHandle {
         open(self.storage()?, self.tenant(metadata.name.bucket_str()), metadata.id, blob).await
     }
 
-    /// The key of the snapshot in `metadata`. `None` if this node cannot cache it.
+    /// The key of the snapshot in `metadata`. `None` if there is none, or it is empty.
     pub(crate) fn snapshot_key(&self, metadata: &StreamMetadata) -> Option<Key> {
         let blob = metadata.snapshot.as_ref()?.stored_blob()?;
         match &self.0 {
             Via::Local(_) => Some(Key::Stored(blob)),
-            Via::Uplink(it) => it.client.can_read_snapshots().then_some(Key::FromOwner(blob)),
+            Via::Uplink(_) => Some(Key::FromOwner(blob)),
         }
     }
 

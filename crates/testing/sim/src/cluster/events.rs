@@ -78,7 +78,7 @@ pub const UPLINK_EVENTS: &[&str] = &[
     "uplink: append acknowledged",
     "uplink: append of unknown outcome",
     "uplink: append unsent",
-    "uplink: clear text with an older node",
+    "uplink: clear text with an insecure node",
     "uplink: cut",
     "uplink: delayed",
     "uplink: impostor refused",

@@ -94,7 +94,7 @@ pub enum Shortcut {
     AppendResent,
     /// A standby uses clear text because its peer has not upgraded the connection.
     ClearTextOnRequest,
-    /// An owner admits a node with the token that it has sent to an older owner.
+    /// An owner admits a node with the token that it has sent to an owner without TLS.
     TokenAdmitted,
 }
 

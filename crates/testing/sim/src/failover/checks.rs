@@ -69,14 +69,13 @@ impl World {
         Ok(())
     }
 
-    /// Whether the rules promise to serve the clients. An old owner never gives up, and no owner
-    /// does while a standby reaches it, even one without clients.
+    /// Whether the rules promise to serve the clients. No owner gives up while a standby reaches
+    /// it, even one without clients.
     fn must_serve(&self) -> bool {
         let has_node =
             (0..self.nodes.len()).any(|no| self.nodes[no].has_clients && self.is_running(no));
         let is_reached = self.oracle.owner.reached_at.is_some_and(|at| self.now < at + 6 * SECOND);
-        let stays = self.nodes[self.store.owner].is_old || is_reached;
-        self.clients != Clients::Idle && has_node && !(stays && self.is_served())
+        self.clients != Clients::Idle && has_node && !(is_reached && self.is_served())
     }
 
     /// While the faults stay the same for `duration`, each node's wait doubles.

@@ -25,7 +25,7 @@ impl World {
         }
         if let Some((_, heartbeat)) = owner.in_flight.take_if(|(at, _)| self.now >= *at) {
             self.store.heartbeat = Some(heartbeat);
-            if !self.nodes[no].is_old && owner.ending.is_none() {
+            if owner.ending.is_none() {
                 let gap = ms(self.nodes[no].settings.heartbeat_gap());
                 owner.heartbeat_at = owner.heartbeat_at.max(self.now + gap);
             }
@@ -60,7 +60,7 @@ impl World {
     fn begin_heartbeat(&mut self, no: usize, owner: &mut Owner) {
         let node = &self.nodes[no];
         let has_uplinks = self.nodes.iter().any(|it| it.has_uplink(owner.epoch));
-        let interval_ms = ms(node.settings.owner_heartbeat_interval(has_uplinks && !node.is_old));
+        let interval_ms = ms(node.settings.owner_heartbeat_interval(has_uplinks));
         let heartbeat = Heartbeat {
             count: owner.heartbeats,
             time: NodeTime(self.now),
@@ -84,10 +84,10 @@ impl World {
             |it: &usize| self.nodes[*it].has_uplink(epoch) && self.routes[*it][no] == Route::Open;
         let connected: Vec<_> = (0..self.nodes.len()).filter(is_connected).collect();
         let start = |standby: &usize| {
-            let node = Some(&self.nodes[*standby]).filter(|it| !it.is_old)?;
+            let node = &self.nodes[*standby];
             Some((node.process.as_ref().filter(|it| !it.is_stopping())?.started_at, *standby))
         };
-        let names = !self.nodes[no].is_old && !self.has_bug(Bug::NoSuccessor);
+        let names = !self.has_bug(Bug::NoSuccessor);
         let named = connected.iter().filter_map(start).max().filter(|_| names).map(|it| it.1);
         for standby in connected {
             if let Some(process) = &mut self.nodes[standby].process {
@@ -106,9 +106,6 @@ impl World {
         let (node, now, arrivals) = (&self.nodes[no], time(self.now), owner.arrivals);
         if owner.isolation.is_none() {
             owner.heartbeat_at = self.now;
-            if node.is_old {
-                return Ok(());
-            }
         }
         if self.has_bug(Bug::NoDoubling) {
             give_ups.in_a_row = 0;

@@ -37,10 +37,8 @@ pub(super) fn run(world: &mut World) -> Check {
         }
     }
     world.heal()?;
-    let is_default = world
-        .nodes
-        .iter()
-        .all(|node| !node.is_old && !node.proxies && node.settings == Settings::default());
+    let is_default =
+        world.nodes.iter().all(|node| !node.proxies && node.settings == Settings::default());
     match world.rng.below(8) {
         _ if !is_default => Ok(()),
         0 => world.drill_killed_owner(),

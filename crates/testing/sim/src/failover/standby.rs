@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use headwater_replication::Lease;
 use headwater_replication::failover::{Arrivals, Contact, FullDisk, Preparedness, Vacancy};
-use headwater_uplink::{
-    CONNECT_TIMEOUT, PAUSE_AFTER_REFUSAL, PING_INTERVAL, RETRY_PAUSE, SILENCE_MAX,
-};
+use headwater_uplink::{CONNECT_TIMEOUT, PING_INTERVAL, RETRY_PAUSE, SILENCE_MAX};
 
 use super::Bug;
 use super::state::{Disk, Election, Ms, Owner, Process, Role, Route, Standby, Store, Uplink};
@@ -51,15 +49,14 @@ impl World {
                 }
             }
         }
-        let is_cut_off = contact.is_cut_off() && !self.nodes[no].is_old;
-        self.report(no, 0, u64::from(standby.uplink.is_some() && !is_cut_off));
+        self.report(no, 0, u64::from(standby.uplink.is_some() && !contact.is_cut_off()));
         let due = self.election_due(no, standby, contact);
         Ok(Next::WakeAt(due.min(standby.sends_at).min(standby.asks_at).min(*drains_at)))
     }
 
     fn ask_about_disk(&self, no: usize, standby: &Standby, contact: &mut Contact) {
         let Store { epoch, owner, .. } = self.store;
-        let asks = !self.nodes[no].is_old && !self.has_bug(Bug::FullOwnerStays);
+        let asks = !self.has_bug(Bug::FullOwnerStays);
         let is_answered = standby.known.epoch == epoch
             && self.routes[no][owner] == Route::Open
             && self.is_served();
@@ -86,7 +83,6 @@ impl World {
     fn election_due(&self, no: usize, standby: &Standby, contact: &Contact) -> Ms {
         let node = &self.nodes[no];
         match standby.election {
-            Election::Pausing { since } if node.is_old => since + ms(node.settings.poll_interval()),
             Election::Pausing { since } => {
                 since + ms(contact.poll_interval(time(self.now), &node.settings))
             }
@@ -96,7 +92,7 @@ impl World {
 
     fn begin_poll(&mut self, no: usize, standby: &mut Standby, contact: &Contact) {
         let is_lost = contact.has_lost_uplink(time(self.now), standby.known.epoch);
-        standby.silence.set_uplink_lost(is_lost && !self.nodes[no].is_old && self.has_room(no));
+        standby.silence.set_uplink_lost(is_lost && self.has_room(no));
         let until = self.now + self.request_time() + self.request_time();
         standby.election = Election::Polling { began: self.now, until, found: self.store };
     }
@@ -117,8 +113,8 @@ impl World {
             silence.note_version();
             (known.heartbeat, *uplink) = (None, None);
         }
-        let ignores_interval = self.nodes[no].is_old
-            || (self.has_bug(Bug::OwnLimitOnly) && !contact.has_lost_uplink(now, found.epoch));
+        let ignores_interval =
+            self.has_bug(Bug::OwnLimitOnly) && !contact.has_lost_uplink(now, found.epoch);
         match found.heartbeat.filter(|it| Some(*it) != known.heartbeat) {
             Some(_) if ignores_interval => {
                 silence.note_heartbeat(now, Duration::ZERO);
@@ -145,23 +141,19 @@ impl World {
         let (Store { epoch, heartbeat, has_clean_seal, .. }, now) = (standby.known, time(self.now));
         let has_stopped = heartbeat.is_some_and(|it| it.has_stopped);
         let has_ended = epoch == 0 || has_stopped || self.nodes[no].claimed == Some(epoch);
-        let is_lost = contact.has_lost_uplink(now, epoch) && !self.nodes[no].is_old;
+        let is_lost = contact.has_lost_uplink(now, epoch);
         let is_vacant = has_ended
             || standby.silence.is_too_long()
             || (is_lost && self.has_bug(Bug::ResetAloneTakesOver));
-        let claims = if self.nodes[no].is_old {
-            is_vacant
-        } else {
-            let seen = Vacancy {
-                epoch,
-                is_vacant,
-                is_stopping,
-                has_room: self.has_room(no),
-                preparedness: self.preparedness(no, standby),
-            };
-            standby.turn.has_come(now, seen, contact)
-                || standby.full_disk.replaces_owner(now, seen, contact)
+        let seen = Vacancy {
+            epoch,
+            is_vacant,
+            is_stopping,
+            has_room: self.has_room(no),
+            preparedness: self.preparedness(no, standby),
         };
+        let claims = standby.turn.has_come(now, seen, contact)
+            || standby.full_disk.replaces_owner(now, seen, contact);
         standby.election = Election::Pausing { since: self.now };
         if claims {
             standby.election = Election::Claiming { until: self.now + self.requests_time() };
@@ -213,8 +205,8 @@ impl World {
     /// Sends a ping, or opens a connection. Returns the time until the next one.
     fn send(&mut self, no: usize, standby: &mut Standby, contact: &mut Contact) -> Ms {
         let (Store { epoch, owner, .. }, now) = (standby.known, time(self.now));
-        let (is_old, proxies) = (self.nodes[no].is_old, self.nodes[no].proxies);
-        if epoch == 0 || owner == no || (proxies && !is_old && !contact.needs_check(now)) {
+        let proxies = self.nodes[no].proxies;
+        if epoch == 0 || owner == no || (proxies && !contact.needs_check(now)) {
             return ms(PING_INTERVAL);
         }
         let route = match self.routes[no][owner] {
@@ -233,7 +225,7 @@ impl World {
                 contact.note_answer(now);
                 self.oracle.note_answered(no);
                 standby.uplink = (!proxies).then_some(Uplink { epoch, answered_at: self.now });
-                if proxies && is_old { ms(PAUSE_AFTER_REFUSAL) } else { ms(PING_INTERVAL) }
+                ms(PING_INTERVAL)
             }
             (Route::Reset, None) => {
                 contact.note_refusal(epoch);

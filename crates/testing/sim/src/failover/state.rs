@@ -68,8 +68,6 @@ pub(super) enum Disk {
 
 /// A machine.
 pub(super) struct Node {
-    /// Whether it has the rules of `2c10673`.
-    pub(super) is_old: bool,
     /// Whether owners refuse its uplink, so that it proxies.
     pub(super) proxies: bool,
     pub(super) settings: Settings,
@@ -151,7 +149,7 @@ pub(super) struct Owner {
     pub(super) in_flight: Option<(Ms, Heartbeat)>,
     pub(super) arrivals: Arrivals,
     pub(super) has_readers: bool,
-    /// `None` before it serves, and with the old rules.
+    /// `None` before it serves.
     pub(super) isolation: Option<Isolation>,
     pub(super) ticks_at: Ms,
     /// Whether the next tick is the end of a read of the members.

@@ -44,10 +44,8 @@ impl World {
         let mut rng = Rng::new(seed);
         let (count, kind) = (*rng.pick(&[2, 3, 5]), rng.below(6));
         let node = |no| {
-            // With the old rules, a shorter setting deposes a healthy owner.
             let seconds = if kind == 0 { *rng.pick(&[2, 8, 20]) } else { 8 };
             Node {
-                is_old: kind >= 4 && rng.one_in(2),
                 proxies: [1, 5].contains(&kind) && rng.one_in(3),
                 settings: Settings {
                     takeover_after: Duration::from_secs(seconds),

@@ -8,14 +8,14 @@ use crate::config::hosts::{Host, Hosts};
 
 /// The settings for words such as `auth anonymous=acme:read`. Each word on JWTs turns them on.
 fn config(words: &str) -> Config {
-    let mut config = Config::default();
+    let mut config = Config { whole_reads: false, ..Config::default() };
+    config.store.forward_moved = false;
     for word in words.split_whitespace() {
         match word.split_once('=').unwrap_or((word, "")) {
             ("cors", rule) => config.cors = Cors::new(Rule::parse(rule)),
             ("host", host) => config.allowed_hosts = Some(Hosts::new(Host::parse(host))),
             ("whole-reads", _) => config.whole_reads = true,
             ("state-offsets", _) => config.state_offsets = true,
-            ("level", _) => config.close_needs_create = true,
             ("forward", _) => config.store.forward_moved = true,
             (name, value) => set_access(config.auth.get_or_insert_default(), name, value),
         }
@@ -73,7 +73,6 @@ fn a_target_that_admits_more_is_reported_and_one_that_admits_less_is_noted() {
         ("scope=acme/{sub}.*:read", "scope=acme:read", "jwt-scope"),
         ("scope={org}/{sub}.*:read", "scope={org}/*:read", "jwt-scope"),
         ("scope={org}:read", "scope={org}:admin", "jwt-scope"),
-        ("auth level", "auth", "defaults"),
         ("host=a.example", "", "allowed-hosts"),
         ("cors=*=https://a.example", "cors=globex=https://a.example", "cors"),
     ] {
@@ -86,7 +85,7 @@ fn a_target_that_admits_more_is_reported_and_one_that_admits_less_is_noted() {
 }
 
 #[test]
-fn a_weaker_target_is_refused_with_forwarding_and_gets_a_warning_without() {
+fn a_weaker_target_is_refused_with_and_without_forwarding() {
     let is_refused =
         |source: &str, target: &str| compare(source, &[node(target)]).objection().is_some();
     for (source, target) in [
@@ -100,8 +99,7 @@ fn a_weaker_target_is_refused_with_forwarding_and_gets_a_warning_without() {
         ("aud=a iss=a require=a=1", "aud=b iss=b"),
         ("host=a.example cors=*=https://a.example", ""),
     ] {
-        assert!(compare(source, &[node(target)]).weaknesses().is_some(), "{source} to {target}");
-        assert!(!is_refused(source, target), "{source} to {target}");
+        assert!(is_refused(source, target), "{source} to {target}");
         assert!(is_refused(&format!("{source} forward"), target), "{source} to {target}");
         assert!(is_refused(source, &format!("{target} forward")), "{source} to {target}");
     }
@@ -112,8 +110,6 @@ fn a_difference_that_opens_no_moving_bucket_is_only_noted() {
     for (source, target, setting) in [
         ("root=a", "root=b", "root-key"),
         ("conceal", "auth", "conceal"),
-        ("level", "", "defaults"),
-        ("anonymous=acme:create level", "anonymous=acme:create", "defaults"),
         ("keys=k", "keys=/etc/k", "jwt-keys"),
         ("auth", "claim=none", "jwt-keys"),
         ("auth", "anonymous=globex:read", "anonymous"),
@@ -138,25 +134,11 @@ fn assert_is_only_noted(source: &str, target: &str, setting: &str) {
 }
 
 #[test]
-fn the_settings_for_reads_are_noted_and_an_older_node_is_without_them() {
+fn the_settings_for_reads_are_noted() {
     for setting in ["whole-reads", "state-offsets"] {
         assert_is_only_noted(setting, "", setting);
         assert_is_only_noted("", setting, setting);
-        let mut older = [node("")];
-        older[0].settings.as_mut().unwrap().remove(setting);
-        assert_eq!(compare("", &older).notes(), [""; 0]);
-        assert_eq!(compare(setting, &older).notes(), compare(setting, &[node("")]).notes());
     }
-}
-
-#[test]
-fn a_node_that_is_older_than_the_level_0_11_is_without_it() {
-    let mut older = [node("auth")];
-    older[0].settings.as_mut().unwrap().remove("defaults of 0.11");
-    assert_eq!(compare("auth", &older).notes(), [""; 0]);
-    assert_eq!(compare("auth", &older).weaknesses(), None);
-    let objection = compare("auth level forward", &older).objection().unwrap();
-    assert!(objection.contains("--defaults differs at http://new"), "{objection}");
 }
 
 #[test]
@@ -175,19 +157,11 @@ fn each_difference_in_the_scope_streams_is_weaker() {
 }
 
 #[test]
-fn a_source_that_knows_no_scope_streams_sees_a_further_claim_at_a_target_with_them() {
-    let [without, with] = ["claim=none", "claim=none stream=acme/a.{sub}"]
-        .map(|words| published::values(&config(words)).remove("jwt-scope-claim").unwrap());
-    assert!(!with.is_subset(&without));
-}
-
-#[test]
-fn a_node_without_published_settings_is_only_noted() {
-    let nodes = [node("auth forward"), RunningNode { url: "http://old".into(), settings: None }];
+fn a_node_without_published_settings_is_refused() {
+    let nodes = [node("auth forward"), RunningNode { url: "http://other".into(), settings: None }];
     let comparison = compare("auth", &nodes);
-    assert_eq!(comparison.objection(), None);
-    assert!(matches!(&comparison.notes()[..], [note] if note.contains("http://old are unknown")));
-    assert!(note_on_forwarding(nodes.iter()).unwrap().contains("not set at http://old:"));
+    assert!(comparison.objection().unwrap().contains("http://other are unknown"));
+    assert!(note_on_forwarding(nodes.iter()).unwrap().contains("not set at http://other:"));
     assert_eq!(note_on_forwarding(nodes[..1].iter()), None);
 }
 

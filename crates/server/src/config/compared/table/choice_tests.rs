@@ -42,8 +42,7 @@ fn settings(page: &str) -> BTreeSet<&str> {
 
 /// The flags that an uplink or a split compares.
 fn compared() -> BTreeSet<String> {
-    let mut names: BTreeSet<String> =
-        ROWS.iter().filter(|row| row.is_compared()).map(|row| row.flag.to_owned()).collect();
+    let mut names: BTreeSet<String> = ROWS.iter().map(|row| row.name.to_owned()).collect();
     for (part, whole) in PART_OF {
         assert!(names.contains(whole), "--{part} is a part of --{whole}, which is not compared");
         names.insert(part.to_owned());
@@ -54,8 +53,10 @@ fn compared() -> BTreeSet<String> {
 #[test]
 fn each_setting_is_compared_or_listed_as_not_compared() {
     let page = std::fs::read_to_string("../../docs/configuration.md").expect("the manual");
-    let settings = settings(&page);
+    let mut settings = settings(&page);
     let compared = compared();
+    // `--defaults` has no effect.
+    settings.remove("defaults");
     let listed: BTreeSet<&str> = NOT_COMPARED.into_iter().flat_map(str::split_whitespace).collect();
     for name in &listed {
         assert!(settings.contains(name), "--{name} is in NOT_COMPARED, but is no setting");

@@ -185,7 +185,7 @@ impl Start<'_> {
     fn follow(&mut self, mut follower: Follower) {
         let (url, token_hash, commit, load) = <(_, _, _, Load)>::default();
         // It is recent for each clock.
-        let (version, wall) = (env!("CARGO_PKG_VERSION").to_owned(), WallTime(u64::MAX));
+        let (version, wall) = (Member::OWN_VERSION.to_owned(), WallTime(u64::MAX));
         let member = Member { url, token_hash, version, commit, wall, epoch: 0, uplinks: 0, load };
         while self.client.put_member(self.process.host.id, &member).is_err() {}
         while !follower.is_ready().unwrap_or(false) {

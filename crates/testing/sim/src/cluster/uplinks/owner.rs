@@ -19,7 +19,7 @@ use headwater_engine::{Engine, EngineError, Peeked};
 use headwater_uplink::wire::{
     AccessVersion, Location, Piece, RateKey, Shortage, ToOwner, ToStandby, Tokens,
 };
-use headwater_uplink::{Fault, Host, Protocol, Session};
+use headwater_uplink::{Fault, Host, Session};
 
 use super::link::Link;
 use super::observations::KeyState;
@@ -114,14 +114,9 @@ impl Host for Plain {
 }
 
 /// Runs the owner's end of `link`, for a standby with the keys of version `known`.
-pub(super) fn serve(
-    process: &Process,
-    link: &Link,
-    protocol: Protocol,
-    known: Option<AccessVersion>,
-) {
+pub(super) fn serve(process: &Process, link: &Link, known: Option<AccessVersion>) {
     let (host, env) = (Arc::new(Plain(Arc::clone(&process.term().engine))), process.env());
-    let (mut session, welcome) = Session::new(host, protocol, process.owner().epoch(), known);
+    let (mut session, welcome) = Session::new(host, process.owner().epoch(), known);
     let send = |message: &ToStandby| link.send(&link.to_standby, &process.host, message);
     send(&ToStandby::Access(welcome));
     let (mut cx, mut last_ping) = (Context::from_waker(Waker::noop()), None);

@@ -14,7 +14,7 @@ use headwater_core::access::KeyId;
 use headwater_core::ids::{Offset, StreamName};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_uplink::wire::{Piece, ToStandby};
-use headwater_uplink::{AccessCopy, Client, KeyChanges, PING_INTERVAL, Protocol};
+use headwater_uplink::{AccessCopy, Client, KeyChanges, PING_INTERVAL};
 
 use super::link::Link;
 use super::{World, handshake, owner};
@@ -37,7 +37,6 @@ pub(super) struct Standby {
 struct Connection {
     link: Rc<Link>,
     owner: Weak<Process>,
-    protocol: Protocol,
     epoch: u64,
     next_tick: Duration,
 }
@@ -70,17 +69,11 @@ impl Standby {
         if !owner.is_serving.get() || owner.must_stop.get() || owner.host.has_ended() {
             return None;
         }
-        let protocol = handshake::open(&self.process.host, id, &self.world.attacker)?;
+        handshake::open(&self.process.host, id, &self.world.attacker).then_some(())?;
         let (link, known) = (Rc::<Link>::default(), self.access.version());
         let its_end = Rc::clone(&link);
-        owner.spawn(move |owner| owner::serve(owner, &its_end, protocol, known));
-        Some(Connection {
-            link,
-            owner: Rc::downgrade(&owner),
-            protocol,
-            epoch,
-            next_tick: Duration::ZERO,
-        })
+        owner.spawn(move |owner| owner::serve(owner, &its_end, known));
+        Some(Connection { link, owner: Rc::downgrade(&owner), epoch, next_tick: Duration::ZERO })
     }
 
     /// Moves the messages of both directions. `None` when the uplink has ended.
@@ -92,7 +85,7 @@ impl Standby {
             let update = match (&*client, message) {
                 (Some(client), message) => client.receive(message, now),
                 (None, ToStandby::Access(welcome)) => {
-                    *client = Some(Client::new(connection.protocol, welcome.version.salt, now));
+                    *client = Some(Client::new(welcome.version.salt, now));
                     Some(welcome)
                 }
                 (None, other) => panic!("{other:?} before the welcome"),
