@@ -263,10 +263,33 @@ class Forwarding(StandbyTest):
         events.close()
         wait_until("the owner has no readers", lambda: live_readers(owner) == 0)
 
-        events, poll = self.live_reads(standby, owner)
+    def test_a_stop_ends_each_kind_of_proxied_live_read_in_order(self):
+        owner, standby = self.pair(*LONG_HOLD, "--long-poll-timeout", "5m", uplink=False)
+        tail = owner.ask("POST", STREAM, b"a line\n" * 9999)["stream-next-offset"]
+        many = json.dumps({"streams": {"s": tail}}).encode()
+        of_many = {"Content-Type": "application/json", "Content-Length": len(many)}
+
+        def begin_all(live):
+            return [
+                self.begin(standby, "GET", f"{STREAM}?offset={tail}&live={live}"),
+                self.begin(standby, "GET", f"/-/changes/demo?after=now&live={live}"),
+                self.begin(standby, "POST", f"/-/read/demo?live={live}", of_many, many),
+            ]
+
+        polls, followers = begin_all("long-poll"), begin_all("sse")
+        only_gzip = {"Accept-Encoding": "gzip, identity;q=0"}
+        compressed = self.begin(standby, "GET", f"{STREAM}?offset=-1&live=sse", only_gzip)
+        wait_until("all wait", lambda: live_readers(owner) == 7)
         self.assertEqual(standby.stop(), 0)
-        self.assertRaises(http.client.IncompleteRead, events.read)
-        self.assert_unavailable(Answer(poll.getresponse()), "not-applied", "again")
+
+        answers = [Answer(poll.getresponse()) for poll in polls]
+        self.assertEqual([answer.status for answer in answers], [204, 200, 200])
+        self.assertEqual(answers[0]["stream-next-offset"], tail)
+        self.assertEqual(json.loads(answers[1].body)["streams"], [])
+        self.assertEqual([answer["preference-applied"] for answer in answers], [None] * 3)
+        for follower in followers:
+            self.assertTrue(follower.getresponse().read().endswith(b"\n\n"))
+        self.assertEqual(Answer(compressed.getresponse())["content-encoding"], "gzip")
 
     def test_uploads_that_are_refused_expected_or_cut_short(self):
         owner, standby = self.pair("--max-append-size", "1MiB")
@@ -612,7 +635,7 @@ class Promotion(StandbyTest):
         pause(owner)
         write.send(b"once")
         self.assert_unavailable(Answer(write.getresponse()), "unknown", "has changed")
-        self.assertRaises(http.client.IncompleteRead, events.read)
+        self.assertIn(b"event: control", events.read())
         self.assertEqual(standby.ask("POST", STREAM, b"held").status, 204)
         self.assertEqual(poll.getresponse().read(), b"held")
 

@@ -4,7 +4,6 @@
 //! An owner has the placement. A standby asks its owner, and remembers each 421. `nodes.rs` finds
 //! the nodes of the other cluster, and `send.rs` passes the request on.
 
-mod events;
 mod nodes;
 mod send;
 

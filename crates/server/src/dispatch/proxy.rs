@@ -4,9 +4,11 @@
 pub(super) mod client_address;
 pub(super) mod connection;
 mod early_response;
+pub(super) mod events;
 pub(super) mod headers;
 pub(super) mod hold;
 pub(super) mod identity;
+pub(super) mod long_poll;
 pub(super) mod pool;
 pub(super) mod relay;
 pub(super) mod response;

@@ -10,13 +10,14 @@ use headwater_uplink::RETRY_PAUSE;
 use http::HeaderMap;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
+use super::Routed;
 use super::nodes::OtherNode;
-use super::{Routed, events};
 use crate::api::route::Recorded;
 use crate::common::limits::{ConnectionShare, Tenant};
+use crate::dispatch::proxy::long_poll::LongPoll;
 use crate::dispatch::proxy::pool::Permit;
 use crate::dispatch::proxy::relay::{Failed, Held, Relay};
-use crate::dispatch::proxy::{client_address, headers, hold, response};
+use crate::dispatch::proxy::{client_address, events, headers, hold, response};
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::{Failure, HandlerResult, Reply, RequestBody};
@@ -49,7 +50,7 @@ impl Routed<'_> {
         if response::has_moved_here(&app.config, &reply) {
             return Err(Refusal::BucketMoved { store }.into());
         }
-        Ok(events::with_regular_end(reply))
+        Ok(events::with_regular_end(reply, self.head, &app.shutdown))
     }
 
     /// Tries the nodes of the cluster until one answers.
@@ -81,6 +82,8 @@ impl Routed<'_> {
             }
             let (reason, pause) = match failed {
                 Failed::Refused(failure) => return Err(failure),
+                Failed::Draining if held.rewind() => continue,
+                Failed::Draining => return Err(Failure::connection_closing().closing()),
                 Failed::Unanswered(reason) if !is_read(&self.head.method, &self.head.uri) => {
                     return Err(unavailable(store, &reason, Effect::Unknown));
                 }
@@ -135,7 +138,7 @@ impl Routed<'_> {
         let app = &*self.node.app;
         let pool = &self.forwarding.pool;
         let url = &node.url;
-        let headers = self.headers(node, claim).await;
+        let mut headers = self.headers(node, claim).await;
         let connection = match pool.take(claim) {
             Some(idle) => Ok(idle),
             None => timeout_at(deadline, Box::pin(pool.connect(url, claim)))
@@ -147,17 +150,19 @@ impl Routed<'_> {
             Failed::Unsent(format!("cannot connect to {url}: {error}"))
         })?;
         let relay = Relay { app, pool, head: self.head, is_live: self.is_live(), url };
-        let reply = tokio::select! {
+        let poll = LongPoll::of(self.head, relay.is_live, &app.shutdown);
+        poll.prepare(&mut headers);
+        let mut reply = tokio::select! {
             biased;
-            reply = relay.run(connection, permit, headers, held, self.interrupted(node)) => reply,
-            failure = hold::cancelled(&app.shutdown, self.head), if relay.is_live => {
-                Err(Failed::Refused(failure))
-            }
-            reason = self.interrupted(node) => Err(Failed::Unanswered(reason.into())),
+            reply = relay.run(connection, permit, headers, held, interrupted(node)) => reply,
+            failure = hold::client_left(self.head) => Err(Failed::Refused(failure)),
+            () = poll.is_over(&app.shutdown) => Err(Failed::Draining),
+            reason = interrupted(node) => Err(Failed::Unanswered(reason.into())),
             () = sleep(app.config.response_max_duration) => {
                 Err(Failed::Unanswered(format!("{url} has not answered in time")))
             }
         }?;
+        poll.finish(&mut reply);
         response::declined(self.head, &reply).map_or(Ok(reply), |why| Err(Failed::Declined(why)))
     }
 
@@ -187,18 +192,14 @@ impl Routed<'_> {
     fn is_recorded(&self) -> bool {
         self.route.route().audit_log != Recorded::Never
     }
+}
 
-    /// Resolves when `node` must not be waited for any longer, with the reason.
-    fn interrupted(&self, node: &Arc<OtherNode>) -> impl Future<Output = &'static str> + use<> {
-        let node = Arc::clone(node);
-        let shutdown = Arc::clone(&self.node.app.shutdown);
-        let is_live = self.is_live();
-        async move {
-            tokio::select! {
-                () = node.silent() => "its node has stopped answering",
-                () = shutdown.drain(), if is_live => "this node stops",
-            }
-        }
+/// Resolves when `node` must not be waited for any longer, with the reason.
+fn interrupted(node: &Arc<OtherNode>) -> impl Future<Output = &'static str> + use<> {
+    let node = Arc::clone(node);
+    async move {
+        node.silent().await;
+        "its node has stopped answering"
     }
 }
 

@@ -1,9 +1,9 @@
 //! The wait of a request while no owner can serve it.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::OptionFuture;
 use headwater_core::wire::problem::Effect;
 use http::request::Parts;
 
@@ -20,11 +20,17 @@ pub(in crate::dispatch) fn time(config: &Config, is_live: bool) -> Duration {
 
 /// Resolves when this node drains, or the client of a live read has left.
 pub(in crate::dispatch) async fn cancelled(shutdown: &Shutdown, head: &Parts) -> Failure {
-    let signals = head.extensions.get::<Arc<ConnectionSignals>>();
-
     tokio::select! {
-        () = shutdown.drain() => {}
-        Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => {}
+        () = shutdown.drain() => Failure::connection_closing().closing(),
+        failure = client_left(head) => failure,
+    }
+}
+
+/// Resolves when the client of a live read has left.
+pub(in crate::dispatch) async fn client_left(head: &Parts) -> Failure {
+    match head.extensions.get::<Arc<ConnectionSignals>>() {
+        Some(signals) => signals.closed().await,
+        None => pending().await,
     }
     Failure::connection_closing().closing()
 }

@@ -41,6 +41,8 @@ pub(in crate::dispatch) enum Failed {
     Declined(String),
     /// The other node may have got the request.
     Unanswered(String),
+    /// This node has begun to drain while a long-poll was waiting. It is sent again at once.
+    Draining,
     /// This node refuses the request.
     Refused(Failure),
 }

@@ -13,10 +13,11 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::api::App;
 use crate::config::node_url::NodeUrl;
 use crate::dispatch::proxy::connection::Connection;
+use crate::dispatch::proxy::long_poll::LongPoll;
 use crate::dispatch::proxy::pool::{Permit, Pool};
 use crate::dispatch::proxy::relay::{Failed, Held, MovedTo, Relay};
 use crate::dispatch::proxy::upload::ClientWait;
-use crate::dispatch::proxy::{client_address, headers, hold, response};
+use crate::dispatch::proxy::{client_address, events, headers, hold, response};
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::{Failure, Reply, RequestBody, respond};
@@ -64,6 +65,8 @@ impl Forwarder<'_> {
             let reason = match Box::pin(self.attempt(&role, &mut held)).await {
                 Ok(forwarded) => return Ok(forwarded),
                 Err(Failed::Refused(failure)) => return Err(failure),
+                Err(Failed::Draining) if held.rewind() => continue,
+                Err(Failed::Draining) => return Err(Failure::connection_closing().closing()),
                 Err(Failed::Unanswered(reason)) if !is_read => {
                     return Err(Failure::owner_unavailable(&reason, Effect::Unknown));
                 }
@@ -122,14 +125,14 @@ impl Forwarder<'_> {
         let permit = self.pool.permit(held.tenant, self.is_live).map_err(Failed::Refused)?;
         let connection = self.connect(claim, owner).await?;
         let given_up = self.given_up(claim, held.client_wait.clone());
+        let poll = LongPoll::of(self.head, self.is_live, &self.app.shutdown);
         tokio::select! {
             biased;
-            reply = self.exchange(connection, permit, owner, held) => {
+            reply = self.exchange(connection, permit, owner, held, poll) => {
                 reply.map(Forwarded::Response)
             }
-            failure = hold::cancelled(&self.app.shutdown, self.head), if self.is_live => {
-                Err(Failed::Refused(failure))
-            }
+            failure = hold::client_left(self.head) => Err(Failed::Refused(failure)),
+            () = poll.is_over(&self.app.shutdown) => Err(Failed::Draining),
             reason = given_up => Err(Failed::Unanswered(reason.into())),
             () = sleep(self.app.config.response_max_duration) => {
                 Err(Failed::Unanswered("the owner has not answered in time".into()))
@@ -165,10 +168,12 @@ impl Forwarder<'_> {
         permit: Permit,
         owner: &NodeUrl,
         held: &mut Held<'_>,
+        poll: LongPoll,
     ) -> Result<Reply, Failed> {
         let Self { app, pool, head, is_live, .. } = *self;
         let claim = connection.claim;
         let mut headers = headers::for_owner(&app.config, head, owner);
+        poll.prepare(&mut headers);
         // The source of a split does not know this node as a member.
         let names_client = self.is_recorded && !claim.is_of_source;
         if let Some(client) = client(&app.config, head).filter(|_| names_client) {
@@ -177,6 +182,7 @@ impl Forwarder<'_> {
         let relay = Relay { app, pool, head, is_live, url: owner };
         let mut reply =
             relay.run(connection, permit, headers, held, self.interrupted(claim)).await?;
+        poll.finish(&mut reply);
         self.cluster.note_owner_reached();
         if claim.is_of_source && response::has_moved_here(&app.config, &reply) {
             return Err(Failed::Declined("the bucket is moving to this cluster".into()));
@@ -187,7 +193,10 @@ impl Forwarder<'_> {
         {
             reply.extensions_mut().insert(MovedTo(store));
         }
-        response::declined(head, &reply).map_or(Ok(reply), |why| Err(Failed::Declined(why)))
+        match response::declined(head, &reply) {
+            Some(reason) => Err(Failed::Declined(reason)),
+            None => Ok(events::with_regular_end(reply, head, &app.shutdown)),
+        }
     }
 
     /// Like [`Self::interrupted`]. The source of a finished split still answers, but it may need
@@ -203,12 +212,10 @@ impl Forwarder<'_> {
     /// Resolves when the owner of `claim` must not be waited for any longer, with the reason.
     fn interrupted(&self, claim: Claim) -> impl Future<Output = &'static str> + use<> {
         let (cluster, is_live) = (Arc::clone(self.cluster), self.is_live);
-        let shutdown = Arc::clone(&self.app.shutdown);
         let grace = self.app.config.store.timeout;
         async move {
             tokio::select! {
                 () = cluster.wait_for_successor(claim, grace) => "the owner has changed",
-                () = shutdown.drain(), if is_live => "this node stops",
                 () = cluster.cut_off.notified(), if is_live => "the owner does not answer",
             }
         }
