@@ -20,6 +20,8 @@ class Gateway(http.server.ThreadingHTTPServer):
     request_queue_size = 256
     block_on_close = False
     body_bytes_max = math.inf
+    #: Further headers of each response to a DELETE.
+    delete_headers = ()
 
     def __init__(self, store):
         super().__init__(("127.0.0.1", 0), _Handler)
@@ -69,7 +71,8 @@ class _Handler(http.server.BaseHTTPRequestHandler):
                     self.server.store.send("PUT", self.path, body)
                     self.respond(200, [("ETag", '"replaced"')], b"")
                 elif fault != LOSE_RESPONSE:
-                    self.respond(response.status, response.getheaders(), response.read())
+                    more = self.server.delete_headers if self.command == "DELETE" else ()
+                    self.respond(response.status, [*response.getheaders(), *more], response.read())
 
     def respond(self, status, headers, body):
         self.send_response_only(status)

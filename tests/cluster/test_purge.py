@@ -207,6 +207,38 @@ class Holds(PurgeTest):
             self.assertEqual(node.stop(), 0)
             node.start()
 
+    def test_a_store_with_versions_fails_the_command_but_not_the_purge(self):
+        gateway = self.gateway()
+        gateway.delete_headers = [("x-amz-delete-marker", "true")]
+        node = self.replicating("a", *FAST_STORE, gateway=gateway)
+        self.fill(node, "a")
+        node.ask("DELETE", "/demo/a")
+        # After the restart, nothing is left to erase.
+        for _ in range(2):
+            output = self.purge(node, code=1, says="keeps deleted objects")
+            self.assertNotIn("erased", output.stderr)
+            self.assertEqual(metric(node, AGE), 0)
+            self.assertEqual(fields(self.purge(node, "--status"))["kept_by_store"], "versions")
+            self.assertEqual(node.stop(), 0)
+            node.start()
+
+    def test_a_node_without_the_setting_keeps_the_range_that_an_operator_has_set(self):
+        for start in (self.durable, self.replicating):
+            self.url += "-next"
+            name = start.__name__
+            for flags, days in [(["--store-delete-after=7d"], 7), ([], 7), ([], 7)]:
+                self.check_range(start(name, *flags), days)
+            self.check_range(start(name, "--store-delete-after=2d"), 2)
+
+    def check_range(self, node, days):
+        """The deadline of a purge shows the range. It stops the node."""
+        deadline_ms = (5.25 + 2 * days) * 86_400_000
+        wait_until(
+            f"{days} days", lambda: fields(self.purge(node, "--status"))["deadline_ms"] == deadline_ms
+        )
+        self.assertIn(node.ask("PUT", "/demo/a", b"x").status, (200, 201))
+        self.assertEqual(node.stop(), 0)
+
     def test_a_damaged_file_is_named_and_all_others_are_purged(self):
         node = self.serve("a")
         self.fill(node, "a")

@@ -17,7 +17,6 @@ use headwater_storage::{Deletions, Error, LogFileEnd, RewriteProgress, StoredPur
 use parking_lot::Mutex;
 
 use self::progress::Progress;
-use self::schedule::Schedule;
 pub use self::status::{PurgePhase, PurgeStatus};
 use super::clock::NodeClock;
 use super::deletions::{OldestDeletion, earlier};
@@ -35,7 +34,6 @@ pub struct Purges {
     writer: Arc<Writer>,
     blob_uses: Arc<BlobUses>,
     remote: Option<Remote>,
-    schedule: Schedule,
     waiting: Arc<OldestDeletion>,
     /// Never held during a disk operation.
     inner: Mutex<Inner>,
@@ -118,8 +116,7 @@ impl Purges {
         let in_store = stored.in_store.into_iter().filter(|it| Progress::decode(*it).is_none());
         let in_store = in_store.map(inherit).collect();
         let inner = Mutex::new(Inner { running, in_store, ..Inner::default() });
-        let schedule = Schedule::new(log.store.options(), remote.as_ref());
-        Self { shards, clock, log, writer, blob_uses, remote, schedule, waiting, inner }
+        Self { shards, clock, log, writer, blob_uses, remote, waiting, inner }
     }
 
     /// What the manifest needs for a restart.
@@ -244,7 +241,7 @@ impl Purges {
     /// Returns whether the next step saves new progress.
     fn note_progress(&self, running: Running, now: NodeTime) -> bool {
         let Some(left) = self.log.store.segments_to_purge() else { return false };
-        let interval = self.schedule.save_interval_ms();
+        let interval = self.schedule().save_interval_ms();
         let is_due =
             running.saved.is_none_or(|(saved, at)| saved != left && at.plus(interval) <= now);
         if is_due {
@@ -260,7 +257,7 @@ impl Purges {
             RewriteProgress::Left(left) => Step::Rewrite([bytes.max(left), left]),
             RewriteProgress::Done(mark) => {
                 let blobs = self.blob_uses.queued();
-                Step::Remove { mark, blobs, until: now.plus(self.schedule.readers_ms()) }
+                Step::Remove { mark, blobs, until: now.plus(self.schedule().readers_ms()) }
             }
         }
     }

@@ -56,14 +56,8 @@ pub(crate) fn after(
     node: &Node,
     mode: Mode,
 ) -> Version {
-    let kept_for = newest.and_then(|it| Some(Duration::from_millis(it.history?.kept_for_ms)));
-    if let Some(before) = kept_for.filter(|before| *before > client.settings().delete_after) {
-        tracing::warn!(
-            ?before,
-            now = ?client.settings().delete_after,
-            "--store-delete-after is shorter than that of the last server; older states will \
-             be deleted"
-        );
+    if let Some(history) = newest.and_then(|it| it.history) {
+        choose_delete_after(client, Duration::from_millis(history.kept_for_ms));
     }
     Version {
         number: newest.map_or(0, |newest| newest.number + 1),
@@ -78,12 +72,28 @@ pub(crate) fn after(
         history: newest.and_then(|newest| newest.history).map(|history| History {
             // The clock of the last owner may have been ahead.
             kept_from: history.kept_at(heartbeat).min(client.clock().wall_time()),
-            kept_for_ms: millis(client.settings().delete_after),
+            kept_for_ms: millis(client.delete_after()),
             ..history
         }),
         data_format: newest.map_or(manifest::VERSION, |newest| newest.data_format),
         origin: newest.and_then(|newest| newest.origin.clone()),
         has_segment_lists: newest.is_some_and(|newest| newest.has_segment_lists),
+    }
+}
+
+/// Sets how long this server keeps unused objects, after one that has kept them for `before`.
+fn choose_delete_after(client: &Client, before: Duration) {
+    let now = client.settings().delete_after_following(before);
+    client.set_delete_after(now);
+    if now < before {
+        tracing::warn!(
+            ?before,
+            ?now,
+            "--store-delete-after is shorter than that of the last server; older states will \
+             be deleted"
+        );
+    } else if now > client.settings().delete_after {
+        tracing::info!(?now, "--store-delete-after is not set: keeping that of the last server");
     }
 }
 

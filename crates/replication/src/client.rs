@@ -64,6 +64,7 @@ pub struct Client {
     store: Arc<dyn ObjectStore>,
     clock: Arc<dyn Clock>,
     settings: Settings,
+    delete_after: Arc<Mutex<Duration>>,
     /// Whether it waits for minutes for a listing that has no substitute.
     is_patient: bool,
     /// No attempt begins after this time.
@@ -87,6 +88,7 @@ impl Client {
         Arc::new(Self {
             store,
             clock,
+            delete_after: Arc::new(Mutex::new(settings.delete_after)),
             settings,
             is_patient: true,
             deadline,
@@ -103,12 +105,28 @@ impl Client {
     /// and a deadline of its own.
     pub fn sibling(&self, store: Option<Arc<dyn ObjectStore>>) -> Arc<Self> {
         let store = store.unwrap_or_else(|| Arc::clone(&self.store));
-        Self::new(store, Arc::clone(&self.clock), self.settings.clone())
+        let mut sibling = Self::new(store, Arc::clone(&self.clock), self.settings.clone());
+        Arc::make_mut(&mut sibling).delete_after = Arc::clone(&self.delete_after);
+        sibling
     }
 
     /// The settings in use.
     pub fn settings(&self) -> &Settings {
         &self.settings
+    }
+
+    /// How long unused objects are kept: [`Settings::delete_after`], or what a claim has inherited.
+    pub fn delete_after(&self) -> Duration {
+        *self.delete_after.lock()
+    }
+
+    pub(crate) fn set_delete_after(&self, time: Duration) {
+        *self.delete_after.lock() = time;
+    }
+
+    /// The store itself, whose requests are neither repeated nor counted.
+    pub fn objects(&self) -> &dyn ObjectStore {
+        &*self.store
     }
 
     /// The number of requests so far. Each attempt counts.

@@ -97,7 +97,7 @@ impl GarbageQueue {
 
     /// Starts the delay of new garbage, up to the first that the store's newest state needs.
     pub(crate) fn schedule(&self, is_needed: impl Fn(&Garbage) -> bool) {
-        let due = self.client.now() + self.client.settings().delete_after;
+        let due = self.client.now() + self.client.delete_after();
         while let Some(next) = self.new.lock().pop_front_if(|it| !is_needed(&it.garbage)) {
             let mut queue = self.queue.lock();
             if queue.len() < QUEUE_MAX || !matches!(next.garbage, Garbage::Blob(..)) {
@@ -108,7 +108,7 @@ impl GarbageQueue {
 
     /// Returns garbage to the queue, because it has readers or could not be deleted.
     pub(crate) fn postpone(&self, garbage: Vec<Queued>) {
-        let due = self.client.now() + self.client.settings().delete_after.max(RECHECK_AFTER);
+        let due = self.client.now() + self.client.delete_after().max(RECHECK_AFTER);
         self.queue.lock().extend(garbage.into_iter().map(|garbage| (due, garbage)));
     }
 

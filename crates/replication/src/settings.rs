@@ -35,6 +35,9 @@ pub struct Settings {
     pub window: Duration,
     /// How long unused objects are kept for a restore to an earlier time, or a running backup.
     pub delete_after: Duration,
+    /// Whether `delete_after` is only a default, which gives way to a longer time that an operator
+    /// has set on an earlier server of the store.
+    pub inherits_delete_after: bool,
     /// The most bytes of stored files that are cached on the local disk.
     pub cache_bytes: u64,
     /// The most bytes of the newest downloads that stay in memory too.
@@ -60,6 +63,7 @@ impl Default for Settings {
             takeover_after: Duration::from_secs(8),
             window: Duration::ZERO,
             delete_after: Duration::from_mins(10),
+            inherits_delete_after: false,
             cache_bytes: 8 << 30,
             memory_cache_bytes: 32 << 20,
             free_bytes_min: 0,
@@ -72,6 +76,15 @@ impl Default for Settings {
 }
 
 impl Settings {
+    /// The longest default of `delete_after`. Only an operator can have set a longer time.
+    pub const DEFAULT_DELETE_AFTER_MAX: Duration = Duration::from_hours(21);
+
+    /// The `delete_after` of a server whose predecessor has `recorded` its own.
+    pub(crate) fn delete_after_following(&self, recorded: Duration) -> Duration {
+        let inherits = self.inherits_delete_after && recorded > Self::DEFAULT_DELETE_AFTER_MAX;
+        if inherits { recorded.max(self.delete_after) } else { self.delete_after }
+    }
+
     /// False in the simulator, whose runs have to be reproducible.
     pub(crate) fn allows_threads(&self) -> bool {
         self.concurrency != 1

@@ -93,7 +93,7 @@ impl Sweep {
         full: &FullBody,
         now: NodeTime,
     ) -> Result<bool> {
-        let (time, delay) = (claim.client.now(), claim.client.settings().delete_after);
+        let (time, delay) = (claim.client.now(), claim.client.delete_after());
         if let Some(pass) = &mut self.pass {
             let stepped = pass.step(claim, disk);
             if pass.prefixes.is_empty() {

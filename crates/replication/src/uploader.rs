@@ -206,7 +206,7 @@ impl Uploader {
             state_lsn,
             published_at: NodeTime(now.0 + millis(client.now().saturating_sub(began))),
             kept_from: if is_lost { client.clock().wall_time() } else { kept_from },
-            kept_for_ms: millis(client.settings().delete_after),
+            kept_for_ms: millis(client.delete_after()),
         };
         let version = self.create_version(before, next, history)?;
         self.drop_replaced(before, version);
@@ -217,7 +217,7 @@ impl Uploader {
         }
         work.sweep.get_or_insert_with(|| {
             let inherited = old_lists.map(|list| list.name).collect();
-            Sweep::new(client.now() + client.settings().delete_after, inherited)
+            Sweep::new(client.now() + client.delete_after(), inherited)
         });
         self.health.lock().repairs += u64::from(std::mem::take(&mut work.auditor.needs_version));
         *self.newest.lock() = work.next.take();

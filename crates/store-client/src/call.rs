@@ -13,7 +13,7 @@ use tokio::task::unconstrained;
 use crate::deadline::Deadline;
 use crate::failure::{Failure, refused, root_cause, transient};
 use crate::request::Request;
-use crate::store::Error;
+use crate::store::{Deletion, Error};
 
 /// The threads that read, write and encrypt for all connections.
 const IO_THREADS: usize = 2;
@@ -28,6 +28,8 @@ pub(crate) struct Call {
     pub(crate) request: Request,
     pub(crate) deadline: Arc<Deadline>,
     pub(crate) last_request: Cell<Outcome>,
+    /// What the response to a DELETE has shown.
+    pub(crate) deletion: Cell<Option<Deletion>>,
 }
 
 #[derive(Default)]
@@ -43,7 +45,8 @@ pub(crate) enum Outcome {
 
 impl Call {
     pub(crate) fn new(request: Request, timeout: Duration) -> Self {
-        Self { request, deadline: Arc::new(Deadline::new(timeout)), last_request: Cell::default() }
+        let deadline = Arc::new(Deadline::new(timeout));
+        Self { request, deadline, last_request: Cell::default(), deletion: Cell::default() }
     }
 
     fn time_left(&self) -> Result<Duration, Error> {

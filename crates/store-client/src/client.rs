@@ -10,13 +10,14 @@ use bytes::Bytes;
 use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, PutMode};
+use parking_lot::Mutex;
 
 use crate::backend::Backend;
 use crate::call::{CALL, Call, Executor};
 use crate::failure::{Failure, refused, transient};
 use crate::request::{READ_BYTES_MAX, Request};
 use crate::store::{
-    Copied, Created, ErrorKind, Hedged, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result,
+    Copied, Created, Deletion, ErrorKind, Hedged, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result,
 };
 use crate::url::{Scheme, StoreUrl};
 use crate::variables::Variables;
@@ -41,13 +42,15 @@ pub fn connect_with(
         Scheme::Gcs => Box::new(gcs::open(&url.bucket, Variables(variable))?),
         Scheme::Azure => Box::new(azure::open(&url.bucket, Variables(variable))?),
     };
-    Ok(Arc::new(Client { backend, url: url.clone(), executor: Executor::new()? }))
+    let deletion = Mutex::new((url.scheme == Scheme::Gcs).then_some(Deletion::MaybeSoft));
+    Ok(Arc::new(Client { backend, url: url.clone(), executor: Executor::new()?, deletion }))
 }
 
 struct Client {
     backend: Box<dyn Backend>,
     url: StoreUrl,
     executor: Executor,
+    deletion: Mutex<Option<Deletion>>,
 }
 
 impl Client {
@@ -78,8 +81,16 @@ impl Client {
     fn delete_one(&self, key: &str, timeout: Duration) -> Result<()> {
         let path = self.path(key)?;
         let call = Call::new(Request::Delete, timeout);
-        match self.executor.run(call, self.backend.delete_one(&path)) {
-            Ok(()) | Err(Failure::NoSuchKey(_)) => Ok(()),
+        let delete = async {
+            self.backend.delete_one(&path).await.map(|()| CALL.with(|call| call.deletion.get()))
+        };
+        match self.executor.run(call, delete) {
+            Ok(shown) => {
+                let mut deletion = self.deletion.lock();
+                *deletion = shown.max(*deletion);
+                Ok(())
+            }
+            Err(Failure::NoSuchKey(_)) => Ok(()),
             Err(failure) => Err(failure.into()),
         }
     }
@@ -237,6 +248,10 @@ impl ObjectStore for Client {
 
     fn consistency_warning(&self) -> Option<&'static str> {
         self.backend.endpoint().and_then(consistency::warning)
+    }
+
+    fn deletion(&self) -> Option<Deletion> {
+        *self.deletion.lock()
     }
 }
 

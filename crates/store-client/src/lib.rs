@@ -27,8 +27,9 @@ pub use client::{connect, connect_with};
 pub use connector::{crypto_provider, parse_proxy, tls_config};
 pub use memory::MemoryStore;
 pub use platform::force_portable;
-pub use probe::{probe, probe_copy, probe_recovery_reads, probe_requests};
+pub use probe::{probe, probe_copy, probe_deletion, probe_recovery_reads, probe_requests};
 pub use store::{
-    Copied, Created, Error, ErrorKind, Hedged, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result,
+    Copied, Created, Deletion, Error, ErrorKind, Hedged, Listed, ObjectStore, PAGE_OBJECTS_MAX,
+    Result,
 };
 pub use url::StoreUrl;

@@ -25,6 +25,18 @@ const REFUSALS_MIN: usize = 3;
 /// How long a request is repeated after transient errors. It is repeated at least once.
 const TRANSIENT_MAX: Duration = Duration::from_secs(5);
 
+/// Writes and deletes an object below `probe/`, unless [`ObjectStore::deletion`] is known.
+///
+/// # Errors
+/// The error of a request that keeps failing.
+pub fn probe_deletion(store: &dyn ObjectStore, id: u128) -> Result<()> {
+    if store.deletion().is_some() {
+        return Ok(());
+    }
+    let key = format!("probe/{id:032x}-deletion");
+    with_object(store, &key, TIMEOUT, || retry(|| store.put(&key, "probe".into(), TIMEOUT)))
+}
+
 /// Repeats `attempt` until it succeeds or its failure has lasted.
 fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let (start, mut delay) = (Instant::now(), RETRY_DELAY.start);

@@ -6,6 +6,7 @@ use http::header::{ACCEPT_RANGES, CONTENT_TYPE, ETAG, LAST_MODIFIED};
 use http::{HeaderMap, StatusCode};
 
 use crate::request::Request;
+use crate::store::Deletion;
 use crate::url::is_name;
 
 const NAME_BYTES_MAX: usize = 64;
@@ -101,6 +102,20 @@ impl<'a> Response<'a> {
             RangedGet { .. } if status != 206 => "the response is not the range",
             _ => return None,
         })
+    }
+
+    /// What the response to a DELETE shows of the object.
+    pub(crate) fn deletion(&self) -> Deletion {
+        let says = |name, value| self.header(name).is_some_and(|it| it.eq_ignore_ascii_case(value));
+        if says("x-amz-delete-marker", "true") {
+            Deletion::Versioned
+        } else if says("x-ms-delete-type-permanent", "false") {
+            Deletion::Soft
+        } else if self.api() == Some(Api::Google) {
+            Deletion::MaybeSoft
+        } else {
+            Deletion::Final
+        }
     }
 
     /// What Azure says about the last copy to an object.

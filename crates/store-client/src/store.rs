@@ -61,6 +61,24 @@ pub trait ObjectStore: Send + Sync {
     fn consistency_warning(&self) -> Option<&'static str> {
         None
     }
+
+    /// What the responses to `delete` have shown so far. `None` before the first one.
+    fn deletion(&self) -> Option<Deletion> {
+        Some(Deletion::Final)
+    }
+}
+
+/// What a store does with a deleted object. Of two observations, the greater one counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Deletion {
+    /// Nothing shows that it keeps the object.
+    Final,
+    /// It is Google's, which has soft delete by default. No response shows whether that is off.
+    MaybeSoft,
+    /// It has soft delete.
+    Soft,
+    /// It has versioning, and keeps the object as a noncurrent version.
+    Versioned,
 }
 
 /// The result of a put-if-absent.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use http::header::{CONTENT_LENGTH, CONTENT_RANGE};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE};
 use http::response::Parts;
 use http::{HeaderValue, StatusCode};
 use http_body_util::BodyExt;
@@ -38,11 +38,12 @@ pub(crate) struct Transport {
     is_for_credentials: bool,
     /// The setting that has chosen the store's endpoint, for errors.
     endpoint_setting: Option<&'static str>,
+    authorization: Option<HeaderValue>,
 }
 
 impl Transport {
     pub(crate) fn new(pool: Pool) -> Self {
-        Self { pool, is_for_credentials: false, endpoint_setting: None }
+        Self { pool, is_for_credentials: false, endpoint_setting: None, authorization: None }
     }
 
     /// A transport whose errors name the setting of `endpoint`.
@@ -55,7 +56,15 @@ impl Transport {
         Self { is_for_credentials: true, ..self.clone() }
     }
 
+    /// A transport that replaces the header `Authorization`, if there is a value.
+    pub(crate) fn with_authorization(self, authorization: Option<HeaderValue>) -> Self {
+        Self { authorization, ..self }
+    }
+
     async fn send(&self, kind: Request, mut request: HttpRequest) -> Result<HttpResponse, Failure> {
+        if let Some(value) = &self.authorization {
+            request.headers_mut().insert(AUTHORIZATION, value.clone());
+        }
         if kind == Request::Copy {
             // hyper sends no length for an empty body, and some stores answer that with 411.
             request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
@@ -84,6 +93,9 @@ impl Transport {
         }
         if matches!(kind, Request::Copy | Request::CopyStatus) {
             Failure::of_copy(kind, &response).map_or(Ok(()), Err)?;
+        }
+        if kind == Request::Delete {
+            CALL.with(|call| call.deletion.set(Some(response.deletion())));
         }
         let body = body.unwrap_or_default();
         if matches!(kind, Request::RangedGet { .. }) && head.status == StatusCode::OK {

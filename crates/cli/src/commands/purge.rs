@@ -22,6 +22,9 @@ const STORE_REPORT_INTERVAL: Duration = Duration::from_mins(1);
 /// How often a request is repeated while the server is unavailable: for about two minutes.
 const RETRIES_MAX: u64 = 30;
 
+/// The `kept_by_store` of a store that does not show whether its soft delete is off.
+const SOFT_BY_DEFAULT: &str = "soft-delete-by-default";
+
 /// How many streams with forks are named.
 const FORKS_SHOWN: u32 = 20;
 
@@ -30,8 +33,9 @@ const FORKS_SHOWN: u32 = 20;
 /// Without this command, the server erases it within --purge-within. That covers deleted and
 /// expired streams with their names and attributes, replaced snapshots and discarded messages, in
 /// the data directory, the object store and the caches. An object store keeps them for
-/// --store-delete-after, and the command waits for that. A purge does not affect earlier backups,
-/// the other clusters of a split, or old versions of objects in a store with versioning.
+/// --store-delete-after, and the command waits for that. A purge does not affect earlier backups
+/// or the other clusters of a split. If the store keeps deleted objects, by versioning or soft
+/// delete, the command says so and exits with code 1.
 ///
 /// The purge continues if the command is interrupted. Requires a key with the scope `*:admin` if
 /// the server uses --auth.
@@ -48,7 +52,8 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 Fields: oldest_deletion_age_ms (of those that are not erased), deadline_ms, phase, store_keeps_ms,
-failed_files, kept_by_forks (the number of streams; stderr names them and their forks)
+failed_files, kept_by_forks (the number of streams; stderr names them and their forks),
+kept_by_store
 
 Examples:
   headwater delete demo/hello && headwater purge
@@ -83,7 +88,42 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         ["oldest_deletion_age_ms", "deadline_ms", "phase", "store_keeps_ms", "failed_files"];
     let mut fields = Vec::from(names.map(|name| (name, status[name].clone())));
     fields.push(("kept_by_forks", forks["count"].clone()));
-    screen.record(&fields, args.common.json)
+    fields.push(("kept_by_store", status["kept_by_store"].clone()));
+    screen.record(&fields, args.common.json)?;
+    if args.status { Ok(()) } else { check_store(&status) }
+}
+
+/// Fails if the object store still has the objects that a purge has deleted, or may have them.
+fn check_store(status: &Value) -> Outcome {
+    let (what, hint) = match status["kept_by_store"].as_str() {
+        None | Some(SOFT_BY_DEFAULT) => return Ok(()),
+        Some("versions") => (
+            "the object store keeps deleted objects as noncurrent versions",
+            "the data stays until a lifecycle rule of the store expires these versions",
+        ),
+        Some("soft-delete") => (
+            "the object store keeps deleted objects by soft delete",
+            "the data stays until the store's retention period ends; turn soft delete off",
+        ),
+        Some(_) => {
+            let what = "cannot find out whether the object store keeps deleted objects";
+            return Err(Failure::new(Exit::Unavailable, what).hint("see the server's log"));
+        }
+    };
+    Err(Failure::new(Exit::Failed, what).hint(hint))
+}
+
+/// The last line of a purge, unless the store keeps the data.
+fn verdict(status: &Value) -> Option<String> {
+    check_store(status).ok()?;
+    let place = if status["other_clusters"].is_null() { "" } else { " in this cluster only" };
+    let condition = if status["kept_by_store"] == SOFT_BY_DEFAULT {
+        ", unless the bucket has soft delete, which Google Cloud Storage turns on by default: it \
+         then keeps deleted objects until its retention period ends"
+    } else {
+        ""
+    };
+    Some(format!("erased{place}{condition}"))
 }
 
 /// Starts a purge, and returns the status after its end.
@@ -93,6 +133,10 @@ fn purge(client: &Client) -> Result<Value, Failure> {
     };
     let mut status = send(client, Method::POST, "/-/purge")?;
     let requested_at = number(&status["requested_at_ms"]);
+    // The wait for the store takes hours, so the operator hears of this first too.
+    if let Err(failure) = check_store(&status) {
+        say(format_args!("warning: {}", failure.reason()));
+    }
     let (mut progress, mut pause) = (Progress::default(), POLL_INTERVALS[0]);
     while number(&status["erased_before_ms"]) <= requested_at {
         let is_in_files = number(&status["files_erased_before_ms"]) <= requested_at;
@@ -109,7 +153,9 @@ fn purge(client: &Client) -> Result<Value, Failure> {
         // A restart or a failover forgets the request, but not the deletions.
         status = ask(if is_idle { Method::POST } else { Method::GET })?;
     }
-    say(if status["other_clusters"].is_null() { "erased" } else { "erased in this cluster only" });
+    if let Some(verdict) = verdict(&status) {
+        say(verdict);
+    }
     Ok(status)
 }
 
@@ -168,4 +214,22 @@ fn send(client: &Client, method: Method, path: &str) -> Result<Value, Failure> {
 
 fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn erased_is_printed_only_with_all_that_may_keep_the_data() {
+        assert_eq!(verdict(&json!({})).unwrap(), "erased");
+        let of_google = verdict(&json!({ "kept_by_store": SOFT_BY_DEFAULT })).unwrap();
+        assert!(of_google.contains("unless the bucket has soft delete"), "{of_google}");
+        for kept in ["versions", "soft-delete", "unknown"] {
+            let status = json!({ "kept_by_store": kept });
+            assert!(verdict(&status).is_none() && check_store(&status).is_err(), "{kept}");
+        }
+    }
 }

@@ -4,10 +4,8 @@
 use std::time::Duration;
 
 use headwater_core::ids::NodeTime;
-use headwater_storage::Options;
 
 use super::Purges;
-use crate::Remote;
 
 /// How long a purge of a small directory takes at most, in milliseconds.
 const FIXED_WORK_MS: u64 = 1_000;
@@ -28,16 +26,6 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    pub(super) fn new(options: &Options, remote: Option<&Remote>) -> Self {
-        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let store_keeps = remote.map_or(0, |it| millis(it.client().settings().delete_after));
-        Self {
-            within: millis(options.purge_within),
-            bytes_a_second: options.purge_rate,
-            store_keeps,
-        }
-    }
-
     /// How long after its oldest deletion a purge of `bytes` begins. That leaves it a quarter of
     /// the time, or up to a half if it needs more.
     pub(super) fn delay_ms(self, bytes: u64) -> u64 {
@@ -74,9 +62,20 @@ impl Schedule {
 }
 
 impl Purges {
+    /// A replica may learn only after its start how long its store keeps objects.
+    pub(super) fn schedule(&self) -> Schedule {
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let options = self.log.store.options();
+        Schedule {
+            within: millis(options.purge_within),
+            bytes_a_second: options.purge_rate,
+            store_keeps: self.remote.as_ref().map_or(0, |it| millis(it.client().delete_after())),
+        }
+    }
+
     pub(super) fn is_due(&self, now: NodeTime) -> bool {
         let Some(oldest) = self.waiting.get() else { return false };
-        let (inner, schedule) = (self.inner.lock(), self.schedule);
+        let (inner, schedule) = (self.inner.lock(), self.schedule());
         if inner.is_requested {
             return true;
         }

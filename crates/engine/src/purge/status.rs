@@ -67,7 +67,7 @@ impl Purges {
 
     /// The state of erasure.
     pub fn status(&self) -> PurgeStatus {
-        let (schedule, inner) = (self.schedule, self.inner.lock());
+        let (schedule, inner) = (self.schedule(), self.inner.lock());
         let running = inner.running.map(|running| match running.step {
             Step::EndLogFile => PurgePhase::Log,
             Step::Checkpoint | Step::BeginRewrite => PurgePhase::Checkpoint,

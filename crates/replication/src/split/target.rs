@@ -208,7 +208,7 @@ impl Target {
             state_lsn: cut.last_lsn,
             published_at: now.node,
             kept_from: now.wall,
-            kept_for_ms: millis(client.settings().delete_after),
+            kept_for_ms: millis(client.delete_after()),
         };
         Ok(Version {
             number,

@@ -8,6 +8,7 @@ mod certificates;
 mod connections;
 mod contract;
 mod copies;
+mod deletion;
 mod faulty;
 mod gcs;
 mod hedges;

@@ -3,12 +3,15 @@
 use headwater_core::ids::NodeTime;
 use headwater_core::wire::query::ListingQuery;
 use headwater_engine::{ForkHold, PurgePhase, PurgeStatus};
+use headwater_os::random;
+use headwater_store_client::{Deletion, probe_deletion};
 use http::StatusCode;
 use http::request::Parts;
 use serde_json::{Value, json};
 
 use crate::api::App;
-use crate::http::{HandlerResult, Reply, respond};
+use crate::common::blocking;
+use crate::http::{HandlerResult, respond};
 use crate::node::OwnerHandle;
 
 /// `GET /-/purge`. An owner without a lease could call something erased that its successor keeps.
@@ -19,11 +22,18 @@ pub(crate) async fn status(owner: &OwnerHandle) -> HandlerResult {
 }
 
 /// `POST /-/purge`. The purge goes on after the response.
-pub(crate) fn start(owner: &OwnerHandle) -> Reply {
+pub(crate) async fn start(owner: &OwnerHandle) -> HandlerResult {
     let requested_at = owner.engine.purges.request();
+    // A replica may have deleted no object since its start.
+    if let Some(remote) = owner.engine.remote().filter(|_| deletion(owner).is_none()).cloned() {
+        let probe = move || probe_deletion(remote.client().objects(), random::id());
+        if let Err(error) = blocking::upload(probe).await? {
+            tracing::warn!(%error, "cannot find out whether the store keeps deleted objects");
+        }
+    }
     let mut status = describe(owner);
     status["requested_at_ms"] = requested_at.0.into();
-    respond::json(StatusCode::ACCEPTED, &status)
+    Ok(respond::json(StatusCode::ACCEPTED, &status))
 }
 
 /// `GET /-/purge/forks`.
@@ -56,7 +66,19 @@ fn describe(owner: &OwnerHandle) -> Value {
     if !others.is_empty() {
         status["other_clusters"] = json!(others);
     }
+    status["kept_by_store"] = json!(match deletion(owner) {
+        Some(Deletion::Final) => return status,
+        Some(Deletion::Versioned) => "versions",
+        Some(Deletion::Soft) => "soft-delete",
+        Some(Deletion::MaybeSoft) => "soft-delete-by-default",
+        None => "unknown",
+    });
     status
+}
+
+/// What the object store does with deleted objects. Without one, nothing keeps them.
+fn deletion(owner: &OwnerHandle) -> Option<Deletion> {
+    owner.engine.remote().map_or(Some(Deletion::Final), |it| it.client().objects().deletion())
 }
 
 fn to_json(status: &PurgeStatus) -> Value {

@@ -65,7 +65,7 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Purge", "The oldest deletion that is not erased, and the progress of a purge")
         .returns(&server::PURGE),
     post("/-/purge", RouteName::Purge, Permission::Node(Action::Admin))
-        .owner(Server(|owner, _| Box::pin(ready(Ok(purge::start(owner))))))
+        .owner(Server(|owner, _| Box::pin(purge::start(owner))))
         .audit_log(Recorded::As("purge"))
         .docs("Purge", "Begin to erase all deleted data now")
         .returns(&server::PURGE)

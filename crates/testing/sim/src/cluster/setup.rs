@@ -65,6 +65,7 @@ impl Setup {
             takeover_after: Duration::from_secs(*rng.pick(&[1, 2, 3])),
             window: Duration::ZERO,
             delete_after: Duration::from_millis(*rng.pick(&[0, 0, 500, 4_000])),
+            inherits_delete_after: false,
             cache_bytes: *rng.pick(&[0, 128 << 10, 128 << 10, 1 << 20]),
             memory_cache_bytes: (seed % 3) << 17,
             free_bytes_min: 0,

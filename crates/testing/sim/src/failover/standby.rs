@@ -36,7 +36,7 @@ impl World {
             match standby.election {
                 Election::Pausing { .. } => self.begin_poll(no, standby, contact),
                 Election::Polling { began, found, .. } => {
-                    self.end_poll(no, standby, contact, began, found);
+                    self.end_poll(standby, contact, began, found);
                     self.decide(no, standby, contact, began, is_stopping)?;
                 }
                 Election::Claiming { .. } if standby.known.epoch == self.store.epoch => {
@@ -97,14 +97,7 @@ impl World {
         standby.election = Election::Polling { began: self.now, until, found: self.store };
     }
 
-    fn end_poll(
-        &mut self,
-        no: usize,
-        standby: &mut Standby,
-        contact: &mut Contact,
-        began: Ms,
-        found: Store,
-    ) {
+    fn end_poll(&mut self, standby: &mut Standby, contact: &mut Contact, began: Ms, found: Store) {
         let (Standby { silence, known, uplink, .. }, now) = (standby, time(self.now));
         // The longer of two requests has taken at least half of the time.
         silence.note_request(time((self.now - began).div_ceil(2)));

@@ -184,6 +184,7 @@ pub(crate) const PURGE: Schema = object(
         required("store_keeps_ms", COUNT_OR_NULL),
         required("failed_files", List(&Text)),
         optional("other_clusters", List(&Text)).about("After a split: each purges by itself."),
+        optional("kept_by_store", Text).about("How the object store may keep deleted objects."),
     ]],
 );
 
