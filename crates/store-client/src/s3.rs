@@ -3,6 +3,7 @@
 mod checksum;
 mod credentials;
 mod encryption;
+mod partition;
 mod profile;
 
 use ::url::Url;
@@ -49,7 +50,7 @@ pub(crate) fn open(bucket: &str, variables: Variables<'_>) -> Result<S3> {
         .with_retry(no_retries())
         .with_conditional_put(S3ConditionalPut::ETagMatch)
         .with_disable_bulk_delete(true);
-    let source = credentials::provider(builder.clone(), variables, profile, &pool)?;
+    let source = credentials::provider(builder.clone(), &region, variables, profile, &pool)?;
     let credentials = refresh::in_background(source, EXPIRY_MARGIN);
     let builder = encryption::configure(builder, variables)?.with_credentials(credentials.clone());
     let transport = Transport::with_endpoint(pool, endpoint.as_ref());
@@ -97,7 +98,7 @@ fn bucket_url(
         Some("path") => false,
         _ => endpoint.is_none(),
     });
-    let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+    let endpoint = endpoint.unwrap_or_else(|| partition::endpoint("s3", region));
     let in_host = if prefers_host { with_bucket_in_host(&endpoint, bucket) } else { None };
     Ok(in_host.unwrap_or_else(|| format!("{endpoint}/{bucket}")))
 }

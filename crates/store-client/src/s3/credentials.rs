@@ -4,12 +4,14 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use http::HeaderValue;
 use object_store::aws::{
     AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, AwsCredentialProvider,
 };
 use object_store::{CredentialProvider, StaticCredentialProvider};
 use tokio::task::spawn_blocking;
 
+use super::partition;
 use super::profile::{Location, Profile};
 use crate::backend::generic;
 use crate::connector::Pool;
@@ -31,13 +33,17 @@ const PROFILE_UNSUPPORTED: [&str; 5] =
     ["role_arn", "sso_session", "sso_start_url", "login_session", "credential_process"];
 const CONTAINER_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 const CONTAINER_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
-const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
+const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN";
+const CONTAINER_TOKEN_FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
+/// The library uses a container's URL only with a token file. The transport adds any other token.
+const EMPTY_FILE: &str = "/dev/null";
 
 /// Settings of the library. Of two with the same key, the later one counts.
 type Settings = Vec<(Key, Option<String>)>;
 
 pub(super) fn provider(
     builder: AmazonS3Builder,
+    region: &str,
     variables: Variables<'_>,
     profile: Profile,
     pool: &Pool,
@@ -51,31 +57,34 @@ pub(super) fn provider(
     };
     if let Some(mut settings) = identity {
         settings.extend([
+            (Key::StsEndpoint, Some(partition::endpoint("sts", region))),
             (Key::StsEndpoint, profile.read(|settings| settings.endpoint("endpoint_url"))?),
             (Key::StsEndpoint, profile.read(|settings| settings.endpoint("sts.endpoint_url"))?),
             (Key::StsEndpoint, variables.endpoint("AWS_ENDPOINT_URL")?),
             (Key::StsEndpoint, variables.endpoint("AWS_ENDPOINT_URL_STS")?),
         ]);
-        return library_provider(builder, settings, pool.clone());
+        return library_provider(builder, settings, &Transport::new(pool.clone()));
     }
     if profile_keys(&profile)?.is_some() {
         return Ok(Arc::new(ProfileKeys(profile.location)));
     }
     profile.check_may_lack_keys()?;
-    library_provider(builder, local_role(variables)?, pool.without_proxy())
+    let transport =
+        Transport::new(pool.without_proxy()).with_authorization(container_token(variables)?);
+    library_provider(builder, local_role(variables)?, &transport)
 }
 
 fn library_provider(
     mut builder: AmazonS3Builder,
     settings: Settings,
-    pool: Pool,
+    transport: &Transport,
 ) -> Result<AwsCredentialProvider> {
     for (key, value) in settings {
         if let Some(value) = value {
             builder = builder.with_config(key, value);
         }
     }
-    let source = builder.with_http_connector(Transport::new(pool).for_credentials());
+    let source = builder.with_http_connector(transport.for_credentials());
     Ok(source.build().map_err(refused)?.credentials().clone())
 }
 
@@ -105,7 +114,9 @@ fn web_identity(
 /// The role of the container or the instance.
 fn local_role(variables: Variables<'_>) -> Result<Settings> {
     if !variables.is_set(CONTAINER_PATH) {
-        variables.require_with(CONTAINER_URL, CONTAINER_TOKEN)?;
+        if !variables.is_set(CONTAINER_TOKEN_FILE) {
+            variables.require_with(CONTAINER_URL, CONTAINER_TOKEN)?;
+        }
         if !variables.is_set(CONTAINER_URL)
             && variables.flag("AWS_EC2_METADATA_DISABLED")? == Some(true)
         {
@@ -114,12 +125,28 @@ fn local_role(variables: Variables<'_>) -> Result<Settings> {
             )));
         }
     }
+    // A slash at the end is a part of this URL.
+    let url = variables.endpoint(CONTAINER_URL)?.and(variables.text(CONTAINER_URL)?);
     Ok(vec![
         (Key::ContainerCredentialsRelativeUri, variables.text(CONTAINER_PATH)?),
-        (Key::ContainerCredentialsFullUri, variables.endpoint(CONTAINER_URL)?),
-        (Key::ContainerAuthorizationTokenFile, variables.text(CONTAINER_TOKEN)?),
+        (Key::ContainerCredentialsFullUri, url),
+        (Key::ContainerAuthorizationTokenFile, Some(EMPTY_FILE.to_owned())),
+        (Key::ContainerAuthorizationTokenFile, variables.text(CONTAINER_TOKEN_FILE)?),
         (Key::MetadataEndpoint, variables.endpoint("AWS_EC2_METADATA_SERVICE_ENDPOINT")?),
     ])
+}
+
+/// The token in the variable. A token file comes first, and the instance's role needs neither.
+fn container_token(variables: Variables<'_>) -> Result<Option<HeaderValue>> {
+    let is_container = variables.is_set(CONTAINER_PATH) || variables.is_set(CONTAINER_URL);
+    if !is_container || variables.is_set(CONTAINER_TOKEN_FILE) {
+        return Ok(None);
+    }
+    variables.parse(CONTAINER_TOKEN, "fit into a header", |token| {
+        let mut value = HeaderValue::from_str(token).ok()?;
+        value.set_sensitive(true);
+        Some(value)
+    })
 }
 
 fn profile_keys(profile: &Profile) -> Result<Option<AwsCredential>> {

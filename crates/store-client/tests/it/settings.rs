@@ -20,7 +20,9 @@ const TOKEN_JSON: &str =
 /// A store that is also each service for credentials.
 pub(crate) fn role_service() -> Arc<Mock> {
     Mock::with(|head| match head.split(' ').nth(1).unwrap() {
-        "/latest/meta-data/iam/security-credentials/name" | "/pod" => response(200, ROLE_JSON),
+        "/latest/meta-data/iam/security-credentials/name" | "/pod" | "/pod/" => {
+            response(200, ROLE_JSON)
+        }
         path if path.contains("WebIdentityToken=jwt") => response(200, ROLE_XML),
         path if path.starts_with("/latest/") => response(200, "name"),
         path if path.contains("/bucket/") => response(200, ""),
@@ -167,6 +169,28 @@ fn the_credentials_of_a_role_are_fetched_once_by_the_first_call() {
         mock.assert_last_has("Credential=role-id/");
         mock.assert_last_has("x-amz-security-token: role-token");
     }
+}
+
+#[test]
+fn the_token_of_a_container_is_sent_only_to_its_url_and_a_file_comes_first() {
+    let in_file = file("container-token", "from-file");
+    for (token_file, expected) in [("", "from-variable"), (&*in_file, "from-file")] {
+        let mock = role_service();
+        let variables = [
+            ("AWS_CONTAINER_CREDENTIALS_FULL_URI", &*format!("{}/pod/", mock.url)),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN", "from-variable"),
+            ("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE", token_file),
+        ];
+        without_keys(&mock, "s3", &variables).unwrap().delete("k", LONG).unwrap();
+        let [fetch, delete] = &mock.heads()[..] else { panic!("{:?}", mock.heads()) };
+        assert!(fetch.starts_with("GET /pod/ "), "{fetch}");
+        assert!(fetch.contains(&format!("authorization: {expected}\r")), "{fetch}");
+        assert!(delete.contains("Credential=role-id/") && !delete.contains(expected), "{delete}");
+    }
+    let mock = role_service();
+    let store = without_keys(&mock, "s3", &[("AWS_CONTAINER_AUTHORIZATION_TOKEN", "unused")]);
+    store.unwrap().delete("k", LONG).unwrap();
+    assert!(!mock.heads().concat().contains("unused"));
 }
 
 #[test]
