@@ -126,12 +126,12 @@ class WrongFlags(StoreTest):
         standby.start()
         self.assertEqual(read_all(standby, "/demo/a"), b"kept")
 
-    def test_a_replica_continues_after_runs_without_its_flag_and_with_another_url(self):
+    def test_a_replica_continues_after_paused_runs_without_its_flag_and_with_another_url(self):
         node = self.replicating("a")
         self.assertEqual(node.ask("PUT", "/demo/a", b"").status, 201)
         self.assertEqual(node.stop(), 0)
         for flags, warning in [
-            ((), "falls behind without --replicate"),
+            (("--paused",), "started with --paused"),
             (("--replicate", self.url + "-other"), "has replicated to another URL"),
         ]:
             node = self.serve("a", *flags)
@@ -140,6 +140,33 @@ class WrongFlags(StoreTest):
             self.assertEqual(node.stop(), 0)
         self.assertEqual(self.replicating("a").stop(), 0)
         self.assertEqual(self.restored(self.url, "b"), b"xx")
+
+    def test_a_directory_starts_without_its_replica_only_once_that_is_given_up(self):
+        node = self.replicating("a")
+        self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
+        self.assertEqual(node.stop(), 0)
+        self.tool(*SERVE, "a", code=USAGE, says=f"start with --replicate {self.url}, or give")
+        (self.folder / "a/STORE_POSITION").unlink()
+        self.assertEqual(read_all(self.serve("a"), "/demo/a"), b"kept")
+
+    def test_a_restored_directory_uploads_nothing_until_it_is_live(self):
+        node = self.replicating("a")
+        self.assertEqual(node.ask("PUT", "/demo/a", b"one;", {"Stream-TTL": "9999"}).status, 201)
+        self.assertEqual(node.stop(), 0)
+        self.tool("restore", self.url, "b")
+        before = self.tool("verify", self.url, "--json").stdout
+        self.tool(*SERVE, "b", "--replicate", self.url, code=USAGE, says="headwater go-live b")
+        node = self.serve("b", "--replicate", self.url, "--paused")
+        self.assertEqual(node.ask("POST", "/demo/a", b"two;").status, 204)
+        self.assertEqual(node.stop(), 0)
+        self.assertEqual(self.tool("verify", self.url, "--json").stdout, before)
+
+        self.tool("go-live", "b")
+        node = self.replicating("b")
+        catch_up(node)
+        self.assertEqual(node.stop(), 0)
+        self.tool("restore", self.url, "c")
+        self.assertEqual(read_all(self.serve("c", "--paused"), "/demo/a"), b"one;two;")
 
 
 class SecondWriter(StoreTest):

@@ -137,6 +137,7 @@ class ScopeStreams(ClusterTest):
         self.share(node, "b")
         self.assertEqual(node.stop(), 0)
         self.tool("restore", self.url, "restored")
+        self.tool("go-live", "restored")
         restored = self.serve("restored", *self.flags)
         self.assertEqual(self.readable(restored), ["b"])
         self.share(restored, "a")

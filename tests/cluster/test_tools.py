@@ -113,7 +113,7 @@ class Restore(ToolsTest):
     def test_keys_are_listed_or_left_out(self):
         key = fields(self.tool("key", "create", "--data-dir", "a", "--scope", "*:read", "--json"))
         self.assertEqual(self.replicating("a").stop(), 0)
-        self.tool("restore", self.url, "b", says=f"key {key['key_id']} is valid again")
+        self.tool("restore", self.url, "b", says=f"key {key['key_id']} was restored")
         without = fields(self.tool("restore", self.url, "c", "--without-keys", "--json"))
         self.assertEqual(without["keys_left_out"], [key["key_id"]])
 

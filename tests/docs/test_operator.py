@@ -22,7 +22,7 @@ class Operator(Terminal):
         self.assert_all_blocks_are("docs/users.md", ["headwater serve"])  # test_access.py
         with_a_store = ["headwater cluster status", "headwater restore $STORE"]  # tests/cluster
         self.assert_all_blocks_are("docs/recovery.md", [
-            "headwater backup", *with_a_store, "headwater serve --paused",
+            "headwater backup", *with_a_store, "headwater serve --paused", "headwater go-live",
             "headwater delete"])  # test_scope_streams.py
         self.assert_all_blocks_are("docs/audit-log.md", ["headwater audit"])
         self.assert_all_blocks_are("docs/stores.md", ["openssl req"])
@@ -52,8 +52,11 @@ class Operator(Terminal):
         self.assertEqual(self.type("headwater read demo/hello-before"), "hi")
 
         trial, read = block("docs/recovery.md", "headwater serve --paused")
-        self.leave_open(trial, "listening on")
+        paused = self.leave_open(trial, "listening on")
         self.assertEqual(self.type(read), "hi")
+        self.stop(paused)
+        self.type(*block("docs/recovery.md", "headwater go-live"))
+        self.assertFalse((self.home / "var/lib/headwater.new/RESTORED").exists())
 
         self.stop(server)
         self.type("headwater inspect export /var/lib/headwater /tmp/saved")

@@ -65,14 +65,17 @@ class ScopeStreams(Terminal):
         self.write_list("ada", "team/doc:read", url=url)
         self.write_list("bob", url=url)
 
-    def test_a_restore_readmits_members_until_the_lists_are_written_again(self):
+    def test_a_restore_admits_no_member_until_it_goes_live(self):
         tokens = self.back_up_and_remove_two_members()
         self.type("headwater restore backup restored")
         serve = f"{SERVE} --data-dir restored --listen 127.0.0.1:4438"
+        _, refusal = self.popen(serve).communicate(timeout=PATIENCE_SECONDS)
+        self.assertIn("removed since (3 scope streams)", refusal)
         paused = self.leave_open(f"{serve} --paused", "listening on")
-        self.assertEqual(self.statuses(NEW, *tokens), [200, 200, 200])
+        self.assertEqual(self.statuses(NEW, *tokens), [503, 503, 503])
         self.rewrite_lists(NEW)
         self.stop(paused)
+        self.type("headwater go-live restored")
         self.leave_open(serve, "listening on")
         self.assertEqual(self.statuses(NEW, *tokens), [200, 403, 403])
 

@@ -20,6 +20,7 @@ mod export;
 mod fork;
 mod forks;
 mod generate;
+mod go_live;
 mod head;
 mod import;
 mod info;
@@ -123,6 +124,7 @@ pub(crate) enum Verb {
     Inspect(inspect::Verb),
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
+    GoLive(go_live::Args),
     RestoreStream(restore_stream::Args),
     #[command(subcommand)]
     Cluster(cluster::Verb),
@@ -207,6 +209,7 @@ pub(crate) fn run(
         Verb::Inspect(verb) => inspect::run(&verb, screen),
         Verb::Backup(args) => backup::backup(&args, screen),
         Verb::Restore(args) => backup::restore(&args, screen),
+        Verb::GoLive(args) => go_live::run(&args),
         Verb::RestoreStream(args) => restore_stream::run(&args, screen),
         Verb::Cluster(verb) => cluster::run(verb, screen),
         Verb::Generate(verb) => generate::run(verb, Cli::command()),

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use headwater_format::disk::{Disk, DiskFile};
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::manifest::{Manifest, NEXT_PATH, PATH};
-use headwater_format::names::STORE_POSITION;
+use headwater_format::names::{RESTORED, STORE_POSITION};
 use headwater_format::{
     blob as blob_file, checkpoint as checkpoint_file, log_file, segment as segment_file,
 };
@@ -31,7 +31,7 @@ pub use report::{Fact, Finding, FoundEntry, Part, StreamRange, Value, Verdict, W
 pub(crate) use window::Window;
 
 /// The files that belong to the top level of a data directory.
-const KNOWN: [&str; 4] = [PATH, NEXT_PATH, STORE_POSITION, "LOCK"];
+const KNOWN: [&str; 5] = [PATH, NEXT_PATH, RESTORED, STORE_POSITION, "LOCK"];
 
 /// The amount of data that was read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -87,6 +87,7 @@ pub use purge::{PurgePhase, PurgeStatus, Purges};
 pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::{OpenError, Preparation, PreparationHost, Prepared, StoredShards};
 pub use remote::Remote;
+pub use restore::Activity;
 pub use rules::Rules;
 pub use scan::{OrderPosition, OrderQuery, Ranked};
 pub use shard::EarlyBatch;

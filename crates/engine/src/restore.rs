@@ -1,11 +1,14 @@
 //! Prepares a restored data directory for clients that have seen a later state.
 
+mod activity;
+
 use headwater_core::audit_log::AuditRecord;
 use headwater_core::command::Command;
 use headwater_core::ids::{ShardNo, SubscriptionName};
 use headwater_core::state::State;
 use headwater_core::subscription::{Quota, SubscriptionCommand, Verb};
 
+pub use self::activity::Activity;
 use crate::{Engine, EngineError};
 
 const ACTION: &str = "restore";

@@ -17,5 +17,6 @@ pub mod hash;
 pub mod log_file;
 pub mod manifest;
 pub mod names;
+pub mod restored;
 pub mod segment;
 pub mod times;

@@ -20,6 +20,8 @@ pub const CUT: &str = "cut";
 pub const DIRS: [&str; 5] = [LOG, SEGMENT, CHECKPOINT, BLOB, CUT];
 /// A file that exists while a restore fills the directory.
 pub const RESTORING: &str = "RESTORING";
+/// A file that exists from a restore until the directory goes live.
+pub const RESTORED: &str = "RESTORED";
 /// The list of a backup's files. A directory with this file is a backup.
 pub const BACKUP: &str = "BACKUP";
 /// The next list, while it is written. A directory with only this file is an unfinished backup.
@@ -32,3 +34,15 @@ pub const NEXT_STORE_POSITION: &str = "STORE_POSITION.tmp";
 pub const UPLOAD_AGAIN: &str = "UPLOAD_AGAIN";
 /// The directory that has all files if the data is durable in an object store.
 pub const STORE_CACHE: &str = "store-cache";
+/// The files that a data directory or a backup can have at its top level.
+pub const FILES: [&str; 9] = [
+    LOCK,
+    MANIFEST,
+    NEXT_MANIFEST,
+    RESTORING,
+    RESTORED,
+    BACKUP,
+    NEXT_BACKUP,
+    STORE_POSITION,
+    NEXT_STORE_POSITION,
+];

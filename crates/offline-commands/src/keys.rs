@@ -42,7 +42,8 @@ pub fn create_key(
     if label.len() > LABEL_BYTES_MAX {
         return Err(super::refused(dir, "the label of a key may have at most 100 bytes"));
     }
-    let engine = open(dir)?;
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(dir)?);
+    let engine = open(&disk)?;
     let earlier = list(&engine);
     let now = engine.now();
     let token = loop {
@@ -91,13 +92,12 @@ pub(super) fn revoke_all(engine: &Arc<Engine>, dir: &Path) -> Result<Vec<Key>, E
     Ok(keys)
 }
 
-pub(super) fn open(dir: &Path) -> Result<Arc<Engine>, Error> {
-    let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(dir)?);
+pub(super) fn open(disk: &Arc<dyn Disk>) -> Result<Arc<Engine>, Error> {
     let clock = Box::new(SystemClock::new());
     let (log_id, directory_id) = (random::id(), random::id());
-    let dependencies = Dependencies { disk: Arc::clone(&disk), clock, log_id, directory_id };
+    let dependencies = Dependencies { disk: Arc::clone(disk), clock, log_id, directory_id };
     let engine = Engine::open(dependencies, super::engine_options()).map_err(|error| error.0)?;
-    Position::end_run(&*disk, engine.durable_lsn())?;
+    Position::end_run(&**disk, engine.durable_lsn())?;
     Ok(engine)
 }
 

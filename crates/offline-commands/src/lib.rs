@@ -2,7 +2,6 @@
 //! and creation of the first API key. They combine the file scans of `headwater-datadir` with the
 //! meaning of entries and images in `headwater-core`.
 
-mod activity;
 mod archive;
 mod backup;
 mod catalog;
@@ -24,13 +23,13 @@ use headwater_core::ids::{BlobId, StreamId};
 pub use headwater_core::lifetime::{parse_rfc3339, rfc3339};
 use headwater_datadir::{Backup, Mismatch, View};
 pub use headwater_datadir::{Copied, Fact, Finding, Part, Scanned, Value, Verdict};
+pub use headwater_engine::Activity;
 pub use headwater_format::disk::TemporaryFile;
 pub use headwater_replication::Status;
 pub use headwater_replication::layout::{Heartbeat, Mode};
 use headwater_storage::{Disk, Options, OsDisk};
 pub use headwater_storage::{Error, Kind};
 
-pub use activity::Activity;
 pub use archive::{Archive, BucketSettings, Messages};
 pub use backup::{Saved, backup};
 pub use catalog::Streams;
@@ -39,7 +38,7 @@ use coverage::Coverage;
 pub use export::{Export, export};
 pub use headwater_core::stream::read::StreamMetadata;
 pub use keys::{CreatedKey, create_key};
-pub use restore::{Restored, restore};
+pub use restore::{Restored, go_live, restore};
 pub use source::{Source, StoreAddress, url_scheme};
 pub use split::MovedBucket;
 use store::OpenStore;

@@ -1,9 +1,13 @@
 //! Makes a new data directory of a backup or an object store.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use headwater_core::access::Key;
+use headwater_core::ids::NodeTime;
 use headwater_datadir::{Backup, Copied, Finding, Restore, Verdict};
+use headwater_format::names::RESTORING;
+use headwater_format::restored::Mark;
 use headwater_os::random;
 use headwater_storage::{Disk, Error, OsDisk};
 
@@ -13,10 +17,10 @@ use super::{Activity, MovedBucket, OpenStore, Source, keys, refused, split, veri
 pub struct Restored {
     /// What was copied.
     pub copied: Copied,
-    /// The API keys of the backup. Keys that were revoked after the backup are valid again, unless
-    /// all keys were left out.
+    /// The API keys of the backup. Keys that were revoked after the backup are valid again once the
+    /// directory is live, unless all keys were left out.
     pub keys: Vec<Key>,
-    /// What a server on the new directory would do by itself.
+    /// What takes effect when the new directory goes live.
     pub activity: Activity,
     /// The buckets of an earlier state that now belong to another cluster.
     pub moved: Vec<MovedBucket>,
@@ -38,13 +42,16 @@ pub fn restore(from: impl Into<Source>, to: &Path, with_keys: bool) -> Result<Re
         Source::Directory(dir) => from_backup(dir, to)?,
         Source::Store(address) => from_store(&OpenStore::with_blobs(address)?, to)?,
     };
-    let engine = keys::open(to)?;
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(to)?);
+    let engine = keys::open(&disk)?;
     engine
         .mark_restored()
         .map_err(|it| it.cause.unwrap_or_else(|| refused(to, "the log has stopped")))?;
     let keys = if with_keys { keys::list(&engine) } else { keys::revoke_all(&engine, to)? };
     let activity = Activity::of(&engine);
     engine.seal()?;
+    let newest_key = engine.keys_now().iter().map(|key| key.created_at).max();
+    Mark { newest_key: newest_key.unwrap_or(NodeTime(0)) }.store(&*disk)?;
     let moved = match &from {
         Source::Store(address) if address.at.is_some() => {
             // An earlier state is also restored from a store whose newest one cannot be read.
@@ -55,6 +62,19 @@ pub fn restore(from: impl Into<Source>, to: &Path, with_keys: bool) -> Result<Re
     let split_from =
         engine.placement().and_then(|it| Some(it.received.as_ref()?.source.to_string()));
     Ok(Restored { copied, keys, activity, moved, split_from })
+}
+
+/// Lets a server start on a restored directory without being paused. Returns false if it already
+/// could.
+///
+/// # Errors
+///
+/// `Format` if `dir` is no complete data directory. `Locked` while a server uses it. `Io`.
+pub fn go_live(dir: &Path) -> Result<bool, Error> {
+    if dir.join(RESTORING).exists() {
+        return Err(refused(dir, "a restore into this directory has not finished: run it again"));
+    }
+    Mark::remove(&OsDisk::open_existing(dir)?)
 }
 
 fn from_backup(from: &Path, to: &Path) -> Result<Copied, Error> {

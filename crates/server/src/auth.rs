@@ -29,6 +29,7 @@ use std::sync::{Arc, OnceLock};
 pub use headwater_core::access::Scopes;
 use headwater_core::access::{Action, Key, KeyHash, KeyId, Subject, is_over};
 use headwater_core::ids::{BucketId, NodeTime, StreamName, WallTime};
+use headwater_format::restored::Mark;
 use http::header;
 use http::request::Parts;
 use parking_lot::RwLock;
@@ -106,6 +107,8 @@ pub(crate) struct Auth {
     /// The same for API keys, by one byte of the id, so that few readers of other keys are woken.
     keys_revoked: Box<[watch::Sender<()>]>,
     created_at: CreatedAt,
+    /// Set if the data directory was restored, and is not live yet.
+    restored: OnceLock<Mark>,
 }
 
 /// Returns the creation time of a bucket in wall clock time.
@@ -141,7 +144,32 @@ impl Auth {
         let (keys, jwt) = (RwLock::default(), jwt.transpose()?);
         let root_keys = RwLock::new(rules.root_keys().map(Credential::of_root).collect());
         let keys_revoked = (0..=u8::MAX).map(|_| watch::channel(()).0).collect();
-        Ok(Self { rules, keys, root_keys, jwt, anonymous, revoked, keys_revoked, created_at })
+        let restored = OnceLock::new();
+        Ok(Self {
+            rules,
+            keys,
+            root_keys,
+            jwt,
+            anonymous,
+            revoked,
+            keys_revoked,
+            created_at,
+            restored,
+        })
+    }
+
+    /// Accepts only the root keys, and the API keys that were made after the restore. Any other
+    /// credential may have lost its access since the backup.
+    pub(crate) fn hold_back_restored(&self, mark: Mark) {
+        self.restored.get_or_init(|| mark);
+    }
+
+    fn unless_held_back(&self, principal: Result<Principal, Denied>) -> Result<Principal, Denied> {
+        let Some(mark) = self.restored.get() else { return principal };
+        let is_new = |it: &Principal| it.holder.created_at.is_some_and(|at| at > mark.newest_key);
+        let accepted =
+            principal.ok().filter(|it| it.kind == CredentialKind::Key(ROOT) || is_new(it));
+        accepted.ok_or(Denied::NotLive)
     }
 
     fn key_revoked(&self, id: KeyId) -> &watch::Sender<()> {
@@ -217,7 +245,7 @@ impl Auth {
         check: impl Fn(&Principal) -> Result<(), Denied>,
     ) -> Result<Principal, Denied> {
         let allowed = |principal: Result<Principal, Denied>| {
-            let principal = principal?;
+            let principal = self.unless_held_back(principal)?;
             check(&principal)?;
             Ok(principal)
         };
@@ -237,7 +265,11 @@ impl Auth {
         match (own, linked) {
             (_, Some(Ok(principal))) => Ok(principal),
             (Some(denied), _) | (None, Some(denied)) => denied,
-            (None, None) => allowed(Ok(self.anonymous())),
+            (None, None) => {
+                let anonymous = self.anonymous();
+                check(&anonymous)?;
+                self.unless_held_back(Ok(anonymous))
+            }
         }
     }
 

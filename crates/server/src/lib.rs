@@ -37,7 +37,8 @@ pub use headwater_core::units;
 pub use headwater_core::wire::path::decode as decode_path;
 pub use headwater_format::disk::is_portable_forced;
 pub use run::{
-    RunError, Server, SteppedServer, check_settings, is_restarted, own_process, run, upgraded_from,
+    RunError, Server, SteppedServer, check_data_directory, check_settings, is_restarted,
+    own_process, run, upgraded_from,
 };
 
 /// The origins whose pages may use a bucket (`--cors`).

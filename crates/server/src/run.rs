@@ -7,6 +7,7 @@
 
 mod backend;
 mod candidate;
+mod directory;
 mod election;
 mod embed;
 mod error;
@@ -42,6 +43,7 @@ use headwater_store_client::StoreUrl;
 use tokio::runtime::Runtime;
 
 use self::backend::{Backend, Starter};
+pub use self::directory::check_data_directory;
 use self::election::Election;
 pub use self::embed::Server;
 pub use self::error::RunError;
@@ -223,13 +225,16 @@ impl Start {
         shutdown: impl FnOnce() -> Result<ShutdownSignal, RunError>,
     ) -> Result<(), RunError> {
         let Self { prepared, starter, passed, activation } = self;
-        let backend = starter.start_local()?;
+        let (backend, restored) = starter.start_local()?;
         let _needed = AbortOnPanic::new(THIS_THREAD);
         let served = runtime.block_on(async {
             let (engine, shutdown) = (Arc::clone(&backend.engine), shutdown()?);
             let sockets = Sockets::open(passed, prepared.config.listen).await?;
             let _notifier = activation.run(&engine, shutdown.ends_process()).await?;
             let frontend = Frontend::start(prepared, sockets, StartAs::Owner(engine), shutdown)?;
+            if let (Some(mark), Some(auth)) = (restored, frontend.service.app.access.auth()) {
+                auth.hold_back_restored(mark);
+            }
             frontend.serve(ready, std::future::pending()).await
         });
         match backend.stop() {

@@ -1,13 +1,11 @@
 //! `headwater backup` and `headwater restore`.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use headwater_offline_commands::{self as offline, Activity, Copied, Key, MovedBucket, Restored};
 
-use crate::commands::verify;
+use crate::commands::{go_live, verify};
 use crate::copy::differences::Names;
-use crate::failure::hint::shell;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Field, Screen, printable, say};
 use crate::source::StoreArgs;
@@ -48,17 +46,12 @@ pub(crate) struct BackupArgs {
 
 /// Restore a data directory from a backup or an object store.
 ///
-/// Every checksum is verified. API keys revoked after the backup are valid again, so the command
-/// lists all keys in the backup. If the restore is interrupted, servers refuse the directory, and
-/// the next run starts over. The new directory gets a new id. A store may be in use, and is not
-/// changed.
+/// Every checksum is verified. If the restore is interrupted, servers refuse the directory, and the
+/// next run starts over. The new directory gets a new id. A store may be in use, and is not changed.
 ///
-/// Scope streams also return to their earlier state, so a restore readmits members who were removed
-/// after the backup. Remove them again before users can reach the server.
-///
-/// A server that starts on the new directory immediately sends webhooks, applies retention rules
-/// and expires streams. The command prints how many are affected. `headwater serve --paused` does
-/// none of this.
+/// A backup cannot know what happened after it. So if the directory has API keys, scope streams,
+/// subscriptions, retention rules or expiries, a server starts on it only with --paused, until you
+/// run `headwater go-live`. The command lists the keys, and counts the rest.
 #[derive(Debug, clap::Args)]
 #[command(after_help = RESTORE_EXAMPLES)]
 pub(crate) struct RestoreArgs {
@@ -159,7 +152,7 @@ pub(crate) fn restore(args: &RestoreArgs, screen: Screen) -> Outcome {
     screen.record(&fields, args.json)?;
     if !args.without_keys && !args.json {
         for Key { id, label, scopes, .. } in &keys {
-            say(format_args!("key {id} is valid again: {scopes} {}", printable(label)));
+            say(format_args!("key {id} was restored: {scopes} {}", printable(label)));
         }
     }
     for MovedBucket { name, store } in &moved {
@@ -180,33 +173,21 @@ pub(crate) fn restore(args: &RestoreArgs, screen: Screen) -> Outcome {
             printable(&store)
         ));
     }
-    warn_of(&activity, &args.dir);
+    explain_going_live(&activity, &args.dir);
     Ok(())
 }
 
-/// Says what a server on `dir` would do without a request.
-fn warn_of(activity: &Activity, dir: &Path) {
-    let Activity { webhooks, pull_wakes, retention_rules, expiries, expired } = activity;
-    let hosts = Names::from_iter(BTreeSet::from_iter(webhooks)).text();
-    let effects = [
-        (
-            webhooks.len() as u64,
-            "subscription",
-            format!("sends webhooks to {hosts}, with the signing key of the original"),
-        ),
-        (*pull_wakes, "subscription", "appends pull-wake events, and gives out work".to_owned()),
-        (*retention_rules, "stream", "discards data by retention rules".to_owned()),
-        (*expiries, "stream", format!("deletes streams when they expire, {expired} at its start")),
-    ];
-    if effects.iter().all(|(count, ..)| *count == 0) {
+/// Says what an operator has to decide before `dir` goes live, if anything.
+fn explain_going_live(activity: &Activity, dir: &Path) {
+    let effects = activity.effects();
+    if effects.is_empty() {
         return;
     }
-    say("warning: a server on this directory acts at once:");
-    for (count, noun, effect) in effects.iter().filter(|(count, ..)| *count > 0) {
-        say(format_args!("  it {effect} ({count} {noun}{})", if *count == 1 { "" } else { "s" }));
+    say("note: a server starts on this directory only with --paused. Once it is live, it");
+    for effect in effects {
+        say(format_args!("  {}", printable(&effect)));
     }
-    let dir = shell(&dir.to_string_lossy());
-    say(format_args!("hint: `headwater serve --paused --data-dir {dir}` does none of this"));
+    say(format_args!("hint: {}", go_live::next_steps(dir)));
 }
 
 fn copied(copied: &Copied) -> Vec<Field> {

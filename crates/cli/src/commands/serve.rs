@@ -10,6 +10,7 @@ use std::thread;
 use headwater_server::RunError;
 use headwater_server::config::Config;
 
+use crate::commands::go_live;
 use crate::config::{Layers, Lowered, lowered};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Screen, print};
@@ -198,6 +199,7 @@ fn hint(error: &RunError, config: &Config) -> Option<String> {
     }
     match error {
         RunError::Open(_) | RunError::Store(..) => return denied_hint(error, &config.data_dir),
+        RunError::NotLive(_) => return Some(go_live::next_steps(&config.data_dir)),
         RunError::Certificate(bad) if bad.why.contains("Permission denied") => {
             return Some(own_user());
         }

@@ -75,11 +75,12 @@ fn restore_lists_keys_that_become_valid_again_and_can_omit_them() {
                 assert!(output.stdout.contains(&format!(r#""{field}":["{id}"]"#)), "{output:?}");
             } else {
                 assert!(output.stdout.contains(&format!("{field}\t")), "{output:?}");
-                let warned = output.stderr.contains(&format!("key {id} is valid again: demo:read"));
+                let warned = output.stderr.contains(&format!("key {id} was restored: demo:read"));
                 assert_eq!(warned, code == 0, "{output:?}");
                 assert!(!output.stderr.contains('\u{7}'), "a label stays text: {output:?}");
             }
             output.ok();
+            run(&["go-live", dir]).ok();
             let server = server(&restored);
             assert_eq!(with(&server, &key, &["bucket", "show", "demo"]).code, Some(code));
         }

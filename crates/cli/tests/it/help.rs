@@ -98,6 +98,7 @@ const VERBS: &[&[&str]] = &[
     &["inspect", "export"],
     &["backup"],
     &["restore"],
+    &["go-live"],
     &["restore-stream"],
     &["cluster"],
     &["cluster", "status"],

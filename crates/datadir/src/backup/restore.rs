@@ -8,6 +8,7 @@ use headwater_format::error::{Error, Result};
 use headwater_format::log_file;
 use headwater_format::manifest::Manifest;
 use headwater_format::names::{DIRS, RESTORING};
+use headwater_format::restored::Mark;
 use headwater_format::segment;
 
 use super::{Backup, Copied, Defect, Stored, copy, create_anew, open, read_manifest};
@@ -65,8 +66,9 @@ impl<'a> Restore<'a> {
         self.write_manifest(&read_manifest(from)?)
     }
 
-    /// Marks the directory as complete.
+    /// Marks the directory as complete, and as restored.
     pub fn finish(self) -> Result<Copied> {
+        Mark::ALL_KEYS.store(self.to)?;
         let failed = |source| Error::io(RESTORING, "finishing the restore", source);
         self.to.remove(RESTORING).map_err(failed)?;
         self.to.sync_dir("").map_err(failed)?;

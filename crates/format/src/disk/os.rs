@@ -8,13 +8,14 @@
 mod file_system;
 mod lock;
 mod platform;
+mod private;
 mod root;
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, chown};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -24,6 +25,7 @@ use self::file_system::{FileSystem, is_unsupported};
 use self::lock::Lock;
 use self::platform::Space;
 pub use self::platform::{force_portable, is_portable_forced};
+use self::private::Privacy;
 use self::root::Root;
 use super::{Disk, DiskFile};
 use crate::error::{Error, Loss, Result};
@@ -35,6 +37,7 @@ pub struct OsDisk {
     /// `None` if changes are refused.
     opened_root: Option<Arc<Root>>,
     file_system: FileSystem,
+    privacy: Privacy,
     /// Whether changes are refused.
     read_only: bool,
     _lock: Lock,
@@ -75,11 +78,12 @@ const UNKNOWN_BYTES: u64 = u64::MAX / 2;
 /// The mode of a new data directory or backup. It has the keys that sign webhooks and links.
 const OWNER_ONLY: u32 = 0o700;
 
-/// The mode of other new directories, which the umask restricts.
+/// The mode of its new parents, which the umask restricts.
 const DEFAULT_MODE: u32 = 0o777;
 
 impl OsDisk {
-    /// Opens and locks `dir` for this process, and creates it if it is missing.
+    /// Opens and locks `dir` for this process, and creates it if it is missing. Its files are
+    /// private from then on.
     ///
     /// # Errors
     /// [`crate::error::Kind::Locked`] if another process has locked it. [`crate::error::Kind::Io`]
@@ -88,10 +92,12 @@ impl OsDisk {
         let root = dir.as_ref().to_owned();
         let failed = |source| Error::io(&root.display().to_string(), "opening", source);
         create_durably(&root, OWNER_ONLY).map_err(failed)?;
+        let privacy = Privacy::of(&root);
         let lock = lock::exclusive(&root)?;
+        privacy.restrict_existing(&root);
         let file_system = FileSystem::of(&root);
         let opened_root = Some(Arc::new(Root::open(&root).map_err(failed)?));
-        Ok(Self { root, opened_root, file_system, read_only: false, _lock: lock })
+        Ok(Self { root, opened_root, file_system, privacy, read_only: false, _lock: lock })
     }
 
     /// Opens `dir` for reading only. Other processes can do the same, but none can open it for
@@ -133,8 +139,9 @@ impl OsDisk {
         let root = dir.as_ref().to_owned();
         let read = fs::read_dir(&root);
         read.map_err(|source| Error::io(&root.display().to_string(), "opening", source))?;
-        let file_system = FileSystem::of(&root);
-        Ok(Self { root, opened_root: None, file_system, read_only: true, _lock: Lock::new() })
+        let (file_system, privacy) = (FileSystem::of(&root), Privacy::of(&root));
+        let lock = Lock::new();
+        Ok(Self { root, opened_root: None, file_system, privacy, read_only: true, _lock: lock })
     }
 
     fn may_change(&self) -> io::Result<()> {
@@ -246,7 +253,9 @@ impl Disk for OsDisk {
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
         self.may_change()?;
         let path = self.path(name);
-        let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
+        let mode = self.privacy.file_mode();
+        let file =
+            OpenOptions::new().read(true).write(true).create_new(true).mode(mode).open(&path)?;
         give_to_owner_of(&self.root, &path);
         Ok(Arc::new(self.file(file, name)))
     }
@@ -291,7 +300,7 @@ impl Disk for OsDisk {
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
         self.may_change()?;
-        create_dir(&self.root, &self.path(dir), DEFAULT_MODE)
+        create_dir(&self.root, &self.path(dir), self.privacy.folder_mode())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -17,6 +17,8 @@ pub(crate) enum Denied {
     Invalid(InvalidReason),
     /// Its JWT cannot be verified, since the keys cannot be fetched.
     Unchecked,
+    /// The data directory was restored, and its credential counts only once that is live.
+    NotLive,
     /// Its credential is valid, but does not permit this.
     Forbidden(ForbiddenReason),
     /// Like [`Denied::Forbidden`], but the resource is reported as missing.

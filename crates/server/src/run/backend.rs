@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use headwater_engine::clock::{BootClock, Clock};
 use headwater_engine::{Dependencies, Engine, Prepared, Remote};
-use headwater_format::names::STORE_POSITION;
+use headwater_format::restored::Mark;
 use headwater_os::random;
 use headwater_replication::{Client, Node, Position, Replicator, Settings};
 use headwater_storage::{Disk, Kind, Options, OsDisk, Recovery};
 
+use super::directory::check_data_directory;
 use super::error::{RunError, stop_the_process};
 use super::store::{Store, location_id};
 use super::store_tasks::{StoreTasks, give_up_if_deleted};
@@ -50,10 +51,27 @@ pub(super) struct Backend {
 }
 
 impl Starter {
-    /// Starts on the data directory, with or without a replica.
-    pub(super) fn start_local(self) -> Result<Backend, RunError> {
+    /// Starts on the data directory, with or without a replica. Also returns the mark of a restore,
+    /// which only a paused server keeps.
+    pub(super) fn start_local(self) -> Result<(Backend, Option<Mark>), RunError> {
         let began = Instant::now();
         let disk = self.watched(lock(&self.config.data_dir, self.config.must_exist)?);
+        check_data_directory(&self.config)?;
+        let restored = Mark::load(&*disk).map_err(RunError::open)?;
+        if restored.is_none() || !self.config.paused {
+            if restored.is_some() {
+                Mark::remove(&*disk).map_err(RunError::open)?;
+            }
+            return Ok((self.start_live(disk, began)?, None));
+        }
+        tracing::info!(
+            "this directory was restored: until `headwater go-live`, the server accepts only the \
+             root key and newer API keys, and uploads nothing"
+        );
+        Ok((self.start(disk, None, None, began)?, restored))
+    }
+
+    fn start_live(self, disk: Arc<dyn Disk>, began: Instant) -> Result<Backend, RunError> {
         let Some(url) = &self.config.store.replicate else {
             return self.start(disk, None, None, began);
         };
@@ -208,16 +226,8 @@ impl Backend {
 /// Records that a directory goes on without its replica, so that its new writes are not taken for
 /// those of the replica.
 fn leave_replica(disk: &dyn Disk, engine: &Engine) {
-    match Position::end_run(disk, engine.durable_lsn()) {
-        Ok(position) => {
-            if let Some(url) = position.store_url() {
-                tracing::warn!(
-                    "this data directory has a replica, which falls behind without --replicate \
-                     {url}; to give it up, delete the file {STORE_POSITION}"
-                );
-            }
-        }
-        Err(error) => tracing::warn!(%error, "cannot record the start without a replica"),
+    if let Err(error) = Position::end_run(disk, engine.durable_lsn()) {
+        tracing::warn!(%error, "cannot record the start without a replica");
     }
 }
 

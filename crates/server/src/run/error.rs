@@ -37,6 +37,9 @@ pub enum RunError {
     /// A setting is invalid, or contradicts another one.
     #[error("{0}")]
     Config(String),
+    /// The data directory was restored, and somebody has to decide whether it may go live.
+    #[error("{0}")]
+    NotLive(String),
     /// A certificate or key file cannot be used.
     #[error(transparent)]
     Certificate(BadCertificate),
@@ -88,7 +91,7 @@ impl RunError {
             Self::Open(OpenError(error)) => of_kind(error.kind),
             Self::Store(..) if self.is_store_unavailable() => EXIT_STOPPED,
             Self::Store(_, error) => of_kind(error.kind),
-            Self::Config(_) | Self::Certificate(_) => 2,
+            Self::Config(_) | Self::NotLive(_) | Self::Certificate(_) => 2,
             Self::Seal(_) | Self::Incomplete(_) => EXIT_STOPPED,
             Self::Listen(..) | Self::System(_) | Self::Bucket(_) => 1,
         }

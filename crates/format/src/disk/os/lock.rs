@@ -2,9 +2,11 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use super::file_system::FileSystem;
+use super::private::Privacy;
 use crate::error::{Error, FileLocation, Kind, Result, is_full};
 
 /// The name of the lock file.
@@ -76,6 +78,7 @@ pub(super) fn shared(root: &Path) -> Result<Lock> {
 fn open(root: &Path, create: bool) -> io::Result<File> {
     let path = root.join(NAME);
     let mut options = OpenOptions::new();
+    options.mode(Privacy::of(root).file_mode());
     match options.read(true).write(true).create(create).truncate(false).open(&path) {
         Err(error) if is_read_only(&error) || error.kind() == io::ErrorKind::PermissionDenied => {
             File::open(&path).map_err(|other| if create { error } else { other })

@@ -242,7 +242,7 @@ impl Access {
     pub(crate) fn deny(&self, denied: Denied, subject: Subject<'_>) -> Failure {
         self.worker_metrics.denied(match denied {
             Denied::Missing => Denial::Missing,
-            Denied::Invalid(_) | Denied::Unchecked => Denial::Invalid,
+            Denied::Invalid(_) | Denied::Unchecked | Denied::NotLive => Denial::Invalid,
             Denied::Forbidden(_) | Denied::Concealed | Denied::ConcealedBucket => Denial::Forbidden,
         });
         denied_on(denied, subject)
@@ -345,6 +345,11 @@ fn denied_on(denied: Denied, subject: Subject<'_>) -> Failure {
         (Denied::Unchecked, _) => Failure::unavailable(
             "The token cannot be checked",
             "The keys that verify tokens cannot be fetched now. Nothing was changed.",
+        ),
+        (Denied::NotLive, _) => Failure::unavailable(
+            "The server is not live yet",
+            "Its data was restored. Until headwater go-live, it accepts only the root key and API \
+             keys that were made after the restore. Nothing was changed.",
         ),
         (Denied::Concealed, Subject::Stream(_)) => Refusal::StreamNotFound.into(),
         (Denied::ConcealedBucket, _)
