@@ -22,6 +22,7 @@ TENANTS = {"alice": "Bearer alice-token", "robert": "Basic cm9iZXJ0OnBhc3M="}
 LONG_POLL_SECONDS = 50
 #: A page is full with it.
 PAGE = b"0123456789abcdef" * 4096
+FIRST_PAGE = f"offset=-1&max_bytes={len(PAGE)}"
 
 if missing("nginx"):
     print("\n*** SKIPPED: nginx is not installed, no cache was checked ***\n", flush=True)
@@ -102,30 +103,30 @@ class Cached(unittest.TestCase):
 
     def test_a_page_is_kept_and_is_the_same_page(self):
         self.make_long("/demo/kept")
-        first, source = self.get("/demo/kept?offset=-1")
+        first, source = self.get(f"/demo/kept?{FIRST_PAGE}")
         self.assertEqual((first.status, first.body, source), (200, PAGE, "MISS"))
         for _ in range(3):
-            again, source = self.get("/demo/kept?offset=-1")
+            again, source = self.get(f"/demo/kept?{FIRST_PAGE}")
             self.assertEqual((again.status, again.body, source), (200, PAGE, "HIT"))
             for header in ["etag", "stream-next-offset", "content-type", "stream-up-to-date"]:
                 self.assertEqual(again[header], first[header], header)
 
     def test_a_tag_is_confirmed_from_the_cache(self):
         self.make_long("/demo/tagged")
-        tag = self.get("/demo/tagged?offset=-1")[0]["etag"]
+        tag = self.get(f"/demo/tagged?{FIRST_PAGE}")[0]["etag"]
         for given in [tag, f"W/{tag}", f'"other", {tag}', "*"]:
-            answer, source = self.get("/demo/tagged?offset=-1", {"If-None-Match": given})
+            answer, source = self.get(f"/demo/tagged?{FIRST_PAGE}", {"If-None-Match": given})
             self.assertEqual((answer.status, answer.body, source), (304, b"", "HIT"), given)
             self.assertEqual(answer["etag"], tag)
         for given in ['"other"', tag.strip('"'), '"' + tag.strip('"')[:-1] + '"']:
-            answer, _ = self.get("/demo/tagged?offset=-1", {"If-None-Match": given})
+            answer, _ = self.get(f"/demo/tagged?{FIRST_PAGE}", {"If-None-Match": given})
             self.assertEqual((answer.status, answer.body), (200, PAGE), given)
 
     def test_a_range_of_a_kept_page_is_that_range_or_the_page(self):
         self.make_long("/demo/ranged")
         for kept in ["MISS", "HIT"]:
             for given, part in [("bytes=2-4", b"234"), ("bytes=-3", b"def"), ("bytes=0-0", b"0")]:
-                answer, _ = self.get("/demo/ranged?offset=-1", {"Range": given})
+                answer, _ = self.get(f"/demo/ranged?{FIRST_PAGE}", {"Range": given})
                 told = (answer.status, answer.body)
                 self.assertIn(told, [(206, part), (200, PAGE)], (kept, given))
 
@@ -155,6 +156,13 @@ class Cached(unittest.TestCase):
                 self.assertEqual((answer.status, answer.body, source), (200, text, "MISS"))
             self.append("/demo/short", b"b")
 
+    def test_a_whole_read_is_never_old(self):
+        self.make_long("/demo/whole")
+        for text in [PAGE + b"more", PAGE + b"moreb"]:
+            answer, source = self.get("/demo/whole?offset=-1")
+            self.assertEqual((answer.status, answer.body, source), (200, text, "MISS"))
+            self.append("/demo/whole", b"b")
+
     def test_a_tail_is_never_old(self):
         self.make("/demo/tail", b"a")
         for number in range(10):
@@ -165,6 +173,7 @@ class Cached(unittest.TestCase):
                 answer, source = self.get(f"/demo/tail?offset={query}")
                 self.assertEqual((answer.status, answer.body, source), (200, b"", "MISS"), query)
                 self.assertEqual(answer["stream-up-to-date"], "true")
+                self.assertEqual(bool(answer["stream-beyond-tail"]), query not in ("now", tail))
             self.append("/demo/tail", b"b")
             answer, source = self.get(f"/demo/tail?offset={tail}")
             self.assertEqual((answer.body, source), (b"b", "MISS"), "the tail was not kept")
@@ -181,7 +190,7 @@ class Cached(unittest.TestCase):
                 if number % (no + 1):
                     continue
                 while True:
-                    answer, _ = self.get(f"/demo/follow?offset={at or -1}")
+                    answer, _ = self.get(f"/demo/follow?offset={at or -1}&max_bytes={len(PAGE)}")
                     at, got = answer["stream-next-offset"], got + answer.body
                     if not answer.body:
                         break

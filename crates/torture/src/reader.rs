@@ -141,9 +141,12 @@ fn page(
     let path = stream.place.path(rng);
     let offset = if from == 0 && rng.one_in(2) { "-1".to_owned() } else { format!("{from:020}") };
     let live_query = if live { "&live=long-poll" } else { "" };
-    let request = Request::new("GET", format!("{path}?offset={offset}{live_query}"));
+    // Half of the reads are whole, and the others get a page of the server's size.
+    let page_query = if rng.one_in(2) { "&max_bytes=1000000000" } else { "" };
+    let target = format!("{path}?offset={offset}{live_query}{page_query}");
+    let during = format!("GET {target}");
+    let request = Request::new("GET", target);
     let known = stream.ledger().known();
-    let during = format!("GET {path}?offset={offset}{live_query}");
     match world.judge(stream, &known, &during, client.call(&request)) {
         Verdict::Done(answer) => {
             let next = read_page(world, stream, &known, from, record, &answer);

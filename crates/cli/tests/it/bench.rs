@@ -210,7 +210,7 @@ fn fan_out_reconnects_without_loss_when_sse_responses_end() {
 #[test]
 fn catch_up_and_replay_report_throughput_and_delete_their_streams() {
     let directory = Directory::new();
-    let server = Server::start(&directory, &["--read-page-size", "256KiB"]);
+    let server = Server::start(&directory, &["--read-page-size=256KiB", "--whole-reads=false"]);
     let report = bench(&server, "catch-up --bytes 2MiB --size 64KiB --readers 2 --seconds 0.2");
     assert_eq!(report["bytes"], 2 << 20);
     positive(&report, &["write_mb_per_s", "mb_per_s", "reads", "p99_ms"]);

@@ -116,6 +116,9 @@ names! {
     STREAM_CURSOR = "stream-cursor";
     /// true: this response reaches the end of the stream.
     STREAM_UP_TO_DATE = "stream-up-to-date";
+    /// true: the requested offset was beyond the end of the stream, which may have been restored or
+    /// created again.
+    STREAM_BEYOND_TAIL = "stream-beyond-tail";
     /// base64: encoding of binary messages in server-sent events.
     STREAM_SSE_DATA_ENCODING = "stream-sse-data-encoding";
     /// Content type of the data of server-sent events with `record_view=envelope`.

@@ -52,6 +52,8 @@ pub struct ReadQuery {
     pub start: Option<ReadStart>,
     /// The maximum number of records, at least 1. It can only be combined with a start by record.
     pub max_records: Option<u64>,
+    /// The maximum size of the page, at least 1. A read with it is never a whole read.
+    pub max_bytes: Option<u64>,
     /// Whether and how to wait at the tail.
     pub live: Option<Live>,
     /// The `Stream-Cursor` of the last answer. It can be any text.
@@ -61,8 +63,17 @@ pub struct ReadQuery {
 impl ReadQuery {
     /// Parses the text after `?`.
     pub fn parse(raw: Option<&str>) -> Result<Self, Invalid> {
-        let names = ["offset", "record", "tail_records", "since", "max_records", "live", "cursor"];
-        let [offset, record, tail_records, since, max_records, live, cursor] =
+        let names = [
+            "offset",
+            "record",
+            "tail_records",
+            "since",
+            "max_records",
+            "live",
+            "cursor",
+            "max_bytes",
+        ];
+        let [offset, record, tail_records, since, max_records, live, cursor, max_bytes] =
             parameters(raw, names)?;
         let start = match (offset, record, tail_records, since) {
             (None, None, None, None) => None,
@@ -83,16 +94,19 @@ impl ReadQuery {
             Some(_) if start.as_ref().is_none_or(ReadStart::is_offset) => {
                 return Err(together("max_records needs record, tail_records or since"));
             }
-            Some(text) => Some(match count("max_records", &text)? {
-                0 => return Err(malformed("max_records", "at least 1", &text)),
-                n => n,
-            }),
+            Some(text) => Some(positive("max_records", &text)?),
         };
+        let max_bytes = max_bytes.map(|text| positive("max_bytes", &text)).transpose()?;
         let live = live.as_deref().filter(|live| *live != NOT_LIVE).map(Live::parse).transpose()?;
         if live.is_some() && start.is_none() {
             return Err(together("live needs offset, record, tail_records or since"));
         }
-        Ok(Self { start, max_records, live, cursor: cursor.map(Cow::into_owned) })
+        Ok(Self { start, max_records, max_bytes, live, cursor: cursor.map(Cow::into_owned) })
+    }
+
+    /// The size of this read's page on a server whose pages have up to `server_max` bytes.
+    pub fn page_bytes(&self, server_max: u64) -> u64 {
+        self.max_bytes.map_or(server_max, |asked| asked.min(server_max))
     }
 }
 
@@ -391,6 +405,13 @@ pub(crate) fn decimal(text: &str) -> Option<u64> {
 
 fn count(name: &'static str, text: &str) -> Result<u64, Invalid> {
     decimal(text).ok_or_else(|| malformed(name, "a number of decimal digits", text))
+}
+
+fn positive(name: &'static str, text: &str) -> Result<u64, Invalid> {
+    match count(name, text)? {
+        0 => Err(malformed(name, "at least 1", text)),
+        number => Ok(number),
+    }
 }
 
 /// Parses Unix milliseconds, or RFC 3339. A zone's `+` arrives as a space if it is not encoded.

@@ -59,6 +59,12 @@ impl Reconnect {
         Ok((!is_over).then_some(ReadQuery { start, max_records, ..query }))
     }
 
+    /// Whether the client has received more than the stream has.
+    pub fn is_beyond_tail(&self, stream: &StreamMetadata) -> bool {
+        let start = ReadStart::Offset(self.last.offset.clone());
+        matches!(stream.start(Some(&start)), Ok(Start::Beyond(_)))
+    }
+
     fn records_left(&self, max: u64, query: &ReadQuery, stream: &StreamMetadata) -> u64 {
         // For a relative start this is an upper bound, so no record is missed.
         let first = match query.start {

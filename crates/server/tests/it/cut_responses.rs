@@ -12,10 +12,7 @@ const RECORDS: &str = "application/vnd.durable-stream-records+ndjson";
 
 /// Streams whose pages are long enough to be sent in pieces.
 fn server() -> Headwater {
-    let server = Headwater::with(|config| {
-        config.whole_reads = true;
-        config.read_page_bytes = 1 << 20;
-    });
+    let server = Headwater::with(|config| config.read_page_bytes = 1 << 20);
     let text = long_text();
     for prefix in ["/demo", "/v1/stream"] {
         server.text_stream(&format!("{prefix}/text"), &[text.as_str(); 3]);
@@ -84,21 +81,22 @@ fn arrays_frames_and_bootstraps_stay_compressed_and_end_without_a_reset() {
 
 #[test]
 fn a_whole_read_or_download_beyond_a_page_has_a_length_unless_it_is_read_as_an_array() {
-    let server = Headwater::with(|config| config.whole_reads = true);
+    let server = Headwater::start();
     let half = "x".repeat(PAGE / 2);
     let message = json!(half).to_string();
-    server.text_stream("/v1/stream/text", &[&half, &half, "x"]);
-    server.json_stream("/v1/stream/json", &[message.as_str(); 3]);
+    server.text_stream("/demo/text", &[&half, &half, "x"]);
+    server.json_stream("/demo/json", &[message.as_str(); 3]);
     for (target, has_length) in [
         ("text", true),
         ("text?offset=oldest", true),
-        ("text/~/download", true),
-        ("json/~/download", true),
+        ("text/download", true),
+        ("json/download", true),
+        ("text?max_bytes=99999999", false),
         ("json", false),
         (&format!("text?offset={:020}", PAGE / 2), false),
         ("text?offset=-1&live=long-poll", false),
     ] {
-        let answer = server.send(proxied(get(format!("/v1/stream/{target}")), "gzip")).expect(200);
+        let answer = server.send(proxied(get(format!("/demo/{target}")), "gzip")).expect(200);
         if has_length {
             assert_eq!(answer.need("content-length"), answer.body.len().to_string());
             assert!(answer.lacks(&["content-encoding"]).body.len() > PAGE, "{target}");

@@ -84,6 +84,23 @@ fn each_stream_has_its_messages_or_its_own_failure() {
     assert_eq!(got.len(), expected.len());
     got.iter().zip(&expected).for_each(|(got, expected)| has_members(got, expected));
     assert_eq!(got[6].get("next_offset"), None, "a client must not skip the discarded messages");
+    let beyond = got.iter().filter(|entry| entry.get("beyond_tail").is_some());
+    assert!(beyond.map(|entry| &entry["stream"]).eq(["beyond"]));
+}
+
+#[test]
+fn a_live_read_says_once_that_an_offset_was_beyond_the_tail_even_if_the_stream_grows_past_it() {
+    let server = Headwater::with(no_timeouts);
+    server.create("/demo/s", JSON, "1");
+    let streams = json!({ "s": offset(4) });
+    let mut poll = waiting(&server, &read("?live=long-poll", streams.clone()));
+    let mut sse = follow(&server, streams);
+    has_members(&entry(&mut sse), &json!({ "messages": [], "beyond_tail": true }));
+    server.append("/demo/s", JSON, "[2,3]");
+    let polled = poll.answer("POST").expect(200).value();
+    has_members(&polled["streams"][0], &json!({ "messages": [3], "beyond_tail": true }));
+    let later = entry(&mut sse);
+    assert_eq!((&later["messages"], later.get("beyond_tail")), (&json!([3]), None));
 }
 
 #[test]

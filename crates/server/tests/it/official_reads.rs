@@ -10,11 +10,8 @@ const STREAM: &str = "/v1/stream/s";
 const JSON: &str = "application/json";
 const EVENT: &str = r#"{"key":"a", "headers":{"operation":"insert"}}"#;
 
-fn with_both_settings() -> Headwater {
-    Headwater::with(|config| {
-        config.whole_reads = true;
-        config.state_offsets = true;
-    })
+fn with_state_offsets() -> Headwater {
+    Headwater::with(|config| config.state_offsets = true)
 }
 
 fn with_offset(event: &str, offset: &str) -> String {
@@ -54,7 +51,7 @@ fn live_false_is_a_plain_read_on_each_surface() {
 
 #[test]
 fn a_whole_read_reaches_the_tail_from_memory_and_from_files_in_each_coding() {
-    let mut server = Headwater::with(|config| config.whole_reads = true);
+    let mut server = Headwater::start();
     let line = "a line\n".repeat(PAGE / 7);
     let ends = server.text_stream(STREAM, &[line.as_str(); 10]);
     server.send(post(STREAM).header("Stream-Closed", "true")).expect(204);
@@ -83,7 +80,7 @@ fn a_whole_read_reaches_the_tail_from_memory_and_from_files_in_each_coding() {
 
 #[test]
 fn a_whole_read_that_meets_damage_breaks_off() {
-    let mut server = with_both_settings();
+    let mut server = with_state_offsets();
     server.create(STREAM, JSON, "");
     append_events(&server, STREAM, &[PAGE; 20]);
     server.append(STREAM, JSON, r#""the last message""#);
@@ -107,10 +104,10 @@ fn a_whole_read_that_meets_damage_breaks_off() {
 
 #[test]
 fn each_read_gives_an_event_the_offset_after_it() {
-    let server = with_both_settings();
+    let server = with_state_offsets();
     let ends = server.json_stream(STREAM, &[EVENT, "7", EVENT]);
     let expected = format!("[{},7,{}]", with_offset(EVENT, &ends[0]), with_offset(EVENT, &ends[2]));
-    for query in ["", "?record=0", "?offset=-1&live=long-poll"] {
+    for query in ["", "?record=0", "?max_bytes=1000", "?offset=-1&live=long-poll"] {
         let answer = server.send(get(format!("{STREAM}{query}")));
         let headers = [("content-type", JSON), ("stream-next-offset", &ends[2])];
         assert_eq!(answer.has(&headers).text(), expected);
@@ -130,7 +127,7 @@ fn each_read_gives_an_event_the_offset_after_it() {
 
 #[test]
 fn long_and_joined_events_get_their_offsets_even_in_a_fork() {
-    let mut server = with_both_settings();
+    let mut server = with_state_offsets();
     server.create(STREAM, JSON, "");
     let mut expected = append_events(&server, STREAM, &[1, 700_000, 2]);
     let fork = "/v1/stream/fork";
@@ -166,14 +163,14 @@ fn a_response_with_offsets_has_its_own_tag_which_a_write_accepts() {
 
 #[test]
 fn the_settings_change_no_other_read() {
-    let mut server = Headwater::start();
+    let mut server = Headwater::with(|config| config.whole_reads = false);
     for stream in [STREAM, "/demo/s"] {
         server.create(stream, JSON, "");
         append_events(&server, stream, &[PAGE / 3; 6]);
     }
     let frames = |target: &str| get(target).header("Accept", "application/vnd.headwater.frames");
     let reads: [Request; 9] = [
-        get("/demo/s"),
+        get("/demo/s?max_bytes=99999999"),
         get("/ds/demo/s?offset=-1&live=long-poll"),
         frames(STREAM),
         frames("/v1/stream/s?offset=-1&live=long-poll"),
@@ -200,6 +197,8 @@ fn the_settings_change_no_other_read() {
     for (index, body) in bodies(&server).iter().enumerate() {
         assert!(*body == before[index], "read {index}");
     }
+    server.json_stream("/demo/event", &[EVENT]);
+    assert_eq!(server.send(get("/demo/event")).text(), format!("[{EVENT}]"));
     server.text_stream("/v1/stream/text", &[EVENT]);
     assert_eq!(server.send(get("/v1/stream/text")).text(), EVENT);
 }

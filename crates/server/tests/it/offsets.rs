@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use crate::changes::live::LONG_POLLS;
+use crate::metrics::reaches;
 use crate::support::{Headwater, LONG_POLL, get, head, offset, post, put};
 
 #[test]
@@ -182,6 +184,27 @@ fn beyond_the_end_of_a_closed_stream_every_read_ends_at_once() {
 }
 
 #[test]
+fn only_a_read_beyond_the_tail_says_so() {
+    let server = Headwater::start();
+    server.text_stream("/demo/s", &["abc"]);
+    for _open_then_closed in 0..2 {
+        for (asked, expected) in [("0", None), ("3", None), ("now", None), ("4", Some("true"))] {
+            let target = format!("/demo/s?offset={asked}");
+            for answer in [
+                server.send(get(&target)),
+                server.send(get(&target).header("If-None-Match", "*")),
+                server.send(get(format!("{target}&live=long-poll"))),
+                server.sse(&format!("{target}&live=sse")).head,
+            ] {
+                assert_eq!(answer.header("stream-beyond-tail"), expected, "{}", answer.shown());
+                assert!(expected.is_none() || answer.need("cache-control").contains("no-store"));
+            }
+        }
+        server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
+    }
+}
+
+#[test]
 fn a_long_poll_beyond_the_tail_waits_for_its_offset() {
     let server = Headwater::with(|config| {
         config.long_poll_timeout = std::time::Duration::from_secs(10);
@@ -189,11 +212,14 @@ fn a_long_poll_beyond_the_tail_waits_for_its_offset() {
     server.text_stream("/demo/s", &["abc"]);
     let mut waiting = server.connect();
     waiting.send(&get("/demo/s?offset=5&live=long-poll"));
+    reaches(&server, LONG_POLLS, 1.0);
     // Not enough yet: neither this append nor the next is wanted.
     server.append("/demo/s", "text/plain", "de");
     server.append("/demo/s", "text/plain", "fgh");
     let answer = waiting.answer("GET").expect(200);
     assert_eq!((answer.text(), answer.next_offset()), ("fgh", &*offset(8)));
+    answer.has(&[("stream-beyond-tail", "true"), ("cache-control", "no-store")]);
+    server.send(get("/demo/s?offset=5&live=long-poll")).expect(200).lacks(&["stream-beyond-tail"]);
 }
 
 #[test]

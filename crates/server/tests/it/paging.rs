@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
-use crate::support::{Answer, Headwater, PAGE, eventually, get, head, offset, post};
+use crate::support::{Answer, Headwater, PAGE, SURFACES, eventually, get, head, offset, post};
+
+/// Asks for the largest page that the server has.
+const PAGED: &str = "max_bytes=99999999";
 
 /// Sizes that fall on, before and behind the ends of pages.
 fn sizes() -> Vec<usize> {
@@ -17,11 +20,11 @@ fn message(index: usize, len: usize) -> Vec<u8> {
 }
 
 /// Reads page after page until the answer that reaches the tail.
-fn pages(server: &Headwater, path: &str, live: &str) -> Vec<Answer> {
+fn pages(server: &Headwater, path: &str, query: &str) -> Vec<Answer> {
     let mut pages: Vec<Answer> = Vec::new();
     loop {
         let from = pages.last().map_or("0", |page| page.next_offset());
-        let page = server.send(get(format!("{path}?offset={from}{live}"))).expect(200);
+        let page = server.send(get(format!("{path}?offset={from}&{query}"))).expect(200);
         let done = page.header("stream-up-to-date").is_some();
         assert!(page.next_offset() > from || done, "no progress");
         pages.push(page);
@@ -47,10 +50,10 @@ fn pages_of_bytes_end_on_boundaries_and_concatenate_exactly() {
     drop(connection);
     let mut before = None;
     for round in ["hot", "after a restart"] {
-        for live in ["", "&live=long-poll"] {
-            let pages = pages(&server, "/demo/s", live);
+        for query in [PAGED, "live=long-poll"] {
+            let pages = pages(&server, "/demo/s", query);
             let read: Vec<u8> = pages.iter().flat_map(|page| page.body.clone()).collect();
-            assert!(read == all, "{round}{live}");
+            assert!(read == all, "{round}, {query}");
             assert!(pages.len() > 5);
             for page in &pages {
                 assert!(boundaries.iter().any(|boundary| boundary == page.next_offset()));
@@ -58,7 +61,7 @@ fn pages_of_bytes_end_on_boundaries_and_concatenate_exactly() {
             }
             // No page but the one of a single message is larger than the limit.
             let large: Vec<_> = pages.iter().filter(|page| page.body.len() > PAGE + 5000).collect();
-            assert_eq!(large.len(), 1, "{round}{live}");
+            assert_eq!(large.len(), 1, "{round}, {query}");
             let ends: Vec<_> = pages.iter().map(|page| page.next_offset().to_owned()).collect();
             assert_eq!(
                 *before.get_or_insert(ends.clone()),
@@ -81,8 +84,8 @@ fn pages_of_json_are_arrays_of_whole_messages() {
         connection.round(&post("/demo/s").json(format!("[\"{text}\",{index}]"))).expect(204);
         all.extend([serde_json::json!(text), serde_json::json!(index)]);
     }
-    for live in ["", "&live=long-poll"] {
-        let pages = pages(&server, "/demo/s", live);
+    for query in [PAGED, "live=long-poll"] {
+        let pages = pages(&server, "/demo/s", query);
         let read: Vec<_> =
             pages.iter().flat_map(|page| page.value().as_array().unwrap().clone()).collect();
         assert!(read == all);
@@ -107,12 +110,53 @@ fn pages_of_json_are_arrays_of_whole_messages() {
 }
 
 #[test]
+fn max_bytes_ends_a_page_at_a_message_on_each_surface() {
+    let server = Headwater::start();
+    for (number, (prefix, _)) in SURFACES.iter().enumerate() {
+        let (text, json) = (format!("{prefix}/text{number}"), format!("{prefix}/json{number}"));
+        server.text_stream(&text, &["ab", "cd", "ef"]);
+        server.json_stream(&json, &["1", "2", "3"]);
+        for (stream, query, expected) in [
+            (&text, "max_bytes=1", vec!["ab", "cd", "ef"]),
+            (&text, "max_bytes=5", vec!["abcd", "ef"]),
+            (&text, "max_bytes=5&live=long-poll", vec!["abcd", "ef"]),
+            (&text, "max_bytes=6", vec!["abcdef"]),
+            (&json, "max_bytes=5", vec!["[1,2]", "[3]"]),
+        ] {
+            let pages = pages(&server, stream, query);
+            assert_eq!(pages.iter().map(Answer::text).collect::<Vec<_>>(), expected, "{query}");
+        }
+        let lines = get(format!("{json}?tail_records=2&max_bytes=2"));
+        assert_eq!(server.send(lines.header("Accept", "application/x-ndjson")).text(), "2\n");
+        server.send(get(format!("{text}?max_bytes=0"))).problem(400, "INVALID_QUERY");
+    }
+}
+
+#[test]
+fn a_plain_read_is_whole_on_each_surface_unless_the_server_is_set_to_pages() {
+    let mut server = Headwater::with(|config| config.read_page_bytes = 2);
+    let stream = |number: usize| format!("{}/{number}", SURFACES[number].0);
+    for number in 0..SURFACES.len() {
+        server.json_stream(&stream(number), &["1", "2", "3"]);
+        for query in ["", "offset=-1", "record=0", "tail_records=3", "offset=tail-6", "since=0"] {
+            let read = server.send(get(format!("{}?{query}", stream(number))));
+            assert_eq!(read.has(&[("stream-up-to-date", "true")]).text(), "[1,2,3]", "{query}");
+        }
+    }
+    server.restart_with(|config| config.whole_reads = false);
+    for number in 0..SURFACES.len() {
+        assert_eq!(server.send(get(stream(number))).lacks(&["stream-up-to-date"]).text(), "[1]");
+    }
+}
+
+#[test]
 fn a_message_larger_than_the_page_is_sent_whole() {
     let server = Headwater::start();
     let large = "x".repeat(10 * PAGE);
     server.create("/demo/s", "text/plain", &large);
     server.append("/demo/s", "text/plain", "small");
-    let page = server.send(get("/demo/s")).expect(200).lacks(&["stream-up-to-date"]);
+    let page =
+        server.send(get(format!("/demo/s?{PAGED}"))).expect(200).lacks(&["stream-up-to-date"]);
     assert!(page.text() == large);
     assert_eq!(page.next_offset(), offset(10 * PAGE as u64));
     assert_eq!(server.send(get(format!("/demo/s?offset={}", page.next_offset()))).text(), "small");
@@ -130,7 +174,7 @@ fn stream_closed_is_set_only_on_the_last_page() {
     server.create("/demo/s", "text/plain", "x".repeat(PAGE));
     let tail = server.append("/demo/s", "text/plain", "y".repeat(PAGE));
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
-    let first = server.send(get("/demo/s")).expect(200);
+    let first = server.send(get(format!("/demo/s?{PAGED}"))).expect(200);
     let first = first.lacks(&["stream-closed", "stream-up-to-date"]);
     let last = server.send(get(format!("/demo/s?offset={}", first.next_offset()))).expect(200);
     last.has(&[("stream-closed", "true"), ("stream-up-to-date", "true")]);
@@ -172,7 +216,8 @@ fn only_a_page_before_the_tail_is_cacheable_without_revalidation() {
     server.text_stream("/demo/s", &["a", "b", "c"]);
     let cache =
         |query: &str| server.send(get(format!("/demo/s{query}"))).need("cache-control").to_owned();
-    assert_eq!(cache(""), "public, max-age=60", "nothing can be added to it");
+    assert_eq!(cache("?max_bytes=2"), "public, max-age=60", "nothing can be added to it");
+    assert_eq!(cache(""), "no-cache", "a whole read reaches the tail");
     assert_eq!(cache("?offset=2"), "no-cache", "it reaches the tail");
     assert_eq!(cache("?offset=2&live=long-poll"), "public, max-age=0, s-maxage=20");
     for empty in ["?offset=3", "?offset=now", "?offset=9", "?offset=3&live=long-poll"] {
@@ -208,7 +253,9 @@ fn reads_relative_to_the_tail_are_no_store() {
 fn reads_with_authorization_are_private_or_no_store() {
     let server = Headwater::with(|config| config.read_page_bytes = 2);
     server.text_stream("/demo/s", &["a", "b", "c"]);
-    for query in ["", "?offset=2", "?offset=3", "?offset=0&live=long-poll", "?offset=now"] {
+    for query in
+        ["", "?max_bytes=1", "?offset=2", "?offset=3", "?offset=0&live=long-poll", "?offset=now"]
+    {
         for credentials in ["Bearer token", "Basic dTpw", ""] {
             let asked = get(format!("/demo/s{query}")).header("Authorization", credentials);
             let answer = server.send(asked).expect(200);

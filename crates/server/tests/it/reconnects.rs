@@ -47,7 +47,7 @@ fn a_reader_beyond_the_tail_keeps_waiting_until_the_stream_is_closed() {
     assert_eq!(open(&server, "offset=9", &offset(9)).control()["streamNextOffset"], offset(9));
     server.send(again("record=0", &offset(2))).problem(400, "RECORDS_NEED_JSON");
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
-    server.send(again("offset=9", &offset(9))).expect(204);
+    server.send(again("offset=9", &offset(9))).expect(204).has(&[("stream-beyond-tail", "true")]);
 }
 
 #[test]

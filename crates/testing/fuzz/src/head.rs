@@ -135,7 +135,7 @@ fn query(raw: Option<&str>) {
     match ReadQuery::parse(raw) {
         Err(invalid) => refused(&invalid),
         Ok(query) => {
-            assert!(query.max_records != Some(0));
+            assert!(query.max_records != Some(0) && query.max_bytes != Some(0));
             assert!(query.live.is_none() || query.start.is_some());
             match &query.start {
                 Some(ReadStart::Offset(token)) => offset(token),

@@ -207,6 +207,8 @@ pub type Entry = (String, Result<Unread, Body>);
 pub struct Unread {
     /// That offset.
     pub from: u64,
+    /// Whether it is beyond the tail.
+    pub is_beyond_tail: bool,
     /// Each message as JSON text, and its end.
     pub messages: Vec<(String, u64)>,
     /// Whether the stream is closed.

@@ -379,6 +379,10 @@ fn read(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
         });
         ask.query.push(("offset", spelled.unwrap_or(at)));
     }
+    if rng.one_in(3) {
+        let sizes = ["1", "10", "60", "200", "100000", "0"];
+        ask.query.push(("max_bytes", rng.pick(&sizes).to_owned()));
+    }
     match rng.below(12) {
         0..2 => ask.query.push(("live", "long-poll".to_owned())),
         2..5 => ask.query.push(("live", "sse".to_owned())),

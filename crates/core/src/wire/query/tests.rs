@@ -107,11 +107,12 @@ fn each_form_of_start_position_is_parsed() {
 }
 
 #[test]
-fn max_records_live_and_cursor_are_parsed() {
-    let query = read("record=5&max_records=3&live=sse&cursor=1+2%2B").expect("valid");
+fn limits_live_and_cursor_are_parsed() {
+    let query = read("record=5&max_records=3&max_bytes=70&live=sse&cursor=1+2%2B").expect("valid");
     let expected = ReadQuery {
         start: Some(ReadStart::Record(5)),
         max_records: Some(3),
+        max_bytes: Some(70),
         live: Some(Live::Sse),
         cursor: Some("1 2+".into()),
     };
@@ -152,6 +153,9 @@ fn malformed_and_contradictory_reads_are_refused() {
         "record=0&max_records=0",
         "record=0&max_records=x",
         "record=0&max_records=",
+        "max_bytes=0",
+        "max_bytes=1MiB",
+        "max_bytes=1&max_bytes=2",
         "live=sse",
         "live=long-poll&cursor=1",
         "live=true&offset=0",

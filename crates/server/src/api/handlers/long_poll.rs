@@ -207,8 +207,8 @@ impl<'a> LongPoll<'a> {
         if self.credential.as_ref().is_some_and(|credential| credential.is_over()) {
             return Err(app.access.deny_ended(principal(head)));
         }
-        let page =
-            engine.page(metadata, from, app.config.read_page_bytes, query.max_records).await?;
+        let page_bytes = query.page_bytes(app.config.read_page_bytes);
+        let page = engine.page(metadata, from, page_bytes, query.max_records).await?;
         let mut reply =
             Box::pin(page_reply(engine, app, head, metadata, page, ReadKind::by(query))).await?;
         add_cursor(&mut reply, engine, query);

@@ -58,12 +58,17 @@ pub(crate) async fn read(
         let is_relative = query.start.as_ref().is_some_and(ReadStart::is_relative);
         if let Some(last) = event_id.map(|id| EventId::parse(&id)).transpose()? {
             let reconnect = Box::pin(reconnect(engine, &stream_ref, &metadata, last)).await?;
-            match reconnect.rest(query, &metadata)? {
-                Some(rest) => query = rest,
-                None => return Ok(sse::over(engine, &metadata, &reconnect.last.offset)),
-            }
+            let Some(rest) = reconnect.rest(query, &metadata)? else {
+                let mut reply = sse::over(engine, &metadata, &reconnect.last.offset);
+                if reconnect.is_beyond_tail(&metadata) {
+                    mark_beyond_tail(&mut reply);
+                }
+                return Ok(reply);
+            };
+            query = rest;
         }
         let start = metadata.start(query.start.as_ref())?;
+        let is_beyond_tail = matches!(start, Start::Beyond(_));
         let (asked, stream, retained) = (query.start.clone(), metadata.id, metadata.retained);
         let start = match asked {
             Some(ReadStart::Since(since)) => Box::pin(engine.start_since(&metadata, since)).await,
@@ -94,6 +99,9 @@ pub(crate) async fn read(
             }
         }
         let mut reply = answer?;
+        if is_beyond_tail {
+            mark_beyond_tail(&mut reply);
+        }
         engine.set_incarnation(reply.headers_mut(), stream);
         if stream_ref.incarnation.is_some() && head.headers.contains_key(h::STREAM_INCARNATION) {
             respond::add_vary(reply.headers_mut(), "stream-incarnation");
@@ -101,6 +109,18 @@ pub(crate) async fn read(
         return Ok(reply);
     }
     Err(Failure::unsettled())
+}
+
+/// Tells the client that its offset was beyond the tail when the request arrived.
+fn mark_beyond_tail(reply: &mut Reply) {
+    let is_page = reply.headers().contains_key(header::ETAG);
+    let headers = reply.headers_mut();
+    headers.insert(h::STREAM_BEYOND_TAIL, respond::TRUE);
+    // A long-poll gets messages once the stream has grown past its offset. From then on the offset
+    // is valid, so no cache may give this response to another reader.
+    if is_page {
+        headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    }
 }
 
 /// Whether only the owner serves a read: it needs the times of messages, or a long page, which the
@@ -119,7 +139,7 @@ fn needs_storage(
         _ => 0,
     };
     let is_page = query.live != Some(Live::Sse) && query.max_records.is_none();
-    (is_page && unread.min(config.read_page_bytes) > SMALL_PAGE_BYTES)
+    (is_page && unread.min(query.page_bytes(config.read_page_bytes)) > SMALL_PAGE_BYTES)
         || matches!(query.start, Some(ReadStart::Since(_)))
         || query::wants_times(head.uri.query()) != Ok(false)
 }
@@ -164,11 +184,12 @@ async fn catch_up(
         Start::At(_) | Start::Record(_) => {
             let from = engine.place(metadata, start).await?;
             let kind = ReadKind::by(query);
-            if is_whole(&app.config, head, &metadata.name) {
+            let page_bytes = query.page_bytes(app.config.read_page_bytes);
+            // Most reads fit into one page, and are the same either way.
+            if metadata.tail.since(from.offset) > page_bytes && is_whole(&app.config, head) {
                 return whole_reply(engine, app, head, metadata, from, kind).await;
             }
-            let page =
-                engine.page(metadata, from, app.config.read_page_bytes, query.max_records).await?;
+            let page = engine.page(metadata, from, page_bytes, query.max_records).await?;
             page_reply(engine, app, head, metadata, page, kind).await
         }
     }

@@ -70,6 +70,11 @@ pub(crate) const READS: &[(&str, &str)] = &[
     ("since", "JSON streams: begin at this time, in Unix milliseconds or RFC 3339."),
     ("max_records", "JSON streams: maximum number of records."),
     (
+        "max_bytes",
+        "Return one page of at most this many stored bytes, with at least one message. Without \
+         it, a plain read returns everything up to the end.",
+    ),
+    (
         "live",
         "long-poll or sse: wait for new messages at the end. sse sends an event for each message \
          of a binary stream; other reads join the messages, unless Accept is \
@@ -87,7 +92,7 @@ pub(crate) const RECORD: &[(&str, &str)] =
     &[("record", "Record number, if the path has no offset.")];
 
 /// Response headers of a read.
-pub(crate) const READ: &str = "etag preference-applied stream-closed stream-cursor \
-    stream-extensions stream-next-offset stream-record-first stream-record-next \
+pub(crate) const READ: &str = "etag preference-applied stream-beyond-tail stream-closed \
+    stream-cursor stream-extensions stream-next-offset stream-record-first stream-record-next \
     stream-record-start stream-retained-offset stream-snapshot-digest stream-snapshot-offset \
     stream-sse-data-encoding stream-data-content-type stream-up-to-date";

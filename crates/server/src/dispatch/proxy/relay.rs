@@ -141,9 +141,7 @@ impl Relay<'_> {
 fn is_whole_read(config: &Config, head: &Parts) -> bool {
     match path::parse(head.uri.path()) {
         Ok(Target::Stream { resource: Resource::Download, .. }) => true,
-        Ok(Target::Stream { resource: Resource::Stream, name, .. }) => {
-            is_whole(config, head, &name)
-        }
+        Ok(Target::Stream { resource: Resource::Stream, .. }) => is_whole(config, head),
         _ => false,
     }
 }

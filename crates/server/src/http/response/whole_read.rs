@@ -1,4 +1,4 @@
-//! Marks the responses that have no limit of size: those of `--whole-reads`, and downloads. An
+//! Marks the responses that have no limit of size: whole reads and downloads. An
 //! owner that stops cuts them early, since all writers of its cluster wait for its drain.
 
 use super::respond::Reply;

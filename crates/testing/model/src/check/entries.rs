@@ -51,6 +51,11 @@ fn check_messages(entry: &Object<'_>, unread: &Unread) -> Result<u64, String> {
     has(entry, "incarnation", &format!("\"{}\"", unread.incarnation))?;
     has(entry, "up_to_date", &is_up_to_date.to_string())?;
     has(entry, "closed", &(is_up_to_date && unread.closed).to_string())?;
+    if unread.is_beyond_tail {
+        has(entry, "beyond_tail", "true")?;
+    } else if entry.contains_key("beyond_tail") {
+        return Err("it has beyond_tail".to_owned());
+    }
     Ok(end)
 }
 

@@ -171,7 +171,8 @@ impl Model {
         let ends = stream.boundaries().into_iter().skip(1);
         let messages = stream.messages.iter().map(text).zip(ends).filter(|(_, end)| *end > from);
         let (closed, incarnation) = (stream.closed, stream.incarnation.clone());
-        Unread { from, messages: messages.collect(), closed, incarnation }
+        let is_beyond_tail = from > stream.tail();
+        Unread { from, is_beyond_tail, messages: messages.collect(), closed, incarnation }
     }
 }
 

@@ -35,6 +35,7 @@ impl Model {
         let live = live_mode(ask);
         let stream = self.stream(key)?;
         let (mut start, mut max) = start(ask)?;
+        let max_bytes = max_bytes(ask)?;
         let foreign = ask.param("offset").and_then(|at| at.strip_prefix(FOREIGN));
         if stream.imported && foreign.is_some_and(|at| at.parse() != Ok(0)) {
             return Err(Expect::problem(400, "INVALID_OFFSET"));
@@ -56,13 +57,22 @@ impl Model {
         stream.renew(now, live.is_none());
         let max = max.unwrap_or(u64::MAX);
         let has_envelopes = stream.is_json() && ask.param("record_view") == Some("envelope");
+        let is_beyond_tail = from > stream.tail();
         if live == Some("sse") {
-            return Ok(stream.events(from, max, has_envelopes));
+            let events = stream.events(from, max, has_envelopes);
+            return Ok(events.flag("stream-beyond-tail", is_beyond_tail));
         }
         let now =
             matches!(start, Start::Offset(At::Now) | Start::LastBytes(0) | Start::LastRecords(0));
         let accept = if has_envelopes { Some(RECORDS) } else { ask.header("accept") };
-        Ok(stream.page(from, max, live.is_some(), now && live.is_none(), accept))
+        let is_whole = live.is_none()
+            && max_bytes.is_none()
+            && ask.param("max_records").is_none()
+            && ask.param("record_view") != Some("envelope")
+            && !accept.is_some_and(|kind| [NDJSON, RECORDS].contains(&kind));
+        let bytes = if is_whole { u64::MAX } else { PAGE_BYTES.min(max_bytes.unwrap_or(u64::MAX)) };
+        let page = stream.page(from, (max, bytes), live.is_some(), now && live.is_none(), accept);
+        Ok(page.flag("stream-beyond-tail", is_beyond_tail))
     }
 
     pub(super) fn download(&mut self, key: &Key) -> Answer {
@@ -113,7 +123,8 @@ impl Stream {
             let next = offset(last.min(self.tail()));
             return Err(Expect::empty(204)
                 .with("stream-next-offset", next)
-                .flag("stream-closed", is_closed));
+                .flag("stream-closed", is_closed)
+                .flag("stream-beyond-tail", last > self.tail()));
         }
         Ok((Start::Offset(At::Number(last)), left))
     }
@@ -167,11 +178,11 @@ impl Stream {
             .with_some("stream-snapshot-digest", snapshot.map(|it| &it.digest))
     }
 
-    /// The records of a page that begins at `from`.
-    fn page_records(&self, from: u64, max: u64) -> std::ops::Range<u64> {
+    /// The records of a page that begins at `from`, and has at most `max` records and `bytes`.
+    fn page_records(&self, from: u64, (max, bytes): (u64, u64)) -> std::ops::Range<u64> {
         let start = self.record_at(from).unwrap_or(self.next());
         let mut end = start;
-        let fits = |end| self.offset_of(end) - from <= PAGE_BYTES;
+        let fits = |end| self.offset_of(end) - from <= bytes;
         while end < self.next() && end - start < max && (end == start || fits(end + 1)) {
             end += 1;
         }
@@ -183,8 +194,15 @@ impl Stream {
         &self.messages[index(records.start)..index(records.end)]
     }
 
-    fn page(&self, from: u64, max: u64, live: bool, now: bool, accept: Option<&str>) -> Expect {
-        let records = self.page_records(from, max);
+    fn page(
+        &self,
+        from: u64,
+        limits: (u64, u64),
+        live: bool,
+        now: bool,
+        accept: Option<&str>,
+    ) -> Expect {
+        let records = self.page_records(from, limits);
         let end = from.max(self.offset_of(records.end));
         let up_to_date = end >= self.tail();
         let nothing = live && end == from;
@@ -277,6 +295,12 @@ fn lines(text: &[u8]) -> Vec<u8> {
 
 fn live_mode(ask: &Ask) -> Option<&str> {
     ask.param("live").filter(|live| *live != "false")
+}
+
+fn max_bytes(ask: &Ask) -> Result<Option<u64>, Expect> {
+    let positive = |text| parse_number(text, 20).filter(|bytes| *bytes > 0);
+    let parsed = |text| positive(text).ok_or_else(|| Expect::problem(400, "INVALID_QUERY"));
+    ask.param("max_bytes").map(parsed).transpose()
 }
 
 fn start(ask: &Ask) -> Result<(Start, Option<u64>), Expect> {

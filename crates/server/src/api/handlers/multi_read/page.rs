@@ -85,6 +85,8 @@ pub(super) struct MultiPage {
 struct Entry<'a> {
     source: &'a mut Source,
     found: Found,
+    /// Whether it tells the client that the requested offset was beyond the tail.
+    is_beyond_tail: bool,
     /// Its share of the page, in bytes.
     share: u64,
     /// The messages to send. `None` if the client waits beyond the tail, or storage was slow.
@@ -119,6 +121,8 @@ pub(super) async fn read(
         };
         entries.push(Entry {
             found: source.find(telemetry, stream),
+            // The first event has said it.
+            is_beyond_tail: source.began_beyond_tail && which != Entries::Changed,
             source,
             share: 0,
             range: None,
@@ -436,6 +440,9 @@ impl Entry<'_> {
         write!(out, r#"],"next_offset":"{next_offset}","incarnation":"{incarnation}""#)
             .expect(IN_MEMORY);
         write!(out, r#","up_to_date":{is_up_to_date},"closed":{is_closed}"#).expect(IN_MEMORY);
+        if self.is_beyond_tail {
+            out.extend_from_slice(br#","beyond_tail":true"#);
+        }
         if let Some((rule, _)) = stream.rule.as_deref().filter(|_| self.source.is_conditional()) {
             write!(out, r#","retention_rule":"{rule}""#).expect(IN_MEMORY);
         }

@@ -26,6 +26,8 @@ pub(super) struct Source {
     phase: Phase,
     /// Whether the stream may have something that the client lacks.
     pub(super) is_due: bool,
+    /// Whether the requested offset was beyond the tail at the first lookup.
+    pub(super) began_beyond_tail: bool,
     /// The registration of a live reader, while it follows the stream.
     pub(super) watch: Option<Watch>,
 }
@@ -58,7 +60,14 @@ impl Source {
     /// A read that is not permitted has failed from the start.
     pub(super) fn new(telemetry: &Telemetry, read: CheckedRead) -> Self {
         let (read, denial) = read.into_parts();
-        let mut source = Self { read, record: None, phase: Phase::New, is_due: true, watch: None };
+        let mut source = Self {
+            read,
+            record: None,
+            phase: Phase::New,
+            is_due: true,
+            began_beyond_tail: false,
+            watch: None,
+        };
         if let Some(denial) = denial {
             source.fail(telemetry, denial);
         }
@@ -129,7 +138,10 @@ impl Source {
             );
         let with_start = |stream| Ok((self.read.start(&stream)?, stream));
         match stream.map(|stream| stream.and_then(with_start)) {
-            Some(Ok((start, stream))) => return Found::Stream(Box::new(stream), start),
+            Some(Ok((start, stream))) => {
+                self.began_beyond_tail |= self.is_new() && matches!(start, Start::Beyond(_));
+                return Found::Stream(Box::new(stream), start);
+            }
             Some(Err(Refusal::StreamNotFound)) if !has_position => {
                 // All messages of the stream will be later than this request.
                 if let ReadStart::Offset(OffsetToken::Now) | ReadStart::TailBytes(_) =

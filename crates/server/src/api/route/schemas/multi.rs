@@ -100,6 +100,7 @@ const READ_RESULT: Schema = object(
             required("stream", Text),
             required("messages", List(&Any)),
             optional("up_to_date", Boolean),
+            optional("beyond_tail", Boolean).about("The offset was beyond the end of the stream."),
             optional("retention_rule", Text).about("With `if_no_snapshot`, if it has one."),
             optional("encoding", Choice(&["base64"])).about("Unless the stream has JSON."),
             optional("content_type", Text),
