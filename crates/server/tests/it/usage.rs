@@ -110,6 +110,29 @@ fn duplicates_and_refused_appends_are_not_counted() {
 }
 
 #[test]
+fn a_whole_read_is_counted_as_far_as_it_is_sent() {
+    const MESSAGES: u64 = 48;
+    let mut server = Headwater::start();
+    let message = json!("x".repeat((1 << 20) - 3)).to_string();
+    server.create("/demo/a", "application/json", "");
+    for _ in 0..MESSAGES {
+        server.append("/demo/a", "application/json", &message);
+    }
+    let read_bytes = |server: &Headwater| usage(server)["read_bytes"].as_u64().unwrap();
+    for _from_memory_then_from_files in 0..2 {
+        let before = read_bytes(&server);
+        server.send(get("/demo/a")).expect(200);
+        assert_eq!(read_bytes(&server) - before, MESSAGES << 20);
+        let mut paused = server.connect();
+        paused.send(&get("/demo/a"));
+        paused.answer_head().expect(200);
+        assert!(read_bytes(&server) - before < (2 * MESSAGES) << 20);
+        drop(paused);
+        server.restart();
+    }
+}
+
+#[test]
 fn each_kind_of_read_is_counted_and_a_clean_stop_loses_none() {
     let mut server = Headwater::start();
     server.text_stream("/demo/a", &["0123", "456789"]);

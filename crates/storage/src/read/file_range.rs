@@ -38,6 +38,11 @@ impl FileRange {
         self.end = Offset(self.end.0.saturating_sub(1));
     }
 
+    /// The number of bytes that are left to send.
+    pub fn unsent_bytes(&self) -> u64 {
+        self.range.end - self.range.start
+    }
+
     /// Whether all bytes were sent.
     pub fn is_sent(&self) -> bool {
         self.range.is_empty()

@@ -128,6 +128,11 @@ pub(crate) async fn whole_reply(
     let exceeds_page = len > app.config.read_page_bytes;
     // Boxed, since each read of a page would have memory for it.
     let mut reply = Box::pin(reply(engine, app, head, metadata, page, asked, exceeds_page)).await?;
+    if exceeds_page {
+        // If a proxy ends a cut response regularly, only its incomplete array shows the cut. The
+        // official client takes a body without a single byte for an empty array.
+        reply.body_mut().make_first_piece().await;
+    }
     WholeRead::mark(&mut reply, &app.config, Some(len));
     Ok(reply)
 }
@@ -169,7 +174,6 @@ async fn reply(
     let mut reply = match fresh {
         ConditionalResult::Known => respond::status(StatusCode::NOT_MODIFIED),
         ConditionalResult::Coded(compressor) => {
-            engine.count_read(&app.telemetry, metadata, page.to.offset.since(page.from.offset));
             let mut len = form.len(page);
             let is_measured = needs_length && matches!(form, Form::Lines { .. });
             let with_times = form.needs_messages()
@@ -177,7 +181,14 @@ async fn reply(
                 && wants_times(head.uri.query())?;
             let allows_sendfile = compressor.is_none() && sendfile::allows_sendfile(head);
             let options = BodyOptions { form, with_times, allows_sendfile };
-            let body = engine.page_body(&app.budgets, metadata, page, options).await?;
+            let mut body = engine.page_body(&app.budgets, metadata, page, options).await?;
+            let bytes = page.to.offset.since(page.from.offset);
+            // A client that reads only the beginning of a huge stream must not pay for all of it.
+            if exceeds_page && body.is_long() {
+                engine.count_as_sent(&app.telemetry, metadata, &mut body, bytes);
+            } else {
+                engine.count_read(&app.telemetry, metadata, bytes);
+            }
             // A complete body has its length already.
             if is_measured && body.is_long() {
                 let form = Form::new(metadata.is_json(), representation, page);

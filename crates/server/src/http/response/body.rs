@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http_body::{Frame, SizeHint};
 
 use super::PIECE_BYTES_MAX;
@@ -123,6 +123,28 @@ impl Body {
                 let _until_dropped = &permit;
             });
             *self = Self::pieces(held);
+        }
+    }
+
+    /// Waits until the first piece is made, so that it leaves together with the head.
+    pub(crate) async fn make_first_piece(&mut self) {
+        if let Self::Pieces(pieces) = self {
+            let mut peeked =
+                Box::pin(std::mem::replace(pieces, Box::pin(stream::empty())).peekable());
+            peeked.as_mut().peek().await;
+            *pieces = peeked;
+        }
+    }
+
+    /// Tells `observer` the length of each piece of a [long](Self::is_long) body when it is made.
+    pub(crate) fn observe(&mut self, mut observer: impl FnMut(u64) + Send + 'static) {
+        match self {
+            Self::Pieces(pieces) => {
+                let pieces = std::mem::replace(pieces, Box::pin(stream::empty()));
+                *self = Self::pieces(pieces.inspect_ok(move |piece| observer(piece.len() as u64)));
+            }
+            Self::Sendfile(page) => page.observe(Box::new(observer)),
+            _ => {}
         }
     }
 

@@ -41,6 +41,8 @@ pub(crate) struct SendfileBody {
     worker_metrics: Arc<WorkerMetrics>,
     /// Ends the response when the credential of the request expires.
     credential_watch: Option<Box<CredentialWatch>>,
+    /// Gets the length of each piece.
+    observer: Option<Box<dyn FnMut(u64) + Send>>,
 }
 
 /// A piece of the page.
@@ -69,12 +71,18 @@ impl SendfileBody {
             tenant,
             worker_metrics,
             credential_watch: None,
+            observer: None,
         }
     }
 
     /// Ends the response when a credential expires.
     pub(crate) fn end_with(&mut self, credential_watch: CredentialWatch) {
         self.credential_watch = Some(Box::new(credential_watch));
+    }
+
+    /// See [`super::body::Body::observe`].
+    pub(crate) fn observe(&mut self, observer: Box<dyn FnMut(u64) + Send>) {
+        self.observer = Some(observer);
     }
 
     /// Resolves when the credential expires, with the error that ends the response.
@@ -97,6 +105,17 @@ impl SendfileBody {
     ///
     /// If the stream cannot be read. The response is then cut off.
     pub(crate) async fn next(&mut self) -> io::Result<Option<SendfilePart>> {
+        let part = self.next_part().await?;
+        if let (Some(observer), Some(part)) = (&mut self.observer, &part) {
+            observer(match part {
+                SendfilePart::Bytes(bytes) => bytes.len() as u64,
+                SendfilePart::File(range) => range.unsent_bytes(),
+            });
+        }
+        Ok(part)
+    }
+
+    async fn next_part(&mut self) -> io::Result<Option<SendfilePart>> {
         if let Some(first) = self.first.take() {
             return Ok(Some(self.shortened(first)));
         }

@@ -20,7 +20,7 @@ use crate::auth::Principal;
 use crate::common::limits::{RateKey, RateLimited, RateSubject, Tenant};
 use crate::http::access::admission::principal;
 use crate::http::access::rate::{Identified, counts_for_client, take_bucket_tokens};
-use crate::http::{Access, Failure, Telemetry};
+use crate::http::{Access, Body, Failure, Telemetry};
 
 /// Counts a live reader for its bucket until it is dropped.
 pub(crate) struct BucketReader(Counted);
@@ -96,6 +96,24 @@ impl EngineHandle {
         if let Some(bucket_metrics) = telemetry.bucket_metrics(&metadata.name) {
             bucket_metrics.read(bytes);
         }
+    }
+
+    /// Like [`Self::count_read`], for a `body` with `bytes` of messages that may never be sent to
+    /// its end. They count as its pieces leave.
+    pub(crate) fn count_as_sent(
+        &self,
+        telemetry: &Telemetry,
+        metadata: &StreamMetadata,
+        body: &mut Body,
+        mut bytes: u64,
+    ) {
+        let (engine, telemetry, metadata) = (self.clone(), telemetry.clone(), metadata.clone());
+        body.observe(move |piece_bytes| {
+            // A body has at least as many bytes as its stored messages.
+            let counted = piece_bytes.min(bytes);
+            bytes -= counted;
+            engine.count_read(&telemetry, &metadata, counted);
+        });
     }
 
     /// Applies the rate limits to a request, also to a denied one. That of the user comes first, so
