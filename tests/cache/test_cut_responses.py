@@ -21,6 +21,7 @@ READS = [
     ("/v1/stream/bytes/~/download", "*/*"),
     ("/v1/stream/bytes/~/bootstrap", FRAMES),
     ("/demo/json", "*/*"),
+    ("/demo/bytes", "*/*"),
     ("/demo/json?times=true", RECORDS),
     (f"/demo/json/snapshot/{0:020}", "*/*"),
 ]
@@ -36,7 +37,8 @@ class Behind:
         self.proxy = self.start_proxy(temporary_folder(self))
         self.addCleanup(self.proxy.stop)
         everything = MESSAGE * MEBIBYTES
-        self.server.ask("PUT", "/v1/stream/bytes", everything, TEXT)
+        for path in ("/v1/stream/bytes", "/demo/bytes"):
+            self.server.ask("PUT", path, everything, TEXT)
         self.server.ask("PUT", "/demo/json", json.dumps([MESSAGE.hex()] * (MEBIBYTES // 2)), JSON)
         self.server.ask("PUT", f"/demo/json/snapshot/{0:020}", everything, TEXT)
 

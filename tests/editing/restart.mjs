@@ -3,27 +3,14 @@
 //   node restart.mjs URL MESSAGES
 //
 // Prints a line when half of the messages are stored, and one at the end. It sends the last message
-// when its input has ended. The host of the URL is on this machine, whatever its name, and its
-// certificate is nobody's.
+// when its input has ended.
 
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
-import { lookup } from "node:dns"
 import { DurableStream, IdempotentProducer } from "@durable-streams/client"
-import { Agent, fetch as fetchByAgent } from "undici"
+import "./this-machine.mjs"
 
-const LIMIT_MS = 300_000
 const [url, messages] = [process.argv[2], Number(process.argv[3])]
-
-setTimeout(() => {
-  console.error(`not finished after ${LIMIT_MS} ms`)
-  process.exit(1)
-}, LIMIT_MS).unref()
-
-const here = (_name, options, done) => lookup("127.0.0.1", options, done)
-const dispatcher = new Agent({ connect: { lookup: here, rejectUnauthorized: false } })
-globalThis.fetch = (input, options) => fetchByAgent(input, { ...options, dispatcher })
-globalThis.Response = (await fetch("data:,")).constructor
 
 const pageUrl = new URL("../../docs/reference/official-clients.md", import.meta.url)
 const [, page] = readFileSync(pageUrl, "utf8").split("### Writers during a restart")

@@ -38,6 +38,7 @@ class BehindCaddy(Behind, unittest.TestCase):
     page_size = "1MiB"
     reads = (
         ("/v1/stream/bytes", "*/*"),
+        ("/demo/bytes", "*/*"),
         ("/v1/stream/bytes/~/download", "*/*"),
         ("/demo/json/download", "*/*"),
     )

@@ -20,7 +20,7 @@ import time
 import unittest
 import zlib
 
-from tests.support import network
+from tests.support import cut_reads, network
 from tests.support.proxy import HOST, UPSTREAM, Proxy, install_certificate
 from tests.support.server import Answer, Server, eventually, missing
 
@@ -277,6 +277,30 @@ class Behind:
             eventually("a refusal", PATIENCE_SECONDS, lambda: refused_connections() > before)
             server.start()
             self.assertEqual(producer.stdout.read(), "all\n")
+
+    def test_a_whole_read_that_a_deploy_cuts_is_an_error(self):
+        server = self.serve(*cut_reads.FLAGS)
+        cut_reads.fill(server)
+        here = ["--resolve", f"{HOST}:443:127.0.0.1"]
+        cut_reads.assert_all_fail(self, [f"https://{HOST}"], here, server.stop)
+
+    def test_the_official_live_client_skips_nothing_of_a_backlog_that_a_deploy_cuts(self):
+        server = self.serve(*cut_reads.FLAGS, is_kept=True)
+        cut_reads.fill(server)
+        script = [ROOT / "tests/editing/backlog.mjs", f"https://{HOST}/demo/long-json"]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        reader = self.enterContext(subprocess.Popen(["node", *script], text=True, **pipes))
+        self.addCleanup(reader.kill)
+        self.assertEqual(reader.stdout.readline(), "begun\n")
+        self.assertEqual(server.stop(), 0)
+        server.start()
+        reader.stdin.close()
+        self.assertEqual(reader.stdout.readline(), "failed with 0\n")
+        self.assertEqual(reader.stdout.readline(), f"has {cut_reads.MESSAGES}\n")
+        last = {"Content-Type": "application/json", "Stream-Closed": "true"}
+        self.assertEqual(server.ask("POST", "/demo/long-json", b"1", last).status, 204)
+        self.assertEqual(reader.stdout.read(), f"has {cut_reads.MESSAGES + 1}\n")
+        self.assertEqual(reader.wait(PATIENCE_SECONDS), 0)
 
     def test_an_upload_arrives_whole_and_one_too_large_gets_its_answer(self):
         self.serve()

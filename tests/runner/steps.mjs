@@ -1009,8 +1009,9 @@ const GROUPS = {
       needs: ["debug", "editors"],
       paths: [
         "tests/cache/test_cut_responses.py",
-        "tests/editing/restart.mjs",
+        /^tests\/editing\/(backlog|restart|this-machine)\.mjs$/,
         "tests/proxies/",
+        "tests/support/cut_reads.py",
         "tests/support/proxy.py",
         `${SERVER}/config/trusted_proxies`,
         `${SERVER}/net`,
@@ -1024,6 +1025,7 @@ const GROUPS = {
       needs: ["debug", "python_libraries"],
       paths: [
         "tests/stock/",
+        "tests/support/cut_reads.py",
         "tests/support/proxy.py",
         "tests/data/svelte",
         `${SERVER}/http/response/`,

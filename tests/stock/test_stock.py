@@ -22,7 +22,7 @@ import time
 import unittest
 import urllib.request
 
-from tests.support import network
+from tests.support import cut_reads, network
 from tests.support.proxy import UPSTREAM, Proxy, install_certificate, is_installed
 from tests.support.server import Server, eventually, temporary_folder
 
@@ -209,6 +209,11 @@ class StockClients(unittest.TestCase):
         for _ in range(LIVE_EDITS):
             self.write_until(self.written + 1)
             self.await_readers(what)
+
+    def test_a_whole_read_that_a_crash_cuts_is_an_error_on_each_route(self):
+        cut_reads.fill(self.server)
+        origins = [url.removesuffix(STREAM) for url in self.start_proxies().values()]
+        cut_reads.assert_all_fail(self, origins, [], self.server.kill)
 
     def test_each_client_ends_with_the_recorded_text_on_each_route(self):
         snapshot = json.dumps(apply("", self.edits[:IN_SNAPSHOT]))
