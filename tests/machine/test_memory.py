@@ -39,6 +39,23 @@ class Memory(unittest.TestCase):
             self.assertEqual(group.kills(), 0)
             self.assertEqual(server.stop(), 0)
 
+    def test_a_malformed_body_is_refused_within_the_limit(self):
+        server = self.enterContext(Server.temporary("--memory=256MiB"))
+        # An error that quotes it would need six bytes for each.
+        text = b'"' + b"\x7f" * (LONGEST - MIB) + b'"'
+        for body in [
+            b"{%s:1}",
+            b'{"appends":%s}',
+            b'{"appends":[%s]}',
+            b'{"appends":[],"atomic":%s}',
+            b'{"appends":[{"stream":"a","create":%s}]}',
+            b'{"appends":[{"stream":"a","create":{"ttl_seconds":%s}}]}',
+            b'{"appends":[{"stream":"a","producer":{"seq":%s}}]}',
+        ]:
+            answer = server.ask("POST", "/-/append/demo", body % text)
+            self.assertEqual(answer.status, 400, body)
+            self.assertLess(server.memory_peak(), 256 * MIB, body)
+
     def test_a_group_limits_the_streams_together_with_the_other_state(self):
         group = MemoryGroup.make("headwater-state", 64 * MIB)
         if group is None:

@@ -27,7 +27,6 @@ use crate::failure::{Exit, Failure};
 use crate::output::screen::ColorChoice;
 use crate::settings::ServeArgs;
 use crate::settings::level::Change;
-use crate::text::hide_link_tokens;
 
 /// The parsed command line, without the file.
 pub(crate) struct CommandLine {
@@ -75,7 +74,7 @@ impl CommandLine {
             }
             Err(error) => without_needs(&arguments, &error).unwrap_or_else(|| {
                 let error = naming_its_variable(error, &arguments);
-                without_link_tokens(explaining_follow(error, &arguments)).exit()
+                without_tokens(explaining_follow(error, &arguments)).exit()
             }),
         };
         Self { arguments, matches, owner: Owner::Headwater }
@@ -235,9 +234,9 @@ fn explaining_follow(mut error: clap::Error, arguments: &[OsString]) -> clap::Er
 }
 
 /// clap quotes the argument that it refuses.
-fn without_link_tokens(error: clap::Error) -> clap::Error {
+fn without_tokens(error: clap::Error) -> clap::Error {
     let text = error.to_string();
-    let hidden = hide_link_tokens(&text);
+    let hidden = headwater_server::redact_tokens(&text);
     if hidden == text || !error.use_stderr() {
         return error;
     }

@@ -1,24 +1,7 @@
-//! Escapes untrusted text for terminals, hides tokens in it, and finds where its characters end.
+//! Escapes untrusted text for terminals, and finds where its characters end.
 
 /// The beginning of the token of a signed link.
 pub(crate) const LINK_PREFIX: &str = "hwl_";
-/// The signature alone has this many characters. A shorter word is a name, and not a token.
-const LINK_TOKEN_LEN_MIN: usize = 43;
-
-/// `text` without the tokens of signed links. Unlike other credentials they are parts of URLs,
-/// which errors quote.
-pub(crate) fn hide_link_tokens(text: &str) -> String {
-    let is_of_token = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    let mut out = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once(LINK_PREFIX) {
-        rest = after.trim_start_matches(is_of_token);
-        let word = &after[..after.len() - rest.len()];
-        let shown = if word.len() < LINK_TOKEN_LEN_MIN { word } else { "REDACTED" };
-        out.extend([before, LINK_PREFIX, shown]);
-    }
-    out + rest
-}
 
 /// `text` with control characters escaped.
 pub(crate) fn printable(text: &str) -> String {

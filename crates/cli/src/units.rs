@@ -19,9 +19,10 @@ pub(crate) struct DurationArg(pub(crate) Duration);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ttl(pub(crate) u64);
 
-const SPAN_EXPECTED: &str = "expected a whole number of ms, s, m, h or d, like 500ms or 30s";
-const TTL_EXPECTED: &str =
-    "expected whole seconds, like 3600, or a number of s, m, h or d, like 1h";
+const SPAN_EXPECTED: &str = "expected a whole number of days (d), hours (h), minutes (m), \
+    seconds (s) or milliseconds (ms), like 30s";
+const TTL_EXPECTED: &str = "expected whole seconds, like 3600, or a number of days (d), \
+    hours (h), minutes (m) or seconds (s), like 1h";
 
 impl FromStr for SizeArg {
     type Err = &'static str;

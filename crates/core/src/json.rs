@@ -18,9 +18,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use smallvec::SmallVec;
 
 use crate::ids::{Record, WallTime};
+pub(crate) use equal::equal;
 pub use raw::RawJson;
 use scan::Scan;
 
+pub mod bounded;
+mod equal;
 mod raw;
 mod scan;
 pub mod state_offsets;

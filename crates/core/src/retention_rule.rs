@@ -23,13 +23,17 @@ pub struct RetentionRule {
     pub max_unacked_age: Option<NonZeroU64>,
 }
 
+/// The units are spelled out, since `12m` could be taken for a year.
+const DURATION_EXAMPLE: &str = "30d (d for days, h for hours, m for minutes, s for seconds or ms \
+    for milliseconds; give months and years in days)";
+
 /// The name, the units and an example of each directive, in the order of [`RetentionRule::values`].
 const DIRECTIVES: [(&str, Units, &str); 5] = [
-    ("max-age", DURATIONS, "7d (ms, s, m, h or d)"),
+    ("max-age", DURATIONS, DURATION_EXAMPLE),
     ("max-bytes", SIZES, "1GiB (bytes, KiB, MiB, GiB or TiB)"),
     ("max-messages", COUNTS, "1000"),
-    ("delete-after", DURATIONS, "30d (ms, s, m, h or d)"),
-    ("max-unacked-age", DURATIONS, "30d (ms, s, m, h or d)"),
+    ("delete-after", DURATIONS, DURATION_EXAMPLE),
+    ("max-unacked-age", DURATIONS, DURATION_EXAMPLE),
 ];
 
 impl RetentionRule {
@@ -129,6 +133,14 @@ mod tests {
             max-age=999999999999999d|max-unacked-age=1d|max-age=7d,max-unacked-age=7d";
         for rule in rules.split('|') {
             assert!(RetentionRule::parse(rule).is_err(), "{rule}");
+        }
+    }
+
+    #[test]
+    fn the_refusal_of_a_duration_spells_out_the_units() {
+        for rule in ["max-age=12M", "delete-after=1y", "max-unacked-age=2w"] {
+            let detail = RetentionRule::parse(rule).unwrap_err().detail;
+            assert!(detail.contains("m for minutes") && detail.contains("d for days"), "{detail}");
         }
     }
 

@@ -31,6 +31,7 @@ mod run;
 pub use common::certificates::{BadCertificate, acme, beside, check_certificate, self_signed};
 pub use common::{limits, text_file};
 pub use config::memory::MemoryPlan;
+pub use headwater_core::access::redact_tokens;
 pub use headwater_core::audit_log::escape_controls;
 pub use headwater_core::json::split as json_messages;
 pub use headwater_core::units;

@@ -12,8 +12,8 @@ use serde_json::Value;
 
 use crate::failure::{Failure, Outcome};
 use crate::output::escape::{Escaper, escape};
+use crate::text::escape_bidi;
 pub(crate) use crate::text::printable;
-use crate::text::{escape_bidi, hide_link_tokens};
 
 /// When to use colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -109,7 +109,7 @@ pub(crate) fn say(text: impl fmt::Display) {
 
 /// Text for stderr, which can have names and words of the server.
 pub(crate) fn escape_message(text: &str) -> String {
-    escape(escape_bidi(&hide_link_tokens(text)).as_bytes())
+    escape(escape_bidi(&headwater_server::redact_tokens(text)).as_bytes())
 }
 
 /// In a server, the log writes the text, so that the caller never waits.

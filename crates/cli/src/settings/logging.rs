@@ -1,6 +1,7 @@
 //! Settings and start of the server's log, which goes to stderr.
 
 mod repeats;
+mod safe_lines;
 
 use derive_more::Display;
 use headwater_os::log;
@@ -11,6 +12,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use self::repeats::{EventFields, Repeats};
+use self::safe_lines::{SafeFields, SafeLines};
 use crate::output::screen::{Screen, say};
 
 /// The earlier names of crates, which filters may still use, and their current names.
@@ -65,19 +67,20 @@ enum Format {
 /// Starts the log. A separate thread writes it to stderr.
 pub(crate) fn start(args: &LogArgs, screen: Screen) {
     let filter = args.log_level.0.clone();
-    let lines = log::start();
+    let sink = log::start();
     let lines = tracing_subscriber::fmt()
         .with_max_level(Level::TRACE)
-        .with_writer(move || lines)
         // The library would print its own errors, and panic if printing fails.
         .log_internal_errors(false);
     match args.log_format {
         Format::Text => {
-            let lines = lines.with_ansi(screen.stderr_colour());
+            let lines = lines.with_ansi(screen.stderr_colour()).fmt_fields(SafeFields);
+            let lines = lines.with_writer(move || sink);
             lines.finish().with(filter).with(Repeats::start()).init();
         }
         Format::Json => {
             let lines = lines.json().flatten_event(true).with_span_list(false);
+            let lines = lines.with_writer(move || SafeLines(sink));
             lines.finish().with(filter).with(Repeats::start()).init();
         }
     }

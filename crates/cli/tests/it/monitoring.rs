@@ -137,6 +137,21 @@ fn the_access_log_has_a_line_for_each_request_and_no_secret() {
 }
 
 #[test]
+fn no_format_of_the_log_has_a_clients_token_or_control_characters() {
+    const SECRET: &str = "vlBC_xeQ8wskEwcJpLvwOMFhzgZa7Eqj8E6eItOF6v8";
+    let key = format!("hw_5d4fc321400b1454_{SECRET}");
+    for format in ["--log-format=text", "--log-format=json"] {
+        let directory = Directory::new();
+        let server = Server::start(&directory, &["--access-log", "--log-level=info", format]);
+        ask(&server, &format!("/demo/{key}?t={key}"), &format!("X-Request-Id: {key}\r\n"));
+        ask(&server, "/demo/é\u{9b}\u{2028}\u{202e}", "");
+        let log = server.stop().stderr;
+        assert!(log.contains("/demo/hw_REDACTED?t=hw_REDACTED") && !log.contains(SECRET), "{log}");
+        assert!(log.contains(r"/demo/é\u009b\u2028\u202e"), "{log}");
+    }
+}
+
+#[test]
 fn a_failure_is_logged_with_the_ids_of_its_request() {
     let directory = Directory::new();
     // More room is to be left than any disk has.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::fake::answer;
 use crate::support::{
-    DEMO, Directory, Run, Server, bearer, eventually, exchange, json, lines, mock_listener,
+    DEMO, Directory, Run, Server, bearer, eventually, json, lines, mock_listener,
 };
 
 /// A subscription, and the flags of all its commands.
@@ -166,66 +166,4 @@ fn seek_moves_one_or_all_cursors_and_workers_see_discarded_and_skipped_streams()
     server.run(&["delete", "demo/order-2"]).ok();
     let acked = json(&mail.with_wake("ack", &claim.ok(), &["--json"]).ok());
     assert!(acked["acks"] == 1 && acked["skipped"][0] == "order-2", "{acked}");
-}
-
-/// The lines of the log about streams with the segment `__ds`.
-fn reserved_segment_warnings(server: Server) -> Vec<String> {
-    let log = server.stop().stderr;
-    assert!(!log.contains('\u{1b}'), "{log}");
-    let warnings = log.lines().filter(|line| line.contains("with the path segment __ds"));
-    warnings.map(str::to_owned).collect()
-}
-
-#[test]
-fn each_way_to_create_a_stream_warns_of_the_segment_ds() {
-    let directory = Directory::new();
-    let server = Server::start(&directory, &[]);
-    let appends = r#"{"appends":[{"stream":"app/__ds/many","messages":[1],"create":true}]}"#;
-    for (method, path, header, body, status) in [
-        ("PUT", "/v1/stream/app/__ds/subscriptions/x", "", r#"{"type":"pull-wake"}"#, 201),
-        ("PUT", "/v1/stream/app/__ds/subscriptions/x", "", "", 200),
-        ("PUT", "/v1/stream/app/a__ds/__dsl", "", "", 201),
-        ("PUT", "/v1/stream/app/__ds/refused", "Stream-TTL: soon\r\n", "", 400),
-        (
-            "PUT",
-            "/v1/stream/app/__ds",
-            "Stream-Forked-From: /v1/stream/app/a__ds/__dsl\r\n",
-            "",
-            201,
-        ),
-        ("POST", "/-/append", "", appends, 200),
-        ("PUT", "/v1/stream/app%2F__ds%2F%1B%0Aforged", "", "", 201),
-    ] {
-        let length = body.len();
-        let headers =
-            format!("Content-Type: application/json\r\nContent-Length: {length}\r\n{header}");
-        let head = format!("{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close");
-        let response = exchange(&server, &format!("{head}\r\n{headers}\r\n{body}"));
-        assert!(response.starts_with(&format!("HTTP/1.1 {status}")), "{path}: {response}");
-    }
-    let warnings = reserved_segment_warnings(server);
-    let streams: Vec<_> = warnings.iter().filter_map(|line| line.split("stream=").nth(1)).collect();
-    let expected = [
-        r#""/app/__ds/subscriptions/x""#,
-        r#""/app/__ds""#,
-        r#""/app/__ds/many""#,
-        r#""/app/__ds/\u{1b}\nforged""#,
-    ];
-    assert_eq!(streams, expected);
-    assert!(warnings[0].contains("base URL has an extra segment"), "{warnings:?}");
-}
-
-#[test]
-fn many_streams_with_the_segment_ds_get_few_warnings() {
-    let directory = Directory::new();
-    let server = Server::start(&directory, &[]);
-    let create =
-        |number| serde_json::json!({ "stream": format!("a/__ds/{number}"), "create": true });
-    let appends: Vec<_> = (0..100).map(create).collect();
-    let body = serde_json::json!({ "appends": appends }).to_string();
-    let head = "POST /-/append HTTP/1.1\r\nHost: localhost\r\nConnection: close";
-    let headers = format!("Content-Type: application/json\r\nContent-Length: {}", body.len());
-    let response = exchange(&server, &format!("{head}\r\n{headers}\r\n\r\n{body}"));
-    assert_eq!(response.matches(r#""status":201"#).count(), 100, "{response}");
-    assert_eq!(reserved_segment_warnings(server).len(), 10);
 }

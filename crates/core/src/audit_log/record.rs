@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::AuditStream;
-use crate::access::KeyId;
+use crate::access::{KeyId, redact_tokens};
 use crate::ids::{BucketId, StreamName, WallTime};
 use crate::lifetime::rfc3339;
 use crate::wire::path::Target;
@@ -197,7 +197,8 @@ impl AuditRecord {
 
 impl Members<'_> {
     fn to_json(&self) -> String {
-        escape_controls(&serde_json::to_string(self).expect("all keys of a record are strings"))
+        let json = serde_json::to_string(self).expect("all keys of a record are strings");
+        escape_controls(&redact_tokens(&json))
     }
 }
 
@@ -207,12 +208,13 @@ pub fn stream_digest(name: &StreamName) -> String {
     blake3::hash(name.key().as_bytes()).to_hex()[..32].to_owned()
 }
 
-/// The same JSON value, with `\u` escapes for the characters that JSON allows in strings, but that
-/// control a terminal, end a line or change the direction of writing.
-pub fn escape_controls(json: &str) -> String {
-    let mut escaped = String::with_capacity(json.len());
-    for c in json.chars() {
-        if matches!(c, '\u{7f}'..='\u{9f}' | '\u{61c}' | '\u{200e}' | '\u{200f}')
+/// A line with `\u` escapes for the characters that control a terminal, end a line or change the
+/// direction of writing. JSON without white space keeps its value.
+pub fn escape_controls(line: &str) -> String {
+    let mut escaped = String::with_capacity(line.len());
+    for c in line.chars() {
+        if c.is_control()
+            || matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}')
             || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
         {
             let _infallible = write!(escaped, "\\u{:04x}", u32::from(c)).is_ok();

@@ -30,12 +30,6 @@ pub(crate) fn is_empty(object: &[u8]) -> bool {
     object.iter().filter(|byte| !byte.is_ascii_whitespace()).eq(b"{}")
 }
 
-/// Whether two JSON objects are equal.
-pub(crate) fn equal(one: &[u8], other: &[u8]) -> bool {
-    let read = serde_json::from_slice::<serde_json::Value>;
-    one == other || matches!((read(one), read(other)), (Ok(one), Ok(other)) if one == other)
-}
-
 impl State {
     pub(crate) fn apply_attributes(
         &mut self,

@@ -10,7 +10,8 @@ use crate::content::{ContentType, Mode};
 use crate::decision::{Body, CreateReceipt, Data, Decision, Logged, Receipt, Undecided};
 use crate::entry::{Appended, Created, Effects, Entry};
 use crate::ids::{Boundary, Offset, Record, RecordRange, StreamId, StreamName};
-use crate::json::Messages;
+use crate::invalid::{Invalid, code};
+use crate::json::{self, Messages};
 use crate::lifetime::Lifetime;
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
@@ -105,6 +106,7 @@ impl Create {
             Some(expired) => group = delete::end(view, expired)?,
             None => {}
         }
+        self.check_name().map_err(Refusal::from)?;
         let bucket = self.name.bucket();
         let default_rule = view.shard(bucket.shard())?.bucket(&bucket)?.default_rule;
         let inherited = match &self.fork {
@@ -125,6 +127,20 @@ impl Create {
         let rule = self.settings.rule.unwrap_or(default_rule).non_empty();
         group.extend(rule.map(|rule| Entry::RuleSet { id, rule }.into()));
         Ok(Decision::Write(group, Receipt::Created(receipt)))
+    }
+
+    /// The official clients put subscriptions at `__ds/subscriptions/…` below their base URL. If
+    /// that URL is longer than `/v1/stream`, their request would create a stream, and never wake
+    /// anybody. A copy may have such a name, since its source has.
+    fn check_name(&self) -> Result<(), Invalid> {
+        let is_subscription =
+            self.name.bucket_str().is_empty() && self.name.key().contains("/__ds/subscriptions/");
+        if !is_subscription || self.properties != Properties::default() {
+            return Ok(());
+        }
+        let detail = "a new stream's path must not contain /__ds/subscriptions/. To create a \
+            subscription, let the client's base URL end with /v1/stream, without a service id";
+        Err(Invalid::new(code::INVALID_STREAM_ID, detail))
     }
 
     /// Decides for an existing stream. A create never changes one.
@@ -180,7 +196,7 @@ impl Create {
             ("Stream-Retention", rule.is_none_or(|asked| asked == stream.rule())),
             (
                 "Stream-Attrs",
-                asked_attributes.as_ref().is_none_or(|asked| attributes::equal(asked, attributes)),
+                asked_attributes.as_ref().is_none_or(|asked| json::equal(asked, attributes)),
             ),
         ];
         match parts.into_iter().find(|(_, same)| !same) {
@@ -299,7 +315,7 @@ impl Create {
         match &self.body {
             Body::Empty => Ok(Messages::default()),
             Body::Message(bytes) if content.mode() == Mode::Json => {
-                crate::json::split(bytes).map_err(Refusal::Json)
+                json::split(bytes).map_err(Refusal::Json)
             }
             Body::Message(bytes) => Ok(Messages::one(bytes.clone())),
             Body::Frames(messages) => Ok(messages.clone()),

@@ -3,6 +3,7 @@
 use serde_json::{Map, Value};
 
 use crate::invalid::{Invalid, code, shown};
+use crate::json::bounded;
 use crate::limits::{BucketLimits, Limit, LimitChanges};
 
 /// The members of a response that are not limits. They are ignored in a request, so that a client
@@ -11,7 +12,7 @@ const READ_ONLY: [&str; 2] = ["bucket_id", "defaults"];
 
 /// Parses the body of `PUT` or `PATCH`.
 pub fn parse(body: &[u8]) -> Result<LimitChanges, Invalid> {
-    let members: Map<String, Value> = serde_json::from_slice(body).map_err(|_error| {
+    let members: Map<String, Value> = bounded::from_slice(body).map_err(|_error| {
         invalid(r#"the body must be a JSON object, such as {"max_streams":1000}"#.into())
     })?;
     let limits = members.iter().filter(|(name, _)| !READ_ONLY.contains(&name.as_str()));

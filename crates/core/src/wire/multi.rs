@@ -17,6 +17,7 @@ pub use self::append::{parse_append, parse_framed_append};
 pub use self::read::{StreamRead, live, parse_read, shares};
 use crate::ids::{BucketId, StreamName};
 use crate::invalid::{Invalid, code, shown};
+use crate::json::bounded;
 use crate::wire::problem::Problem;
 
 /// The most appends, or streams to read, in one request.
@@ -109,7 +110,7 @@ fn request<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Box<Problem>> {
     if !text.trim_ascii_start().starts_with('{') {
         return Err(invalid("the body must be a JSON object"));
     }
-    serde_json::from_str(text).map_err(|error| invalid(message(&error)))
+    bounded::from_str(text).map_err(|error| invalid(message(&error)))
 }
 
 fn message(error: &serde_json::Error) -> String {

@@ -23,6 +23,11 @@ mod tests;
 /// The maximum number of entries on a page of a listing, and the default of `limit`.
 pub const LISTING_LIMIT_MAX: u32 = 1_000;
 
+/// The Unix milliseconds of 1973 and of the end of 9999. Outside of them, a number other than 0 is
+/// a time in another unit, which would select all messages or none.
+const TIME_MS_MIN: u64 = 100_000_000_000;
+const TIME_MS_MAX: u64 = 253_402_300_799_999;
+
 /// The value of `live` with which a read of a stream is like one without it.
 const NOT_LIVE: &str = "false";
 
@@ -416,8 +421,14 @@ fn positive(name: &'static str, text: &str) -> Result<u64, Invalid> {
 
 /// Parses Unix milliseconds, or RFC 3339. A zone's `+` arrives as a space if it is not encoded.
 pub(crate) fn time(name: &'static str, text: &str) -> Result<WallTime, Invalid> {
-    let time = decimal(text).map(WallTime).or_else(|| parse_rfc3339(&text.replace(' ', "+")));
-    time.ok_or_else(|| malformed(name, "Unix milliseconds, or like 2026-03-01T14:30:00Z", text))
+    let refused = |expected| malformed(name, expected, text);
+    match decimal(text) {
+        Some(ms @ (0 | TIME_MS_MIN..=TIME_MS_MAX)) => Ok(WallTime(ms)),
+        Some(..TIME_MS_MIN) => Err(refused("Unix milliseconds, not seconds")),
+        Some(_) => Err(refused("Unix milliseconds, not microseconds or nanoseconds")),
+        None => parse_rfc3339(&text.replace(' ', "+"))
+            .ok_or_else(|| refused("Unix milliseconds, or like 2026-03-01T14:30:00Z")),
+    }
 }
 
 pub(crate) fn malformed(name: &'static str, expected: &str, got: &str) -> Invalid {

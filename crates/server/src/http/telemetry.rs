@@ -3,8 +3,8 @@
 pub(crate) mod access_log;
 #[cfg_attr(not(feature = "otel"), path = "telemetry/otel/none.rs")]
 pub(super) mod otel;
+pub(crate) mod redaction;
 pub(crate) mod refusal;
-mod reserved_segment;
 
 use std::sync::Arc;
 
@@ -12,8 +12,6 @@ use headwater_core::command::{BodySize, Receipt};
 use headwater_core::ids::StreamName;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::path::{self, Resource, Surface};
-use headwater_engine::WarningLimit;
-use parking_lot::Mutex;
 
 use self::otel::Traces;
 use crate::common::metrics::busiest::Traffic;
@@ -25,13 +23,11 @@ pub(crate) struct Telemetry {
     metrics: Arc<Metrics>,
     worker: Arc<WorkerMetrics>,
     traces: Traces,
-    /// Shared by all workers.
-    reserved_segments: Arc<Mutex<WarningLimit>>,
 }
 
 impl Telemetry {
     pub(crate) fn new(metrics: Arc<Metrics>, traces: Traces) -> Self {
-        Self { worker: metrics.for_worker(), metrics, traces, reserved_segments: Arc::default() }
+        Self { worker: metrics.for_worker(), metrics, traces }
     }
 
     pub(crate) fn for_worker(&self) -> Self {

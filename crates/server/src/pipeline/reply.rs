@@ -23,7 +23,7 @@ use crate::http::request::client::client;
 use crate::http::request::ids::{RequestIds, X_REQUEST_ID, given, new_request_id};
 use crate::http::response::failure::explain_weak_tag;
 use crate::http::response::respond::CLOSE;
-use crate::http::telemetry::{access_log, refusal};
+use crate::http::telemetry::{access_log, redaction, refusal};
 use crate::http::{Body, Failure, HandlerResult, Reply, RequestBody, respond};
 
 impl App {
@@ -94,9 +94,8 @@ impl App {
             access_log::log(&self.config, head, ids, route, sender.as_ref(), reply, took);
         }
         let id = ids.as_ref().map(|ids| ids.request_id.as_str());
-        let client = || client(&self.config, head);
         let template = || table::template(head.uri.path());
-        self.telemetry.traces().answered(head, status, took, id, client, template);
+        self.telemetry.traces().answered(&self.config, head, status, took, id, template);
     }
 
     /// Turns a failure into a response and records it. Internal errors are also logged, and all
@@ -118,7 +117,8 @@ impl App {
         explain_weak_tag(head, &mut problem);
         debug_assert_eq!(openapi::undescribed(None, &headers), None, "a refusal's header");
         self.telemetry.worker().refused(problem.code, respond::is_limit(&problem));
-        let refused = refusal::describe(head, &problem, self.telemetry.metrics().now_ms());
+        let refused =
+            refusal::describe(&self.config, head, &problem, self.telemetry.metrics().now_ms());
         if self.config.dev.is_some() && fault.is_none() {
             refusal::log(&refused);
         }
@@ -127,7 +127,7 @@ impl App {
             let ids = ids.insert(RequestIds::of_request(head));
             let RequestIds { request_id, trace_id } = &*ids;
             if let Some(fault) = fault {
-                let (code, path) = (problem.code, access_log::redacted(&head.uri));
+                let (code, path) = (problem.code, redaction::target(&self.config, &head.uri));
                 let client = client(&self.config, head)
                     .map(|client| tracing::field::display(client.address));
                 tracing::error!(

@@ -126,3 +126,12 @@ fn non_ascii_stream_attrs_is_400_and_suggests_the_json_escape() {
     create(r#"{"a":"\u00e9"}"#).expect(201);
     assert_eq!(server.send(get("/demo/a/attrs")).value()["a"], "é");
 }
+
+#[test]
+fn a_repeated_create_compares_attributes_exactly() {
+    let server = Headwater::start();
+    let create = |json| server.send(put("/demo/a").header("Stream-Attrs", json));
+    create(r#"{"$serde_json::private::RawValue":1,"id":123456789012345678901}"#).expect(201);
+    create(r#"{"id": 123456789012345678901, "$serde_json::private::RawValue": 1}"#).expect(200);
+    create(r#"{"$serde_json::private::RawValue":1,"id":123456789012345678902}"#).expect(409);
+}

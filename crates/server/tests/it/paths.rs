@@ -97,6 +97,26 @@ fn an_unknown_sub_resource_is_404_even_on_a_stream_that_exists() {
 }
 
 #[test]
+fn a_subscription_below_a_service_id_creates_no_stream_but_a_copy_keeps_such_a_name() {
+    let server = Headwater::start();
+    let path = "/v1/stream/service/__ds/subscriptions/a";
+    let subscribe = put(path).json(r#"{"type":"pull-wake"}"#);
+    let problem = server.send(subscribe.clone()).problem(400, "INVALID_STREAM_ID").value();
+    assert!(problem["detail"].as_str().unwrap().contains("service id"), "{problem}");
+    server.create("/v1/stream/source", "application/json", "");
+    let fork = put(path).header("Stream-Forked-From", "/v1/stream/source");
+    server.send(fork).problem(400, "INVALID_STREAM_ID");
+    let appends = r#"{"appends":[{"stream":"service/__ds/subscriptions/a","create":true}]}"#;
+    let results = server.send(post("/-/append").json(appends)).value();
+    assert_eq!(results["results"][0]["code"], "INVALID_STREAM_ID");
+
+    server.send(put(path).json("").header("Stream-Copy-Of", "another-server")).expect(201);
+    server.send(subscribe).expect(200);
+    server.append(path, "application/json", "1");
+    assert_eq!(server.send(get(path)).text(), "[1]");
+}
+
+#[test]
 fn the_base_surface_has_rules_of_its_own() {
     let server = Headwater::start();
     let longest = "x".repeat(1024);

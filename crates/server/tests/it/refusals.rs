@@ -52,6 +52,9 @@ fn the_list_has_no_credential_wherever_the_client_has_put_it() {
     }
     let list = server.send(bearer(get("/-/refusals"), ROOT)).expect(200);
     assert_eq!(list.value()["refusals"].as_array().unwrap().len(), count);
+    let top = server.send(bearer(get("/-/top"), ROOT)).expect(200);
+    assert!(!top.text().contains(&key[20..]), "{}", top.text());
+    assert!(!top.text().contains(&link[link.len() - 20..]), "{}", top.text());
     for secret in [ROOT, &key, &link, password] {
         assert!(!list.text().contains(&secret[..12]), "{}", list.text());
     }

@@ -123,7 +123,14 @@ fn since_needs_a_time_and_a_json_stream() {
     server.create("/demo/a", JSON, "1");
     server.create("/demo/text", "text/plain", "x");
     server.send(get("/demo/text?since=0")).problem(400, "RECORDS_NEED_JSON");
-    for query in ["since=", "since=-1", "since=15m", "since=2026-01-01", "since=1&offset=-1"] {
+    for query in [
+        "since=",
+        "since=-1",
+        "since=15m",
+        "since=1767225600",
+        "since=2026-01-01",
+        "since=1&offset=-1",
+    ] {
         server.send(get(format!("/demo/a?{query}"))).problem(400, "INVALID_QUERY");
     }
 }

@@ -195,7 +195,7 @@ impl Element<'_> {
         match self.create.map(|RawJson(text)| text) {
             None | Some("false") => Ok(None),
             Some("true") => Ok(Some(NewStream::default())),
-            Some(text) => match serde_json::from_str::<Configuration<'_>>(text) {
+            Some(text) => match json::bounded::from_str::<Configuration<'_>>(text) {
                 Ok(configuration) => configuration.new_stream().map(Some),
                 Err(error) => Err(bad(format!("in create, {}", message(&error)))),
             },

@@ -97,12 +97,26 @@ fn each_form_of_start_position_is_parsed() {
         ("record=now", ReadStart::RecordNow),
         ("tail_records=0", ReadStart::TailRecords(0)),
         ("tail_records=10", ReadStart::TailRecords(10)),
-        ("since=1500", ReadStart::Since(WallTime(1_500))),
+        ("since=0", ReadStart::Since(WallTime(0))),
+        ("since=1767225600500", ReadStart::Since(WallTime(1_767_225_600_500))),
         ("since=1970-01-01T00:00:01.5Z", ReadStart::Since(WallTime(1_500))),
         ("since=1970-01-01T01:00:01+01:00", ReadStart::Since(WallTime(1_000))),
         ("since=1970-01-01T01:00:01%2B01:00", ReadStart::Since(WallTime(1_000))),
     ] {
         assert_eq!(read(raw).map(|query| query.start), Ok(Some(start)), "{raw}");
+    }
+}
+
+#[test]
+fn a_time_in_another_unit_is_refused_with_the_name_of_that_unit() {
+    for (since, unit) in [
+        ("1767225600", "not seconds"),
+        ("1767225600000000", "not microseconds"),
+        ("1767225600000000000", "nanoseconds"),
+    ] {
+        let Invalid { code, detail } = read(&format!("since={since}")).unwrap_err();
+        assert_eq!(code, code::INVALID_QUERY);
+        assert!(detail.contains("Unix milliseconds") && detail.contains(unit), "{detail}");
     }
 }
 

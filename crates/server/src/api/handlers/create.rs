@@ -99,9 +99,6 @@ pub(crate) async fn create(
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
             Outcome::Accepted(receipt) => {
-                if receipt.fresh {
-                    app.telemetry.report_reserved_segment(&stream_ref.name);
-                }
                 return reply(owner, &app.config, head, &stream_ref, receipt).await;
             }
         }

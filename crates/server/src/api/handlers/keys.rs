@@ -6,6 +6,7 @@ use std::time::Duration;
 use headwater_core::access::{Key, KeyId, LABEL_BYTES_MAX, Scopes, is_over};
 use headwater_core::command::Command;
 use headwater_core::ids::WallTime;
+use headwater_core::json::bounded;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::wire::query::ListingQuery;
@@ -135,7 +136,7 @@ struct CreateKeyRequest {
 
 impl CreateKeyRequest {
     fn read(body: &[u8]) -> Result<Self, Failure> {
-        let members: Map<String, Value> = serde_json::from_slice(body).map_err(|_error| {
+        let members: Map<String, Value> = bounded::from_slice(body).map_err(|_error| {
             bad("the body must be a JSON object with scopes, a list of strings")
         })?;
         let mut wanted = Self::default();

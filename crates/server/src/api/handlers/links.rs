@@ -1,8 +1,10 @@
 //! `POST /-/links`: signs a link with the key of the request, for clients that cannot sign
-//! themselves. Nothing is stored.
+//! themselves. Nothing is stored, not even an audit record: each chat that is opened signs a link,
+//! and would wait for a commit.
 
 use headwater_core::access::{Action, Subject};
 use headwater_core::invalid::{Invalid, code};
+use headwater_core::json::bounded;
 use headwater_core::wire::path::{self, Resource, Target};
 use http::StatusCode;
 use serde::Deserialize;
@@ -31,7 +33,7 @@ struct LinkRequest {
 
 pub(crate) async fn sign(owner: &OwnerHandle, Call { app, head, body }: Call<'_>) -> HandlerResult {
     let taken = app.bodies.take(body, BODY_MAX).await?;
-    let request: LinkRequest = serde_json::from_slice(&taken.bytes).map_err(|_malformed| {
+    let request: LinkRequest = bounded::from_slice(&taken.bytes).map_err(|_malformed| {
         invalid("the body must be a JSON object with path, and may have expires_in_seconds")
     })?;
     let Ok(Target::Stream { surface, name, resource: Resource::Stream }) =

@@ -253,11 +253,7 @@ fn report<'a>(
         let failure = match failure.is_none().then(|| decided.next()) {
             None => failure,
             Some(Some((sent, Ok(receipt)))) => {
-                let accepted = Accepted::of(&typed_receipt(receipt)?, sent);
-                if accepted.status == StatusCode::CREATED {
-                    telemetry.report_reserved_segment(&sent.name);
-                }
-                accepted.write(engine, &mut out);
+                Accepted::of(&typed_receipt(receipt)?, sent).write(engine, &mut out);
                 None
             }
             Some(Some((_, Err(refusal)))) => {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use headwater_core::ids::BucketId;
 use headwater_core::invalid::{Invalid, code};
+use headwater_core::json::bounded;
 use headwater_core::refusal::Refusal;
 use headwater_core::split::{BUCKETS_MAX, SplitStep};
 use headwater_core::values::{Split, SplitPhase};
@@ -168,7 +169,7 @@ async fn accepted(owner: &OwnerHandle, config: &Config, remarks: Remarks) -> Han
 
 async fn read(Call { app, body, .. }: &mut Call<'_>) -> Result<Request, Failure> {
     let taken = app.bodies.take(body, BODY_MAX).await?;
-    let body: SplitBody = serde_json::from_slice(&taken.bytes).map_err(|_malformed| {
+    let body: SplitBody = bounded::from_slice(&taken.bytes).map_err(|_malformed| {
         invalid(
             "the body must be a JSON object with target and buckets, and may have duplicate_keys \
              and allow_weaker_access",

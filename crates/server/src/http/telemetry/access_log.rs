@@ -1,23 +1,19 @@
 //! The access log: one line for each request, if it is on. Queries are logged unchanged, except
 //! that credentials are redacted.
 
-use std::borrow::Cow;
 use std::time::Duration;
 
+use http::StatusCode;
 use http::request::Parts;
-use http::{StatusCode, Uri};
 use http_body::Body as _;
-use percent_encoding::percent_decode_str;
 
+use super::redaction;
 use crate::auth::Principal;
 use crate::common::metrics::LatencyClass;
 use crate::config::Config;
 use crate::http::Reply;
 use crate::http::request::client::client;
 use crate::http::request::ids::RequestIds;
-
-/// The query parameter with the credential of a signed link.
-const SECRET: &str = "token";
 
 /// Long-polls without data are not logged. Waiting clients repeat them for ever, and they would be
 /// most of the lines.
@@ -39,7 +35,7 @@ pub(crate) fn log(
     tracing::info!(
         target: "headwater::access",
         method = head.method.as_str(),
-        path = %redacted(&head.uri),
+        path = %redaction::target(config, &head.uri),
         route,
         status = reply.status().as_u16(),
         // `None` for a streamed response.
@@ -52,41 +48,4 @@ pub(crate) fn log(
         trace_id,
         "request"
     );
-}
-
-/// Path and query, with credentials redacted.
-pub(crate) fn redacted(uri: &Uri) -> Cow<'_, str> {
-    let Some(query) = uri.query() else { return uri.path().into() };
-    let is_secret = |pair: &str| {
-        let name = pair.split('=').next().unwrap_or_default();
-        // The name may be percent-encoded.
-        let name = Cow::from(percent_decode_str(name));
-        name.eq_ignore_ascii_case(SECRET.as_bytes())
-    };
-    let pairs: Vec<&str> = query
-        .split('&')
-        .map(|pair| if is_secret(pair) { "token=REDACTED" } else { pair })
-        .collect();
-    format!("{}?{}", uri.path(), pairs.join("&")).into()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_token_parameter_is_redacted_in_any_spelling() {
-        for (target, shown) in [
-            ("/demo/a", "/demo/a"),
-            ("/demo/a?offset=-1", "/demo/a?offset=-1"),
-            ("/demo/a?token=hwl_x&live=sse", "/demo/a?token=REDACTED&live=sse"),
-            (
-                "/demo/a?live=sse&%74oke%6E=hwl_x&TOKEN=y",
-                "/demo/a?live=sse&token=REDACTED&token=REDACTED",
-            ),
-            ("/demo/a?tokens=3&%zz=%7", "/demo/a?tokens=3&%zz=%7"),
-        ] {
-            assert_eq!(redacted(&target.parse().unwrap()), shown);
-        }
-    }
 }

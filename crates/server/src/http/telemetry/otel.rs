@@ -16,6 +16,7 @@ mod collector;
 use std::sync::Arc;
 use std::time::Duration;
 
+use headwater_core::access::redact_tokens;
 use headwater_engine::clock;
 use http::request::Parts;
 use http::uri::Authority;
@@ -30,8 +31,9 @@ use opentelemetry_sdk::trace::{
 };
 
 use self::collector::{Collector, setting};
-use super::access_log::redacted;
-use crate::config::trusted_proxies::Client;
+use super::redaction;
+use crate::config::Config;
+use crate::http::request::client::client;
 use crate::http::request::ids;
 
 /// The longest text of a client that a span stores, in bytes, since many spans may be queued.
@@ -78,22 +80,21 @@ impl Traces {
     }
 
     /// Records a request when its response headers are ready, `took` after its own headers arrived.
-    /// `id` is its request id if the log mentions it, `client` the client, even behind proxies.
-    /// `route` is its path template.
+    /// `id` is its request id if the log mentions it, and `route` its path template.
     pub(crate) fn answered(
         &self,
+        config: &Config,
         head: &Parts,
         status: u16,
         took: Duration,
         id: Option<&str>,
-        client: impl FnOnce() -> Option<Client>,
         route: impl FnOnce() -> Option<String>,
     ) {
         if let Some(tracer) = &self.0
             && let Some(context) = tracer.sampling.take(head)
             && let Some(room) = tracer.collector.room()
         {
-            let mut span = tracer.span(head, context, took, client().as_ref(), route());
+            let mut span = tracer.span(config, head, context, took, route());
             add_response_attributes(&mut span, status, id);
             room.send(span);
         }
@@ -112,10 +113,10 @@ impl Tracer {
     /// The span of a request, with the attributes of the semantic conventions for HTTP servers.
     fn span(
         &self,
+        config: &Config,
         head: &Parts,
         context: TraceContext,
         took: Duration,
-        client: Option<&Client>,
         route: Option<String>,
     ) -> SpanData {
         let end_time = clock::wall_time();
@@ -126,12 +127,14 @@ impl Tracer {
         // Clients can send any method, but span names need low cardinality.
         let verb = if unknown_method.is_some() { "HTTP" } else { method };
         let field = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
-        let target = redacted(&head.uri);
+        let target = redaction::target(config, &head.uri);
         let (path, query) = match target.split_once('?') {
             Some((path, query)) => (path, Some(query)),
             None => (&*target, None),
         };
         // The address and scheme of the original client, not of a proxy.
+        let client = client(config, head);
+        let client = client.as_ref();
         let address = client.map(|client| client.address.to_string());
         let scheme = client.and_then(|client| client.scheme).unwrap_or(self.scheme);
         let asked = client.and_then(|client| client.host.as_deref());
@@ -185,8 +188,9 @@ fn add_response_attributes(span: &mut SpanData, status: u16, id: Option<&str>) {
     }
 }
 
-/// An attribute with a client's text, cut to [`TEXT_BYTES_MAX`].
+/// An attribute with a client's text, without tokens, and cut to [`TEXT_BYTES_MAX`].
 fn text(name: &'static str, value: &str) -> KeyValue {
+    let value = redact_tokens(value);
     KeyValue::new(name, value[..value.floor_char_boundary(TEXT_BYTES_MAX)].to_owned())
 }
 

@@ -2,13 +2,15 @@
 //! query and headers. A client can also put a credential into the path by mistake, or into a value
 //! that the detail quotes, so both are redacted.
 
-use headwater_core::access::KeyId;
+use headwater_core::access::{KeyId, TOKEN_PREFIXES};
 use headwater_core::wire::problem::Problem;
 use http::header;
 use http::request::Parts;
 
+use super::redaction;
 use crate::auth::link;
 use crate::common::metrics::refusals::RefusedRequest;
+use crate::config::Config;
 
 /// Longer texts are cut off.
 const METHOD_BYTES_MAX: usize = 16;
@@ -17,16 +19,18 @@ const DETAIL_BYTES_MAX: usize = 512;
 
 const REDACTED: &str = "[redacted]";
 
-/// How API keys, signed links, the tokens of wakes and JWTs begin.
-const TOKEN_PREFIXES: [&str; 4] = ["hw_", "hwl_", "hww_", "eyJ"];
-
 /// A shorter text is a name, or too small a part of a token to be of use.
 const TOKEN_BYTES_MIN: usize = 16;
 
 /// How many bytes identify the request's own credential, of which a detail may quote only a part.
 const OWN_PREFIX_BYTES: usize = 8;
 
-pub(crate) fn describe(head: &Parts, problem: &Problem, now_ms: u64) -> RefusedRequest {
+pub(crate) fn describe(
+    config: &Config,
+    head: &Parts,
+    problem: &Problem,
+    now_ms: u64,
+) -> RefusedRequest {
     let authorization = head.headers.get(header::AUTHORIZATION).and_then(|it| it.to_str().ok());
     let link = link::of_query(head.uri.query());
     let own = [authorization.and_then(|field| field.rsplit(' ').next()), link.as_deref()];
@@ -35,7 +39,7 @@ pub(crate) fn describe(head: &Parts, problem: &Problem, now_ms: u64) -> RefusedR
     let path = match head.uri.path().strip_prefix("/-/keys/") {
         // It may be the key in place of its id. The root key has no prefix.
         Some(id) if KeyId::parse(id).is_none() => format!("/-/keys/{REDACTED}"),
-        _ => redacted(head.uri.path(), PATH_BYTES_MAX, &prefixes),
+        _ => redaction::path(config, &redacted(head.uri.path(), PATH_BYTES_MAX, &prefixes)),
     };
     RefusedRequest {
         method: redacted(head.method.as_str(), METHOD_BYTES_MAX, &prefixes),

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 
-use crate::config::trusted_proxies::Client;
+use crate::config::Config;
 
 /// Does nothing.
 #[derive(Clone)]
@@ -29,11 +29,11 @@ impl Traces {
 
     pub(crate) fn answered(
         &self,
+        _: &Config,
         _: &Parts,
         _status: u16,
         _took: Duration,
         _id: Option<&str>,
-        _client: impl FnOnce() -> Option<Client>,
         _route: impl FnOnce() -> Option<String>,
     ) {
     }
