@@ -1,6 +1,7 @@
 //! Parses stream names and server URLs of the command line, and maps streams to URL paths.
 
 use std::convert::Infallible;
+use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
@@ -35,10 +36,12 @@ enum Surface {
 }
 
 /// The base URL of a server, without a trailing slash. It may have a path, as behind a proxy.
-#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[derive(Clone, PartialEq, Eq, Display)]
 #[display("{url}")]
 pub(crate) struct BaseUrl {
+    /// Without a user and a password, so that it can be printed.
     url: String,
+    with_user: String,
     /// The URL ended in `/v1/stream`, as base-protocol clients write it. Stream names without a
     /// prefix are then paths under it.
     is_of_base: bool,
@@ -146,7 +149,13 @@ impl Surface {
 impl BaseUrl {
     /// The server at `address`, without TLS.
     pub(crate) fn at(address: SocketAddr) -> Self {
-        Self { url: format!("http://{address}"), is_of_base: false }
+        let url = format!("http://{address}");
+        Self { with_user: url.clone(), url, is_of_base: false }
+    }
+
+    /// The URL for requests. It can have a password.
+    pub(crate) fn with_user(&self) -> &str {
+        &self.with_user
     }
 
     /// Whether stream names without a prefix are base-protocol paths, in no bucket.
@@ -176,6 +185,12 @@ impl BaseUrl {
     }
 }
 
+impl fmt::Debug for BaseUrl {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.url.fmt(formatter)
+    }
+}
+
 impl FromStr for BaseUrl {
     type Err = BadAddress;
 
@@ -188,7 +203,14 @@ impl FromStr for BaseUrl {
         let scheme_is_known = matches!(uri.scheme_str(), Some("http" | "https"));
         if scheme_is_known && uri.host().is_some_and(|h| !h.is_empty()) && uri.query().is_none() {
             let server = text.strip_suffix(Surface::Base.prefix());
-            Ok(Self { url: server.unwrap_or(text).to_owned(), is_of_base: server.is_some() })
+            let with_user = server.unwrap_or(text).to_owned();
+            let user = uri.authority().and_then(|it| it.as_str().rsplit_once('@'));
+            let user = user.map(|(user, _host)| format!("{user}@")).unwrap_or_default();
+            Ok(Self {
+                url: with_user.replacen(&user, "", 1),
+                with_user,
+                is_of_base: server.is_some(),
+            })
         } else {
             Err(expected)
         }
@@ -276,6 +298,14 @@ mod tests {
         for text in ["", "localhost:4437", "ftp://x", "http://", "http://x/?q=1", "http://a b"] {
             assert!(text.parse::<BaseUrl>().is_err(), "{text:?}");
         }
+    }
+
+    #[test]
+    fn only_requests_get_the_password_of_a_base_url() {
+        let url: BaseUrl = "http://ada:secret@localhost:4437/a@b/".parse().expect("a URL");
+        assert_eq!(url.with_user(), "http://ada:secret@localhost:4437/a@b");
+        assert_eq!(url.join("/x"), "http://localhost:4437/a@b/x");
+        assert!(!format!("{url} {url:?}").contains("secret"));
     }
 
     #[test]

@@ -26,7 +26,7 @@ pub(crate) mod upload;
 use std::fmt::Display;
 use std::sync::OnceLock;
 
-use headwater_client::{Headwater, escape, silence_write_warning};
+use headwater_client::{Headwater, escape};
 use http::Method;
 
 pub(crate) use self::call::Call;
@@ -61,17 +61,13 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(args: &ServerArgs) -> Result<Self, Failure> {
-        if args.no_write_warning {
-            silence_write_warning();
-        }
         let connections = Connections::default();
         let agent = connections.agent(args.config()?);
         // The package puts the token of a link into the query.
         let link_token = args.auth.as_deref().and_then(link::token_in);
-        let mut server = Headwater::new(&args.url.to_string(), link_token)
+        let mut server = Headwater::new(args.url.with_user(), link_token)
             .with_agent(agent)
-            .retry_for(args.timeout.0)
-            .strict_writes(args.strict_writes);
+            .retry_for(args.timeout.0);
         if let Some(value) = args.auth.as_ref().filter(|_| link_token.is_none()) {
             server = server.with_header("authorization", value);
         }

@@ -22,6 +22,7 @@ mod interrupt;
 mod json;
 mod output;
 mod parallel;
+mod passwords;
 mod platform;
 mod settings;
 mod source;

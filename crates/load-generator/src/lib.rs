@@ -92,7 +92,13 @@ enum Work {
 #[command(next_help_heading = "Server")]
 pub(crate) struct Common {
     /// Prefix of stream URLs: /v1/stream (the default for a URL without a path) or a bucket.
-    #[arg(long, env = "STREAM_URL", value_name = "URL", default_value = "http://127.0.0.1:4437")]
+    #[arg(
+        long,
+        env = "STREAM_URL",
+        hide_env_values = true,
+        value_name = "URL",
+        default_value = "http://127.0.0.1:4437"
+    )]
     url: ServerUrl,
 
     /// Value of the Authorization header, for example "Bearer TOKEN".

@@ -47,6 +47,8 @@ impl AsyncAnswer {
     pub(crate) fn spawn(stream: &AsyncStream, cancellation: Option<Cancellation>) -> Self {
         let (stream, ended) = (stream.with_incarnation(None), CancelOnDrop::default());
         let writer = AsyncWriter::new(&stream, None, Patience::Unlimited, Some(ended.0.clone()));
+        // The result says what has become of the tokens.
+        writer.dismiss_report();
         let (wish, abandoned) = (watch::Sender::new(None), CancelOnDrop::default());
         let (report, progress) = watch::channel(Progress::Starting);
         let answer = Self { writer: Arc::new(writer), wish, progress, abandoned };

@@ -15,7 +15,7 @@ pub(crate) use self::atomic::{AtomicSender, Conditional};
 pub(crate) use self::queue::Queues;
 use self::queue::Turn;
 use self::shared::Outcome;
-use crate::error::Result;
+use crate::error::{FENCED_CODE, Result};
 use crate::message::{self, Message};
 use crate::producer::{Producer, Slot};
 use crate::retry::{Attempt, Patience};
@@ -50,6 +50,25 @@ pub struct Appended {
     pub(crate) first_record: Option<u64>,
     /// On a JSON stream, the number of the record after its last one.
     pub(crate) next_record: Option<u64>,
+    /// The end of its first message, if it was sent as a batch. For a duplicate, that of the stream.
+    pub(crate) first_end: Option<String>,
+    /// The highest number of its producer that the stream has.
+    pub(crate) producer_seq: Option<u64>,
+}
+
+impl Appended {
+    /// One whose place is unknown.
+    fn duplicate(incarnation: Option<String>) -> Self {
+        Self {
+            offset: String::new(),
+            duplicate: true,
+            incarnation,
+            first_record: None,
+            next_record: None,
+            first_end: None,
+            producer_seq: None,
+        }
+    }
 }
 
 impl AsyncStream {
@@ -263,14 +282,8 @@ impl Sender {
         }
         match alone::send(&this).await {
             // Only writers send batches, and they do not use the offset of a duplicate.
-            Err(failure) if self.was_shared && failure.error.code() == Some("PRODUCER_FENCED") => {
-                Ok(Appended {
-                    offset: String::new(),
-                    duplicate: true,
-                    incarnation: None,
-                    first_record: None,
-                    next_record: None,
-                })
+            Err(failure) if self.was_shared && failure.error.code() == Some(FENCED_CODE) => {
+                Ok(Appended::duplicate(None))
             }
             result => result,
         }

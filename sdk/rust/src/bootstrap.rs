@@ -6,12 +6,12 @@ use std::vec;
 
 use bytes::{Buf as _, BytesMut};
 use futures_util::Stream;
-use http::{HeaderMap, Method, Response};
+use http::{Method, Response};
 
 use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
 use crate::message::{FRAMES, Message, split_frame};
-use crate::page::{Batch, Gap};
+use crate::page::{Batch, Gap, ReadOptions};
 use crate::request::Request;
 use crate::response::{Body, broken_off, has_type, header, incarnation, next_offset};
 use crate::retry::{Attempt, Patience};
@@ -34,14 +34,12 @@ pub struct AsyncBootstrap {
     pub offset: String,
     /// Whether the stream is complete.
     pub closed: bool,
-    /// Messages that are missing, and that no snapshot stands for. State cannot be folded then.
+    /// Only with [`ReadOptions::skip_gaps`]: discarded messages that no snapshot stands for.
     pub gap: Option<Gap>,
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
     pub(crate) snapshot_info: SnapshotInfo,
     pub(crate) retention_rule: Option<String>,
-    /// `None` if the response does not say.
-    pub(crate) knows_producer: Option<bool>,
     pub(crate) messages: Items<Message>,
 }
 
@@ -52,10 +50,11 @@ impl AsyncBootstrap {
     }
 
     /// A batch without messages. It has the snapshot, or else the gap after `wanted`, if any.
-    pub(crate) fn snapshot_batch(&mut self, wanted: &str) -> Batch {
+    pub(crate) fn snapshot_batch(&mut self, wanted: &str, skips_gaps: bool) -> Result<Batch> {
         let snapshot = self.snapshot.take();
         let gap = Gap::between(wanted, self.start).filter(|_| snapshot.is_none());
-        Batch { snapshot, gap, ..self.empty_batch() }
+        check_gap(gap.as_ref(), skips_gaps)?;
+        Ok(Batch { snapshot, gap, ..self.empty_batch() })
     }
 
     /// The next messages. `None` once the response has ended or failed.
@@ -88,39 +87,42 @@ impl Stream for AsyncBootstrap {
 }
 
 impl AsyncStream {
-    /// The snapshot and all later messages. If the response is cut, the remaining messages come
-    /// from a read, which fails with `OFFSET_TRIMMED` if they were discarded meanwhile.
+    /// The snapshot and all later messages.
+    ///
+    /// Fails with `OFFSET_TRIMMED` if messages are discarded that no snapshot stands for. If the
+    /// response is cut, the remaining messages come from a read, which can fail in the same way.
     pub async fn bootstrap(&self) -> Result<AsyncBootstrap> {
-        self.bootstrap_with(OnCut::ReadOn, self.session.patience()).await
+        self.bootstrap_with(ReadOptions::default()).await
     }
 
-    pub(crate) async fn bootstrap_with(
+    /// Like [`AsyncStream::bootstrap`], with options.
+    pub async fn bootstrap_with(&self, options: ReadOptions) -> Result<AsyncBootstrap> {
+        let bootstrap = self.fetch_bootstrap(OnCut::ReadOn, self.session.patience()).await?;
+        check_gap(bootstrap.gap.as_ref(), options.skip_gaps)?;
+        Ok(bootstrap)
+    }
+
+    /// The caller has to check for a gap.
+    pub(crate) async fn fetch_bootstrap(
         &self,
         on_cut: OnCut,
         patience: Patience,
     ) -> Result<AsyncBootstrap> {
         let mut retry = self.session.retry(patience);
         loop {
-            match self.open_bootstrap(on_cut, None).await {
+            match self.open_bootstrap(on_cut).await {
                 Ok(bootstrap) => return Ok(bootstrap),
                 Err(failure) => retry.wait(failure).await?,
             }
         }
     }
 
-    /// With `producer_id`, it also asks whether the stream knows that producer.
-    pub(crate) fn bootstrap_request(&self, producer_id: Option<&str>) -> Request {
-        self.resource(Method::GET, "bootstrap")
-            .header("accept", FRAMES)
-            .header("producer-id", producer_id)
+    pub(crate) fn bootstrap_request(&self) -> Request {
+        self.resource(Method::GET, "bootstrap").header("accept", FRAMES)
     }
 
-    pub(crate) async fn open_bootstrap(
-        &self,
-        on_cut: OnCut,
-        producer_id: Option<&str>,
-    ) -> Attempt<AsyncBootstrap> {
-        let response = self.bootstrap_request(producer_id).open().await?;
+    pub(crate) async fn open_bootstrap(&self, on_cut: OnCut) -> Attempt<AsyncBootstrap> {
+        let response = self.bootstrap_request().open().await?;
         self.read_bootstrap(response, on_cut).await
     }
 
@@ -168,15 +170,15 @@ impl AsyncStream {
             incarnation,
             snapshot_info,
             retention_rule: header(&headers, "stream-retention"),
-            knows_producer: knows_producer(&headers),
             messages,
         })
     }
 }
 
-/// `None` if the response to a bootstrap does not say.
-pub(crate) fn knows_producer(headers: &HeaderMap) -> Option<bool> {
-    header::<u64>(headers, "producer-expected-seq").map(|seq| seq > 0)
+fn check_gap(gap: Option<&Gap>, skips_gaps: bool) -> Result<()> {
+    let Some(gap) = gap.filter(|_| !skips_gaps) else { return Ok(()) };
+    let error = HeadwaterError::history_lost(&gap.to_offset);
+    Err(error.with_note("`skip_gaps` reads the messages that are left"))
 }
 
 /// What a bootstrap does if its response is cut after the snapshot.

@@ -47,7 +47,8 @@ pub struct StreamEntry {
     pub created_at_ms: u64,
     /// In Unix milliseconds.
     pub last_write_at_ms: u64,
-    /// Its attributes, if they were asked for.
+    /// Its attributes, if they were asked for: see [`AsyncStream::attrs`].
+    #[serde(default, deserialize_with = "crate::attributes::deserialize")]
     pub attrs: Option<Value>,
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
@@ -68,16 +69,7 @@ impl AsyncBucket {
     /// Creates the bucket, unless it exists.
     pub async fn create(&self) -> Result<()> {
         let created = self.session.request(Method::PUT, &self.path).send().await;
-        if matches!(created, Err(HeadwaterError::Invalid(_))) && self.serves_streams().await {
-            return Ok(());
-        }
         ignoring(&["BUCKET_EXISTS"], created)
-    }
-
-    /// For a proxy that passes on only streams. A missing bucket has another code.
-    async fn serves_streams(&self) -> bool {
-        let request = self.session.request(Method::GET, &format!("{}/hw-probe", self.path));
-        ignoring(&["STREAM_NOT_FOUND", "FORBIDDEN"], request.send().await).is_ok()
     }
 
     /// Deletes the bucket, if it exists. It must be empty.

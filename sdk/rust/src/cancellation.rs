@@ -1,5 +1,6 @@
 //! A signal that ends operations.
 
+use std::cell::Cell;
 use std::future::pending;
 use std::time::Duration;
 
@@ -7,6 +8,11 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::runtime::block_on;
+
+tokio::task_local! {
+    /// Whether the running handler of a subscription has found a signal cancelled.
+    static IS_NOTICED: Cell<bool>;
+}
 
 /// Ends blocking operations from another thread. Clones are the same signal.
 ///
@@ -28,7 +34,9 @@ impl Cancellation {
 
     /// Whether [`Cancellation::cancel`] was called.
     pub fn is_cancelled(&self) -> bool {
-        *self.0.borrow()
+        let is_cancelled = *self.0.borrow();
+        note(is_cancelled);
+        is_cancelled
     }
 
     /// Blocks until the cancellation, for at most `limit`. Returns whether it is cancelled.
@@ -41,7 +49,27 @@ impl Cancellation {
     /// [`WorkOptions::until`](crate::WorkOptions::until).
     pub fn cancelled(&self) -> impl Future<Output = ()> + Send + use<> {
         let signal = self.0.clone();
-        async move { drop(signal.subscribe().wait_for(|is_cancelled| *is_cancelled).await) }
+        async move {
+            drop(signal.subscribe().wait_for(|is_cancelled| *is_cancelled).await);
+            note(true);
+        }
+    }
+}
+
+/// Also returns whether `handling` has found a signal cancelled.
+pub(crate) async fn watching<T>(handling: impl Future<Output = T>) -> (T, bool) {
+    IS_NOTICED.scope(Cell::new(false), async { (handling.await, IS_NOTICED.with(Cell::get)) }).await
+}
+
+/// Like [`watching`], for a handler on another thread. Pass its result to [`note`].
+pub(crate) fn watching_thread<T>(handle: impl FnOnce() -> T) -> (T, bool) {
+    IS_NOTICED.sync_scope(Cell::new(false), || (handle(), IS_NOTICED.with(Cell::get)))
+}
+
+/// Has no effect outside a handler.
+pub(crate) fn note(is_cancelled: bool) {
+    if is_cancelled {
+        IS_NOTICED.try_with(|is_noticed| is_noticed.set(true)).unwrap_or_default();
     }
 }
 

@@ -87,13 +87,6 @@ impl AsyncHeadwater {
         })
     }
 
-    /// Whether a write whose response is not the server's fails unless a probe confirms it.
-    /// Default: `false`, which warns once.
-    #[must_use]
-    pub fn strict_writes(self, is_strict: bool) -> Self {
-        self.with(|settings| settings.strict_writes = is_strict)
-    }
-
     /// How long a single request is repeated while the server is unavailable. Default: 60 seconds.
     #[must_use]
     pub fn retry_for(self, duration: Duration) -> Self {

@@ -7,6 +7,7 @@ pub(crate) const CONFLICT_CODE: &str = "OFFSET_MISMATCH";
 pub(crate) const TRIMMED_CODE: &str = "OFFSET_TRIMMED";
 pub(crate) const CLOSED_CODE: &str = "STREAM_CLOSED";
 pub(crate) const REPLACED_CODE: &str = "STREAM_REPLACED";
+pub(crate) const FENCED_CODE: &str = "PRODUCER_FENCED";
 pub(crate) const MISSING_CODE: &str = "STREAM_NOT_FOUND";
 /// The stream of an operation does not exist any more.
 pub(crate) const GONE_CODES: [&str; 3] = [MISSING_CODE, "STREAM_DELETED", REPLACED_CODE];
@@ -126,10 +127,14 @@ impl HeadwaterError {
         Self::refused(409, REPLACED_CODE, "another stream has this name now".to_owned())
     }
 
+    pub(crate) fn beyond_tail() -> Self {
+        let detail = "the stream ends before this offset, so it was restored or created again";
+        Self::refused(409, REPLACED_CODE, detail.to_owned())
+    }
+
     pub(crate) fn history_lost(offset: &str) -> Self {
         let detail = format!(
-            "the state cannot be loaded: retention has discarded the messages before {offset}, \
-             and no snapshot covers them"
+            "retention has discarded the messages before {offset}, and no snapshot covers them"
         );
         Self::refused(410, TRIMMED_CODE, detail)
     }
@@ -176,6 +181,11 @@ impl HeadwaterError {
         {
             *text = format!("{text} ({note})");
         }
+    }
+
+    pub(crate) fn with_note(mut self, note: &str) -> Self {
+        self.add_note(note);
+        self
     }
 
     /// JSON that ends too early is a response that broke off.

@@ -80,11 +80,11 @@ impl FirstContact {
 }
 
 /// Reduces a URL to its origin, since it can have a password or a signed link. Any other word
-/// loses only what may be a query.
-fn without_secrets(word: &str) -> String {
-    let word = word.split(['?', '#']).next().unwrap_or_default();
-    let Some((scheme, rest)) = word.split_once("://") else { return word.to_owned() };
-    let authority = rest.split('/').next().unwrap_or_default();
-    let host = authority.rsplit('@').next().unwrap_or_default();
-    format!("{scheme}://{host}")
+/// loses only what may be a user or a query.
+pub(crate) fn without_secrets(word: &str) -> String {
+    let (scheme, rest) = word.split_at(word.find("://").map_or(0, |at| at + "://".len()));
+    // A password can contain the characters that end a host.
+    let rest = rest.rsplit('@').next().unwrap_or_default();
+    let ends: &[char] = if scheme.is_empty() { &['?', '#'] } else { &['/', '?', '#'] };
+    [scheme, rest.split(ends).next().unwrap_or_default()].concat()
 }

@@ -1,36 +1,43 @@
 //! Tells a success of the server from that of a sign-in page or a web application.
 //!
-//! No header identifies older and other servers, so each route is judged by what it always sends.
+//! No header identifies every server of the protocol, so each route is judged by what it always
+//! sends. `request/checks.rs` also compares a write with its response.
 
 use std::collections::HashMap;
 
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, Method, Response, StatusCode};
-use serde_json::Value;
 
 use crate::error::{HeadwaterError, Result};
-use crate::foreign::{BODY_BYTES, error_code_in, has_messages};
 use crate::message::{FRAMES, JSON};
 use crate::page::RawMessage;
 use crate::response::{PROBLEM, broken_off, has_protocol_header, has_type, header};
 
-const OFFSET_DIGITS: usize = 20;
+pub(crate) const MAY_BE_STORED: &str = "the write may have been stored";
+
+/// A refusal of the server has this text within its first [`REFUSAL_BYTES`].
+const PROBLEM_TYPE: &str = "urn:headwater:error:";
+const REFUSAL_BYTES: usize = 1024;
 
 /// What each successful response to a request has. It serves the callers of
 /// [`Headwater::raw`](crate::Headwater::raw); all other methods check their responses.
 #[derive(Debug, Clone, Copy)]
 #[doc(hidden)]
-pub struct ResponseForm(Form);
+pub struct ResponseForm {
+    form: Form,
+    is_write: bool,
+}
 
 #[derive(Debug, Clone, Copy)]
 enum Form {
     /// A stream's messages or snapshot, of any content type.
     Content,
-    /// The headers of a create, an append or a close.
+    /// The confirmation of a write without a result: see [`is_receipt`].
     Receipt,
-    /// A new bucket. The official servers create a stream instead.
-    Bucket,
-    NoContent,
+    /// The receipt of an append or a close.
+    Append,
+    /// A receipt, or a JSON object with this member.
+    ReceiptOr(&'static str),
     /// The results of a batch.
     Batch,
     /// Any JSON object.
@@ -45,106 +52,109 @@ type Members<'a> = HashMap<String, RawMessage<'a>>;
 
 impl ResponseForm {
     /// That of a read of a stream, whatever its path is.
-    pub const CONTENT: Self = Self(Form::Content);
-    /// That of an unknown route: anything but a web page.
-    pub const UNKNOWN: Self = Self(Form::NotHtml);
+    pub const CONTENT: Self = Self { form: Form::Content, is_write: false };
+    /// That of a read of an unknown route: anything but a web page.
+    pub const UNKNOWN: Self = Self { form: Form::NotHtml, is_write: false };
 
     /// The form for a request to `path`, which is relative to the client's URL.
     pub fn of(method: &Method, path: &str) -> Self {
         let path = path.split_once('?').map_or(path, |(path, _query)| path);
         let segments: Vec<&str> = path.split('/').skip(1).collect();
+        let is_write = !method.is_safe() && !matches!(segments[..], ["-", "read", ..]);
         if method != Method::HEAD {
-            return Self(of_route(method.as_str(), &segments));
+            return Self { form: of_route(method.as_str(), &segments), is_write };
         }
         match of_route("GET", &segments) {
             Form::Attributes | Form::Object(_) => Self::UNKNOWN,
-            form => Self(form),
+            form => Self { form, is_write },
         }
     }
 
-    /// Whether a success has this form, but suggests that the write of `sent` has had no effect.
-    pub(crate) fn shows_no_effect<B>(
-        self,
-        method: &Method,
-        sent: &[u8],
-        success: &Response<B>,
-        body: &[u8],
-        is_strict: bool,
-    ) -> bool {
-        if method.is_safe() || success.status() != StatusCode::OK {
-            return false;
-        }
-        match self.0 {
-            // A route that drops `Producer-Seq` sends neither messages nor the offset 0.
-            Form::Receipt if method == Method::POST && is_like_read(success) => {
-                is_strict || !body.is_empty() || has_zero_offset(success.headers())
-            }
-            Form::Object("lease_ttl_ms" | "bucket_id") => {
-                let parse = |json| serde_json::from_slice::<Value>(json).ok();
-                parse(sent)
-                    .zip(parse(body))
-                    .is_some_and(|(sent, result)| contradicts(&sent, &result))
-            }
-            _ => false,
-        }
+    pub(crate) fn is_of_append(self) -> bool {
+        matches!(self.form, Form::Append)
     }
 
-    /// Whether [`ResponseForm::check`] or [`RawRequest::confirm`](crate::RawRequest::confirm)
-    /// needs the body of this response.
+    /// Whether the result of this write has the values of its JSON.
+    pub(crate) fn repeats_settings(self) -> bool {
+        matches!(self.form, Form::ReceiptOr("lease_ttl_ms" | "bucket_id"))
+    }
+
+    /// Whether [`ResponseForm::check`] or [`RawRequest::check`](crate::RawRequest::check) needs
+    /// the body of this response.
     pub fn needs_body<B>(self, response: &Response<B>) -> bool {
-        if matches!(self.0, Form::Receipt) && is_like_read(response) {
-            return true;
+        let (status, headers) = (response.status(), response.headers());
+        if self.is_write {
+            return status != StatusCode::NO_CONTENT && !is_of_read(status, headers);
         }
-        let is_of_write = matches!(self.0, Form::Receipt | Form::Bucket | Form::NoContent);
-        let length = header::<usize>(response.headers(), CONTENT_LENGTH.as_str());
-        let can_be_refusal = is_of_write || length.is_some_and(|length| length <= BODY_BYTES);
-        self.fits_head(response.status(), response.headers())
-            .is_none_or(|fits| !fits && can_be_refusal)
+        let length = header::<usize>(headers, CONTENT_LENGTH.as_str());
+        let can_be_refusal = length.is_some_and(|length| length <= REFUSAL_BYTES);
+        self.fits_head(status, headers).is_none_or(|fits| !fits && can_be_refusal)
     }
 
     /// Fails with [`HeadwaterError::Invalid`] unless a success has this form, and with
     /// [`HeadwaterError::Network`] if its JSON breaks off.
     pub fn check<B>(self, response: &Response<B>, body: &[u8]) -> Result<()> {
-        let status = response.status();
-        let headers = response.headers();
+        let (status, headers) = (response.status(), response.headers());
+        let fits = match self.form {
+            _ if self.is_write && is_of_read(status, headers) => {
+                return Err(self.foreign(status, "as for a read"));
+            }
+            Form::Receipt | Form::Append | Form::NotHtml | Form::Batch
+                if self.is_write && is_refusal(headers, body) =>
+            {
+                Ok(false)
+            }
+            Form::Receipt | Form::Append => Ok(is_receipt(status, headers, body)),
+            Form::ReceiptOr(_) if is_receipt(status, headers, body) => {
+                Ok(!is_refusal(headers, body))
+            }
+            // A result can quote the type of a refusal, so its member decides.
+            _ => self.fits_head(status, headers).map_or_else(|| self.fits_body(body), Ok),
+        };
         let is_empty = header(headers, CONTENT_LENGTH.as_str()) == Some(0_u64);
-        match self.fits_head(status, headers).map_or_else(|| self.fits_body(body), Ok) {
+        match fits {
             Ok(true) => Ok(()),
             Err(error) if error.is_eof() && has_type(headers, JSON) && !is_empty => {
                 Err(broken_off())
             }
-            Ok(false) | Err(_) => Err(foreign(status, headers, body)),
+            Ok(false) | Err(_) => Err(self.foreign(status, &describe(headers, body))),
         }
     }
 
-    /// Whether the request is useless without its JSON. Such routes could also act on a probe.
-    pub(crate) fn needs_json(self, method: &Method) -> bool {
-        match self.0 {
-            Form::Content | Form::Receipt | Form::Bucket | Form::NoContent => false,
-            Form::Object("next_wake" | "lease_ttl_ms" | "bucket_id") => method.is_safe(),
-            _ => true,
+    /// Like [`Self::check`], but a read of a stream needs no header of the protocol. Its caller
+    /// knows which ones it uses.
+    pub(crate) fn check_unless_content<B>(self, response: &Response<B>, body: &[u8]) -> Result<()> {
+        let headers = response.headers();
+        let may_be_content = matches!(self.form, Form::Content)
+            && !has_type(headers, "text/html")
+            && !is_refusal(headers, body);
+        if may_be_content { Ok(()) } else { self.check(response, body) }
+    }
+
+    /// The error for a success that is not the server's.
+    pub(crate) fn foreign(self, status: StatusCode, content: &str) -> HeadwaterError {
+        let mut error = HeadwaterError::bad_connection(format!(
+            "something else has answered in place of the server: {status}, {content}"
+        ));
+        if self.is_write {
+            error.add_note(MAY_BE_STORED);
         }
+        error
     }
 
     /// `None` if only the body can show it.
     fn fits_head(self, status: StatusCode, headers: &HeaderMap) -> Option<bool> {
         let is_html = || has_type(headers, "text/html");
-        match self.0 {
+        match self.form {
             Form::Any => Some(true),
             Form::Content => Some(is_content(headers)),
-            Form::Receipt => Some(is_receipt(status, headers)),
-            Form::NoContent => Some(status == StatusCode::NO_CONTENT),
             Form::NotHtml => Some(is_content(headers) || !is_html()),
-            Form::Bucket if is_receipt(status, headers) => Some(true),
-            // Ursula sends no header for a new bucket.
-            Form::Bucket
-                if status == StatusCode::CREATED && !headers.contains_key(CONTENT_TYPE) =>
-            {
-                Some(true)
-            }
             Form::Attributes if has_type(headers, PROBLEM) => Some(false),
             Form::Batch if status == StatusCode::NO_CONTENT => Some(true),
-            Form::Batch | Form::Attributes | Form::Object(_) if is_content(headers) => Some(true),
+            Form::Batch if is_content(headers) => Some(true),
+            Form::Attributes | Form::Object(_) if !self.is_write && is_content(headers) => {
+                Some(true)
+            }
             _ if is_html() => Some(false),
             // The caller has asked for a coding, and decodes the body.
             _ if headers.contains_key(CONTENT_ENCODING) => Some(has_type(headers, JSON)),
@@ -154,70 +164,59 @@ impl ResponseForm {
 
     fn fits_body(self, body: &[u8]) -> serde_json::Result<bool> {
         let members = || serde_json::from_slice::<Members<'_>>(body);
-        match self.0 {
+        match self.form {
             Form::Batch => {
                 let results: Vec<Members<'_>> = serde_json::from_slice(body)?;
                 Ok(results.first().is_some_and(|first| first.contains_key("status")))
             }
-            Form::Bucket => Ok(members()?.contains_key("bucket_id")),
             // The listing of a subscription's streams needs only those.
-            Form::Object(member @ "lease_ttl_ms") => {
+            Form::Object(member @ "lease_ttl_ms") | Form::ReceiptOr(member @ "lease_ttl_ms") => {
                 Ok(members()?.keys().any(|name| name == member || name == "streams"))
             }
-            Form::Object(member) => Ok(members()?.contains_key(member)),
+            Form::Object(member) | Form::ReceiptOr(member) => Ok(members()?.contains_key(member)),
             _ => members().map(|_| true),
         }
     }
 }
 
-/// The server answers a `POST` with 200 only for a producer.
-fn is_like_read<B>(receipt: &Response<B>) -> bool {
-    receipt.status() == StatusCode::OK && !receipt.headers().contains_key("producer-seq")
+/// A proxy that follows redirects itself can turn a write into a read.
+fn is_of_read(status: StatusCode, headers: &HeaderMap) -> bool {
+    status == StatusCode::OK && headers.contains_key("stream-up-to-date")
 }
 
-fn has_zero_offset(headers: &HeaderMap) -> bool {
-    let offset: String = header(headers, "stream-next-offset").unwrap_or_default();
-    offset.len() >= OFFSET_DIGITS && offset.trim_matches(['0', '_']).is_empty()
+/// Each write to a stream gets such a header, so a gateway may replace its status and body.
+fn is_receipt(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> bool {
+    let is_bare = matches!(status, StatusCode::CREATED | StatusCode::NO_CONTENT) && body.is_empty();
+    is_bare || names_stream(headers)
 }
 
-/// Whether a result has another value than the write has set. Lists have another form there.
-fn contradicts(sent: &Value, result: &Value) -> bool {
-    match (sent, result) {
-        (Value::Array(_), _) => false,
-        (Value::Object(sent), Value::Object(result)) => sent
-            .iter()
-            .any(|(name, value)| result.get(name).is_some_and(|other| contradicts(value, other))),
-        _ => sent != result,
-    }
+fn names_stream(headers: &HeaderMap) -> bool {
+    headers.contains_key("stream-incarnation") || headers.contains_key("stream-next-offset")
 }
 
-fn foreign(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> HeadwaterError {
+/// A route can hide the status of a refusal, and still pass on its content type or body.
+fn is_refusal(headers: &HeaderMap, body: &[u8]) -> bool {
+    // A new stream can have the content type of refusals.
+    let is_of_stream = || body.is_empty() && names_stream(headers);
+    error_code_in(body).is_some() || (has_type(headers, PROBLEM) && !is_of_stream())
+}
+
+/// The code of the server's refusal, even if a route has wrapped that in its own JSON.
+fn error_code_in(body: &[u8]) -> Option<String> {
+    let start = String::from_utf8_lossy(body.get(..REFUSAL_BYTES).unwrap_or(body));
+    let (_, rest) = start.split_once(PROBLEM_TYPE)?;
+    Some(rest.chars().take_while(|it| it.is_ascii_alphanumeric() || *it == '_').collect())
+}
+
+fn describe(headers: &HeaderMap, body: &[u8]) -> String {
     let refusal = error_code_in(body).map(|code| format!("with the server's refusal {code}"));
     let content = refusal.or_else(|| header(headers, CONTENT_TYPE.as_str()));
-    foreign_error(status, content.as_deref().unwrap_or("no content type"))
-}
-
-pub(crate) fn foreign_error(status: StatusCode, content: &str) -> HeadwaterError {
-    HeadwaterError::bad_connection(format!(
-        "something else has answered in place of the server: {status}, {content}"
-    ))
+    content.unwrap_or_else(|| "no content type".to_owned())
 }
 
 fn is_content(headers: &HeaderMap) -> bool {
     let types = ["text/event-stream", "multipart/mixed", FRAMES];
     has_protocol_header(headers) || types.iter().any(|known| has_type(headers, known))
-}
-
-fn is_receipt(status: StatusCode, headers: &HeaderMap) -> bool {
-    match status {
-        StatusCode::OK if is_page(headers) => false,
-        _ => has_protocol_header(headers) && !has_type(headers, PROBLEM),
-    }
-}
-
-/// An HTTP client or a proxy that follows redirects itself can turn a write into a read.
-fn is_page(headers: &HeaderMap) -> bool {
-    has_messages(headers) || header(headers, CONTENT_LENGTH.as_str()) > Some(0_u64)
 }
 
 fn of_route(method: &str, segments: &[&str]) -> Form {
@@ -236,9 +235,9 @@ fn of_route(method: &str, segments: &[&str]) -> Form {
 
 fn of_bucket(method: &str, rest: &[&str]) -> Form {
     match (method, rest) {
-        ("PUT", []) => Form::Bucket,
+        ("PUT", []) => Form::ReceiptOr("bucket_id"),
         ("GET", []) => Form::Object("bucket_id"),
-        ("DELETE", []) => Form::NoContent,
+        ("DELETE", []) => Form::Receipt,
         (_, []) => Form::NotHtml,
         ("GET", ["streams"]) => Form::Object("streams"),
         (_, [_, resource @ ..]) => of_stream(method, resource),
@@ -247,10 +246,11 @@ fn of_bucket(method: &str, rest: &[&str]) -> Form {
 
 fn of_stream(method: &str, resource: &[&str]) -> Form {
     match (method, resource) {
-        ("PUT" | "POST", [] | ["restore"]) => Form::Receipt,
+        ("POST", []) => Form::Append,
         ("GET", [] | ["bootstrap" | "snapshot", ..]) => Form::Content,
-        ("PUT", ["attrs" | "snapshot" | "retention" | "retention-rule" | "restore", ..])
-        | ("DELETE", _) => Form::NoContent,
+        ("PUT", [] | ["attrs" | "snapshot" | "retention" | "retention-rule" | "restore", ..])
+        | ("POST", ["restore"])
+        | ("DELETE", _) => Form::Receipt,
         ("POST", ["append-batch"]) => Form::Batch,
         ("GET", ["attrs"]) => Form::Attributes,
         ("GET", ["boundary"]) => Form::Object("offset"),
@@ -264,10 +264,11 @@ fn of_stream(method: &str, resource: &[&str]) -> Form {
 fn of_subscriptions(method: &str, rest: &[&str]) -> Form {
     match (method, rest) {
         ("GET", []) => Form::Object("subscriptions"),
-        ("GET" | "PUT" | "PATCH", [_]) => Form::Object("lease_ttl_ms"),
+        ("GET", [_]) => Form::Object("lease_ttl_ms"),
+        ("PUT" | "PATCH", [_]) => Form::ReceiptOr("lease_ttl_ms"),
         ("POST", [_, "claim"]) => Form::Object("wake_id"),
-        ("POST", [_, "ack" | "callback"]) => Form::Object("next_wake"),
-        ("POST", [_, "seek" | "streams" | "release"]) | ("DELETE", _) => Form::NoContent,
+        ("POST", [_, "ack" | "callback"]) => Form::ReceiptOr("next_wake"),
+        ("POST", [_, "seek" | "streams" | "release"]) | ("DELETE", _) => Form::Receipt,
         _ => Form::NotHtml,
     }
 }
@@ -275,15 +276,16 @@ fn of_subscriptions(method: &str, rest: &[&str]) -> Form {
 fn of_server(method: &str, route: &[&str]) -> Form {
     Form::Object(match (method, route) {
         ("DELETE", ["keys" | "limits", _]) | ("PUT", ["retention-rule", _]) => {
-            return Form::NoContent;
+            return Form::Receipt;
         }
+        ("PUT" | "PATCH", ["limits", _]) => return Form::ReceiptOr("bucket_id"),
         ("POST", ["append", ..]) => "results",
         ("POST", ["read", ..])
         | ("GET", ["changes", _] | ["streams" | "top"] | ["purge", "forks"]) => "streams",
         ("GET", ["keys" | "jwks.json"]) | ("POST", ["webhook-keys"]) => "keys",
         ("POST", ["keys"]) => "key_id",
         ("POST", ["links"]) => "url",
-        ("GET" | "PUT" | "PATCH", ["limits" | "usage", _]) => "bucket_id",
+        ("GET", ["limits" | "usage", _]) => "bucket_id",
         ("GET", ["purge"]) => "requested",
         ("POST", ["purge"]) => "requested_at_ms",
         ("GET" | "POST" | "DELETE", ["split"]) => "phase",

@@ -1,5 +1,6 @@
 //! The asynchronous sequence that reads, listings and feeds return.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -7,11 +8,12 @@ use std::task::{Context, Poll};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt, TryStreamExt as _};
 use parking_lot::Mutex;
-use serde::de::{Deserialize as _, DeserializeOwned};
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
-use crate::error::{HeadwaterError, Result};
+use crate::error::Result;
+use crate::page::RawMessage;
 use crate::request::Request;
+use crate::response;
 
 /// A `futures::Stream` of results. It fetches on demand, and ends after an error.
 ///
@@ -43,13 +45,20 @@ impl<T: Send + 'static> Items<T> {
     {
         let pages = Items::unfold(Some(first), move |request: Option<Request>| async move {
             let Some(request) = request else { return Ok(None) };
-            let page: Value = request.json().await?;
-            let entries =
-                Vec::<T>::deserialize(&page[member]).map_err(HeadwaterError::bad_connection)?;
-            Ok(Some((stream::iter(entries.into_iter().map(Ok)), request.next_page(&page))))
+            let page = request.send_and(|response| parse_page::<T>(response.body(), member));
+            let (entries, cursor) = page.await?;
+            let entries = stream::iter(entries.into_iter().map(Ok));
+            Ok(Some((entries, request.next_page(cursor.as_deref()))))
         });
         Self::new(pages.try_flatten())
     }
+}
+
+/// The entries and the next cursor. A `Value` of the page would fail for one entry's attributes.
+fn parse_page<T: DeserializeOwned>(body: &[u8], member: &str) -> Result<(Vec<T>, Option<String>)> {
+    let members: HashMap<String, RawMessage<'_>> = response::json(body)?;
+    let text = |name| members.get(name).map_or("null", |json| json.0).as_bytes();
+    Ok((response::json(text(member))?, response::json(text("next_cursor"))?))
 }
 
 impl<T> Items<T> {

@@ -13,7 +13,7 @@ use crate::error::Result;
 use crate::items::Items;
 use crate::path::segment;
 use crate::retry::Patience;
-use crate::warning::warn_as;
+use crate::warning::warn;
 
 /// The settings of a new API key.
 #[derive(Debug, Clone, Copy, Default)]
@@ -81,9 +81,7 @@ impl AsyncHeadwater {
     /// Revokes an API key, if it exists. Warns if another cluster may still accept it.
     pub async fn revoke_key(&self, id: &str) -> Result<()> {
         for store in self.revoke_key_in_cluster(id).await? {
-            let warning =
-                format!("the key {id} may still be valid in {store}: revoke it there too");
-            warn_as("headwater", warning);
+            warn(format_args!("the key {id} may still be valid in {store}: revoke it there too"));
         }
         Ok(())
     }

@@ -14,6 +14,14 @@ use crate::response::{self, broken_off, header, incarnation, next_offset};
 pub(crate) const OLDEST: &str = "oldest";
 pub(crate) const RECORDS: &str = "application/vnd.durable-stream-records+ndjson";
 
+/// How a stream is read.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct ReadOptions {
+    /// Continues after discarded messages with a [`Gap`], instead of failing with
+    /// `OFFSET_TRIMMED`. A reader that starts at `oldest` always does.
+    pub skip_gaps: bool,
+}
+
 /// Messages that were discarded before the reader got them.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[non_exhaustive]

@@ -51,6 +51,7 @@ impl AsyncBucket {
     /// The new messages of many streams, with no order between streams. For projections.
     ///
     /// `positions` has the position of each stream's last processed batch, by the stream's name.
+    /// The error of a stream names that stream and the offset that the reader has reached.
     ///
     /// ```no_run
     /// # use headwater_client::*;
@@ -224,7 +225,7 @@ impl Follower {
                 self.deleted.push(read.unread.entry.stream_id);
                 Ok(None)
             }
-            Err(error) => Err(error),
+            Err(error) => Err(error.with_note(&read.unread.place())),
         }
     }
 

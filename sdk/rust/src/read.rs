@@ -11,7 +11,7 @@ use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::follow::{Membership, News};
 use crate::items::Items;
 use crate::message::FRAMES;
-use crate::page::{Batch, Gap, OLDEST, RECORDS};
+use crate::page::{Batch, Gap, OLDEST, RECORDS, ReadOptions};
 use crate::range::{RangeReader, RangeStart};
 use crate::response::header;
 use crate::retry::{FIRST_DELAY, Patience};
@@ -20,14 +20,6 @@ use crate::stream::AsyncStream;
 /// After these times without a message, a shared connection yields an empty batch.
 const FIRST_QUIET_TIME: Duration = Duration::from_secs(2);
 const QUIET_TIME: Duration = Duration::from_secs(25);
-
-/// How a stream is read.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct ReadOptions {
-    /// Continues after discarded messages with a [`Gap`], instead of failing with
-    /// `OFFSET_TRIMMED`. A reader that starts at `oldest` always does.
-    pub skip_gaps: bool,
-}
 
 /// Where a read begins, and what its batches have.
 #[derive(Debug, Clone)]
@@ -55,7 +47,8 @@ impl Start {
     }
 
     /// The snapshot, or a `saved` offset. Whenever the next messages are discarded, the reader
-    /// continues with the newest [`Batch::snapshot`]. If none covers them, the batch has a [`Gap`].
+    /// continues with the newest [`Batch::snapshot`]. If none covers them, it fails with
+    /// `OFFSET_TRIMMED`, unless it [skips gaps](Self::skip_gaps).
     ///
     /// ```no_run
     /// # use headwater_client::*;
@@ -165,7 +158,8 @@ impl AsyncStream {
     /// meanwhile, and does not end while a writer is faster than your loop. To set a limit, call
     /// [`AsyncStream::head`] first, and leave the loop when a batch reaches that offset.
     ///
-    /// Fails with `OFFSET_TRIMMED` if messages after the offset are discarded.
+    /// Fails with `OFFSET_TRIMMED` if messages after the offset are discarded, and with
+    /// `STREAM_REPLACED` if the stream ends before the offset.
     ///
     /// ```no_run
     /// # use headwater_client::*;
@@ -299,8 +293,8 @@ impl Reader {
         self.position.snapshot_use = SnapshotUse::AfterTrim;
         self.membership = None;
         let mut bootstrap =
-            Box::pin(self.stream.bootstrap_with(OnCut::Fail, self.patience)).await?;
-        Ok(bootstrap.snapshot_batch(&self.position.value))
+            Box::pin(self.stream.fetch_bootstrap(OnCut::Fail, self.patience)).await?;
+        bootstrap.snapshot_batch(&self.position.value, self.position.skips_gaps)
     }
 
     async fn messages(&mut self) -> Result<Batch> {

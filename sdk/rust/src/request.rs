@@ -1,6 +1,6 @@
 //! A request, and its attempts.
 
-mod probing;
+mod checks;
 
 use std::borrow::Cow;
 use std::pin::pin;
@@ -104,10 +104,10 @@ impl Request {
         Self { pin: pin.cloned(), ..self }.query("incarnation", pin.and_then(IncarnationPin::get))
     }
 
-    /// The request for the page after `page`, unless that is the last one of a listing.
-    pub(crate) fn next_page(&self, page: &Value) -> Option<Self> {
+    /// The request for the next page of a listing, if the last one had a `cursor`.
+    pub(crate) fn next_page(&self, cursor: Option<&str>) -> Option<Self> {
         // A server that repeats a cursor would cause an endless loop.
-        let next = page["next_cursor"].as_str().filter(|it| self.after.as_deref() != Some(it))?;
+        let next = cursor.filter(|it| self.after.as_deref() != Some(it))?;
         Some(Self { after: Some(next.to_owned()), redirect: None, ..self.clone() })
     }
 
@@ -257,10 +257,15 @@ impl Request {
         if self.method == Method::GET {
             // Unlike a raw request, each method needs the offset or the JSON of its read.
             form.check(&response, &body)?;
-        } else if let Some(probe) = self.check_form(form, &self.body, &response, &body)? {
-            self.confirm(probe, response.headers(), token).await?;
+        } else {
+            self.check_success(form, &self.body, &response, &body)?;
         }
         self.session.has_answered.store(true, Ordering::Relaxed);
+        // Only an incarnation can show that such an offset belongs to this stream.
+        let lacks_incarnation = self.pin.as_ref().is_some_and(|pin| pin.get().is_none());
+        if lacks_incarnation && response.headers().contains_key("stream-beyond-tail") {
+            return Err(HeadwaterError::beyond_tail().into());
+        }
         self.check_pin(&response)?;
         Ok(response)
     }

@@ -139,7 +139,7 @@ pub(crate) fn has_type(headers: &HeaderMap, expected: &str) -> bool {
     header::<String>(headers, "content-type").is_some_and(|found| is_type(&found, expected))
 }
 
-/// Older servers send none.
+/// Other servers of the protocol send none.
 pub(crate) fn incarnation(headers: &HeaderMap) -> Option<String> {
     header(headers, "stream-incarnation")
 }

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use crate::append::Queues;
 use crate::credentials::Credentials;
-use crate::first_contact::FirstContact;
+use crate::first_contact::{FirstContact, without_secrets};
 use crate::follow::Connections;
 use crate::producer::ProducerPool;
 use crate::redirect::Trust;
@@ -48,7 +48,6 @@ pub(crate) struct Settings {
     pub(crate) live_patience: Patience,
     /// `None` if the application has not chosen.
     pub(crate) multiplex: Option<bool>,
-    pub(crate) strict_writes: bool,
     pub(crate) producers: Arc<ProducerPool>,
 }
 
@@ -118,7 +117,8 @@ impl Deref for Session {
 
 impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Session").field("url", &self.settings.url).finish_non_exhaustive()
+        let origin = without_secrets(&self.settings.url);
+        f.debug_struct("Session").field("origin", &origin).finish_non_exhaustive()
     }
 }
 
@@ -137,7 +137,6 @@ impl Session {
             retry_for: DEFAULT_RETRY_FOR,
             live_patience: Patience::Unlimited,
             multiplex: None,
-            strict_writes: false,
             producers: Arc::default(),
         })
     }

@@ -30,8 +30,8 @@ pub(crate) struct StreamInfo {
 }
 
 impl StreamInfo {
-    pub(crate) async fn fetch(stream: &AsyncStream) -> Result<Self> {
-        stream.resource(Method::GET, "info").patience(Patience::NONE).json().await
+    pub(crate) async fn fetch(stream: &AsyncStream, patience: Patience) -> Result<Self> {
+        stream.resource(Method::GET, "info").patience(patience).json().await
     }
 }
 
@@ -44,6 +44,11 @@ impl SnapshotInfo {
             digest: header(headers, "stream-snapshot-digest"),
             placeholder: has_placeholder(headers),
         }
+    }
+
+    /// Includes an empty one.
+    pub(crate) fn exists(&self) -> bool {
+        self.digest.is_some() || self.has_state()
     }
 
     /// An empty snapshot at offset 0 only makes a retention rule wait.
@@ -62,15 +67,14 @@ impl SnapshotInfo {
         (self.has_state() && self.content_type.is_some()).then(|| version.unwrap_or(0))
     }
 
-    /// Compares the snapshot's name with that of a state, which is empty if it has none.
+    /// Compares the snapshot's name with that of a state.
     pub(crate) fn owner(&self, own_name: &str) -> Owner<'_> {
         if self.bytes == 0 || self.version().is_none() {
             return Owner::Same;
         }
         match self.parameter(NAME_PARAMETER).unwrap_or_default() {
             name if name.eq_ignore_ascii_case(&encode_name(own_name)) => Owner::Same,
-            "" => Owner::OnlyStateIsNamed,
-            _ if own_name.is_empty() => Owner::OnlySnapshotIsNamed,
+            "" => Owner::Unnamed,
             name => Owner::Other(name),
         }
     }
@@ -87,21 +91,16 @@ impl SnapshotInfo {
 /// Whose state a snapshot holds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Owner<'a> {
-    /// Includes the cases where neither has a name, or where there is nothing to compare.
+    /// Includes the case where there is nothing to compare.
     Same,
-    OnlyStateIsNamed,
-    OnlySnapshotIsNamed,
+    /// It can belong to any state.
+    Unnamed,
     /// With the encoded name.
     Other(&'a str),
 }
 
 pub(crate) fn content_type_of(name: &str, version: u64) -> String {
-    let unnamed = format!("{JSON}; {VERSION_PARAMETER}={version}");
-    if name.is_empty() {
-        unnamed
-    } else {
-        format!("{unnamed}; {NAME_PARAMETER}={}", encode_name(name))
-    }
+    format!("{JSON}; {VERSION_PARAMETER}={version}; {NAME_PARAMETER}={}", encode_name(name))
 }
 
 /// The result has no capitals, so it survives a change of the content type's case.

@@ -2,24 +2,23 @@
 
 mod cache;
 mod command;
+mod definition;
 mod follow;
 mod handle;
 mod handle_set;
 mod loader;
 mod participant;
 mod proposal;
+mod protection;
 mod publisher;
 mod stored_key;
 mod turn;
-mod update;
 mod update_all;
-mod version;
 
 pub use self::cache::AsyncStateCache;
 pub(crate) use self::cache::Cache;
+pub use self::definition::{State, VersionedState};
 pub use self::handle::{AsyncStateHandle, Loaded, Updated};
 pub use self::handle_set::HandleSet;
 pub(crate) use self::handle_set::{Erased, Member};
-pub use self::loader::State;
 pub use self::update_all::update_all;
-pub use self::version::VersionedState;

@@ -7,12 +7,13 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::attributes;
 use crate::error::{Result, ignoring};
 use crate::message::JSON;
 use crate::path::{StreamPath, escape};
 use crate::pin::IncarnationPin;
 use crate::request::Request;
-use crate::response::{has_placeholder, header, incarnation, next_offset};
+use crate::response::{self, has_placeholder, header, incarnation, next_offset};
 use crate::retry::Patience;
 use crate::session::Session;
 
@@ -152,8 +153,12 @@ impl AsyncStream {
     }
 
     /// The attributes: a JSON object, which is empty if none are set.
+    ///
+    /// Another language can store what a `Value` cannot hold. Half a surrogate pair then becomes
+    /// U+FFFD. A number beyond `f64`, or a value below 128 levels of nesting, becomes null.
     pub async fn attrs(&self) -> Result<Value> {
-        self.resource(Method::GET, "attrs").json().await
+        let request = self.resource(Method::GET, "attrs");
+        request.send_and(|it| response::json(it.body()).map(attributes::to_value)).await
     }
 
     /// Replaces all attributes by a JSON object.
@@ -231,12 +236,8 @@ impl AsyncStream {
         self.pin.as_ref().and_then(IncarnationPin::get)
     }
 
-    /// Sets the pin, unless it is set or the credential cannot read. Returns the end of the stream
-    /// if it has asked for it.
-    pub(crate) async fn fetch_incarnation(&self, patience: Patience) -> Result<Option<String>> {
-        if self.incarnation().is_some() {
-            return Ok(None);
-        }
+    /// The end of the stream, unless the credential cannot read it. It also sets the pin.
+    pub(crate) async fn fetch_tail(&self, patience: Patience) -> Result<Option<String>> {
         match self.request(Method::HEAD).patience(patience).send().await {
             Ok(response) => Ok(next_offset(response.headers()).ok()),
             Err(error) if matches!(error.status(), Some(401 | 403..=405 | 410)) => Ok(None),

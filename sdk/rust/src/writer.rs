@@ -25,7 +25,7 @@ const FRAME_OVERHEAD: usize = 6;
 /// Stores messages in order and once. A task sends them, even after the writer is dropped.
 ///
 /// After a failed request, each call returns the error, and `unsent` has the remaining messages.
-/// If no call does, as when the runtime ends first, the loss is reported as a warning.
+/// If no call is waiting when the request fails, the loss is also reported as a warning.
 #[derive(Debug)]
 pub struct AsyncWriter(Arc<Shared>);
 
@@ -56,13 +56,15 @@ struct Queue {
     is_sending: bool,
     error: Option<HeadwaterError>,
     report: Report,
+    /// Each call that waits has a clone.
+    waiting: Arc<()>,
 }
 
 /// How the application learns of an error.
 #[derive(Debug, Default, PartialEq, Eq)]
 enum Report {
     #[default]
-    ByNextCall,
+    ByWaitingCall,
     AsWarning,
     Done,
 }
@@ -85,7 +87,9 @@ impl AsyncStream {
         AsyncWriter::new(self, None, self.session.patience(), None)
     }
 
-    /// A writer that fences those with the same id and a lower epoch. Use each epoch only once.
+    /// A writer that fences those with the same id and a lower epoch.
+    ///
+    /// It fails with `PRODUCER_FENCED` if an earlier writer has used this id with the same epoch.
     pub fn writer_as(&self, producer_id: &str, epoch: u64) -> AsyncWriter {
         let producer = Producer::new(producer_id, epoch);
         AsyncWriter::new(self, Some(producer), self.session.patience(), None)
@@ -182,6 +186,7 @@ impl AsyncWriter {
     }
 
     async fn wait_for<T>(&self, mut step: impl FnMut(&mut Queue) -> Option<T>) -> Result<T> {
+        let mut waiting = None;
         loop {
             let changed = self.0.changed.notified();
             {
@@ -193,6 +198,7 @@ impl AsyncWriter {
                 if let Some(result) = step(&mut queue) {
                     return Ok(result);
                 }
+                waiting.get_or_insert_with(|| queue.waiting.clone());
             }
             changed.await;
         }
@@ -202,7 +208,7 @@ impl AsyncWriter {
 impl Drop for AsyncWriter {
     fn drop(&mut self) {
         let mut queue = self.0.queue.lock();
-        if queue.report == Report::ByNextCall {
+        if queue.report == Report::ByWaitingCall {
             queue.report = Report::AsWarning;
         }
         drop(queue);
@@ -240,10 +246,12 @@ impl Shared {
     async fn drain(&self) -> Result<()> {
         // The retries of the first append are pinned too.
         let has_started = mem::replace(&mut self.queue.lock().has_started, true);
-        let mut known_end = if has_started {
-            self.queue.lock().offset.clone()
+        let needs_tail =
+            self.stream.incarnation().is_none() || self.queue.lock().producer.is_some();
+        let mut known_end = if needs_tail && !has_started {
+            self.stream.fetch_tail(self.patience).await?
         } else {
-            self.stream.fetch_incarnation(self.patience).await?
+            self.queue.lock().offset.clone()
         };
         while let Some((messages, producer)) = self.take() {
             let count = messages.len() as u64;
@@ -268,15 +276,18 @@ impl Shared {
         // An array takes one number on each route, so that its retries can use any.
         let is_batch = producer.is_some() || !is_json;
         let content = Content { messages: messages.clone(), is_batch, ..Content::default() };
+        let next_seq = producer.as_ref().map(|producer| producer.seq + messages.len() as u64);
         let appended = stream.store(content, producer, self.patience).await?;
-        if !appended.duplicate {
-            return Ok(Some(appended.offset));
-        }
-        Ok(match (appended.next_record, known_end) {
+        let end = match (appended.next_record, known_end) {
+            _ if !appended.duplicate => Some(appended.offset.clone()),
             (Some(next_record), _) => duplicate::end_before_record(stream, next_record).await,
             (None, Some(start)) if !is_json => duplicate::end_if_at(stream, start, &messages).await,
             (None, _) => None,
-        })
+        };
+        if let Some(next_seq) = next_seq {
+            duplicate::check_is_own(&appended, end.as_deref(), known_end, next_seq)?;
+        }
+        Ok(end)
     }
 
     fn take(&self) -> Option<(Arc<[Message]>, Option<Producer>)> {
@@ -298,12 +309,15 @@ impl Shared {
         let mut queue = self.queue.lock();
         queue.is_sending = false;
         queue.error = Some(error);
+        if queue.report == Report::ByWaitingCall && Arc::strong_count(&queue.waiting) == 1 {
+            queue.report = Report::AsWarning;
+        }
         drop(queue);
         self.changed.notify_waiters();
         self.report_loss();
     }
 
-    /// Warns once no call can return the error.
+    /// Warns once, if no call is about to return the error.
     fn report_loss(&self) {
         let mut queue = self.queue.lock();
         let (lost, path) = (queue.count - queue.stored, &self.stream.path.encoded);

@@ -59,7 +59,7 @@ impl Response {
         let needs_body = form.needs_body(&self.received);
         let body = needs_body.then(|| self.bytes(JSON_BYTES_MAX)).transpose()?;
         let bytes = body.as_deref().unwrap_or_default();
-        request.confirm(form, sent, &self.received, bytes).map_err(|error| match error {
+        request.check(form, sent, &self.received, bytes).map_err(|error| match error {
             HeadwaterError::Network(_) => Failure::because(Exit::Unavailable, &self.what, &error),
             _ => Failure::foreign(&self.what, &error),
         })?;

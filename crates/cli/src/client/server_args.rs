@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use clap::builder::FalseyValueParser;
 use headwater_server::text_file;
 use ureq::Agent;
 use ureq::config::{Config, RedirectAuthHeaders};
@@ -23,7 +22,13 @@ const IDLE_CONNECTIONS_MAX: usize = 8;
 #[command(next_help_heading = "Server")]
 pub(crate) struct ServerArgs {
     /// Base URL of the server.
-    #[arg(long, env = "STREAM_URL", value_name = "URL", default_value = "http://127.0.0.1:4437")]
+    #[arg(
+        long,
+        env = "STREAM_URL",
+        hide_env_values = true,
+        value_name = "URL",
+        default_value = "http://127.0.0.1:4437"
+    )]
     pub(crate) url: BaseUrl,
 
     /// Value of the Authorization header, for example "Bearer TOKEN", or the token of a signed
@@ -47,15 +52,6 @@ pub(crate) struct ServerArgs {
     /// Fail if there is no progress for this long.
     #[arg(long, value_name = "DURATION", default_value_t = DurationArg(Duration::from_mins(1)))]
     pub(crate) timeout: DurationArg,
-
-    /// Fail if the response to a write does not look like Headwater's, unless the server proves
-    /// itself by refusing an empty POST.
-    #[arg(long, env = "STREAM_STRICT_WRITES", value_parser = FalseyValueParser::new())]
-    pub(super) strict_writes: bool,
-
-    /// Do not warn if the response to a write does not look like Headwater's.
-    #[arg(long, env = "STREAM_NO_WRITE_WARNING", value_parser = FalseyValueParser::new())]
-    pub(super) no_write_warning: bool,
 }
 
 /// The last arguments of a client command that prints one result.

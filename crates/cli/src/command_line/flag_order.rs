@@ -26,7 +26,7 @@ pub(crate) fn normalize(mut command: &Command, arguments: Vec<OsString>) -> Vec<
         list.push(argument);
         if let Some(inner) = command.find_subcommand(&text) {
             command = inner;
-        } else if matches!(flag, Some("raw" | "strict-writes" | "no-write-warning")) {
+        } else if flag == Some("raw") {
             // It has no value.
         } else if !is_moved && flag != Some("color") {
             break;

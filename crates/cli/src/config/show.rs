@@ -6,6 +6,7 @@ use std::slice;
 use super::layers::{Layered, Layers, Origin};
 use super::lowered::Lowered;
 use crate::output::screen::{json_line, printable};
+use crate::passwords::redact_passwords;
 
 /// One line per setting. Unset settings and secrets are comments, and so are the values in force.
 pub(crate) fn toml(layers: &Layers, lowered: &[Lowered], with_origin: bool) -> String {
@@ -45,8 +46,13 @@ fn line(Layered { setting, values, .. }: &Layered) -> String {
     } else if setting.is_secret() {
         format!("# {key} is set and not shown")
     } else {
-        format!("{key} = {}", setting.toml(values))
+        format!("{key} = {}", setting.toml(&shown(key, values)))
     }
+}
+
+fn shown(key: &str, values: &[String]) -> Vec<String> {
+    let is_url = key.ends_with("-url");
+    values.iter().map(|it| if is_url { redact_passwords(it) } else { it.clone() }).collect()
 }
 
 fn origin(layered: &Layered, layers: &Layers) -> String {
@@ -74,7 +80,10 @@ fn object(layered: &Layered, layers: &Layers, lowered: Option<&Lowered>) -> Stri
     let variable = (layered.origin == Origin::Environment).then(|| setting.variable());
     let mut members = vec![
         ("setting", setting.key().into()),
-        ("value", setting.json(values).filter(|_| !setting.is_secret()).into()),
+        (
+            "value",
+            setting.json(&shown(setting.key(), values)).filter(|_| !setting.is_secret()).into(),
+        ),
         ("origin", origin.into()),
         ("file", file.into()),
         ("line", line.into()),

@@ -10,7 +10,7 @@ use headwater_plain_http::Received;
 use crate::append::forward;
 use crate::fake::{answer, listen};
 use crate::import::document;
-use crate::support::{DEMO, Directory, Run, Server, mock_listener, run};
+use crate::support::{DEMO, Directory, Run, Server, finish, headwater, mock_listener, run};
 
 const FOREIGN: &str = "something else has answered";
 const NO_HEADERS: &str = "the response has no Stream- headers";
@@ -79,13 +79,9 @@ fn catch_all(content_type: &str, body: &str) -> String {
 fn no_command_takes_a_catch_all_for_the_server() {
     let page = catch_all("text/html", "Sign in");
     let api = catch_all("application/json", r#"{"id":1}"#);
-    for (url, flag_of_writes) in [(page, ""), (api, " --strict-writes")] {
-        let writes = WRITES.iter().chain(&["append demo/a 1"]);
-        // `bench` has no such flag.
-        let flag = |write: &str| if write.starts_with("bench") { "" } else { flag_of_writes };
-        let writes = writes.map(|write| format!("{write}{}", flag(write)));
-        for command in writes.chain(READS.map(str::to_owned)) {
-            let ran = run_at(&url, &command);
+    for url in [page, api] {
+        for command in WRITES.iter().chain(&["append demo/a 1"]).chain(&READS) {
+            let ran = run_at(&url, command);
             assert!(ran.stderr.contains(FOREIGN), "{command}: {ran:?}");
             ran.fails_with(1);
         }
@@ -237,17 +233,37 @@ fn the_404_of_a_proxy_deletes_no_stream() {
 }
 
 #[test]
-fn a_route_that_hides_refusals_causes_a_warning_and_fails_strict_writes() {
-    let directory = Directory::new();
-    let server = Server::start(&directory, DEMO);
-    server.create_json("demo/a", "[1]");
-    let success = answer("200 OK", "Content-Type: application/json\r\n", "{}");
-    let url = partial_proxy(&server, |line| !line.starts_with("POST"), success);
-    let ran = run_at(&url, "close demo/a");
-    assert!(ran.code == Some(0) && ran.stderr.contains("writes may be lost"), "{ran:?}");
-    assert!(run_at(&url, "--strict-writes close demo/a").fails_with(1).contains(FOREIGN));
-    let ran = run_at(&url, "--no-write-warning close demo/a");
-    assert!(ran.code == Some(0) && !ran.stderr.contains("may be lost"), "{ran:?}");
+fn a_write_fails_unless_its_response_is_a_receipt() {
+    const JSON: &str = "Content-Type: application/json\r\n";
+    const INCARNATION: &str = "Stream-Incarnation: a\r\n";
+    let read = format!("{INCARNATION}Stream-Up-To-Date: true\r\n");
+    for (status, headers, body, is_receipt) in [
+        ("201 Created", "", "", true),
+        ("204 No Content", "", "", true),
+        ("200 OK", INCARNATION, r#"{"ok":true}"#, true),
+        ("200 OK", "", "", false),
+        ("200 OK", JSON, r#"{"ok":true}"#, false),
+        ("200 OK", &read, "", false),
+        ("200 OK", INCARNATION, r#"{"type":"urn:headwater:error:STREAM_CLOSED"}"#, false),
+    ] {
+        let response = answer(status, headers, body);
+        let url = listen(move |_| response.clone().into());
+        for command in [WRITES[0], "close demo/a", "create demo/a"] {
+            let ran = run_at(&url, command);
+            assert_eq!(ran.code, Some((!is_receipt).into()), "{command}: {ran:?}");
+            assert_eq!(ran.stderr.contains("the write may have been stored"), !is_receipt);
+        }
+    }
+}
+
+#[test]
+fn a_200_to_a_producer_needs_its_number() {
+    for (header, code) in [("Producer-Seq", 0), ("Stream-Incarnation", 1)] {
+        let response = answer("200 OK", &format!("Stream-Next-Offset: 1\r\n{header}: 0\r\n"), "");
+        let url = listen(move |_| response.clone().into());
+        let ran = run_at(&url, &format!("{} --producer-id=a --producer-seq=0", WRITES[0]));
+        assert_eq!(ran.code, Some(code), "{ran:?}");
+    }
 }
 
 #[test]
@@ -286,36 +302,6 @@ fn a_purge_fails_behind_a_route_that_turns_it_into_a_read() {
 }
 
 #[test]
-fn no_write_to_a_catch_all_succeeds_without_a_warning() {
-    let url = catch_all("application/json", "{}");
-    for command in WRITES {
-        let ran = run_at(&url, command);
-        let expected = if ran.code == Some(0) { "writes may be lost" } else { FOREIGN };
-        assert!(ran.stderr.contains(expected), "{command}: {ran:?}");
-    }
-}
-
-#[test]
-fn a_probe_is_not_repeated_after_the_timeout() {
-    // The last answer would confirm the write.
-    let mut statuses = ["200 OK", "429 Too Many Requests"].into_iter();
-    let url = listen(move |_| {
-        answer(statuses.next().unwrap_or("400 Bad Request"), "Retry-After: 21\r\n", "").into()
-    });
-    let ran = run_at(&url, "close demo/a --strict-writes --timeout 20s");
-    assert!(ran.fails_with(1).contains(FOREIGN));
-}
-
-#[test]
-fn a_bare_201_confirms_no_strict_write_to_a_stream() {
-    let url = listen(|_| answer("201 Created", "", "").into());
-    for command in [WRITES[0], "close demo/a", "create demo/a", "fork demo/a demo/b"] {
-        let ran = run_at(&url, &format!("{command} --strict-writes"));
-        assert!(ran.fails_with(1).contains(FOREIGN), "{command}");
-    }
-}
-
-#[test]
 fn the_credential_does_not_follow_to_another_host() {
     let directory = Directory::new();
     let (server, admin) = Server::with_auth(&directory);
@@ -329,4 +315,36 @@ fn a_loop_of_redirects_ends_without_showing_the_query() {
     let url = listen(|_| answer("307 Redirect", "Location: /a?token=secret\r\n", "").into());
     let message = run_at(&url, "tail demo/a").fails_with(1);
     assert!(message.contains("too many redirects") && !message.contains("secret"), "{message}");
+}
+
+#[test]
+fn the_password_of_a_url_is_sent_and_never_printed() {
+    let with_password = |url: &str| url.replace("://", "://ada:secret@");
+    let proxy = listen(|request| {
+        let has_password = format!("{:?}", request.headers).contains("Basic YWRhOnNlY3JldA==");
+        let status = if has_password { "200 OK" } else { "401 Unauthorized" };
+        answer(status, "Content-Type: application/json\r\n", r#"{"url":"","token":"hwl_x"}"#).into()
+    });
+    assert_eq!(
+        run_at(&with_password(&proxy), "link demo/a").ok(),
+        format!("{proxy}/demo/a?token=hwl_x\n")
+    );
+
+    let url = with_password("http://127.0.0.1:1");
+    let malformed = format!("{url}?a");
+    for (variable, value, command) in [
+        ("STREAM_URL", &url, "ls"),
+        ("STREAM_URL", &url, "ls --help"),
+        ("STREAM_URL", &malformed, "ls"),
+        ("STREAM_URL", &url, "bench append"),
+        ("STREAM_URL", &url, "bench append --help"),
+        ("STREAM_URL", &url, &format!("import {url}/demo/a")),
+        ("HEADWATER_PUBLIC_URL", &url, "serve --help"),
+        ("HEADWATER_PUBLIC_URL", &url, "config show"),
+        ("HEADWATER_REPLICATE", &url, "config show"),
+    ] {
+        let ran = finish(headwater().env(variable, value).args(command.split(' ')));
+        let shown = ran.stdout + &ran.stderr;
+        assert!(shown.contains("127.0.0.1:") && !shown.contains(":secret"), "{command}: {shown}");
+    }
 }

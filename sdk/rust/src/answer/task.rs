@@ -47,8 +47,6 @@ impl Task {
             result = Box::pin(self.write()) => result,
             () = give_up => Ok(EndReason::Stopped),
         };
-        // The result says what has become of the tokens.
-        self.writer.dismiss_report();
         self.report.send_replace(Progress::Ended(match result {
             Err(error) if error.code() == Some(CLOSED_CODE) => Ok(EndReason::Stopped),
             result => result,

@@ -6,6 +6,8 @@ use http::{Method, StatusCode};
 use serde::Deserialize;
 
 use super::{Append, Appended, Try};
+use crate::error::HeadwaterError;
+use crate::form::MAY_BE_STORED;
 use crate::message::{encode, push_frame};
 use crate::response::{self, header, incarnation, next_offset, refusal};
 use crate::retry::Attempt;
@@ -43,26 +45,25 @@ pub(super) async fn send(this: &Try) -> Attempt<Appended> {
     let request = request.query("retry_age_ms", age.as_deref());
     let (head, body) = request.open_with(token).await?.into_parts();
     let (body, incarnation) = (body.collect().await?, incarnation(&head.headers));
+    let producer_seq = header(&head.headers, "producer-seq");
+    let incomplete = |error: HeadwaterError| error.with_note(MAY_BE_STORED);
     if content.has_many_numbers() {
-        return batch_result(response::json(&body)?, incarnation);
+        let frames = response::json(&body).map_err(incomplete)?;
+        return Ok(Appended { producer_seq, ..batch_result(frames, incarnation)? });
     }
     Ok(Appended {
-        offset: next_offset(&head.headers)?,
+        offset: next_offset(&head.headers).map_err(incomplete)?,
         duplicate: head.status == StatusCode::NO_CONTENT,
         incarnation,
         first_record: header(&head.headers, "stream-record-start"),
         next_record: header(&head.headers, "stream-record-next"),
+        first_end: None,
+        producer_seq,
     })
 }
 
 fn batch_result(frames: Vec<FrameResult>, incarnation: Option<String>) -> Attempt<Appended> {
-    let mut appended = Appended {
-        offset: String::new(),
-        duplicate: true,
-        incarnation,
-        first_record: None,
-        next_record: None,
-    };
+    let mut appended = Appended::duplicate(incarnation);
     for frame in frames {
         if let Some(detail) = frame.error {
             return Err(refusal(frame.status, frame.code, detail, None).into());
@@ -70,6 +71,7 @@ fn batch_result(frames: Vec<FrameResult>, incarnation: Option<String>) -> Attemp
         let offset = frame.stream_next_offset.unwrap_or_default();
         // A frame that the server stores now ends after the previous one.
         appended.duplicate = offset == appended.offset;
+        appended.first_end.get_or_insert_with(|| offset.clone());
         appended.offset = offset;
         appended.next_record = frame.stream_record_next;
     }

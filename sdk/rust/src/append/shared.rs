@@ -83,6 +83,7 @@ pub(super) struct EntryResult {
     incarnation: Option<String>,
     record_start: Option<u64>,
     record_next: Option<u64>,
+    producer_seq: Option<u64>,
     #[serde(default)]
     duplicate: bool,
 }
@@ -176,6 +177,8 @@ impl EntryResult {
             incarnation,
             first_record: self.record_start,
             next_record: self.record_next,
+            first_end: None,
+            producer_seq: self.producer_seq,
         })
     }
 }

@@ -92,13 +92,6 @@ impl Headwater {
         self.map(|inner| inner.with(|settings| settings.credentials = credentials))
     }
 
-    /// Whether a write whose response is not the server's fails unless a probe confirms it.
-    /// Default: `false`, which warns once.
-    #[must_use]
-    pub fn strict_writes(self, is_strict: bool) -> Self {
-        self.map(|inner| inner.strict_writes(is_strict))
-    }
-
     /// How long a request is repeated while the server is unavailable. Default: 60 seconds.
     ///
     /// It also limits `follow` and `changes`, unless [`Headwater::retry_live_for`] is called.

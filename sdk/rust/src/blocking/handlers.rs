@@ -6,6 +6,7 @@ use std::thread::{self, Scope};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
+use crate::cancellation::{note, watching_thread};
 use crate::error::BoxError;
 use crate::runtime::CallersRuntime;
 use crate::subscription::Delivery;
@@ -19,11 +20,14 @@ pub(super) fn spawn<'scope>(
 ) -> BoxFuture<'static, Result<(), BoxError>> {
     let (reply, outcome) = oneshot::channel();
     let handle = move || {
-        drop(reply.send(catch_unwind(AssertUnwindSafe(|| caller.run(|| handler(delivery))))));
+        let run = || watching_thread(|| caller.run(|| handler(delivery)));
+        drop(reply.send(catch_unwind(AssertUnwindSafe(run))));
     };
     let spawned = thread::Builder::new().spawn_scoped(scope, handle).map(drop);
     Box::pin(async move {
         spawned?;
-        outcome.await?.unwrap_or_else(|panic| resume_unwind(panic))
+        let (result, is_noticed) = outcome.await?.unwrap_or_else(|panic| resume_unwind(panic));
+        note(is_noticed);
+        result
     })
 }

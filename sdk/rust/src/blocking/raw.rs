@@ -1,7 +1,6 @@
 //! Requests to any route, whose caller handles the response.
 
 use std::io::{self, Read};
-use std::thread;
 
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
@@ -12,7 +11,6 @@ use ureq::config::RedirectAuthHeaders;
 use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 
 use crate::error::HeadwaterError;
-use crate::foreign::BODY_BYTES;
 use crate::form::ResponseForm;
 use crate::pin::IncarnationPin;
 use crate::redirect::{MAX_BODY_BYTES, Redirect, Trust};
@@ -50,7 +48,8 @@ impl RawRequest {
 
     /// The request for the page after `page`, unless that is the last one of a listing.
     pub fn next_page(&self, page: &Value) -> Option<Self> {
-        Some(Self { inner: self.inner.next_page(page)?, agent: self.agent.clone() })
+        let inner = self.inner.next_page(page["next_cursor"].as_str())?;
+        Some(Self { inner, agent: self.agent.clone() })
     }
 
     /// The same request to the target of `response`, if that is a redirect. Fails if it cannot be
@@ -67,32 +66,17 @@ impl RawRequest {
         Ok(Some(Self { inner, agent: self.agent.clone() }))
     }
 
-    /// Like [`ResponseForm::check`], but it accepts a success that a proxy may have rewritten. For
-    /// such a write, it warns once, or sends a probe under strict writes. Such a read of a stream
-    /// lacks its headers. `sent` is the request's JSON, if any.
+    /// Like [`ResponseForm::check`], but it also compares a write with its response, and accepts a
+    /// read of a stream without its headers. `sent` is the request's JSON, if any.
     #[doc(hidden)]
-    pub fn confirm<B>(
+    pub fn check<B>(
         &self,
         form: ResponseForm,
         sent: &[u8],
         success: &Response<B>,
         body: &[u8],
     ) -> Result<(), HeadwaterError> {
-        let Some(mut probe) = self.inner.check_form(form, sent, success, body)? else {
-            return Ok(());
-        };
-        let request = Self { inner: self.inner.probe_request(&probe), agent: self.agent.clone() };
-        while let Some(delay) = probe.judge(request.send_probe().ok())? {
-            thread::sleep(delay);
-        }
-        Ok(())
-    }
-
-    fn send_probe(&self) -> io::Result<Response<Vec<u8>>> {
-        let (head, body) = self.send()?.into_parts();
-        let mut start = Vec::new();
-        body.into_reader().take(BODY_BYTES as u64).read_to_end(&mut start)?;
-        Ok(Response::from_parts(head, start))
+        self.inner.check_success(form, sent, success, body)
     }
 
     /// Where the request goes, if it comes from [`RawRequest::next_hop`].

@@ -31,7 +31,7 @@ impl Stream {
     /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
     /// # struct Balance(i64);
     /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
     /// # fn run(stream: Stream) -> Result<(), BoxError> {
     /// let account = stream.state::<Balance>().with_snapshots();
     /// println!("{} cents", account.load()?.state.0);
@@ -85,7 +85,7 @@ impl<S: VersionedState> StateHandle<S> {
     /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
     /// # struct Balance(i64);
     /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
     /// # fn run(account: StateHandle<Balance>) -> Result<(), BoxError> {
     /// let withdraw = |balance: &Balance| -> Result<_, BoxError> {
     ///     if balance.0 >= 80 { Ok(vec![-80]) } else { Err("no funds".into()) }
@@ -110,7 +110,7 @@ impl<S: VersionedState> StateHandle<S> {
     /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
     /// # struct Balance(i64);
     /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
     /// # fn run(account: StateHandle<Balance>) -> Result<(), BoxError> {
     /// for loaded in account.follow() {
     ///     println!("{} cents", loaded?.state.0);
@@ -139,7 +139,7 @@ impl<S: VersionedState> Member for StateHandle<S> {
 /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 /// # struct Balance(i64);
 /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-/// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+/// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
 /// # fn run(payer: StateHandle<Balance>, payee: StateHandle<Balance>) -> Result<(), BoxError> {
 /// update_all_blocking([&payer, &payee], Some("pay-7"), |[balance, _]| -> Result<_, BoxError> {
 ///     if balance.0 >= 80 { Ok([vec![-80], vec![80]]) } else { Err("no funds".into()) }
@@ -168,7 +168,7 @@ impl Bucket {
     /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
     /// # struct Balance(i64);
     /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
     /// # fn run(bucket: Bucket) -> Result<(), BoxError> {
     /// let accounts = bucket.states(|stream| stream.state::<Balance>().with_snapshots());
     /// println!("{} cents", accounts.get("ada")?.load()?.state.0);

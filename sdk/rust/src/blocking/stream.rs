@@ -8,13 +8,11 @@ use super::Runner;
 use crate::append::{AppendOptions, Appended};
 use crate::bootstrap::AsyncBootstrap;
 use crate::cancellation::Cancellation;
-use crate::error::{HeadwaterError, Result};
+use crate::error::Result;
 use crate::items::Items;
 use crate::message::Message;
-use crate::page::{Batch, Gap};
-use crate::read::{ReadOptions, Start};
-use crate::runtime::CallersRuntime;
-use crate::state::State;
+use crate::page::{Batch, Gap, ReadOptions};
+use crate::read::Start;
 use crate::stream::{AsyncStream, CreateOptions, Head, Link};
 
 /// A stream. Its content type is JSON unless [`Stream::with_content_type`] sets another.
@@ -32,7 +30,7 @@ pub struct Bootstrap {
     pub offset: String,
     /// Whether the stream is complete.
     pub closed: bool,
-    /// Messages that are missing, and that no snapshot stands for. State cannot be folded then.
+    /// Only with [`ReadOptions::skip_gaps`]: discarded messages that no snapshot stands for.
     pub gap: Option<Gap>,
     /// Identifies the stream: see [`Stream::with_incarnation`].
     pub incarnation: Option<String>,
@@ -101,7 +99,7 @@ impl Stream {
         self.runner.run(self.inner.create_if_missing(options))
     }
 
-    /// The attributes: a JSON object, which is empty if none are set.
+    /// The attributes, a JSON object: see [`AsyncStream::attrs`].
     pub fn attrs(&self) -> Result<Value> {
         self.runner.run(self.inner.attrs())
     }
@@ -163,7 +161,8 @@ impl Stream {
     /// meanwhile, and does not end while a writer is faster than your loop. To set a limit, call
     /// [`Stream::head`] first, and leave the loop when a batch reaches that offset.
     ///
-    /// Fails with `OFFSET_TRIMMED` if messages after the offset are discarded.
+    /// Fails with `OFFSET_TRIMMED` if messages after the offset are discarded, and with
+    /// `STREAM_REPLACED` if the stream ends before the offset.
     ///
     /// ```no_run
     /// # use headwater_client::*;
@@ -271,24 +270,17 @@ impl Stream {
     }
 
     /// The snapshot and all later messages.
+    ///
+    /// Fails with `OFFSET_TRIMMED` if messages are discarded that no snapshot stands for.
     pub fn bootstrap(&self) -> Result<Bootstrap> {
-        let AsyncBootstrap { snapshot, offset, closed, gap, incarnation, messages, .. } =
-            self.runner.run(self.inner.bootstrap())?;
-        let (messages, runner) = (Some(messages), self.runner.clone());
-        Ok(Bootstrap { snapshot, offset, closed, gap, incarnation, messages, runner })
+        self.bootstrap_with(ReadOptions::default())
     }
 
-    /// Loads the state and appends the events that `decide` returns for it: see
-    /// [`AsyncStream::update`]. It does not decide again after an error of `decide`.
-    ///
-    /// Superseded by the handle of [`Stream::state`]. This method keeps working.
-    pub fn update<S: State, E: From<HeadwaterError>>(
-        &self,
-        key: Option<&str>,
-        mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
-    ) -> Result<S, E> {
-        let caller = CallersRuntime::current();
-        let update = self.inner.update_on_one_thread(key, |state| caller.run(|| decide(state)));
-        self.runner.run_on_this_thread(update)
+    /// Like [`Stream::bootstrap`], with options.
+    pub fn bootstrap_with(&self, options: ReadOptions) -> Result<Bootstrap> {
+        let AsyncBootstrap { snapshot, offset, closed, gap, incarnation, messages, .. } =
+            self.runner.run(self.inner.bootstrap_with(options))?;
+        let (messages, runner) = (Some(messages), self.runner.clone());
+        Ok(Bootstrap { snapshot, offset, closed, gap, incarnation, messages, runner })
     }
 }

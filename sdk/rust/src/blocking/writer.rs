@@ -35,7 +35,9 @@ impl Stream {
         Writer::new(self, None)
     }
 
-    /// A writer that fences those with the same id and a lower epoch. Use each epoch only once.
+    /// A writer that fences those with the same id and a lower epoch.
+    ///
+    /// It fails with `PRODUCER_FENCED` if an earlier writer has used this id with the same epoch.
     pub fn writer_as(&self, producer_id: &str, epoch: u64) -> Writer {
         Writer::new(self, Some(Producer::new(producer_id, epoch)))
     }

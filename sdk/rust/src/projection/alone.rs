@@ -7,10 +7,9 @@ use http::{Response, Version};
 use super::unread::{BucketBatch, History, Unread};
 use crate::bootstrap::{AsyncBootstrap, OnCut};
 use crate::bucket::AsyncBucket;
-use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
+use crate::error::{Result, TRIMMED_CODE};
 use crate::items::Items;
-use crate::page::Batch;
-use crate::read::ReadOptions;
+use crate::page::{Batch, ReadOptions};
 use crate::response::{Body, broken_off};
 use crate::retry::{Failure, Kind};
 use crate::stream::AsyncStream;
@@ -38,7 +37,7 @@ impl OwnRead {
     ///
     /// After a temporary failure, `next` repeats the request.
     pub(super) async fn read_ahead(&mut self, max_bytes: usize) {
-        let mut response = match self.stream.bootstrap_request(None).open().await {
+        let mut response = match self.stream.bootstrap_request().open().await {
             Ok(response) => response,
             Err(Failure { error, kind }) => {
                 self.ahead = (kind == Kind::Final).then_some(Err(error));
@@ -75,11 +74,8 @@ impl OwnRead {
     /// A batch with the snapshot or the gap.
     async fn snapshot(&mut self) -> Result<BucketBatch> {
         let mut bootstrap = self.open_bootstrap().await?;
-        let batch = bootstrap.snapshot_batch(&self.unread.offset);
+        let batch = bootstrap.snapshot_batch(&self.unread.offset, self.history.skip_gaps)?;
         self.bootstrap = Some(bootstrap);
-        if batch.gap.is_some() && !self.history.skip_gaps {
-            return Err(HeadwaterError::history_lost(&batch.offset));
-        }
         Ok(self.unread.advance(batch))
     }
 
@@ -90,6 +86,6 @@ impl OwnRead {
             return Ok(bootstrap);
         }
         let patience = self.stream.session.settings.live_patience;
-        self.stream.bootstrap_with(OnCut::Fail, patience).await
+        self.stream.fetch_bootstrap(OnCut::Fail, patience).await
     }
 }

@@ -118,6 +118,13 @@ impl Unread {
         Some(Self { entry, offset, replaced, needs_snapshot, start, gap, batch: None })
     }
 
+    /// The stream and the application's position, for an error.
+    pub(super) fn place(&self) -> String {
+        let offset =
+            bytes_before(&self.offset).map_or(self.offset.clone(), |it| format!("{it:020}"));
+        format!("in the stream {} at offset {offset}", self.entry.stream_id)
+    }
+
     /// How much shared requests have yet to return.
     pub(super) fn missing_bytes(&self) -> u64 {
         let start = self.start.as_deref().and_then(bytes_before);

@@ -4,11 +4,11 @@ use std::collections::HashMap;
 
 use serde::Serialize;
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use super::grant::Grant;
 use crate::error::HeadwaterError;
 use crate::message::Message;
+use crate::page::RawMessage;
 
 /// A longer message grants nothing.
 const MAX_LIST_BYTES: usize = 256 << 10;
@@ -105,7 +105,7 @@ fn message_of(scopes: &[String], further_members: &str) -> String {
 /// The text that follows the member `scopes`, with its comma.
 fn further_members(members: &impl Serialize) -> serde_json::Result<String> {
     let text = serde_json::to_string(members)?;
-    let names: Option<HashMap<String, &RawValue>> = serde_json::from_str(&text)?;
+    let names: Option<HashMap<String, RawMessage<'_>>> = serde_json::from_str(&text)?;
     let names = names.unwrap_or_default();
     if names.contains_key("scopes") {
         return Err(serde::ser::Error::custom("one of them is called `scopes`"));
@@ -127,11 +127,11 @@ fn count_fitting(scopes: &[String]) -> usize {
 
 /// What a stored message grants. Any program can have written it.
 pub(super) fn grants_in(message: &Message, bucket: &str) -> Vec<Grant> {
-    let entries = || -> Option<Vec<&RawValue>> {
-        let members: HashMap<String, &RawValue> = message.parse().ok()?;
-        serde_json::from_str(members.get("scopes")?.get()).ok()
+    let entries = || -> Option<Vec<RawMessage<'_>>> {
+        let members: HashMap<String, RawMessage<'_>> = message.parse().ok()?;
+        serde_json::from_str(members.get("scopes")?.0).ok()
     };
     let entries = entries().filter(|_| message.0.len() <= MAX_LIST_BYTES).unwrap_or_default();
-    let scopes = entries.iter().filter_map(|it| serde_json::from_str::<String>(it.get()).ok());
+    let scopes = entries.iter().filter_map(|it| serde_json::from_str::<String>(it.0).ok());
     scopes.filter_map(|scope| Grant::parse(&scope, bucket)).collect()
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use hashlink::LruCache;
 use parking_lot::Mutex;
 
+use super::definition::VersionedState;
 use super::handle::AsyncStateHandle;
-use super::version::VersionedState;
 use crate::bucket::AsyncBucket;
 use crate::error::Result;
 use crate::stream::AsyncStream;
@@ -27,7 +27,7 @@ impl AsyncBucket {
     /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
     /// # struct Balance(i64);
     /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
     /// # async fn run(bucket: AsyncBucket) -> Result<(), BoxError> {
     /// let accounts = bucket.states(|stream| stream.state::<Balance>().with_snapshots());
     /// println!("{} cents", accounts.get("ada")?.load().await?.state.0);

@@ -3,10 +3,10 @@
 use futures_util::future::{BoxFuture, join_all};
 use serde::Serialize;
 
+use super::definition::VersionedState;
 use super::handle::{AsyncStateHandle, Updated};
 use super::participant::{AnyHandle, AnyState, AnyUpdated, Participant};
 use super::stored_key::Records;
-use super::version::VersionedState;
 use crate::append::{Appended, AtomicSender};
 use crate::error::{CLOSED_CODE, HeadwaterError, MISSING_CODE, REPLACED_CODE, Result};
 use crate::message::Message;
@@ -32,8 +32,11 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     ///
     /// `decide` refuses with an error or without events. It runs again if its state was outdated,
     /// up to 1,000 times. If the [idempotency key](crate::AppendOptions::key) is already stored,
-    /// the result is a [duplicate](Updated::duplicate), even if `decide` refuses. If an outage
-    /// hides whether it is stored, the update fails with that outage.
+    /// the result is a [duplicate](Updated::duplicate), even if `decide` refuses. If the handle
+    /// cannot find out whether it is stored, the update fails with the error of that lookup.
+    ///
+    /// If the stream has no snapshot, and a retention rule that discards messages, the update first
+    /// publishes an empty snapshot, for which the rule waits. That needs the action `publish`.
     ///
     /// Updates in a tight loop can starve a more distant writer of the stream, which then fails
     /// with [`HeadwaterError::Conflict`]. Return many events from one update instead.
@@ -43,7 +46,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
     /// # struct Balance(i64);
     /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
     /// # async fn run(account: AsyncStateHandle<Balance>) -> Result<(), BoxError> {
     /// let withdraw = |balance: &Balance| -> Result<_, BoxError> {
     ///     if balance.0 >= 80 { Ok(vec![-80]) } else { Err("no funds".into()) }
@@ -173,7 +176,6 @@ impl<'a> Command<'a> {
         if self.try_each(Participant::create_if_missing).await?.contains(&false) {
             return Ok(None);
         }
-        self.each(Participant::protect_from_rule).await;
         let results = self.append().await?;
         if results.is_none() {
             self.load().await?;
@@ -183,7 +185,10 @@ impl<'a> Command<'a> {
 
     async fn append(&mut self) -> Result<Option<Vec<AnyUpdated>>> {
         let mut sender = self.sender()?;
-        let result = sender.send(self.patience()).await;
+        let result = match self.try_each(Participant::protect_from_rule).await {
+            Ok(_) => sender.send(self.patience()).await,
+            Err(error) => Err(error),
+        };
         let has_retried = sender.has_retried();
         self.may_be_stored |= has_retried;
         let error = match result {
@@ -193,7 +198,8 @@ impl<'a> Command<'a> {
         };
         match error.code() {
             Some(REPETITION_CODE) => {
-                let records = self.find_key().await?.unwrap_or_default();
+                // The lookup only locates the events.
+                let records = self.find_key().await.ok().flatten().unwrap_or_default();
                 self.duplicate(records).await.map(Some)
             }
             // After a retry, the previous stream may have stored the events.
@@ -231,8 +237,11 @@ impl<'a> Command<'a> {
             return Ok(None);
         }
         self.conflicts += 1;
-        if has_retried || self.conflicts.is_multiple_of(CONFLICTS_PER_LOOKUP) {
-            return self.find_duplicate().await;
+        // Without an answer, the server recognises the key in a later attempt.
+        if (has_retried || self.conflicts.is_multiple_of(CONFLICTS_PER_LOOKUP))
+            && let Ok(Some(records)) = self.find_key().await
+        {
+            return self.duplicate(records).await.map(Some);
         }
         Ok(None)
     }

@@ -1,8 +1,8 @@
 //! Yields each new state of a stream.
 
+use super::definition::VersionedState;
 use super::handle::{AsyncStateHandle, Loaded};
 use super::loader::Folded;
-use super::version::{CopyOnWrite, VersionedState, restore};
 use crate::error::{Result, TRIMMED_CODE};
 use crate::items::Items;
 use crate::page::Batch;
@@ -17,7 +17,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
     /// # struct Balance(i64);
     /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
     /// # async fn run(account: AsyncStateHandle<Balance>) -> Result<(), BoxError> {
     /// let mut states = account.follow();
     /// while let Some(loaded) = states.next().await {
@@ -46,7 +46,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
 
 /// It has its own state, so that it never delays an update.
 struct Follower<S> {
-    folded: Folded<CopyOnWrite<S>>,
+    folded: Folded<S>,
     batches: Items<Batch>,
     is_up_to_date: bool,
 }
@@ -54,10 +54,10 @@ struct Follower<S> {
 impl<S: VersionedState> Follower<S> {
     async fn start(handle: &AsyncStateHandle<S>) -> Result<Self> {
         let patience = handle.stream.session.settings.live_patience;
-        Folded::load(&handle.stream, restore, patience, None).await.map(Self::new)
+        Folded::load(&handle.stream, patience).await.map(Self::new)
     }
 
-    fn new(folded: Folded<CopyOnWrite<S>>) -> Self {
+    fn new(folded: Folded<S>) -> Self {
         Self { batches: folded.stream.follow(&folded.offset), folded, is_up_to_date: true }
     }
 

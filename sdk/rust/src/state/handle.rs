@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::sync::Mutex;
 
-use super::loader::{Folded, State};
+use super::definition::{State, VersionedState, describe_owner};
+use super::loader::Folded;
 use super::turn::{Kept, Turn};
-use super::version::{CopyOnWrite, VersionedState, describe_owner, restore};
 use crate::error::{HeadwaterError, REPLACED_CODE, Result};
 use crate::request::Request;
 use crate::retry::Patience;
@@ -61,9 +61,9 @@ pub struct Updated<S: State> {
 }
 
 impl<S> Loaded<S> {
-    pub(super) fn of(folded: &Folded<CopyOnWrite<S>>) -> Self {
+    pub(super) fn of(folded: &Folded<S>) -> Self {
         Self {
-            state: folded.state.0.clone(),
+            state: folded.state.clone(),
             offset: folded.offset.clone(),
             incarnation: folded.stream.incarnation().map(str::to_owned),
         }
@@ -80,7 +80,7 @@ impl AsyncStream {
     /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
     /// # struct Balance(i64);
     /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-    /// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+    /// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
     /// # async fn run(stream: AsyncStream) -> Result<(), BoxError> {
     /// let account = stream.state::<Balance>().with_snapshots();
     /// println!("{} cents", account.load().await?.state.0);
@@ -88,6 +88,7 @@ impl AsyncStream {
     /// ```
     pub fn state<S: VersionedState>(&self) -> AsyncStateHandle<S> {
         const { assert!(S::VERSION > 0, "the versions of a state begin at 1") };
+        const { assert!(!S::STATE_NAME.is_empty(), "a state needs a name") };
         AsyncStateHandle {
             stream: self.clone(),
             kept: Arc::default(),
@@ -145,7 +146,7 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     }
 
     /// The state at the end of the stream, which it reads with the caller's credential.
-    async fn take_current(&self, turn: &mut Turn<'_, S>) -> Result<Folded<CopyOnWrite<S>>> {
+    async fn take_current(&self, turn: &mut Turn<'_, S>) -> Result<Folded<S>> {
         let Some(mut folded) = turn.kept.folded.take() else {
             return self.load_anew(turn.patience).await;
         };
@@ -155,18 +156,18 @@ impl<S: VersionedState> AsyncStateHandle<S> {
     }
 
     /// A caller who lacks a right must not cost the other callers a new load.
-    pub(super) fn keep_after_error(&self, turn: &mut Turn<'_, S>, folded: Folded<CopyOnWrite<S>>) {
+    pub(super) fn keep_after_error(&self, turn: &mut Turn<'_, S>, folded: Folded<S>) {
         if folded.is_intact && self.stream.session.settings.credential_varies() {
             turn.kept.folded = Some(folded);
         }
     }
 
-    pub(super) async fn load_anew(&self, patience: Patience) -> Result<Folded<CopyOnWrite<S>>> {
-        Folded::load(&self.stream, restore, patience, None).await
+    pub(super) async fn load_anew(&self, patience: Patience) -> Result<Folded<S>> {
+        Folded::load(&self.stream, patience).await
     }
 
     /// If the application has pinned the incarnation, the load of a new stream fails too.
-    pub(super) async fn refresh(&self, folded: &mut Folded<CopyOnWrite<S>>) -> Result<()> {
+    pub(super) async fn refresh(&self, folded: &mut Folded<S>) -> Result<()> {
         match folded.catch_up().await {
             Err(error) if error.code() == Some(REPLACED_CODE) => {
                 *folded = self.load_anew(folded.patience).await?;
@@ -176,19 +177,13 @@ impl<S: VersionedState> AsyncStateHandle<S> {
         Ok(())
     }
 
-    pub(super) async fn protect_from_rule(&self, folded: &mut Folded<CopyOnWrite<S>>) {
-        if self.publishes
-            && let Err(error) = folded.protect_from_rule().await
-        {
-            self.report(error);
-        }
-    }
-
-    pub(super) async fn publish_if_due(&self, folded: &mut Folded<CopyOnWrite<S>>) {
+    pub(super) async fn publish_if_due(&self, folded: &mut Folded<S>) {
         if !self.publishes {
             return;
         }
-        self.protect_from_rule(folded).await;
+        if let Err(error) = folded.try_to_protect().await {
+            self.report(error);
+        }
         if let Err(error) = folded.publish_if_due(self.snapshot_every).await {
             self.report(error);
         }

@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::{array, vec};
 
 use super::command::{Events, encode};
+use super::definition::{State, VersionedState};
 use super::handle::{AsyncStateHandle, Updated};
-use super::loader::State;
 use super::participant::{AnyHandle, AnyState, AnyUpdated};
-use super::version::VersionedState;
 use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
 

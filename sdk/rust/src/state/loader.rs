@@ -1,14 +1,12 @@
 //! Folds a stream into a state, from its snapshot or from its beginning.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
-
+use super::definition::{History, VersionedState, restore};
 use crate::bootstrap::OnCut;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::{JSON, Message, is_type};
-use crate::producer::Producer;
 use crate::read::Start;
 use crate::retry::{Attempt, Patience};
 use crate::snapshot_info::SnapshotInfo;
@@ -17,40 +15,12 @@ use crate::warning::warn;
 
 const BEGINNING: &str = "-1";
 
-/// The state after the events of a JSON stream. `Default` is that of an empty stream.
-pub trait State: Default {
-    /// One message.
-    type Event: Serialize + DeserializeOwned;
-
-    /// Applies the next event.
-    ///
-    /// If a stored message is no `Event`, the load fails with [`HeadwaterError::Invalid`], which
-    /// names its stream and offsets. A panic reaches the caller, and a warning names those.
-    fn fold(&mut self, event: Self::Event);
-
-    /// The state in a snapshot, only for [`AsyncStream::update`].
-    /// With `None`, the stream is read from its beginning.
-    fn restore(_snapshot: &[u8]) -> Option<Self> {
-        None
-    }
-}
-
-/// Returns the state in a snapshot. It declines one with `OFFSET_TRIMMED`, which becomes the error
-/// of the load if the beginning of the stream is discarded.
-type Restore<S> = fn(&SnapshotInfo, &[u8], History) -> Result<S>;
-
-/// What a load knows about the events before the snapshot.
-#[derive(Clone, Copy)]
-pub(super) enum History {
-    Untried,
-    Discarded,
-}
-
 /// The state after the events before `offset`.
 ///
 /// If a method fails or is cancelled, the state fits the offset only if it `is_intact`.
 pub(super) struct Folded<S> {
-    pub(super) state: S,
+    /// It is cloned only if the application still holds it at the next event.
+    pub(super) state: Arc<S>,
     pub(super) offset: String,
     pub(super) is_intact: bool,
     /// Pinned to the incarnation of the state.
@@ -62,21 +32,20 @@ pub(super) struct Folded<S> {
     pub(super) unpublished_events: u64,
     /// The offset of the last publish that has failed.
     pub(super) failed_publish: Option<u64>,
-    /// The stream had no snapshot, and may have a retention rule.
-    pub(super) must_check_rule: bool,
+    pub(super) protection: Protection,
     /// `None` if the bootstrap has not named it.
     pub(super) retention_rule: Option<String>,
-    /// That of the idempotency key for which each bootstrap asks.
-    producer_id: Option<String>,
-    /// `None` if the last bootstrap has not answered that.
-    key_state: Option<KeyState>,
-    restore: Restore<S>,
     pub(super) patience: Patience,
 }
 
-enum KeyState {
-    Stored,
-    NewAt { offset: String },
+/// Whether the events of a state are safe from the stream's retention rule.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Protection {
+    /// The stream has a snapshot, or no rule that discards messages.
+    Settled,
+    Untried,
+    /// The credential or a proxy has refused the empty snapshot. Only a command tries again.
+    Refused,
 }
 
 enum Bootstrapped {
@@ -84,15 +53,10 @@ enum Bootstrapped {
     Declined(HeadwaterError),
 }
 
-impl<S: State> Folded<S> {
-    pub(super) async fn load(
-        stream: &AsyncStream,
-        restore: Restore<S>,
-        patience: Patience,
-        key: Option<&str>,
-    ) -> Result<Self> {
+impl<S: VersionedState> Folded<S> {
+    pub(super) async fn load(stream: &AsyncStream, patience: Patience) -> Result<Self> {
         let mut folded = Self {
-            state: S::default(),
+            state: Arc::default(),
             offset: BEGINNING.to_owned(),
             is_intact: true,
             stream: stream.with_incarnation(None),
@@ -100,11 +64,8 @@ impl<S: State> Folded<S> {
             is_superseded: false,
             unpublished_events: 0,
             failed_publish: None,
-            must_check_rule: false,
+            protection: Protection::Settled,
             retention_rule: None,
-            producer_id: key.map(|key| Producer::new(key, 0).id),
-            key_state: None,
-            restore,
             patience,
         };
         folded.reload().await?;
@@ -135,25 +96,15 @@ impl<S: State> Folded<S> {
             start.saturating_add(message.0.len() as u64 + u64::from(is_type(content_type, JSON)));
         let place =
             || format!("the event at offset {start} of {}, which ends at {end}", path.encoded);
-        let event = message.parse().map_err(|mut error| {
-            error.add_note(&format!("in {}", place()));
-            error
-        })?;
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| self.state.fold(event))) {
+        let event = message.parse().map_err(|error| error.with_note(&format!("in {}", place())))?;
+        if let Err(panic) =
+            catch_unwind(AssertUnwindSafe(|| Arc::make_mut(&mut self.state).fold(event)))
+        {
             warn(format_args!("fold failed on {}", place()));
             resume_unwind(panic);
         }
         self.unpublished_events += 1;
         Ok(end)
-    }
-
-    /// Whether the state may have the events of the key. False if the server has not answered that.
-    pub(super) fn may_include_key(&self) -> bool {
-        match &self.key_state {
-            Some(KeyState::Stored) => true,
-            Some(KeyState::NewAt { offset }) => *offset != self.offset,
-            None => false,
-        }
     }
 
     /// The offset as a count of bytes.
@@ -165,7 +116,7 @@ impl<S: State> Folded<S> {
         let Bootstrapped::Declined(_) = self.bootstrap(History::Untried).await? else {
             return Ok(());
         };
-        self.state = S::default();
+        self.state = Arc::default();
         BEGINNING.clone_into(&mut self.offset);
         let trimmed = match self.read_to_end().await {
             Err(error) if error.code() == Some(TRIMMED_CODE) => error,
@@ -190,27 +141,19 @@ impl<S: State> Folded<S> {
 
     async fn try_bootstrap(&mut self, history: History) -> Attempt<Bootstrapped> {
         // A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
-        let mut bootstrap =
-            self.stream.open_bootstrap(OnCut::Fail, self.producer_id.as_deref()).await?;
+        let mut bootstrap = self.stream.open_bootstrap(OnCut::Fail).await?;
         if let Some(gap) = &bootstrap.gap {
             return Err(HeadwaterError::history_lost(&gap.to_offset).into());
         }
-        self.key_state = bootstrap.knows_producer.map(|is_known| {
-            if is_known {
-                KeyState::Stored
-            } else {
-                KeyState::NewAt { offset: bootstrap.offset.clone() }
-            }
-        });
         self.is_intact = false;
         self.is_superseded = false;
         self.unpublished_events = 0;
         self.snapshot = bootstrap.snapshot_info;
         self.retention_rule = bootstrap.retention_rule;
-        self.must_check_rule = self.snapshot.digest.is_none() && !self.snapshot.has_state();
-        let restore = self.restore;
+        self.protection =
+            if self.snapshot.exists() { Protection::Settled } else { Protection::Untried };
         self.state = match bootstrap.snapshot.map(|body| restore(&self.snapshot, &body, history)) {
-            None => S::default(),
+            None => Arc::default(),
             Some(Err(error)) if error.code() == Some(TRIMMED_CODE) => {
                 return Ok(Bootstrapped::Declined(error));
             }

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
+use super::definition::VersionedState;
 use super::handle::{AsyncStateHandle, Loaded, Updated};
 use super::loader::Folded;
 use super::proposal::Proposal;
 use super::turn::Turn;
-use super::version::{CopyOnWrite, VersionedState};
 use crate::append::{Appended, Conditional};
 use crate::error::{MISSING_CODE, Result, ignoring};
 use crate::message::Message;
@@ -85,7 +85,8 @@ pub(super) trait Participant: Send + Sync {
     /// Creates a missing stream. Returns false if another writer has come first.
     fn create_if_missing(&mut self) -> BoxFuture<'_, Result<bool>>;
 
-    fn protect_from_rule(&mut self) -> BoxFuture<'_, ()>;
+    /// Fails if a retention rule could discard the events.
+    fn protect_from_rule(&mut self) -> BoxFuture<'_, Result<()>>;
 
     /// Folds the proposed events, which are stored.
     fn advance(&mut self, appended: Appended) -> BoxFuture<'_, Result<AnyUpdated>>;
@@ -98,7 +99,7 @@ struct Typed<'a, S> {
     handle: &'a AsyncStateHandle<S>,
     turn: Turn<'a, S>,
     /// `None` before the first load, and if the stream is missing.
-    folded: Option<Folded<CopyOnWrite<S>>>,
+    folded: Option<Folded<S>>,
     proposal: Proposal<S>,
 }
 
@@ -205,11 +206,10 @@ impl<S: VersionedState> Participant for Typed<'_, S> {
         })
     }
 
-    fn protect_from_rule(&mut self) -> BoxFuture<'_, ()> {
+    fn protect_from_rule(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            if let Some(folded) = &mut self.folded {
-                self.handle.protect_from_rule(folded).await;
-            }
+            let Some(folded) = &mut self.folded else { return Ok(()) };
+            folded.protect_from_rule(self.turn.patience).await
         })
     }
 
@@ -236,7 +236,7 @@ impl<S: VersionedState> Participant for Typed<'_, S> {
     }
 }
 
-impl<S: VersionedState> Folded<CopyOnWrite<S>> {
+impl<S: VersionedState> Folded<S> {
     /// The response to a retry has the end of the stream, which can be after other events.
     async fn advance(
         &mut self,
@@ -251,7 +251,7 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
         }
         let Some(next) = next else { return self.apply(messages, appended.offset) };
         self.unpublished_events += messages.len() as u64;
-        self.state.0 = next.into();
+        self.state = next.into();
         self.offset = appended.offset;
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Checks events before they are stored: one that cannot be parsed or folded stops each reader.
 
-use super::version::VersionedState;
+use super::definition::VersionedState;
 use crate::error::{HeadwaterError, Result};
 use crate::message::Message;
 

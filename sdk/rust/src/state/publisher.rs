@@ -1,13 +1,13 @@
 //! Publishes a state as a snapshot when the events outweigh the last one.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
 use tokio::time::timeout;
 
-use super::loader::Folded;
-use super::version::{CopyOnWrite, VersionedState, encode, restore};
+use super::definition::{VersionedState, encode};
+use super::loader::{Folded, Protection};
+use super::protection::LOST_RACE_CODES;
 use crate::error::Result;
 use crate::path::escape;
 use crate::response::{header, silence};
@@ -20,44 +20,15 @@ const MIN_EVENT_BYTES: u64 = 8 << 10;
 const DEADLINE: Duration = Duration::from_secs(5);
 /// Each such part of a snapshot adds a second to the deadline.
 const UPLOAD_BYTES_PER_SECOND: u64 = 1 << 20;
-const DISCARDING_DIRECTIVES: [&str; 3] = ["max-age", "max-bytes", "max-messages"];
-const LOST_RACE_CODES: [&str; 3] = ["PRECONDITION_FAILED", "SNAPSHOT_STALE", "SNAPSHOT_CONFLICT"];
 
-impl<S: VersionedState> Folded<CopyOnWrite<S>> {
-    /// Makes a retention rule wait for the first snapshot.
-    pub(super) async fn protect_from_rule(&mut self) -> Result<()> {
-        if !self.must_check_rule {
+impl<S: VersionedState> Folded<S> {
+    /// For a call that appends nothing, and so must not wait long.
+    pub(super) async fn try_to_protect(&mut self) -> Result<()> {
+        if self.protection != Protection::Untried {
             return Ok(());
         }
-        let result =
-            timeout(DEADLINE, Box::pin(self.protect())).await.map_err(|_elapsed| silence())?;
-        // A credential or a proxy that has refused would do so again.
-        self.must_check_rule =
-            result.as_ref().is_err_and(|error| !matches!(error.status(), Some(403 | 404)));
-        result
-    }
-
-    /// A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait.
-    async fn protect(&mut self) -> Result<()> {
-        if self.retention_rule.is_none() {
-            let info = StreamInfo::fetch(&self.stream).await?;
-            self.note_snapshot(info.snapshot.unwrap_or_default());
-            self.retention_rule = info.retention_rule;
-        }
-        let rule = self.retention_rule.as_deref().unwrap_or_default();
-        let discards = DISCARDING_DIRECTIVES.iter().any(|name| rule.contains(name));
-        if self.snapshot.digest.is_some() || !discards {
-            return Ok(());
-        }
-        // Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
-        let mut stream = self.stream.clone();
-        if let Some(path) = self.stream.path.encoded.strip_prefix("/ds/") {
-            Arc::make_mut(&mut stream.path).encoded = format!("/{path}");
-        }
-        match stream.resource(Method::PUT, "snapshot/0").patience(Patience::NONE).send().await {
-            Err(error) if !error.has_code(&LOST_RACE_CODES) => Err(error),
-            _ => self.learn_snapshot().await,
-        }
+        let protected = timeout(DEADLINE, self.protect_from_rule(Patience::NONE)).await;
+        protected.map_err(|_elapsed| silence())?
     }
 
     /// A snapshot is also due after `max_events`. An error leaves the state intact.
@@ -89,11 +60,9 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
         }
         let version = self.snapshot.version().unwrap_or(S::VERSION);
         match self.snapshot.owner(S::STATE_NAME) {
-            Owner::Other(_) | Owner::OnlySnapshotIsNamed => false,
+            Owner::Other(_) => false,
             Owner::Same if version == S::VERSION => has_grown_since(covered),
-            Owner::Same | Owner::OnlyStateIsNamed => {
-                version <= S::VERSION && self.position() > covered
-            }
+            Owner::Same | Owner::Unnamed => version <= S::VERSION && self.position() > covered,
         }
     }
 
@@ -101,7 +70,7 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
         // The other snapshot can be a repair, which the kept state would undo.
         if self.is_superseded {
             let patience = self.patience;
-            *self = Self::load(&self.stream, restore, Patience::NONE, None).await?;
+            *self = Self::load(&self.stream, Patience::NONE).await?;
             self.patience = patience;
         }
         if self.snapshot.is_incomplete() {
@@ -118,12 +87,12 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
     }
 
     async fn learn_snapshot(&mut self) -> Result<()> {
-        let fetched = timeout(DEADLINE, StreamInfo::fetch(&self.stream)).await;
+        let fetched = timeout(DEADLINE, StreamInfo::fetch(&self.stream, Patience::NONE)).await;
         self.note_snapshot(fetched.map_err(|_elapsed| silence())??.snapshot.unwrap_or_default());
         Ok(())
     }
 
-    fn note_snapshot(&mut self, snapshot: SnapshotInfo) {
+    pub(super) fn note_snapshot(&mut self, snapshot: SnapshotInfo) {
         let known = &self.snapshot;
         let is_new = snapshot.offset != known.offset
             || (known.digest.is_some() && snapshot.digest != known.digest);
@@ -135,7 +104,7 @@ impl<S: VersionedState> Folded<CopyOnWrite<S>> {
 
     /// Replaces only the known snapshot, since another one can have a newer version.
     async fn replace_snapshot(&mut self) -> Result<()> {
-        let json = encode(&*self.state.0)?;
+        let json = encode(&*self.state)?;
         let bytes = json.len() as u64;
         let content_type = content_type_of(S::STATE_NAME, S::VERSION);
         let known = self.snapshot.digest.as_ref().map(|digest| format!("\"{digest}\""));

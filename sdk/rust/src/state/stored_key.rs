@@ -6,15 +6,13 @@ use http::Method;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
-use crate::bootstrap::knows_producer;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::Message;
 use crate::producer::Producer;
 use crate::read::Start;
-use crate::response::{self, silence};
+use crate::response::{self, header, silence};
 use crate::retry::{Attempt, Backoff, FIRST_DELAY, Failure, Kind, MAX_DELAY, Patience};
 use crate::stream::AsyncStream;
-use crate::warning::warn;
 
 /// A proxy may never respond to a request that it does not know.
 const DEADLINE: Duration = Duration::from_secs(3);
@@ -22,8 +20,9 @@ const DEADLINE: Duration = Duration::from_secs(3);
 const MAX_ROUNDS: u32 = 3;
 /// Only the listing locates the events of a stored key, so quick failures get more rounds then.
 const MAX_ROUNDS_IF_STORED: u32 = 6;
+const MAY_BE_DUPLICATE: &str = "a refused command may be a duplicate: repeat it with the same key";
 
-/// The records of an append. Servers before 0.7.0 do not list them with its producer.
+/// The records of an append. Only a JSON stream has them.
 #[derive(Clone, Copy, Default, Deserialize)]
 pub(super) struct Records {
     #[serde(rename = "record_start")]
@@ -52,8 +51,7 @@ enum Round {
 }
 
 impl AsyncStream {
-    /// `None` if the key is not stored, or if the credential or a proxy prevents the question. An
-    /// outage is an error.
+    /// `None` if the key is not stored. Fails if an outage or a proxy hides that.
     ///
     /// Each round asks the listing of producers, which also names the records. If that fails, it
     /// asks the bootstrap, which every proxy of a state passes on.
@@ -74,20 +72,19 @@ impl AsyncStream {
                     sleep(backoff.next_delay()).await;
                 }
                 Ok(Round::Unanswered(error)) if found.is_none() => {
-                    warn_of_unknown_key(&self.path.encoded, &error);
-                    return Ok(None);
+                    return Err(error.with_note(MAY_BE_DUPLICATE));
                 }
                 Ok(_) => return Ok(found),
                 Err(failure) => {
                     if let Err(error) = outage.wait(failure).await {
-                        return found.map(Some).ok_or(error);
+                        return found.map(Some).ok_or_else(|| error.with_note(MAY_BE_DUPLICATE));
                     }
                 }
             }
         }
     }
 
-    /// Sets `found` if it learns that the key is stored. Fails in an outage.
+    /// Sets `found` if it learns that the key is stored. Fails if it learns nothing.
     async fn ask_once(&self, id: &str, found: &mut Option<Records>) -> Attempt<Round> {
         let failure = match self.find_producer(id).await {
             Ok(listed) => {
@@ -97,16 +94,12 @@ impl AsyncStream {
             Err(failure) => failure,
         };
         let is_from_server = failure.error.code().is_some();
-        if is_from_server && failure.error.status() == Some(403) {
+        // A caller who may not append has stored no command.
+        if failure.error.has_code(&["FORBIDDEN"]) {
             return Ok(Round::Settled);
         }
         if found.is_none() {
-            match self
-                .bootstrap_request(Some(id))
-                .open()
-                .await
-                .map(|it| knows_producer(it.headers()))
-            {
+            match self.knows_producer(id).await {
                 Ok(Some(true)) => *found = Some(Records::default()),
                 Ok(Some(false)) => return Ok(Round::Settled),
                 Ok(None) | Err(Failure { kind: Kind::Final | Kind::Denied, .. }) => {}
@@ -116,8 +109,15 @@ impl AsyncStream {
         match failure.kind {
             Kind::Temporary | Kind::TokenRefused if is_from_server => Err(failure),
             Kind::Temporary => Ok(Round::Unanswered(failure.error)),
-            _ => Ok(Round::Settled),
+            _ if found.is_some() => Ok(Round::Settled),
+            _ => Err(failure),
         }
+    }
+
+    /// `None` if the response to a bootstrap does not say.
+    async fn knows_producer(&self, id: &str) -> Attempt<Option<bool>> {
+        let response = self.bootstrap_request().header("producer-id", id).open().await?;
+        Ok(header::<u64>(response.headers(), "producer-expected-seq").map(|seq| seq > 0))
     }
 
     async fn find_producer(&self, id: &str) -> Attempt<Option<Records>> {
@@ -151,9 +151,4 @@ impl AsyncStream {
 
 fn max_rounds(is_stored: bool, error: &HeadwaterError) -> u32 {
     if is_stored && *error != silence() { MAX_ROUNDS_IF_STORED } else { MAX_ROUNDS }
-}
-
-fn warn_of_unknown_key(path: &str, error: &HeadwaterError) {
-    let warning = format!("the key of a refused command may be stored in {path}");
-    warn(format_args!("{warning}, but /producers fails: {error}"));
 }

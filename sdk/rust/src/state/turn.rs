@@ -6,7 +6,6 @@ use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::loader::Folded;
-use super::version::CopyOnWrite;
 use crate::error::{HeadwaterError, Result};
 use crate::retry::{Failure, Kind, Patience};
 
@@ -17,7 +16,7 @@ const GRACE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Kept<S> {
     /// A call takes the state out, so that a panic or a cancellation leaves none.
-    pub(super) folded: Option<Folded<CopyOnWrite<S>>>,
+    pub(super) folded: Option<Folded<S>>,
     outage: Option<Outage>,
 }
 

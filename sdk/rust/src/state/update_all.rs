@@ -29,7 +29,7 @@ const MAX_STREAMS: usize = 1000;
 /// # #[derive(Default, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 /// # struct Balance(i64);
 /// # impl State for Balance { type Event = i64; fn fold(&mut self, _: i64) {} }
-/// # impl VersionedState for Balance { const VERSION: u64 = 1; }
+/// # impl VersionedState for Balance { const STATE_NAME: &str = "b"; const VERSION: u64 = 1; }
 /// # async fn run(accounts: AsyncStateCache<Balance>) -> Result<(), BoxError> {
 /// let handles = [accounts.get("ada")?, accounts.get("bob")?];
 /// let [payer, _] = update_all(handles, Some("transfer-7"), |[payer, _]| -> Result<_, BoxError> {

@@ -14,6 +14,7 @@ use super::{AsyncSubscription, SubscriptionInfo};
 use crate::cancellation::{CancelOnDrop, Cancellation};
 use crate::error::{HeadwaterError, Result};
 use crate::request::Request;
+use crate::response;
 use crate::retry::Patience;
 
 /// The wake is over, and another worker may have its streams.
@@ -136,7 +137,10 @@ impl State {
         let resource = if self.grant.claimed_for.is_some() { "/ack" } else { "/callback" };
         let request = self.request(resource, json!({ "acks": acks, "done": is_done }));
         let began = Instant::now();
-        let result = request.patience(Patience::Unlimited).json().await;
+        let request = request.patience(Patience::Unlimited);
+        // A receipt has no body.
+        let parse = |body: &[u8]| response::json(if body.is_empty() { b"{}" } else { body });
+        let result = request.send_and(|response| parse(response.body())).await;
         match &result {
             Ok(_) => *self.extended_at.lock() = Some(began),
             Err(error) if is_lost(error) => self.ended.cancel(),

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
@@ -13,6 +13,8 @@ use crate::response::silence;
 
 /// After a stop, the server has this long for each request.
 const STOP_DEADLINE: Duration = Duration::from_secs(10);
+/// A handler can see the application's signal a moment before the worker does.
+const SIGNAL_DELAY: Duration = Duration::from_millis(20);
 
 /// How [`work_with`](super::AsyncSubscription::work_with) and
 /// [`process_wake_with`](crate::AsyncHeadwater::process_wake_with) run their handler.
@@ -49,6 +51,9 @@ impl WorkOptions {
     /// No further handler starts. The running ones finish, and their batches are acknowledged.
     /// The call then releases the lease, and returns `Ok`. It fails if the server does not respond
     /// to one of these requests within 10 seconds.
+    ///
+    /// A handler that has found a [`Cancellation`] cancelled may return early: its batch is not
+    /// acknowledged, and comes again. With another kind of signal, it has to return an error.
     #[must_use]
     pub fn until(self, stop: impl Future<Output = ()> + Send + 'static) -> Self {
         Self { stop: Box::pin(stop), ..self }
@@ -83,6 +88,11 @@ pub(super) struct Stop(Cancellation);
 impl Stop {
     pub(super) fn is_requested(&self) -> bool {
         self.0.is_cancelled()
+    }
+
+    /// Whether a cancellation that a handler has seen is the stop.
+    pub(super) async fn is_imminent(&self) -> bool {
+        timeout(SIGNAL_DELAY, self.0.cancelled()).await.is_ok()
     }
 
     /// `None` if the stop has ended `operation`.

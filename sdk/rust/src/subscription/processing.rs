@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::lease::{Grant, Lease, is_lost};
 use super::options::Stop;
 use super::{AsyncSubscription, LinkedStream};
+use crate::cancellation::watching;
 use crate::error::{BoxError, GONE_CODES, HeadwaterError, Result};
 use crate::page::{Batch, Gap};
 use crate::read::Start;
@@ -165,8 +166,13 @@ where
             if self.stop.interrupt(lease.check()).await.transpose()?.is_none() {
                 return Ok(());
             }
-            let handling = (self.handler.lock())(Delivery { stream: name.clone(), batch });
-            handling.await.map_err(Failed::Handler)?;
+            let handle = || (self.handler.lock())(Delivery { stream: name.clone(), batch });
+            let (handled, saw_cancellation) = watching(async { handle().await }).await;
+            handled.map_err(Failed::Handler)?;
+            // The handler may have left out the rest of its batch.
+            if saw_cancellation && self.stop.is_imminent().await {
+                return Ok(());
+            }
             let is_skipped = !self.stop.limit(lease.acknowledge(ack)).await?.skipped.is_empty();
             *has_moved = true;
             if is_last || is_skipped {

@@ -107,7 +107,9 @@ pub(crate) fn run_raw(
 
 fn run(agent: &Agent, request: Request<impl AsSendBody>) -> Result<Response<Body>> {
     agent.run(configure(agent, request).max_redirects(0).build()).map_err(|error| match error {
-        ureq::Error::BadUri(_) | ureq::Error::Http(_) => HeadwaterError::bad_connection(error),
+        // Its text can quote the URL with a password.
+        ureq::Error::BadUri(_) => HeadwaterError::bad_connection("the URL is malformed"),
+        ureq::Error::Http(_) => HeadwaterError::bad_connection(error),
         // A failed TLS handshake, for example with an untrusted certificate.
         ureq::Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
             HeadwaterError::bad_connection(cause)

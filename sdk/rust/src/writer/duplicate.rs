@@ -1,9 +1,12 @@
-//! Finds the end of an append that the server has answered as a duplicate, with the stream's end.
+//! Appends that the server answers as duplicates, with the stream's end: whose they are, and where
+//! they end.
 
 use std::time::Duration;
 
 use http::Method;
 
+use crate::append::Appended;
+use crate::error::{FENCED_CODE, HeadwaterError, Result};
 use crate::message::Message;
 use crate::read::Start;
 use crate::response::next_offset;
@@ -12,6 +15,26 @@ use crate::stream::AsyncStream;
 
 /// The messages are stored, so a flush must not wait long for their offset.
 const LOOKUP_PATIENCE: Patience = Patience::For(Duration::from_secs(5));
+
+/// Fails if the server has taken a message for the duplicate of an earlier writer's message.
+///
+/// A repeated request of this writer ends after `known_end`, where the stream ended before its
+/// first attempt, and leaves the stream with no number from `next_seq` on.
+pub(super) fn check_is_own(
+    appended: &Appended,
+    end: Option<&str>,
+    known_end: Option<&str>,
+    next_seq: u64,
+) -> Result<()> {
+    let ends = [Some(appended.offset.as_str()), appended.first_end.as_deref(), end];
+    let is_old = ends.into_iter().flatten().any(|end| Some(end) <= known_end);
+    if !is_old && appended.producer_seq.is_none_or(|highest| highest < next_seq) {
+        return Ok(());
+    }
+    let detail = "an earlier writer has used this producer id and epoch, so the server drops these \
+                  messages as duplicates: use a higher epoch";
+    Err(HeadwaterError::refused(403, FENCED_CODE, detail.to_owned()))
+}
 
 /// The offset before the record `next_record` of a JSON stream.
 pub(super) async fn end_before_record(stream: &AsyncStream, next_record: u64) -> Option<String> {

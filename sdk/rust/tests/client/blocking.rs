@@ -11,7 +11,7 @@ use headwater_client::{
 use tokio::runtime::Handle;
 
 use crate::server::{ROOT_KEY, Server, texts};
-use crate::stream::Sum;
+use crate::state::Balance;
 use crate::support::Log;
 
 #[test]
@@ -35,12 +35,12 @@ async fn the_client_works_and_is_dropped_inside_a_task() -> Result<()> {
         let writer = stream.writer();
         (0..200).try_for_each(|_| writer.append("1").and_then(|()| writer.flush()))?;
         let (runtime, is_not_send) = (Handle::current().id(), Rc::new(1));
-        stream.update(None, |_: &Sum| {
+        stream.state().update(None, |_: &Balance| {
             assert_eq!(Handle::current().id(), runtime);
             stream.head().map(|_| vec![*is_not_send])
         })
     });
-    assert_eq!(task.await.unwrap()?.0, 201);
+    assert_eq!(task.await.unwrap()?.state.0, 201);
     Ok(())
 }
 

@@ -43,3 +43,36 @@ fn a_listing_has_all_pages() -> Result<()> {
     assert_eq!(newest.iter().filter(|entry| entry.attrs.as_ref() == Some(&attrs)).count(), 1001);
     Ok(())
 }
+
+#[test]
+fn a_value_that_rust_cannot_hold_harms_only_itself() -> Result<()> {
+    let server = Server::new();
+    let bucket = server.client().bucket("demo")?;
+    let nested = |depth| (0..depth).fold(json!(1), |inner, _| json!([inner]));
+    let values = [
+        (r#""\ud83d\ude00 \\ud83d \ud83d""#.to_owned(), json!("😀 \\ud83d \u{fffd}")),
+        (r#"{"\udc00":1}"#.to_owned(), json!({ "\u{fffd}": 1 })),
+        ("1e999".to_owned(), json!(null)),
+        (
+            r#"{"$serde_json::private::RawValue":"2"}"#.to_owned(),
+            json!({ "$serde_json::private::RawValue": "2" }),
+        ),
+        (nested(126).to_string(), nested(126)),
+    ];
+    let mut expected = Vec::new();
+    for (number, (text, value)) in values.into_iter().enumerate() {
+        let attrs = format!(r#"{{"title":"Trip","value":{text}}}"#);
+        server.client().request(
+            "PUT",
+            &format!("/demo/{number}"),
+            &[("stream-attrs", &attrs)],
+            b"",
+        )?;
+        let converted = json!({ "title": "Trip", "value": value });
+        assert_eq!(bucket.stream(&number.to_string())?.attrs()?, converted);
+        expected.push(Some(converted));
+    }
+    let listed = bucket.list(ListOptions { attrs: true, ..Default::default() });
+    assert_eq!(listed.map(|entry| entry.unwrap().attrs).collect::<Vec<_>>(), expected);
+    Ok(())
+}

@@ -131,3 +131,25 @@ async fn multiplex_shares_appends_and_a_bad_key_fails_only_its_own() -> Result<(
     assert!(log.count("/-/append") > 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn a_cached_token_function_cannot_see_its_first_caller() -> Result<()> {
+    let server = Server::new();
+    create(&server)?;
+    let client = without_token(&server).with_token_function(|| async { Ok(caller::token()) });
+    let head = CALLER.scope(ROOT_KEY.to_owned(), client.stream("demo/a")?.head()).await;
+    assert_eq!(head.unwrap_err().status(), Some(401));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_shared_request_has_the_context_of_no_caller() -> Result<()> {
+    let server = Server::new();
+    create(&server)?;
+    // Only a request without a caller gets the root key.
+    let client = without_token(&server).with_http_client(AsCaller::new(ROOT_KEY)).multiplex(true);
+    let stream = client.stream("demo/a")?;
+    let appends = (0..20).map(|_| CALLER.scope("nobody".to_owned(), stream.append("1")));
+    assert!(join_all(appends).await.last().unwrap().is_ok());
+    Ok(())
+}

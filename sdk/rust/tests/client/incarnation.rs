@@ -6,7 +6,7 @@ use ureq::middleware::MiddlewareNext;
 use ureq::{Agent, SendBody};
 
 use crate::server::{Server, code, on_each_surface, texts};
-use crate::stream::Sum;
+use crate::state::Balance;
 
 fn recreate(stream: &Stream) -> Result<()> {
     stream.delete()?;
@@ -23,7 +23,7 @@ fn operations_fail_after_a_recreation_and_the_handle_works() -> Result<()> {
         let batch = live.next().unwrap()?;
         let saved = stream.with_incarnation(batch.incarnation.as_deref());
         let codes = [
-            code(stream.update(None, |_: &Sum| recreate(stream).map(|()| vec![1]))),
+            code(saved.state().update(None, |_: &Balance| recreate(stream).map(|()| vec![1]))),
             code(live.next().unwrap()),
             code(write("2")),
             code(saved.read(&batch.offset).next().unwrap()),
@@ -32,7 +32,7 @@ fn operations_fail_after_a_recreation_and_the_handle_works() -> Result<()> {
             code(saved.delete()),
         ];
         assert_eq!(codes, ["STREAM_REPLACED"; 7]);
-        assert_eq!(stream.update::<Sum, HeadwaterError>(None, |sum| Ok(vec![sum.0]))?.0, 14);
+        assert_eq!(stream.state::<Balance>().load()?.state.0, 7);
         Ok(())
     })
 }
@@ -87,5 +87,21 @@ fn only_an_incarnation_protects_a_new_stream_of_equal_length_from_a_delete() -> 
         stream.delete_expecting(&seen.offset)?;
         assert_eq!(code(stream.read("-1").next().unwrap()), "STREAM_NOT_FOUND");
         saved.delete_expecting(&seen.offset)
+    })
+}
+
+#[test]
+fn an_offset_beyond_the_end_fails_unless_its_incarnation_matches() -> Result<()> {
+    on_each_surface(|_, stream| {
+        let saved = stream.append("1000")?.offset;
+        recreate(stream)?;
+        let learning = stream.with_incarnation(None);
+        for handle in [stream, &learning, &learning] {
+            assert_eq!(code(handle.read(&saved).next().unwrap()), "STREAM_REPLACED");
+            assert_eq!(code(handle.follow(&saved).next().unwrap()), "STREAM_REPLACED");
+        }
+        let pinned = stream.with_incarnation(stream.head()?.incarnation.as_deref());
+        assert!(pinned.read(&saved).next().unwrap()?.up_to_date);
+        Ok(())
     })
 }

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::thread;
 use std::time::Duration;
 
-use headwater_client::{Headwater, Result};
+use headwater_client::{Headwater, Result, SubscriptionConfig};
 use http::{Method, Response};
 
 use crate::server::Server;
@@ -51,17 +51,6 @@ fn a_failed_writer_keeps_the_messages_that_are_not_acknowledged() -> Result<()> 
 }
 
 #[test]
-fn a_bare_stub_gets_no_probe_under_strict_writes() -> Result<()> {
-    let log = Log::default();
-    let stub = log.mock(|_| Response::builder().body(b""));
-    let client = Headwater::new(MOCK, None).strict_writes(true).with_http_client(stub);
-    client.stream("demo/a")?.create()?;
-    client.stream("demo/a")?.delete()?;
-    assert_eq!(log.count("/demo/a"), 2);
-    Ok(())
-}
-
-#[test]
 fn an_own_http_client_stays_in_the_origin_and_a_link_is_sent_once() -> Result<()> {
     let log = Log::default();
     let mock = log.mock(|line| {
@@ -102,34 +91,83 @@ fn the_agent_of_a_raw_request_follows_a_redirect_only_for_a_read() {
 }
 
 #[test]
-fn a_mock_may_answer_writes_with_a_bare_status() -> Result<()> {
-    let log = Log::default();
-    let mock = log.mock(|_| Response::builder().body(b""));
-    let stream = Headwater::new(MOCK, None).with_http_client(mock).stream("demo/a")?;
-    stream.create()?;
-    stream.close()?;
-    stream.delete()?;
-    assert_eq!(log.count("/demo/a"), 3);
+fn a_write_succeeds_only_with_a_receipt_and_takes_one_request() -> Result<()> {
+    const REFUSAL: &str = r#"{"type":"urn:headwater:error:STREAM_CLOSED"}"#;
+    for (status, header, body, is_receipt) in [
+        (201, "etag", "", true),
+        (204, "etag", "", true),
+        (200, "stream-incarnation", r#"{"ok":true}"#, true),
+        (200, "stream-next-offset", "stored", true),
+        (200, "etag", "", false),
+        (200, "etag", r#"{"ok":true}"#, false),
+        (201, "etag", r#"{"ok":true}"#, false),
+        (200, "stream-incarnation", REFUSAL, false),
+    ] {
+        let log = Log::default();
+        let respond = move |_: &str| {
+            Response::builder().status(status).header(header, "1").body(body.as_bytes())
+        };
+        let bucket =
+            Headwater::new(MOCK, None).with_http_client(log.mock(respond)).bucket("demo")?;
+        let stream = bucket.stream("a")?;
+        let pause = bucket.subscription("s")?.pause();
+        for result in [bucket.create(), stream.create(), stream.close(), stream.delete(), pause] {
+            assert_eq!(result.is_ok(), is_receipt, "{status} {header} {body}");
+            assert!(result.err().is_none_or(|it| it.to_string().contains("may have been stored")));
+        }
+        assert_eq!(log.count("/demo"), 5);
+    }
     Ok(())
 }
 
 #[test]
-fn a_mock_needs_only_the_members_of_the_result_and_may_set_any_header() -> Result<()> {
-    let log = Log::default();
-    let mock = log.mock(|_| Response::builder().header("etag", "1").body(br#"{"url":"a"}"#));
+fn a_200_to_an_append_needs_the_number_of_its_producer() -> Result<()> {
+    for (header, is_stored) in [("producer-seq", true), ("stream-incarnation", false)] {
+        let head =
+            move || Response::builder().header("stream-next-offset", "2").header(header, "0");
+        let mock = Log::default().mock(move |_| head().body(b""));
+        let stream = Headwater::new(MOCK, None).with_http_client(mock).stream("demo/a")?;
+        assert_eq!(stream.append("1").is_ok(), is_stored);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_result_must_not_contradict_its_write_but_may_be_normalized() -> Result<()> {
+    let mock =
+        Log::default().mock(|_| Response::builder().body(br#"{"lease_ttl_ms":1,"paused":false}"#));
+    let client = Headwater::new(MOCK, None).with_http_client(mock);
+    let subscription = client.bucket("demo")?.subscription("s")?;
+    subscription.resume()?;
+    assert!(subscription.pause().unwrap_err().to_string().contains("other settings"));
+
+    let server = Server::new();
+    let bucket = server.client().bucket("demo")?;
+    bucket.stream("wakes")?.create()?;
+    let config = SubscriptionConfig::pull("/wakes/").pattern("/job-*/");
+    bucket.subscription("s")?.create(&config)?;
+    bucket.subscription("s")?.create(&config)
+}
+
+#[test]
+fn a_mock_needs_only_the_members_of_the_result() -> Result<()> {
+    let mock = Log::default().mock(|_| Response::builder().body(br#"{"url":"a"}"#));
     let stream = Headwater::new(MOCK, None).with_http_client(mock).stream("demo/a")?;
-    stream.create()?;
-    assert_eq!(log.count("/demo/a"), 1);
     assert_eq!(stream.link(Duration::from_mins(1))?.url, "a");
     Ok(())
 }
 
 #[test]
-fn a_mock_may_answer_writes_with_its_own_json() -> Result<()> {
-    let json = || Response::builder().header("content-type", "application/json");
-    let mock = Log::default().mock(move |_| json().body(br#"{"ok":true}"#));
-    let stream = Headwater::new(MOCK, None).with_http_client(mock).stream("demo/a")?;
-    stream.create()?;
-    stream.close()?;
-    stream.delete()
+fn neither_errors_nor_debug_output_have_the_password_of_the_url() -> Result<()> {
+    for url in [
+        "http://ada:secret@127.0.0.1:1",
+        "ada:secret@127.0.0.1:1",
+        "http://ada:secret /@127.0.0.1:1",
+    ] {
+        let client = Headwater::new(url, None).retry_for(Duration::ZERO);
+        let stream = client.stream("demo/a")?;
+        let shown = format!("{client:?} {stream:?} {:?}", stream.head().unwrap_err());
+        assert!(!shown.contains("secret"), "{shown}");
+    }
+    Ok(())
 }

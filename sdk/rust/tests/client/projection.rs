@@ -15,7 +15,7 @@ use serde_json::json;
 use ureq::middleware::MiddlewareNext;
 use ureq::{Agent, SendBody};
 
-use crate::server::{Server, code};
+use crate::server::Server;
 use crate::support::{GUARD, Log, until};
 
 const DELETIONS: BucketFollowOptions<'_> =
@@ -88,7 +88,9 @@ fn snapshots_and_gaps_are_the_same_without_shared_requests() -> Result<()> {
     client.request("PUT", "/demo/s3", &[("Content-Type", "text/plain")], b"text")?;
     let unshared = client.with_agent(Log::default().agent(|line| line.contains("/-/read")));
     for bucket in [bucket, unshared.bucket("demo")?] {
-        assert_eq!(code(bucket.follow([], DELETIONS).next().unwrap()), "OFFSET_TRIMMED");
+        let error = bucket.follow([], DELETIONS).next().unwrap().unwrap_err();
+        assert_eq!(error.code(), Some("OFFSET_TRIMMED"));
+        assert!(error.to_string().contains(&format!("stream s0 at offset {:020}", 0)), "{error}");
         let skipping = bucket.follow([], BucketFollowOptions { skip_gaps: true, ..DELETIONS });
         assert_eq!(take(skipping, 4), ["s0 gap 0", "s1 1 1", "s2 2 2", "s3 text"]);
         let discarded = ("s0".to_owned(), Position { offset: "0".to_owned(), incarnation: None });

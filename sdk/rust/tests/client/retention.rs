@@ -3,23 +3,11 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use headwater_client::{CreateOptions, ReadOptions, Result, State, Stream};
+use headwater_client::{CreateOptions, Headwater, KeyOptions, ReadOptions, Result, Stream};
 
-use crate::server::{Server, code, on_each_surface};
-
-/// Restores any snapshot, also an empty one.
-#[derive(Default)]
-struct Lenient;
-
-impl State for Lenient {
-    type Event = u64;
-
-    fn fold(&mut self, _: u64) {}
-
-    fn restore(_: &[u8]) -> Option<Self> {
-        Some(Self)
-    }
-}
+use crate::server::{Server, code, on_each_surface, texts};
+use crate::state::{Balance, book};
+use crate::support::Log;
 
 /// Has a rule discard all but a last message 9.
 fn trim(stream: &Stream) -> Result<()> {
@@ -40,8 +28,8 @@ fn after_a_trim_readers_report_a_gap_and_updates_fail() -> Result<()> {
         let seen = stream.append("1")?.offset;
         let mut live = stream.follow("oldest");
         assert_eq!(live.next().unwrap()?.gap, None);
-        let overtaken = stream.update(None, |Lenient| trim(stream).map(|()| vec![1]));
-        let late = stream.update(None, |Lenient| Ok(vec![]));
+        let overtaken = stream.state().update(None, |_: &Balance| trim(stream).map(|()| vec![1]));
+        let late = stream.state().update(None, book(1));
         assert_eq!([overtaken, late].map(code), ["OFFSET_TRIMMED"; 2]);
         assert_eq!(code(stream.read(&seen).next().unwrap()), "OFFSET_TRIMMED");
 
@@ -54,7 +42,8 @@ fn after_a_trim_readers_report_a_gap_and_updates_fail() -> Result<()> {
             assert_eq!((&gap.from_offset, &Some(gap.to_offset)), (&seen, &head.snapshot_offset));
             assert_eq!(batch.messages, ["9".into()]);
         }
-        let bootstrap = stream.bootstrap()?;
+        assert_eq!(code(stream.bootstrap()), "OFFSET_TRIMMED");
+        let bootstrap = stream.bootstrap_with(ReadOptions { skip_gaps: true })?;
         assert!(bootstrap.snapshot.is_none() && bootstrap.gap.is_some());
         assert_eq!(bootstrap.gap, stream.read("oldest").next().unwrap()?.gap);
         assert_eq!(stream.read("now").next().unwrap()?.gap, None);
@@ -88,5 +77,45 @@ fn create_without_the_inherited_rule_accepts_an_existing_stream() -> Result<()> 
     }
     let other = CreateOptions { ttl_seconds: Some(60), ..Default::default() };
     assert_eq!(code(old.create_without_inherited_rule(other)), "STREAM_EXISTS");
+    Ok(())
+}
+
+#[test]
+fn each_handle_protects_its_events_from_a_rule_with_one_request() -> Result<()> {
+    let server = Server::new();
+    let log = Log::default();
+    let stream = server.client().with_agent(log.agent(|_| false)).stream("demo/a")?;
+    let options = CreateOptions { retention_rule: Some("max-messages=1"), ..Default::default() };
+    let handle = stream.state().create_on_update(options);
+    for _ in 0..3 {
+        handle.update(None, book(1))?;
+    }
+    stream.state().update(None, book(1))?;
+    assert_eq!([log.count("/snapshot/"), log.count("/info")], [1, 0]);
+    let head = stream.head()?;
+    assert_eq!(head.snapshot_offset.unwrap().parse(), Ok(0));
+    assert!(!head.snapshot_is_placeholder);
+    Ok(())
+}
+
+#[test]
+fn an_update_appends_nothing_until_its_events_are_safe_from_the_rule() -> Result<()> {
+    let server = Server::new();
+    let stream = server.client().stream("demo/a")?;
+    stream
+        .create_with(CreateOptions { retention_rule: Some("max-age=1d"), ..Default::default() })?;
+    let key = server.client().create_key(&["demo:read,append"], KeyOptions::default())?;
+    let per_caller = Headwater::new(&server.url(), None)
+        .with_token_function(move || Ok(key.token.clone()))
+        .cache_token(false);
+    let handle = per_caller.stream("demo/a")?.state();
+    for _ in 0..2 {
+        let error = handle.update(None, book(1)).unwrap_err();
+        assert_eq!(error.status(), Some(403));
+        assert!(error.to_string().contains("allow the action publish"), "{error}");
+    }
+    assert!(texts(stream.read("-1")).is_empty());
+    stream.state().update(None, book(1))?;
+    assert_eq!(handle.update(None, book(1))?.state.0, 2);
     Ok(())
 }

@@ -10,6 +10,7 @@ use serde_json::json;
 use tokio::task::spawn_blocking;
 
 use crate::server::{ROOT_KEY, Server, texts};
+use crate::support::until;
 
 const ANSWER: [&str; 3] = [
     r#"{"type":"start"}"#,
@@ -77,7 +78,7 @@ async fn the_blocking_client_works_on_the_threads_of_tokio() -> Result<()> {
 
 /// The test runs itself in a child process, to get what that writes to stderr.
 #[test]
-fn a_dropped_writer_reports_lost_messages_unless_a_call_has_returned_the_error() -> Result<()> {
+fn a_writer_reports_lost_messages_unless_a_call_is_waiting_for_the_error() -> Result<()> {
     if let Ok(url) = env::var("WRITERS_URL") {
         return drop_writers(&url);
     }
@@ -90,6 +91,7 @@ fn a_dropped_writer_reports_lost_messages_unless_a_call_has_returned_the_error()
     let reports: Vec<_> = stderr.lines().filter_map(|line| line.split(": ").nth(1)).collect();
     let expected = [
         "1 queued messages may be missing in /demo/missing",
+        "1 queued messages may be missing in /demo/kept",
         "2 queued messages may be missing in /demo/stored",
     ];
     assert_eq!(reports, expected);
@@ -102,14 +104,19 @@ fn drop_writers(url: &str) -> Result<()> {
     client.stream("demo/stored")?.create()?;
     client.stream("demo/stored")?.writer().append(json!(1))?;
     client.stream("demo/missing")?.writer().append(json!(1))?;
-    let flushed = client.stream("demo/flushed")?.writer();
-    flushed.append(json!(1))?;
-    assert!(flushed.flush().is_err());
+    let kept = client.stream("demo/kept")?.writer();
+    kept.append(json!(1))?;
+    // Unlike a drop, this only waits for the end of the request.
+    until(|| format!("{kept:?}").contains("report: Done"));
+    std::mem::forget(kept);
 
-    let writer = AsyncHeadwater::new(url, Some(ROOT_KEY)).stream("demo/stored")?.writer();
+    let bucket = AsyncHeadwater::new(url, Some(ROOT_KEY)).bucket("demo")?;
+    let (flushed, writer) = (bucket.stream("flushed")?.writer(), bucket.stream("stored")?.writer());
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async move {
+        flushed.append(json!(1)).await?;
+        assert!(flushed.flush().await.is_err());
         writer.append(json!(2)).await?;
         writer.append(json!(3)).await
     })

@@ -36,6 +36,9 @@ fn further_members_must_be_an_object_without_scopes_but_block_no_removal() -> Re
     let with_title = r#"{"scopes":["demo/a:read"],"title":"}"}"#;
     assert_eq!(write(&stream, &json!({ "title": "}" }))?, (None, with_title.to_owned()));
     assert_eq!(write(&stream, &json!({}))?, (None, ONLY_A.to_owned()));
+    let reserved = r#"{"scopes":["demo/a:read"],"b":{"$serde_json::private::RawValue":1}}"#;
+    let members = json!({ "b": { "$serde_json::private::RawValue": 1 } });
+    assert_eq!(write(&stream, &members)?, (None, reserved.to_owned()));
     let left_out = (Some(Fault::Argument), ONLY_A.to_owned());
     assert_eq!(write(&stream, &json!({ "scopes": ["demo:read"] }))?, left_out);
     assert_eq!(write(&stream, &[1])?, left_out);

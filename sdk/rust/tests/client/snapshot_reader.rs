@@ -2,7 +2,7 @@
 
 use headwater_client::{Batch, Result, Start, Stream};
 
-use crate::server::{Server, on_each_surface, texts};
+use crate::server::{Server, code, on_each_surface, texts};
 use crate::state::create;
 use crate::support::until;
 
@@ -65,14 +65,20 @@ fn a_follower_starts_again_from_a_newer_snapshot() -> Result<()> {
 }
 
 #[test]
-fn messages_that_no_snapshot_covers_are_a_gap() -> Result<()> {
+fn messages_that_no_snapshot_covers_are_an_error_or_a_gap() -> Result<()> {
     let server = Server::new();
     let stream = create(&server)?;
     stream.set_retention_rule("max-messages=1")?;
     let first = stream.append("1")?.offset;
     stream.append("2")?;
     until(|| stream.read("-1").next().is_some_and(|batch| batch.is_err()));
-    let batches = stream.read_from(Start::bootstrap(None)).collect::<Result<Vec<_>>>()?;
+    for saved in [None, Some("-1")] {
+        let start = Start::bootstrap(saved);
+        assert_eq!(code(stream.read_from(start.clone()).next().unwrap()), "OFFSET_TRIMMED");
+        assert_eq!(code(stream.follow_from(start).next().unwrap()), "OFFSET_TRIMMED");
+    }
+    let batches =
+        stream.read_from(Start::bootstrap(None).skip_gaps()).collect::<Result<Vec<_>>>()?;
     assert_eq!(batches[0].gap.as_ref().map(|gap| &gap.to_offset), Some(&first));
     assert_eq!(batches[0].snapshot, None);
     assert_eq!(texts(batches.into_iter().map(Ok)), ["2"]);

@@ -23,6 +23,7 @@ impl State for Balance {
 }
 
 impl VersionedState for Balance {
+    const STATE_NAME: &str = "balance";
     const VERSION: u64 = 1;
 }
 
@@ -187,6 +188,7 @@ impl State for Readings {
 }
 
 impl VersionedState for Readings {
+    const STATE_NAME: &str = "readings";
     const VERSION: u64 = 1;
 }
 

@@ -103,6 +103,7 @@ impl<const INFALLIBLE: bool> State for Sum<INFALLIBLE> {
 }
 
 impl<const INFALLIBLE: bool> VersionedState for Sum<INFALLIBLE> {
+    const STATE_NAME: &str = "counted";
     const VERSION: u64 = 1;
     const INFALLIBLE_FOLD: bool = INFALLIBLE;
 }

@@ -25,6 +25,11 @@ impl State for Count {
 impl VersionedState for Count {
     const STATE_NAME: &str = "Count ü";
     const VERSION: u64 = 1;
+
+    fn migrate(version: u64, snapshot: &[u8]) -> Option<Self> {
+        let tally = snapshot.strip_prefix(b"\xff").filter(|_| version == 0)?;
+        tally.len().try_into().ok().map(Self)
+    }
 }
 
 fn publisher<S: VersionedState>(stream: &Stream, events: u64) -> StateHandle<S> {
@@ -70,7 +75,7 @@ fn a_named_state_takes_over_an_unnamed_snapshot_unless_that_is_newer() -> Result
     assert_eq!(publisher::<Count>(&stream, 100).load()?.state.0, 2);
     let published = server.client().request("GET", "/demo/a/snapshot", &[], b"")?;
     assert_eq!(published.headers()["content-type"], COUNT);
-    assert_eq!(publisher(&stream, 1).update(None, book(1))?.state.0, 1001);
+    assert_eq!(publisher(&stream, 1).on_error(drop).update(None, book(1))?.state.0, 1001);
     assert_eq!(snapshot(&stream)?, "2");
 
     publish(&stream, "application/json; state-version=2")?;
@@ -80,12 +85,11 @@ fn a_named_state_takes_over_an_unnamed_snapshot_unless_that_is_newer() -> Result
 }
 
 #[test]
-fn a_snapshot_is_trusted_with_the_same_name_or_with_one_name_and_no_history() -> Result<()> {
+fn a_snapshot_is_trusted_with_the_same_name_or_without_a_name_and_history() -> Result<()> {
     on_each_surface(|_, stream| {
         let offset = publish(stream, &format!(r#"{UNNAMED};State-Name="%43OUNT%20%C3%BC""#))?;
         assert_eq!(stream.state::<Count>().load()?.state.0, 71);
         stream.retain(&offset)?;
-        assert_eq!(stream.state::<Balance>().load()?.state.0, 570);
         stream.retain(&publish(stream, UNNAMED)?)?;
         assert_eq!(stream.state::<Count>().load()?.state.0, 71);
         Ok(())
@@ -115,7 +119,7 @@ fn a_running_handle_or_follower_does_not_undo_a_repaired_snapshot() -> Result<()
     let handle = publisher::<Balance>(&stream, 1);
     let mut states = handle.follow().map(|loaded| loaded.unwrap().state.0);
     assert_eq!(states.next(), Some(handle.load()?.state.0));
-    publish(&stream, UNNAMED)?;
+    publish(&stream, &format!("{UNNAMED}; state-name=balance"))?;
     for expected in ["70", "572", "573"] {
         handle.update(None, book(1))?;
         states.next();
@@ -124,5 +128,21 @@ fn a_running_handle_or_follower_does_not_undo_a_repaired_snapshot() -> Result<()
     stream.append("1")?;
     stream.close()?;
     assert_eq!((states.last(), snapshot(&stream)?), (Some(574), "574".to_owned()));
+    Ok(())
+}
+
+#[test]
+fn migrate_gets_the_bytes_of_a_snapshot_without_a_label() -> Result<()> {
+    let server = Server::new();
+    let stream = create(&server)?;
+    let offset = stream.append("500")?.offset;
+    stream.publish_snapshot(&offset, b"\xff|||", "application/octet-stream")?;
+    stream.append("500")?;
+    assert_eq!(stream.state::<Count>().load()?.state.0, 4);
+    assert_eq!(stream.state::<Balance>().load()?.state.0, 1000);
+    stream.retain(&offset)?;
+    assert_eq!(stream.state::<Count>().load()?.state.0, 4);
+    let error = stream.state::<Balance>().load().unwrap_err();
+    assert!(error.to_string().contains("Convert it in `migrate`"), "{error}");
     Ok(())
 }

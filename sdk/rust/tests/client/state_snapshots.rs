@@ -29,6 +29,7 @@ impl<const VERSION: u64> State for Text<VERSION> {
 }
 
 impl<const VERSION: u64> VersionedState for Text<VERSION> {
+    const STATE_NAME: &str = "text";
     const VERSION: u64 = VERSION;
 
     fn migrate(version: u64, snapshot: &[u8]) -> Option<Self> {
@@ -79,7 +80,11 @@ fn a_higher_version_repairs_a_snapshot_or_converts_it() -> Result<()> {
     let server = Server::new();
     let stream = create(&server)?;
     let offset = write(&publisher::<1>(&stream), 4)?;
-    stream.publish_snapshot(&offset, b"\"bad\"", "application/json;a=b; State-Version=\"1\"")?;
+    stream.publish_snapshot(
+        &offset,
+        b"\"bad\"",
+        "application/json;a=b; State-Version=\"1\"; state-name=text",
+    )?;
     assert_eq!(publisher::<1>(&stream).load()?.state.0, "bad");
     assert_eq!(publisher::<2>(&stream).load()?.state.0, "x");
     stream.retain(&write(&publisher::<2>(&stream), 4)?)?;
@@ -100,7 +105,11 @@ fn older_code_does_not_replace_a_newer_snapshot_that_it_has_not_seen() -> Result
     on_each_surface(|_, stream| {
         let older = publisher::<1>(stream);
         let offset = write(&older, 4)?;
-        stream.publish_snapshot(&offset, b"\"x\"", "application/json; state-version=2")?;
+        stream.publish_snapshot(
+            &offset,
+            b"\"x\"",
+            "application/json; state-version=2; state-name=text",
+        )?;
         write(&older, THRESHOLD)?;
         write(&older, THRESHOLD)?;
         assert_eq!(snapshot_offset(stream)?, offset);
@@ -146,7 +155,11 @@ fn a_snapshot_whose_type_is_hidden_is_neither_trusted_nor_replaced_blindly() -> 
     let server = Server::new();
     let stream = create(&server)?;
     let offset = write(&publisher::<2>(&stream), 4)?;
-    stream.publish_snapshot(&offset, b"\"other\"", "application/json; state-version=2")?;
+    stream.publish_snapshot(
+        &offset,
+        b"\"other\"",
+        "application/json; state-version=2; state-name=text",
+    )?;
     let hide = |request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
         let mut response = next.handle(request)?;
         response.headers_mut().remove("stream-snapshot-content-type");
@@ -187,6 +200,7 @@ impl State for Lossy {
 }
 
 impl VersionedState for Lossy {
+    const STATE_NAME: &str = "lossy";
     const VERSION: u64 = 1;
 }
 

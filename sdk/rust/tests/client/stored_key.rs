@@ -1,14 +1,9 @@
 //! Updates whose idempotency key is already stored.
 
-use std::cell::Cell;
-use std::error::Error;
-use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use headwater_client::{
-    AppendOptions, AsyncHeadwater, BoxError, HeadwaterError, Result, State, Stream,
-};
+use headwater_client::{AppendOptions, AsyncHeadwater, HeadwaterError, Result};
 use http::Response;
 
 use crate::server::{Server, code, on_each_surface, texts};
@@ -21,9 +16,9 @@ const KEY: Option<&str> = Some("für 80%+&");
 fn a_repeated_command_succeeds_although_decide_now_refuses() -> Result<()> {
     on_each_surface(|_, stream| {
         stream.append("100")?;
-        stream.update(KEY, book(-80))?;
-        stream.update(Some("für 80%+&1"), book(1))?;
-        assert_eq!(stream.update(KEY, book(-80))?.0, 21);
+        stream.state().update(KEY, book(-80))?;
+        stream.state().update(Some("für 80%+&1"), book(1))?;
+        assert_eq!(stream.state().update(KEY, book(-80))?.state.0, 21);
 
         let handle = stream.state();
         let refused = handle.update(KEY, book(-80))?;
@@ -33,8 +28,6 @@ fn a_repeated_command_succeeds_although_decide_now_refuses() -> Result<()> {
         for updated in [refused, empty, accepted, handle.update(KEY, book(5))?] {
             assert_eq!((updated.state.0, updated.events, updated.duplicate), (21, vec![-80], true));
         }
-        assert_eq!(stream.update(KEY, book(5))?.0, 21);
-        assert_eq!(code(stream.update(Some("new"), book(5))), "STREAM_CLOSED");
         assert_eq!(code(handle.update(Some("new"), book(5))), "STREAM_CLOSED");
         assert_eq!(texts(stream.read("-1")), ["100", "-80", "1"]);
         Ok(())
@@ -45,12 +38,12 @@ fn a_repeated_command_succeeds_although_decide_now_refuses() -> Result<()> {
 fn the_prefix_of_a_stored_key_is_refused_and_stays_usable() -> Result<()> {
     let server = Server::new();
     let stream = create(&server)?;
-    stream.update(Some("payment-10"), book(1))?;
+    stream.state().update(Some("payment-10"), book(1))?;
     let mut refusal = Some(no_funds());
     let once = |_: &Balance| Err(refusal.take().unwrap());
-    assert_eq!(stream.update(Some("payment-1"), once), Err(no_funds()));
+    assert_eq!(stream.state().update(Some("payment-1"), once).err(), Some(no_funds()));
     assert_eq!(stream.state().update(Some("payment-1"), book(-2)).err(), Some(no_funds()));
-    assert_eq!(stream.update(Some("payment-1"), book(-1))?.0, 0);
+    assert_eq!(stream.state().update(Some("payment-1"), book(-1))?.state.0, 0);
     Ok(())
 }
 
@@ -65,12 +58,15 @@ fn a_key_that_is_stored_during_decide_is_found_despite_a_lost_response() -> Resu
         stream.append_with(["7"], AppendOptions { key: KEY, ..Default::default() })?;
         Err(no_funds())
     };
-    assert_eq!(server.client().with_agent(agent).stream("demo/a")?.update(KEY, overtaken)?.0, 7);
+    assert_eq!(
+        server.client().with_agent(agent).stream("demo/a")?.state().update(KEY, overtaken)?.state.0,
+        7
+    );
     Ok(())
 }
 
 #[tokio::test]
-async fn a_refusal_stands_if_a_route_does_not_list_producers() -> Result<()> {
+async fn a_refusal_is_not_reported_if_a_route_hides_whether_its_key_is_stored() -> Result<()> {
     for status in [200, 401, 403, 404, 500, 502] {
         let log = Log::default();
         let route = log.mock(move |line| {
@@ -84,9 +80,8 @@ async fn a_refusal_stands_if_a_route_does_not_list_producers() -> Result<()> {
         });
         let client = AsyncHeadwater::new("http://127.0.0.1", None).with_http_client(route);
         let stream = client.stream("demo/a")?;
-        assert_eq!(stream.update(KEY, book(-1)).await, Err(no_funds()));
-        assert_eq!(log.count("producers"), 0);
-        assert_eq!(stream.state().update(KEY, book(-1)).await.err(), Some(no_funds()));
+        let error = stream.state().update(KEY, book(-1)).await.unwrap_err();
+        assert!(error.to_string().contains("may be a duplicate"), "{error}");
         assert_eq!(log.count("producers"), if status < 500 { 1 } else { 3 });
     }
     Ok(())
@@ -126,63 +121,9 @@ async fn a_refusing_decide_runs_once() -> Result<()> {
     create(&server)?;
     let mut refusal = Some(no_funds());
     let once = |_: &Balance| Err(refusal.take().unwrap());
-    assert_eq!(server.async_client().stream("demo/a")?.update(KEY, once).await, Err(no_funds()));
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_key_that_is_stored_behind_the_bootstrap_is_found() -> Result<()> {
-    let server = Server::new();
-    let stream = create(&server)?;
-    stream.publish_snapshot(&stream.append("0")?.offset, b"outdated", "text/plain")?;
-    RIVAL.set(Some(stream));
-    let refuse = |_: &Overtaken| Err(no_funds());
-    assert_eq!(server.async_client().stream("demo/a")?.update(KEY, refuse).await?.0, 7);
-    Ok(())
-}
-
-thread_local!(static RIVAL: Cell<Option<Stream>> = const { Cell::new(None) });
-
-/// While it declines its snapshot, `RIVAL` stores the key.
-#[derive(Default)]
-struct Overtaken(u64);
-
-impl State for Overtaken {
-    type Event = u64;
-
-    fn fold(&mut self, event: u64) {
-        self.0 += event;
-    }
-
-    fn restore(_: &[u8]) -> Option<Self> {
-        RIVAL.take()?.append_with(["7"], AppendOptions { key: KEY, ..Default::default() }).ok()?;
-        None
-    }
-}
-
-/// It is not `Sync`, and its events are not `Send`.
-#[derive(Default)]
-struct Count(Cell<u64>);
-
-impl State for Count {
-    type Event = Rc<u64>;
-
-    fn fold(&mut self, _: Rc<u64>) {
-        *self.0.get_mut() += 1;
-    }
-}
-
-#[tokio::test]
-async fn an_update_can_be_spawned_although_its_error_is_not_send() -> Result<(), BoxError> {
-    let server = Server::new();
-    create(&server)?;
-    let decide = |count: &Count| -> Result<_, Box<dyn Error>> {
-        if count.0.get() == 0 { Ok(vec![Rc::new(1)]) } else { Err("taken".into()) }
-    };
-    for (key, expected) in [("a", Some(1)), ("a", Some(1)), ("b", None)] {
-        let stream = server.async_client().stream("demo/a")?;
-        let update = tokio::spawn(async move { stream.update(Some(key), decide).await.ok() });
-        assert_eq!(update.await?.map(|count| count.0.get()), expected);
-    }
+    assert_eq!(
+        server.async_client().stream("demo/a")?.state().update(KEY, once).await.err(),
+        Some(no_funds())
+    );
     Ok(())
 }

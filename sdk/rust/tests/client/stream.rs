@@ -3,24 +3,10 @@
 use std::thread;
 use std::time::Duration;
 
-use headwater_client::{AppendOptions, CreateOptions, HeadwaterError, Result, State};
+use headwater_client::{AppendOptions, CreateOptions, HeadwaterError, Result, Stream};
 
-use crate::server::{code, on_each_surface, texts};
-
-#[derive(Default)]
-pub(crate) struct Sum(pub(crate) u64);
-
-impl State for Sum {
-    type Event = u64;
-
-    fn fold(&mut self, event: u64) {
-        self.0 += event;
-    }
-
-    fn restore(snapshot: &[u8]) -> Option<Self> {
-        serde_json::from_slice(snapshot).ok().map(Self)
-    }
-}
+use crate::server::{Server, code, on_each_surface, texts};
+use crate::state::{Balance, book};
 
 #[test]
 fn a_stream_is_created_written_followed_closed_and_deleted() -> Result<()> {
@@ -53,7 +39,7 @@ fn conditions_and_keys_survive_a_crash() -> Result<()> {
         server.restart();
         assert!(stream.append_with(["1", "2"], first(Some("für 1")))?.duplicate);
         assert_eq!(stream.append_with(["3"], first(None)).unwrap_err(), HeadwaterError::Conflict);
-        assert_eq!(stream.update::<Sum, HeadwaterError>(Some("für 1"), |_| Ok(vec![4]))?.0, 3);
+        assert_eq!(stream.state().update(Some("für 1"), book(4))?.state.0, 3);
         Ok(())
     })
 }
@@ -82,14 +68,15 @@ fn a_writer_and_a_follower_continue_through_a_crash() -> Result<()> {
 #[test]
 fn concurrent_updates_apply_exactly_once_through_a_crash() -> Result<()> {
     on_each_surface(|server, stream| {
-        let double = || stream.update::<Sum, HeadwaterError>(None, |sum| Ok(vec![sum.0 + 1]));
+        let double =
+            || stream.state::<Balance>().update::<HeadwaterError>(None, |sum| Ok(vec![sum.0 + 1]));
         thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| (0..5).try_for_each(|_| double().map(drop)).unwrap());
             }
             double().map(|_| server.restart())
         })?;
-        assert_eq!(double()?.0, (1 << 22) - 1);
+        assert_eq!(double()?.state.0, (1 << 22) - 1);
         Ok(())
     })
 }
@@ -99,18 +86,16 @@ fn an_update_restores_a_snapshot_that_overtakes_it() -> Result<()> {
     on_each_surface(|_, stream| {
         let compact = |snapshot| {
             let offset = stream.append("7")?.offset;
-            stream.publish_snapshot(&offset, snapshot, "application/json")?;
+            stream.publish_snapshot(&offset, snapshot, "application/json; state-version=1")?;
             stream.retain(&offset)
         };
-        let decide = |sum: &Sum| -> Result<_> {
+        let decide = |sum: &Balance| -> Result<_> {
             if sum.0 == 0 {
                 compact(b"7")?;
             }
             Ok(vec![sum.0])
         };
-        assert_eq!(stream.update(None, decide)?.0, 14);
-        compact(b"unreadable")?;
-        assert_eq!(code(stream.update(None, decide)), "OFFSET_TRIMMED");
+        assert_eq!(stream.state().update(None, decide)?.state.0, 14);
         Ok(())
     })
 }
@@ -129,4 +114,43 @@ fn a_writer_stops_when_it_is_fenced_or_the_stream_is_closed() -> Result<()> {
         assert_eq!(texts(stream.read("-1")), ["1", "2", "3"]);
         Ok(())
     })
+}
+
+#[test]
+fn a_writer_fails_if_an_earlier_one_has_used_its_epoch() -> Result<()> {
+    let server = Server::new();
+    for (name, content_type) in [("json", "application/json"), ("text", "text/plain")] {
+        let stream =
+            server.client().stream(&format!("demo/{name}"))?.with_content_type(content_type);
+        stream.create()?;
+        let pinned = stream.with_incarnation(stream.head()?.incarnation.as_deref());
+        let run = |stream: &Stream, epoch, text: &str| {
+            let writer = stream.writer_as("sensor", epoch);
+            (code(writer.append(text).and_then(|()| writer.flush())), writer.unsent())
+        };
+        assert_eq!(run(&stream, 1, "1").0, "");
+        for handle in [&stream, &pinned] {
+            assert_eq!(run(handle, 1, "2"), ("PRODUCER_FENCED".to_owned(), vec!["2".into()]));
+        }
+        assert_eq!(run(&stream, 2, "3").0, "");
+        assert_eq!(texts(stream.read("-1")), ["1", "3"]);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_writer_fails_if_only_the_first_message_of_its_batch_is_a_duplicate() -> Result<()> {
+    let server = Server::new();
+    let stream = server.async_client().stream("demo/a")?;
+    stream.create().await?;
+    let mut codes = Vec::new();
+    for messages in [&["1"][..], &["2", "3"]] {
+        let writer = stream.writer_as("sensor", 1);
+        for message in messages {
+            writer.append(*message).await?;
+        }
+        codes.push(code(writer.flush().await));
+    }
+    assert_eq!(codes, ["", "PRODUCER_FENCED"]);
+    Ok(())
 }

@@ -27,6 +27,7 @@ impl State for Seats {
 }
 
 impl VersionedState for Seats {
+    const STATE_NAME: &str = "seats";
     const VERSION: u64 = 1;
 }
 

@@ -27,6 +27,7 @@ impl State for Broken {
 }
 
 impl VersionedState for Broken {
+    const STATE_NAME: &str = "broken";
     const VERSION: u64 = 1;
 }
 

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use headwater_client::{
-    BoxError, Cancellation, Delivery, Fault, Result, Subscription, SubscriptionConfig, WorkOptions,
+    BoxError, Cancellation, Delivery, Fault, HeadwaterError, Result, Subscription,
+    SubscriptionConfig, WorkOptions,
 };
 use parking_lot::Mutex;
 use tokio::sync::Barrier;
@@ -123,4 +124,55 @@ fn a_stop_fails_if_the_lease_cannot_be_released() -> Result<()> {
     let error = worker.work_with("test", options, handler, |_, _| {}).expect_err("no release");
     assert_eq!(error.fault(), Some(Fault::Connection));
     Ok(())
+}
+
+#[tokio::test]
+async fn a_handler_that_returns_at_the_stop_acknowledges_nothing() -> Result<()> {
+    let server = Server::new();
+    let subscription = subscribe(&server, 1)?;
+    let stop_and_return = |stop: &Cancellation| -> Result<(), BoxError> {
+        stop.cancel();
+        assert!(stop.is_cancelled());
+        Ok(())
+    };
+    let options = |stop: &Cancellation| WorkOptions::default().until(stop.cancelled());
+
+    let stop = Cancellation::new();
+    subscription.work_with("test", options(&stop), |_| stop_and_return(&stop), |_, _| {})?;
+    assert_eq!(status(&subscription)?, (None, 1));
+
+    let stop = Cancellation::new();
+    let handler = async |_: Delivery| {
+        stop.cancel();
+        stop.cancelled().await;
+        Ok(())
+    };
+    let worker = server.async_client().bucket("demo")?.subscription("jobs")?;
+    worker.work_with("test", options(&stop), handler, |_, _| {}).await?;
+    assert_eq!(status(&subscription)?, (None, 1));
+
+    let stop = Cancellation::new();
+    let ended =
+        subscription.with_cancellation(&stop).work("test", |_| stop_and_return(&stop), |_, _| {});
+    assert_eq!(ended, Err(HeadwaterError::Cancelled));
+    until(|| status(&subscription).unwrap().0.is_none());
+    assert_eq!(status(&subscription)?.1, 1);
+    Ok(())
+}
+
+#[test]
+fn a_cancellation_that_is_not_the_stop_holds_no_batch_back() -> Result<()> {
+    let server = Server::new();
+    let subscription = subscribe(&server, 1)?;
+    let (stop, other) = (Cancellation::new(), Cancellation::new());
+    other.cancel();
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            until(|| status(&subscription).unwrap().1 == 0);
+            stop.cancel();
+        });
+        let handler = |_| other.is_cancelled().then_some(()).ok_or("not cancelled".into());
+        let options = WorkOptions::default().until(stop.cancelled());
+        subscription.work_with("test", options, handler, |_, error| panic!("{error}"))
+    })
 }

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::call::{Call, Events, Handles, Seats, fetch, load_scopes, show_updates, stream_ids};
+use crate::call::{Call, Events, Handles, fetch, load_scopes, show_updates, stream_ids};
 use crate::caller::{self, AsCaller};
 
 static HANDLES: Handles<AsyncStateHandle<Events>> = Handles::new(BTreeMap::new());
@@ -44,7 +44,6 @@ pub(crate) fn client(call: &Call) -> AsyncHeadwater {
         None => client,
     };
     client = call.multiplex.into_iter().fold(client, AsyncHeadwater::multiplex);
-    client = call.strict_writes.into_iter().fold(client, AsyncHeadwater::strict_writes);
     call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
 }
 
@@ -68,7 +67,7 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
         }
         "write" => {
             let writer = match &call.producer {
-                Some(id) => stream()?.writer_as(id, 1),
+                Some(id) => stream()?.writer_as(id, call.epoch.unwrap_or(1)),
                 None => stream()?.writer(),
             };
             for message in call.messages() {
@@ -104,10 +103,6 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
                 call.send_changes(&changes?);
             }
             Value::Null
-        }
-        "update" => {
-            let decide = |seats: &Seats| Ok::<_, HeadwaterError>(seats.next_events());
-            stream()?.update(call.key.as_deref(), decide).await?.highest.into()
         }
         "state_update" => {
             let handle = state_handle(client, call, &call.path)?;
@@ -208,9 +203,13 @@ async fn run_request(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
         },
         "head" => stream()?.head().await?.offset.into(),
         "link" => stream()?.link(Duration::from_hours(1)).await?.url.into(),
-        "bootstrap" => {
-            stream()?.bootstrap().await?.snapshot.as_deref().map(String::from_utf8_lossy).into()
-        }
+        "bootstrap" => stream()?
+            .bootstrap_with(call.read_options())
+            .await?
+            .snapshot
+            .as_deref()
+            .map(String::from_utf8_lossy)
+            .into(),
         "publish_snapshot" => {
             stream()?.publish_snapshot(offset, call.snapshot.as_bytes(), "text/plain").await?.into()
         }

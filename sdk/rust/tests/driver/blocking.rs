@@ -12,7 +12,7 @@ use headwater_client::{
 };
 use serde_json::{Value, json};
 
-use crate::call::{Call, Events, Handles, Seats, fetch, load_scopes, show_updates, stream_ids};
+use crate::call::{Call, Events, Handles, fetch, load_scopes, show_updates, stream_ids};
 use crate::caller::{self, AsCaller};
 
 static HANDLES: Handles<StateHandle<Events>> = Handles::new(BTreeMap::new());
@@ -35,7 +35,6 @@ pub(crate) fn client(call: &Call) -> Headwater {
         None => client,
     };
     client = call.multiplex.into_iter().fold(client, Headwater::multiplex);
-    client = call.strict_writes.into_iter().fold(client, Headwater::strict_writes);
     call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
 }
 
@@ -64,7 +63,7 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
         "append" => stream()?.append_with(call.messages(), call.append_options())?.offset.into(),
         "write" => {
             let writer = match &call.producer {
-                Some(id) => stream()?.writer_as(id, 1),
+                Some(id) => stream()?.writer_as(id, call.epoch.unwrap_or(1)),
                 None => stream()?.writer(),
             };
             for message in call.messages() {
@@ -96,10 +95,6 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
                 call.send_changes(&changes?);
             }
             Value::Null
-        }
-        "update" => {
-            let decide = |seats: &Seats| Ok::<_, HeadwaterError>(seats.next_events());
-            stream()?.update(call.key.as_deref(), decide)?.highest.into()
         }
         "state_update" => {
             let handle = state_handle(client, call, &call.path)?.with_cancellation(cancellation);
@@ -180,9 +175,12 @@ fn run_request(client: &Headwater, call: &Call) -> Result<Value> {
         },
         "head" => stream()?.head()?.offset.into(),
         "link" => stream()?.link(Duration::from_hours(1))?.url.into(),
-        "bootstrap" => {
-            stream()?.bootstrap()?.snapshot.as_deref().map(String::from_utf8_lossy).into()
-        }
+        "bootstrap" => stream()?
+            .bootstrap_with(call.read_options())?
+            .snapshot
+            .as_deref()
+            .map(String::from_utf8_lossy)
+            .into(),
         "publish_snapshot" => {
             stream()?.publish_snapshot(offset, call.snapshot.as_bytes(), "text/plain")?.into()
         }

@@ -9,8 +9,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_client::{
     AppendOptions, Batch, BoxError, BucketFollowOptions, BucketItem, Changes, CreateOptions,
-    Delivery, HeadwaterError, KeyOptions, Message, Result, Share, Start, State, SubscriptionConfig,
-    Updated, VersionedState, Wake, WorkOptions,
+    Delivery, HeadwaterError, KeyOptions, Message, ReadOptions, Result, Share, Start, State,
+    SubscriptionConfig, Updated, VersionedState, Wake, WorkOptions,
 };
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -33,7 +33,7 @@ pub(crate) struct Call {
     pub(crate) timeout_ms: Option<u64>,
     pub(crate) headers: HashMap<String, String>,
     pub(crate) multiplex: Option<bool>,
-    pub(crate) strict_writes: Option<bool>,
+    pub(crate) epoch: Option<u64>,
     pub(crate) path: String,
     pub(crate) attrs: Option<Value>,
     pub(crate) if_missing: bool,
@@ -123,6 +123,10 @@ impl Call {
         let start = self.before.into_iter().fold(start, Start::before);
         let start = if self.times { start.with_times() } else { start };
         if self.skip_gaps { start.skip_gaps() } else { start }
+    }
+
+    pub(crate) fn read_options(&self) -> ReadOptions {
+        ReadOptions { skip_gaps: self.skip_gaps }
     }
 
     pub(crate) fn config(&self) -> SubscriptionConfig {
@@ -271,27 +275,6 @@ pub(crate) fn load_scopes(url: &str) -> Result<(Vec<Share>, Map<String, Value>)>
     };
     let entries = members.remove("scopes").unwrap_or_default();
     Ok((entries.as_array().into_iter().flatten().map(share).collect(), members))
-}
-
-#[derive(Default)]
-pub(crate) struct Seats {
-    count: u64,
-    pub(crate) highest: u64,
-}
-
-impl Seats {
-    pub(crate) fn next_events(&self) -> Vec<Value> {
-        vec![json!({ "seat": self.count + 1 })]
-    }
-}
-
-impl State for Seats {
-    type Event = Value;
-
-    fn fold(&mut self, event: Value) {
-        self.count += 1;
-        self.highest = self.highest.max(event["seat"].as_u64().unwrap_or_default());
-    }
 }
 
 pub(crate) type Handles<H> = Mutex<BTreeMap<(String, String), H>>;

@@ -1,4 +1,4 @@
-//! A state with a name and a version, and its encoding in snapshots.
+//! The traits of a state, and its encoding in snapshots.
 
 use std::sync::Arc;
 
@@ -6,12 +6,23 @@ use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::loader::{History, State};
 use crate::error::{HeadwaterError, Result};
 use crate::snapshot_info::{Owner, SnapshotInfo};
 
-/// The state of a [`StateHandle`](crate::StateHandle). Its snapshot is its JSON, so a handle does
-/// not call [`State::restore`]. A clone must share nothing that `fold` changes.
+/// The state after the events of a JSON stream. `Default` is that of an empty stream.
+pub trait State: Default {
+    /// One message.
+    type Event: Serialize + DeserializeOwned;
+
+    /// Applies the next event.
+    ///
+    /// If a stored message is no `Event`, the load fails with [`HeadwaterError::Invalid`], which
+    /// names its stream and offsets. A panic reaches the caller, and a warning names those.
+    fn fold(&mut self, event: Self::Event);
+}
+
+/// The state of a [`StateHandle`](crate::StateHandle). Its snapshot is its JSON. A clone must
+/// share nothing that `fold` changes.
 ///
 /// ```
 /// use headwater_client::{State, VersionedState};
@@ -38,10 +49,10 @@ pub trait VersionedState:
 {
     /// Tells the snapshots of this state from those of another state of the same stream.
     ///
-    /// A handle never starts from a snapshot with another name, and never replaces it. If only the
-    /// state or only the snapshot has a name, the handle folds all events, and uses the snapshot
-    /// only if those are discarded.
-    const STATE_NAME: &'static str = "";
+    /// A handle never starts from a snapshot with another name, and never replaces it. It uses
+    /// a snapshot without a name only if the events before that are discarded, or if
+    /// [`Self::migrate`] converts it as version 0.
+    const STATE_NAME: &'static str;
 
     /// From 1 on. Raise it when the JSON or the result of `fold` changes.
     const VERSION: u64;
@@ -54,22 +65,18 @@ pub trait VersionedState:
     const INFALLIBLE_FOLD: bool = false;
 
     /// Converts the snapshot of another version, which can also be a newer one. A snapshot that
-    /// names no version has 0. With `None`, the stream is folded from its beginning.
+    /// names no version has 0, and can hold any bytes. With `None`, the stream is folded from its
+    /// beginning.
     fn migrate(_version: u64, _snapshot: &[u8]) -> Option<Self> {
         None
     }
 }
 
-/// Clones the state only if the application still holds it at the next event.
-#[derive(Default)]
-pub(super) struct CopyOnWrite<S>(pub(super) Arc<S>);
-
-impl<S: VersionedState> State for CopyOnWrite<S> {
-    type Event = S::Event;
-
-    fn fold(&mut self, event: S::Event) {
-        Arc::make_mut(&mut self.0).fold(event);
-    }
+/// What a load knows about the events before the snapshot.
+#[derive(Clone, Copy)]
+pub(super) enum History {
+    Untried,
+    Discarded,
 }
 
 /// Fails unless a reader would get an equal state.
@@ -82,16 +89,20 @@ pub(super) fn encode<S: VersionedState>(state: &S) -> Result<Vec<u8>> {
     if decoded == *state { Ok(json) } else { Err(lossy("the decoded one differs".to_owned())) }
 }
 
+/// Returns the state in a snapshot. It declines one with `OFFSET_TRIMMED`, which becomes the error
+/// of the load if the beginning of the stream is discarded.
 pub(super) fn restore<S: VersionedState>(
     snapshot: &SnapshotInfo,
     json: &[u8],
     history: History,
-) -> Result<CopyOnWrite<S>> {
+) -> Result<Arc<S>> {
     match (snapshot.owner(S::STATE_NAME), history) {
         (Owner::Other(name), _) => {
             return Err(HeadwaterError::snapshot_declined(&describe_owner::<S>(name)));
         }
         (Owner::Same, _) | (_, History::Discarded) => {}
+        // No handle has published it, so it can have what the events lack, such as a first state.
+        (Owner::Unnamed, _) if snapshot.version() == Some(0) => {}
         (_, History::Untried) => {
             return Err(HeadwaterError::snapshot_declined("the snapshot may hold another state"));
         }
@@ -107,7 +118,7 @@ pub(super) fn restore<S: VersionedState>(
             "the snapshot's version is unknown. Let the proxy pass on Stream-Snapshot-Content-Type",
         )),
     }?;
-    Ok(CopyOnWrite(Arc::new(state)))
+    Ok(Arc::new(state))
 }
 
 pub(super) fn describe_owner<S: VersionedState>(encoded_name: &str) -> String {
