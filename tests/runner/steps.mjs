@@ -679,6 +679,7 @@ const GROUPS = {
         "sdk/rust/",
         "tests/unit/",
         "tests/injection/cases",
+        PACKAGE_FIXTURES,
         VERSIONED,
       ],
       narrow: (causes) => causes.map(({ path, reader }) => (reader ? `module:${reader}` : path)),

@@ -26,6 +26,7 @@ mod state_cache;
 mod state_calls;
 mod state_names;
 mod state_snapshots;
+mod stored_data;
 mod stored_key;
 mod stream;
 mod subscription;

@@ -1,7 +1,7 @@
 //! A server process that tests can kill.
 
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{self, Command};
 use std::{env, fs};
 
@@ -53,6 +53,25 @@ impl Server {
         let mut server = Self { address, command, process: None, data, _reserved: reserved };
         server.restart();
         server
+    }
+
+    /// A server on an archive of `tests/released/data`, and the archive's index.
+    pub(crate) fn on_fixture(archive: &Path) -> (Self, serde_json::Value) {
+        let tar = |arguments: &[&str], folder: &Path| {
+            let mut command = Command::new("tar");
+            command.arg("-xzf").arg(archive).args(arguments).current_dir(folder);
+            let output = command.output().expect("tar");
+            assert!(output.status.success(), "{output:?}");
+            output.stdout
+        };
+        let mut server = Self::new();
+        server.kill();
+        fs::remove_dir_all(&server.data).expect("a folder");
+        fs::create_dir(&server.data).expect("a folder");
+        tar(&["--strip-components=1", "data"], &server.data);
+        let index = serde_json::from_slice(&tar(&["-O", "index.json"], &server.data));
+        server.restart();
+        (server, index.expect("JSON"))
     }
 
     pub(crate) fn url(&self) -> String {
