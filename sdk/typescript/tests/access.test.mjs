@@ -56,13 +56,14 @@ test("a missing or wrong credential is not retried", async () => {
   assert.throws(() => signLink(key, "/demo/a", { expiresInSeconds: 0 }), RangeError)
 })
 
-test("a shared log under a rule reports that its key cannot publish, and syncs", async (t) => {
+test("a shared log under a rule stores nothing if its key cannot publish", async (t) => {
   const stream = await open(newPath(), key).create({ retentionRule: "max-age=1d" })
   const { log, events } = watched(t, (options) => openSharedLog(stream, { ...options, apply() {} }))
   await until(() => log.status === "live")
   log.send(1)
-  await log.flush()
-  assert.deepEqual([events, await messagesOf(stream.read())], [["live", "FORBIDDEN"], [1]])
+  await assert.rejects(log.flush(), { code: "FORBIDDEN", message: /allow the action publish/ })
+  assert.ok(events.includes("FORBIDDEN"))
+  assert.deepEqual(await messagesOf(stream.read()), [])
 })
 
 test("a writer that cannot read appends", async () => {

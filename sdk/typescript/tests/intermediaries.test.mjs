@@ -85,7 +85,10 @@ test("a fetch that hides its redirects does not turn a read into an append", asy
 test("the error for a redirect shows no signed link", async (t) => {
   const moved = new Headwater(await frontWith(t, redirect(301)), "hwl_secret")
   const error = await moved.stream("/demo/a").close().then(assert.fail, String)
-  assert.ok(error.endsWith(`(redirected to ${server.url}/demo/a)`), error)
+  assert.ok(
+    error.includes(`(redirected to ${server.url}/demo/a)`) && !error.includes("secret"),
+    error,
+  )
 })
 
 test("a raw request gets HTML from a stream and the console, but no sign-in page", async (t) => {

@@ -49,7 +49,10 @@ const messagesOf = (readers) => readers.map(({ messages }) => messages)
 for (const surface of SURFACES) {
   test(`${surface}: sixty readers open with two requests, and miss nothing`, async (t) => {
     const paths = await created(60, surface)
-    const { proxy, readers } = await sidebar(t, paths, { token: async () => "token" })
+    const { proxy, readers } = await sidebar(t, paths, {
+      token: async () => "token",
+      clientOptions: { cacheToken: true },
+    })
     await client.stream(paths[7]).append(["new"])
     await until(() => readers[7].messages.length > 1)
     const expected = range(60).map((number) => (number === 7 ? [7, "new"] : [number]))

@@ -78,28 +78,15 @@ test("an outage of both lookups is an error, although reads work", async () => {
   await assert.rejects(repeat(), { status: 502 })
 })
 
-test("if a proxy lets neither lookup through, the refusal stands", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
+test("if a proxy lets neither lookup through, a refused command fails", async () => {
   const { network, repeat } = await withStoredKey()
   hideHeader(network, "producer-expected-seq")
   const hiding = network.intercept
-  for (const status of [404, 500]) {
+  for (const status of [403, 404, 500]) {
     network.intercept = (request, send) =>
       request === "GET producers" ? new Response("", { status }) : hiding(request, send)
-    await assert.rejects(repeat(), /no funds/)
-    assert.equal(warn.mock.callCount(), Number(status === 500))
+    await assert.rejects(repeat(), { status, message: /may be a duplicate/ })
   }
-})
-
-test("a mock that refuses /producers needs no second bootstrap", async (t) => {
-  const warn = t.mock.method(console, "warn", () => {})
-  const { network, repeat } = await withStoredKey()
-  network.intercept = (request, send) => {
-    if (request === "GET bootstrap") throw new Error("No match")
-    return request === "GET producers" ? new Response("", { status: 404 }) : send()
-  }
-  await assert.rejects(repeat("other"), /no funds/)
-  assert.match(warn.mock.calls[0].arguments[0], /may be a duplicate/)
 })
 
 test("in an outage, waiting updates fail together with the first", async () => {

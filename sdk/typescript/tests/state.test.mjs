@@ -121,17 +121,6 @@ test("a command takes neither silence nor a failed connection for a refusal", as
   }
 })
 
-test("a refused command fails if a proxy breaks one lookup and hides the other", async () => {
-  async function proxy(request, send) {
-    if (request === "GET producers") return new Response("", { status: 502 })
-    const response = await send()
-    const hidden = new Response(response.body, response)
-    hidden.headers.delete("producer-expected-seq")
-    return hidden
-  }
-  await assert.rejects(repeatUpdate({}, proxy), { status: 502, message: /may be a duplicate/ })
-})
-
 for (const contentType of ["application/json", "text/plain"]) {
   test(`${contentType}: after a lost answer, the state has each event once`, async () => {
     const { stream, other, network } = await openStream(server, { contentType })
