@@ -14,7 +14,7 @@ async function importExample(name) {
 
 const { openAccounts, Refusal } = await importExample("accounts")
 const { place } = await importExample("orders")
-const server = await startServer(process.env.HEADWATER_BINARY, ["serve", "--defaults", "0.11"])
+const server = await startServer(process.env.HEADWATER_BINARY, ["serve"])
 after(() => server.stop())
 const newBucket = () => new Headwater(server.url).bucket(randomUUID()).create()
 

@@ -11,7 +11,6 @@ import { startServer, until } from "../../tests/support/server.mjs"
 export { until }
 
 export const DIST = join(import.meta.dirname, "../dist")
-const LEVEL = ["--defaults", "0.11"]
 
 const browser = await chromium.launch({
   executablePath: process.env.CHROMIUM,
@@ -21,7 +20,7 @@ after(() => browser.close())
 
 /** A server with the pages. An uncaught error in a page fails the test. */
 export async function setUp(t, args = ["dev", "--static", join(DIST, "pages")]) {
-  const server = await startServer(process.env.HEADWATER_BINARY, [...args, ...LEVEL])
+  const server = await startServer(process.env.HEADWATER_BINARY, args)
   const errors = []
   t.after(async () => {
     for (const context of browser.contexts()) await context.close()

@@ -15,7 +15,7 @@ import struct
 MIB = 1 << 20
 #: A closed connection is not made again before this, so that the crowd does not spin.
 PAUSE_SECONDS = 0.5
-HEAD = "Host: crowd\r\n"
+HEAD = "Host: localhost\r\n"
 
 
 def request(method, path, headers="", body=b""):

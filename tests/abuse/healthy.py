@@ -36,7 +36,7 @@ class Wire:
         try:
             if self.writer is None:
                 self.reader, self.writer = await asyncio.open_connection("127.0.0.1", self.port)
-            head = f"{method} {path} HTTP/1.1\r\nHost: healthy\r\n{headers}"
+            head = f"{method} {path} HTTP/1.1\r\nHost: localhost\r\n{headers}"
             if method in ("PUT", "POST"):
                 head += f"Content-Length: {len(body)}\r\n"
             self.writer.write(head.encode() + b"\r\n" + body)
@@ -108,7 +108,7 @@ class Healthy:
         pending, data, kind = [], [], ""
         try:
             path = f"/demo/healthy{no}?offset={offset}&live=sse"
-            writer.write(f"GET {path} HTTP/1.0\r\nHost: healthy\r\n\r\n".encode())
+            writer.write(f"GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n".encode())
             head = (await reader.readuntil(b"\r\n\r\n")).decode()
             if head.split(" ")[1] != "200":
                 raise OSError(head)

@@ -119,8 +119,9 @@ class Certificates(unittest.TestCase):
 
     def serve(self, pebble, *flags):
         flags = ["--acme-directory", pebble.url, "--acme-ca", pebble.certificate, *flags]
+        flags += ["--allowed-hosts", "localhost"]
         for name in NAMES:
-            flags += ["--acme-domain", name]
+            flags += ["--acme-domain", name, "--allowed-hosts", name]
         server = Server(str(self.folder / "data"), *flags, port=self.port)
         self.addCleanup(server.kill)
         return server

@@ -18,8 +18,6 @@ for (const [name, code] of Object.entries(PYTHON_FILES)) writeFileSync(join(cwd,
 process.env.HEADWATER_ROOT_KEY = randomUUID()
 export const server = await startServer(process.env.HEADWATER_BINARY, [
   "serve",
-  "--defaults",
-  "0.11",
   "--auth",
   "--bucket",
   "demo",

@@ -180,7 +180,7 @@ class Shown:
         eventually("both appends", ANSWER_SECONDS, lambda: answered_appends(server) == before + 2)
 
     def test_a_foreign_page_changes_and_reads_nothing(self):
-        server = self.serve("--allowed-hosts", "localhost")
+        server = self.serve()
         self.make(server, "/demo/s", b"mine;")
         site = self.site.server_port
         self.send(server, f"http://{FOREIGN}:{site}", "/demo/s", "foreign")

@@ -136,7 +136,8 @@ class FullNodes(ClusterTest):
         """A full owner whose queue has 1,024 places, and a standby."""
         keys = {"HEADWATER_ROOT_KEY": ROOT_KEY, **PATIENT}
         flags = ("--auth", "--public-metrics")
-        owner = self.durable("owner", *flags, *LIMIT, "--memory", "64MiB", environment=keys)
+        memory = ("--memory=64MiB", "--strict-memory=false")
+        owner = self.durable("owner", *flags, *LIMIT, *memory, environment=keys)
         self.expect(201, owner, "PUT", STREAM, None, {**TEXT, **ROOT})
         for _ in range(CONNECTIONS + 2):
             self.send(owner, f"GET {STREAM}?offset=now&live=sse", ROOT_HEADER)

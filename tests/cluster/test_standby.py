@@ -35,7 +35,7 @@ from tests.support.server import BINARY, Answer, free_port
 MIB = 1 << 20
 STREAM = "/demo/s"
 TEXT = {"Content-Type": "text/plain"}
-ORIGIN = {"Origin": "https://page.test"}
+ORIGIN = {"Origin": "https://page.localhost"}
 #: Unless a test sets it, only a released store is taken over.
 NO_FAILOVER = {"HEADWATER_TAKEOVER_AFTER": "1h"}
 LONG_HOLD = ("--store-timeout", "1m")
@@ -231,7 +231,8 @@ class Forwarding(StandbyTest):
         self.assertEqual(self.run_tool(curl), text * 4)
 
     def test_the_owner_learns_the_client_and_no_claims_of_it(self):
-        owner, standby = self.pair("--access-log", "--trusted-proxies", "127.0.0.1")
+        hosts = "--allowed-hosts=localhost,public.test,proxy.test"
+        owner, standby = self.pair("--access-log", "--trusted-proxies", "127.0.0.1", hosts)
         headers = {"Host": "public.test", "X-Forwarded-For": "192.0.2.1"}
         headers |= {"X-Forwarded-Proto": "https", "X-Forwarded-Host": "proxy.test"}
         headers |= {"Connection": "stream-closed, host", "Stream-Closed": "true"}

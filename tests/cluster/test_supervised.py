@@ -39,9 +39,8 @@ class Supervised(ClusterTest):
         return event
 
     def test_a_full_cluster_refuses_streams_and_survives_a_failover(self):
-        quota = ("--container-quota", "refuse")
-        owner = self.node("owner", *quota, group=self.container("owner"))
-        standby = self.node("standby", *quota, group=self.container("standby"))
+        owner = self.node("owner", group=self.container("owner"))
+        standby = self.node("standby", group=self.container("standby"))
         batches = next(batch for batch in range(200) if create(owner, batch) == 507)
         self.assertGreater(batches * BATCH_BYTES, 60 * MIB)
         self.assertEqual(owner.stop(), 0)

@@ -73,7 +73,7 @@ class SameResponses(ClusterTest):
         many["orphan"] = {"offset": "-1", "incarnation": other["stream-incarnation"]}
 
         for status, request, headers, *way in [
-            (200, "GET /demo/json", {"Origin": "https://page.test"}),
+            (200, "GET /demo/json", {"Origin": "https://page.localhost"}),
             (304, "GET /demo/json", {"If-None-Match": page["etag"]}),
             (200, "HEAD /demo/json", {}),
             (200, "GET /ds/demo/json?offset=now", {}),
@@ -125,7 +125,7 @@ class SameResponses(ClusterTest):
             with self.subTest(request, headers=headers):
                 method, path = request.split()
                 body = json.dumps({"streams": many}) if method == "POST" else None
-                row = (method, path, body, {"Host": "public.test", **headers})
+                row = (method, path, body, {"Host": "public.localhost", **headers})
                 answers = [owner.ask(*row), self.ask_standby(standby, way, status, *row)]
                 for answer in answers:
                     answer.headers |= {"date": None, "stream-cursor": bool(answer["stream-cursor"])}

@@ -8,7 +8,7 @@
 // tests whose name contains TEXT, for debugging. Exit code 0 means: every test of the suite ran and
 // passed on each surface.
 // The tests of subscriptions run on the base surface; `--subscriptions` runs only that surface.
-// So does `--settings`, which starts the server with the newest level and `--state-offsets`.
+// So does `--settings`, which starts the server with `--state-offsets`.
 //
 // Start servers for `--url` with `--long-poll-timeout 500ms`, as `--binary` does. Tests of the
 // suite wait for that timeout. Below 150 ms, they can get a 204 too early.
@@ -55,7 +55,7 @@ const only = options.subscriptions || options.settings ? "base" : options.surfac
 const chosen = SURFACES.filter((s) => !only || s.name === only)
 if (chosen.length === 0) throw new Error(`--surface is one of ${SURFACES.map((s) => s.name)}`)
 
-const settings = options.settings ? ["--defaults", "0.11", "--state-offsets"] : []
+const settings = options.settings ? ["--state-offsets"] : []
 const server = await openServer({ binary: options.binary, url: options.url[0], args: settings })
 const nodes = [server.url, ...options.url.slice(1)]
 let good = true

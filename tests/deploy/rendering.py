@@ -43,16 +43,16 @@ def run(program, *arguments, text=""):
     return done
 
 
-def helm(*arguments, values, chart=CHART):
+def helm(*arguments, values):
     flags = ["--namespace", NAMESPACE, "--values", "-"]
-    return run(HELM, *arguments, chart, *flags, text=json.dumps(values))
+    return run(HELM, *arguments, CHART, *flags, text=json.dumps(values))
 
 
-def manifests(values, chart=CHART):
+def manifests(values):
     """The objects of the release `headwater`, by kind and name."""
     # The system's Python may lack PyYAML.
     to_json = "import json, sys, yaml; json.dump(list(yaml.safe_load_all(sys.stdin)), sys.stdout)"
-    text = helm("template", "headwater", values=values, chart=chart).stdout
+    text = helm("template", "headwater", values=values).stdout
     objects = json.loads(run(VENV / "python", "-c", to_json, text=text).stdout)
     return {(it["kind"], it["metadata"]["name"]): it for it in objects if it}
 

@@ -4,7 +4,6 @@ import ipaddress
 import json
 import pathlib
 import re
-import shutil
 import tempfile
 import unittest
 
@@ -80,30 +79,6 @@ MOST = {
     "dnsConfig": {"options": [{"name": "ndots", "value": "2"}]},
     "hostAliases": [{"ip": "10.0.0.1", "hostnames": ["store"]}],
 }
-#: The values that the chart of Headwater 0.2.0 has.
-RELEASED = [
-    "image",
-    "imagePullSecrets",
-    "replicas",
-    "rootKey",
-    "store",
-    "serviceAccountName",
-    "tlsSecret",
-    "trustedProxies",
-    "env",
-    "shutdownDelaySeconds",
-    "drainTimeoutSeconds",
-    "storeTimeoutSeconds",
-    "readyDelaySeconds",
-    "service",
-    "resources",
-    "volumes",
-    "volumeMounts",
-    "podAnnotations",
-    "podLabels",
-    "nodeSelector",
-    "tolerations",
-]
 SELECTOR = {"app.kubernetes.io/name": "headwater", "app.kubernetes.io/instance": "headwater"}
 
 
@@ -159,23 +134,9 @@ class Chart(unittest.TestCase):
             with self.assertRaisesRegex(Refused, message):
                 manifests({**LEAST, **change})
 
-    def test_an_upgrade_with_reuse_values_gets_the_newer_defaults(self):
-        """With that flag, Helm renders the new templates with the defaults of the old chart."""
-        folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
-        chart = shutil.copytree(CHART, folder / "headwater")
-        values = re.finditer(r"^(\w+):.*\n(?: .*\n)*", (CHART / "values.yaml").read_text(), re.M)
-        (chart / "values.yaml").write_text("".join(it[0] for it in values if it[1] in RELEASED))
-        for changes in [
-            {},
-            {"networkPolicy": {"enabled": True}, "podSecurityContext": {"fsGroup": 0}},
-            {"networkPolicy": {"enabled": True, "from": []}, "topologySpreadConstraints": []},
-            {"securityContext": {"readOnlyRootFilesystem": False}, "schedulerName": "other"},
-        ]:
-            self.assertEqual(manifests(LEAST | changes, chart), manifests(LEAST | changes), changes)
-
-    def test_a_level_needs_no_quotes(self):
-        template = pod_template(manifests({**LEAST, "env": {"HEADWATER_DEFAULTS": 0.7}}))
-        self.assertEqual(variables(template)["HEADWATER_DEFAULTS"], "0.7")
+    def test_a_number_needs_no_quotes(self):
+        template = pod_template(manifests({**LEAST, "env": {"HEADWATER_MAX_STREAMS": 7}}))
+        self.assertEqual(variables(template)["HEADWATER_MAX_STREAMS"], "7")
 
     def test_env_cannot_repeat_what_the_chart_sets(self):
         own = variables(pod_template(manifests({**MOST, "env": {}})))

@@ -18,7 +18,7 @@ import { importRecipes } from "./guides.mjs"
 
 const rootKey = randomUUID()
 process.env.HEADWATER_ROOT_KEY = rootKey
-const args = ["serve", "--defaults", "0.11", "--auth", "--bucket", "demo"]
+const args = ["serve", "--auth", "--bucket", "demo"]
 const server = await startServer(process.env.HEADWATER_BINARY, args)
 after(() => server.stop())
 const bucket = new Headwater(server.url, rootKey).bucket("demo")

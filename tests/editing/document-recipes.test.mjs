@@ -18,7 +18,7 @@ const [worker, versions, , automerge] = await importRecipes("docs/guides/documen
 const { syncYDoc } = await import("headwater-client/yjs")
 
 process.env.HEADWATER_ROOT_KEY = randomUUID()
-const args = ["serve", "--defaults", "0.11", "--auth"]
+const args = ["serve", "--auth"]
 const server = await startServer(process.env.HEADWATER_BINARY, args)
 after(() => server.stop())
 const root = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY)

@@ -21,7 +21,7 @@ const ROOMS = ["plan", "team/plan", "team%2Fplan", "a..b", "x".repeat(130), "Caf
 const [{ idOf, importRoom, importLevelDb }] = await importRecipes("docs/migrating.md")
 const { syncYDoc } = await import("headwater-client/yjs")
 
-const server = await startServer(process.env.HEADWATER_BINARY, ["serve", "--defaults", "0.11"])
+const server = await startServer(process.env.HEADWATER_BINARY, ["serve"])
 after(() => server.stop())
 const client = new Headwater(server.url)
 

@@ -17,7 +17,7 @@ import { Headwater } from "./client.mjs"
 import "./guides.mjs"
 
 const BINARY = { contentType: "application/octet-stream" }
-const SERVE = ["serve", "--defaults", "0.11", "--auth", "--bucket", "notes"]
+const SERVE = ["serve", "--auth", "--bucket", "notes"]
 const PREFIX = "ada."
 
 const guide = readFileSync(new URL("../../docs/guides/offline.md", import.meta.url), "utf8")

@@ -21,7 +21,7 @@ const SEEDS = Number(process.env.SEEDS ?? 3)
 // After the guides' module hook, so that there is one copy of Yjs.
 const { syncYDoc } = await import("headwater-client/yjs")
 
-const server = await startServer(process.env.HEADWATER_BINARY, ["serve", "--defaults", "0.11"])
+const server = await startServer(process.env.HEADWATER_BINARY, ["serve"])
 after(() => server.stop())
 const bucket = await new Headwater(server.url).bucket("demo").create()
 

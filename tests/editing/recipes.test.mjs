@@ -55,7 +55,7 @@ test("Loro: an editor opens during an outage, and a viewer needs only read", asy
   const [, , { openNotes }] = await importRecipes("docs/guides/documents.md")
   const rootKey = randomUUID()
   process.env.HEADWATER_ROOT_KEY = rootKey
-  const args = ["serve", "--defaults", "0.11", "--auth", "--bucket", "demo"]
+  const args = ["serve", "--auth", "--bucket", "demo"]
   const guarded = await startServer(process.env.HEADWATER_BINARY, args)
   delete process.env.HEADWATER_ROOT_KEY
   const { keys } = new Headwater(guarded.url, rootKey)

@@ -9,8 +9,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 INSTALL = "docs/install.md"
 GUIDE = "docs/guides/three-nodes.md"
 SPLIT_GUIDE = "docs/guides/several-clusters.md"
-#: A level that the last release knows. `docs/versions.md` asks for it before a rollback.
-OLD_LEVEL = "0.9"
+#: `docs/versions.md` asks for this value of `defaults` before a rollback.
+ROLLBACK_DEFAULTS = "0.11"
 
 block = terminal.block
 operations = production.operations

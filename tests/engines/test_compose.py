@@ -49,14 +49,14 @@ class Compose(unittest.TestCase):
     def test_the_example_settings_cause_no_warning(self):
         self.assertNotRegex(self.type("docker compose logs"), "WARN .*--store-delete-after")
 
-    def test_the_nodes_have_the_recommended_defaults(self):
+    def test_the_nodes_forward_requests_for_moved_buckets(self):
         shown = self.type("docker compose exec node1 headwater config show")
         self.assertIn("forward-moved = true", shown)
 
     def test_a_change_to_the_last_release_and_back_fails_no_request(self):
         with self.machine.load(URL) as report:
             self.type("cp .env new.env")
-            old = f"NODE_IMAGE=headwater:old HEADWATER_DEFAULTS={manual.OLD_LEVEL}"
+            old = f"NODE_IMAGE=headwater:old HEADWATER_DEFAULTS={manual.ROLLBACK_DEFAULTS}"
             changes = {
                 "headwater:old": f"printf '%s\\n' {old} >> .env",
                 "headwater": "mv new.env .env",

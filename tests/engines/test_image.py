@@ -83,7 +83,7 @@ class BuildKit(EachBuilder, unittest.TestCase):
         self.machine.run(f"curl --fail -X PUT {URL}/demo/hello")
 
     def test_at_its_memory_limit_it_refuses_streams_and_starts_again(self):
-        container = self.start("--memory 64m --env HEADWATER_DEFAULTS=0.7")
+        container = self.start("--memory 64m")
         self.machine.run(f"fill {URL} {ROOT_KEY}")
         self.machine.run(f"docker restart --signal KILL {container}")
         self.machine.wait_for(f"{CURL} {URL}/demo/chat-0 | grep hello")

@@ -90,6 +90,18 @@ class Systemd(unittest.TestCase):
                 self.assertIn("401", self.machine.error_of(f"curl --fail {URL}/demo"))
                 self.type(f"cmp /proc/{self.property('MainPID')}/exe /usr/bin/headwater")
 
+    def test_an_upgrade_leaves_the_server_running_if_the_new_one_would_not_start(self):
+        self.install()
+        upgrade = "dpkg -i dist/*_$(dpkg --print-architecture).deb 2>&1"
+        running = self.property("MainPID")
+        self.type("echo HEADWATER_TRUSTED_PROXIES=127.0.0.1 > /etc/headwater/environment")
+        self.assertIn("set --public-url", self.type(upgrade))
+        self.assertEqual(self.property("MainPID"), running)
+        self.override("Environment=HEADWATER_PUBLIC_URL=https://streams.example")
+        self.type(upgrade)
+        self.machine.wait_for("headwater check")
+        self.assertNotEqual(self.property("MainPID"), running)
+
     def test_a_restart_with_a_broken_configuration_fails_and_is_not_repeated(self):
         self.install()
         self.type(f"echo 'listen = true' > {CONFIG}")
@@ -168,7 +180,7 @@ class Systemd(unittest.TestCase):
 
     def test_at_its_memory_limit_it_refuses_streams_and_starts_again(self):
         self.install()
-        self.override("MemoryMax=64M\nEnvironment=HEADWATER_DEFAULTS=0.7")
+        self.override("MemoryMax=64M")
         self.type("systemctl restart headwater; headwater bucket create demo")
         self.type(f"fill {URL} {ROOT_KEY}")
         self.type("systemctl restart headwater")

@@ -115,7 +115,6 @@ class Providers(unittest.TestCase):
                 value = documented_template().replace("{sub}", value)
             flags += [flag, value]
         server = self.serve(*flags)
-        self.assertNotIn("--jwt-scope-claim", server.log())
 
         user = provider.claims[provider.user_claim]
         own = "/demo/" + urllib.parse.quote(f"{user}.notes")
@@ -229,10 +228,16 @@ class Providers(unittest.TestCase):
         ) as server:
             self.wait_for_warning(server, "unrelated tokens")
 
-    def test_templates_without_a_scope_claim_are_reported(self):
+    def test_ignored_scopes_of_a_token_are_reported(self):
         url = self.host.publish("claim", self.issuers["ES256"].key_set)
         flags = ["--jwt-keys", url, "--jwt-ca", self.host.ca, "--jwt-scope", "demo/{sub}.*:read"]
-        self.wait_for_warning(self.serve(*flags), "--jwt-scope-claim none")
+        server = self.serve(*flags)
+        claims = {"aud": "headwater", "sub": "ada", "scope": "demo:create"}
+        token = self.issuers["ES256"].sign(claims)
+        answer = server.ask("PUT", "/demo/news", headers={"Authorization": f"Bearer {token}"})
+        self.assertEqual(answer.status, 403)
+        self.assertIn(b"--jwt-scope-claim", answer.body)
+        self.wait_for_warning(server, "--jwt-scope-claim")
 
     def test_a_mistake_in_a_flag_fails_the_start(self):
         data = temporary_folder(self) / "data"

@@ -62,9 +62,8 @@ function receivedData(library, url) {
 const completeLines = (text) => text.match(/(?<=^data:).*\n/gm)?.join("") ?? ""
 
 for (const [name, library] of Object.entries(LIBRARIES)) {
-  for (const level of ["0.7", "0.9"]) {
-    test(`${name} after a cut, with the level ${level}`, { timeout: 120_000 }, async (t) => {
-      const flags = ["serve", "--defaults", level, "--sse-max-duration", "100ms"]
+    test(`${name} after a cut`, { timeout: 120_000 }, async (t) => {
+      const flags = ["serve", "--sse-max-duration", "100ms"]
       const server = await startServer(process.env.HEADWATER_BINARY, flags)
       t.after(() => server.stop())
       const headers = { "content-type": "text/plain" }
@@ -85,7 +84,6 @@ for (const [name, library] of Object.entries(LIBRARIES)) {
       // The loss begins with the end of the id's line.
       const idEnd = whole.indexOf("\n", whole.indexOf("id:")) + 1
       assert.deepEqual(skipping, cuts.slice(idEnd - 1, -1))
-      assert.equal(skipping.length === 1, level === "0.9")
+      assert.equal(skipping.length, 1)
     })
-  }
 }

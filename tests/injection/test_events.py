@@ -55,7 +55,7 @@ class Live:
     def __init__(self, server, target):
         self.socket = socket.create_connection(("127.0.0.1", server.port), timeout=20)
         # HTTP/1.0: the body is what follows the head, without chunks.
-        self.socket.sendall(f"GET {target} HTTP/1.0\r\nHost: test\r\n\r\n".encode())
+        self.socket.sendall(f"GET {target} HTTP/1.0\r\nHost: localhost\r\n\r\n".encode())
         self.raw = b""
         while b"\r\n\r\n" not in self.raw:
             self.raw += self.take()

@@ -9,7 +9,7 @@ from tests.support.server import MemoryGroup, Server, eventually
 MIB = 1 << 20
 GUARD_SECONDS = 120
 LARGE = {"create": {"attrs": {"a": "x" * 8000}}}
-REFUSE = ("--container-quota", "refuse")
+WARN = ("--container-quota", "warn")
 
 
 def create(server, batch, members, count=50):
@@ -34,28 +34,27 @@ class ContainerQuota(unittest.TestCase):
         self.addCleanup(self.group.remove)
         self.server = self.enterContext(Server.temporary(group=self.group))
 
-    def test_a_server_above_its_share_only_warns_unless_the_operator_asks(self):
+    def test_a_server_above_its_share_only_warns_if_the_operator_asks(self):
         server = self.server
+        server.flags = WARN
         server.environment["HEADWATER_LOG"] = "warn"
         server.restart()
         for batch in range(200):
             self.assertEqual(create(server, batch, LARGE), 200)
             if metric(server, "stream_memory_bytes") > share(server) + MIB:
                 break
-        eventually("a warning", GUARD_SECONDS, lambda: "--container-quota refuse" in server.log())
-        server.flags = REFUSE
+        eventually("a warning", GUARD_SECONDS, lambda: "--container-quota warn" in server.log())
+        server.flags = ()
         server.restart()
         self.assertEqual(server.ask("PUT", "/demo/next").status, 507)
 
     def test_the_operator_turns_the_refusal_off_or_raises_the_limit(self):
         server = self.server
-        server.flags = REFUSE
-        server.restart()
         self.assertIn(507, (create(server, batch, LARGE) for batch in range(200)))
-        server.flags = ("--container-quota", "warn")
+        server.flags = WARN
         server.restart()
         self.assertEqual(server.ask("PUT", "/demo/first").status, 201)
-        server.flags = REFUSE
+        server.flags = ()
         server.restart()
         self.assertEqual(server.ask("PUT", "/demo/next").status, 507)
         self.group.set_limit(128 * MIB)

@@ -14,7 +14,8 @@ MIB = 1 << 20
 LIMIT = 192 * MIB
 #: As long as an append may be by default.
 LONGEST = 32 * MIB
-STRICT = ("--memory", "32MiB", "--strict-memory")
+STRICT = ("--memory", "32MiB")
+LENIENT = (*STRICT, "--strict-memory=false")
 
 
 class Memory(unittest.TestCase):
@@ -61,7 +62,7 @@ class Memory(unittest.TestCase):
         if group is None:
             self.skipTest("needs root to create a control group")
         self.addCleanup(group.remove)
-        server = self.enterContext(Server.temporary("--container-quota", "refuse", group=group))
+        server = self.enterContext(Server.temporary(group=group))
 
         def status(method, path, body):
             headers = {"Content-Type": "application/json"}
@@ -192,7 +193,7 @@ class Memory(unittest.TestCase):
             self.assertEqual([response.status for response in responses[:55]], [200] * 55)
             self.assertEqual(json.load(responses[-1])["limit_name"], "memory")
             self.assertLess(server.memory_peak() - program, 32 * MIB)
-        with Server.temporary("--memory", "32MiB", "--log-level", "warn") as server:
+        with Server.temporary(*LENIENT, "--log-level", "warn") as server:
             self.assertEqual([follow(server).status for _ in range(200)], [200] * 200)
             eventually("a warning", 120, lambda: "--strict-memory" in server.log())
 
@@ -227,9 +228,8 @@ class Memory(unittest.TestCase):
                 eventually("each waits or is refused", 120, is_settled)
             return refusals
 
-        with Server.temporary("--memory", "32MiB", "--long-poll-timeout", "1h") as server:
+        with Server.temporary(*LENIENT, "--long-poll-timeout", "1h") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
-            # 0.3.0 serves them all, above the limit.
             self.assertEqual(refusals_of_long_polls(server, 2000), [])
         with Server.temporary(*STRICT) as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
@@ -241,7 +241,6 @@ class Memory(unittest.TestCase):
             program = server.memory()
             refusals = refusals_of_long_polls(server, 2000)
             self.assertEqual(set(refusals), {(503, "close", "memory")})
-            # 0.3.0 serves so many within this limit.
             self.assertGreater(2000 - len(refusals), 1400)
             self.assertLess(server.memory_peak() - program, 32 * MIB)
             self.assertNotIn("takes more than --memory", server.log())

@@ -50,7 +50,7 @@ class BehindCaddy(Behind, unittest.TestCase):
 @unittest.skipIf(missing("wget"), "wget is not installed")
 class Wget(unittest.TestCase):
     def test_it_resumes_a_download_until_the_beginning_is_discarded(self):
-        server = self.enterContext(Server.temporary("--defaults=0.11"))
+        server = self.enterContext(Server.temporary())
         first = server.ask("PUT", "/demo/log", b"one\n", TEXT)
         server.ask("POST", "/demo/log", b"two\nthree\n", TEXT)
         saved = temporary_folder(self) / "download"

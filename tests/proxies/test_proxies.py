@@ -152,8 +152,9 @@ class Behind:
             listener = socket.create_server(("127.0.0.1", UPSTREAM), backlog=4096)
             self.addCleanup(listener.close)
         folder = tempfile.mkdtemp(dir=self.folder)
+        flags = ["--trusted-proxies", "127.0.0.1/32", "--allowed-hosts", f"localhost,{HOST}", *flags]
         # A busy machine needs longer than a moment to let go of its connections.
-        flags = ["--trusted-proxies", "127.0.0.1/32", "--shutdown-delay", "3s", *flags]
+        flags += ["--shutdown-delay", "3s"]
         server = Server(f"{folder}/data", *flags, port=UPSTREAM, listener=listener)
         self.addCleanup(server.kill)
         return server

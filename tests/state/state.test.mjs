@@ -94,8 +94,7 @@ test(`seed ${SEED}: kills, trims and a new version lose no event`, GUARD, async 
 })
 
 test(`seed ${SEED}: transfers with kills and lost responses keep their sum`, GUARD, async (t) => {
-  // The scenarios have a server without this level, which treats atomic requests as 0.8.0 does.
-  const args = ["serve", "--bucket", "bank", "--defaults", "0.11"]
+  const args = ["serve", "--bucket", "bank"]
   const server = await startServer(process.env.HEADWATER_BINARY, args)
   t.after(() => server.stop())
   const paths = ["north", "süd", "west"].map((name) => `/bank/${name}`)

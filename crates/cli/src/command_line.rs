@@ -3,8 +3,8 @@
 //!
 //! clap handles flags, environment and defaults. Settings of the file that neither flags nor the
 //! environment set are added to the command line as flags, which is then parsed again. So clap
-//! checks types, required and conflicting flags for the file, too. The values of `--defaults` are
-//! added in the same way.
+//! checks types, required and conflicting flags for the file, too. The defaults that depend on
+//! other settings are added in the same way.
 
 pub(crate) mod environment;
 mod flag_order;
@@ -20,13 +20,13 @@ use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 
 use crate::commands::{Cli, Verb};
 use crate::config::{
-    Entry, FILE, File, Layered, Layers, Origin, Setting, settings, summary,
+    CHECKED_FILE, Entry, FILE, File, Layered, Layers, Origin, Setting, settings, summary,
     with_answerable_switches, without_environment,
 };
 use crate::failure::{Exit, Failure};
 use crate::output::screen::ColorChoice;
 use crate::settings::ServeArgs;
-use crate::settings::level::Change;
+use crate::settings::computed::{self, Computed};
 
 /// The parsed command line, without the file.
 pub(crate) struct CommandLine {
@@ -118,7 +118,8 @@ impl CommandLine {
         let Some(given) = settings_matches(&self.matches) else {
             return Ok(Configured { cli: cli(&self.matches)?, layers: Layers::default() });
         };
-        let named = given.get_one::<PathBuf>(FILE);
+        let checked = given.try_get_one::<PathBuf>(CHECKED_FILE).ok().flatten();
+        let named = checked.or_else(|| given.get_one(FILE));
         let file = match (named, self.owner) {
             (None, Owner::Host) => None,
             _ => File::find(named.map(PathBuf::as_path))?,
@@ -127,19 +128,19 @@ impl CommandLine {
             Some(file) => file.entries()?,
             None => Vec::new(),
         };
-        let parse = |changes: &[Change]| {
-            let matches = self.matches_with(given, file.as_ref(), &entries, changes)?;
+        let parse = |defaults: &[Computed]| {
+            let matches = self.matches_with(given, file.as_ref(), &entries, defaults)?;
             let whole = settings_matches(&matches).expect("the verb is the same");
             let layers = Layers {
-                settings: layered(given, whole, &entries, changes),
+                settings: layered(given, whole, &entries),
                 file: file.as_ref().map(|file| file.path().to_owned()),
             };
             let args = ServeArgs::from_arg_matches(whole).map_err(|error| refused(&error))?;
             Ok::<_, Failure>((Configured { cli: cli(&matches)?, layers }, args))
         };
         let (explicit, args) = parse(&[])?;
-        let changes = args.into_changes(|key| explicit.layers.is_given(key));
-        if changes.is_empty() { Ok(explicit) } else { Ok(parse(&changes)?.0) }
+        let defaults = computed::defaults(&args.into_config(), |key| explicit.layers.is_given(key));
+        if defaults.is_empty() { Ok(explicit) } else { Ok(parse(&defaults)?.0) }
     }
 
     fn matches_with(
@@ -147,7 +148,7 @@ impl CommandLine {
         given: &ArgMatches,
         file: Option<&File>,
         entries: &[Entry],
-        changes: &[Change],
+        defaults: &[Computed],
     ) -> Result<ArgMatches, Failure> {
         let mut arguments = self.arguments.clone();
         // There are no flags after a lone `--`.
@@ -161,7 +162,7 @@ impl CommandLine {
             .iter()
             .filter(|entry| id_of(entry).is_some_and(|id| !is_explicit(given, id)))
             .flat_map(Entry::flags)
-            .chain(changes.iter().map(Change::to_string))
+            .chain(defaults.iter().map(Computed::to_string))
             .map(OsString::from);
         arguments.splice(end..end, flags.collect::<Vec<_>>());
         let parse = |arguments: &[OsString]| self.owner.command().try_get_matches_from(arguments);
@@ -188,7 +189,11 @@ fn directory_and_server(matches: &ArgMatches) -> Option<clap::Error> {
 fn command() -> Command {
     groups::with_grouped_help(Cli::command())
         .mut_subcommand("serve", with_answerable_switches)
-        .mut_subcommand("config", |config| config.mut_subcommand("show", with_answerable_switches))
+        .mut_subcommand("config", |config| {
+            config
+                .mut_subcommand("show", with_answerable_switches)
+                .mut_subcommand("check", with_answerable_switches)
+        })
 }
 
 /// Parses `arguments` although a required flag is missing, since the file may contain it.
@@ -255,11 +260,13 @@ fn naming_the_variables(error: &clap::Error, given: &ArgMatches) -> Failure {
         .hint(format!("a setting in the environment may need it: {}", variables.join(", ")))
 }
 
-/// The matches of the command with settings: `serve` or `config show`.
+/// The matches of the command with settings: `serve`, `config show` or `config check`.
 fn settings_matches(matches: &ArgMatches) -> Option<&ArgMatches> {
     match matches.subcommand()? {
         ("serve", serve) => Some(serve),
-        ("config", config) => config.subcommand_matches("show"),
+        ("config", config) => {
+            ["show", "check"].iter().find_map(|verb| config.subcommand_matches(verb))
+        }
         _ => None,
     }
 }
@@ -278,21 +285,14 @@ fn refused(error: &clap::Error) -> Failure {
 }
 
 /// Determines the origin of each setting. `given` has flags and environment, `whole` also has the
-/// file and the `changes` of the level.
-fn layered(
-    given: &ArgMatches,
-    whole: &ArgMatches,
-    entries: &[Entry],
-    changes: &[Change],
-) -> Vec<Layered> {
+/// file and the computed defaults.
+fn layered(given: &ArgMatches, whole: &ArgMatches, entries: &[Entry]) -> Vec<Layered> {
     let layer = |setting: Setting| {
         let line = entries.iter().find(|entry| entry.key == setting.key()).map(|entry| entry.line);
-        let change = changes.iter().find(|change| change.key == setting.key());
-        let default = change.map_or(Origin::Default, |change| Origin::Level(change.level));
         let origin = match given.value_source(setting.id()) {
             Some(ValueSource::CommandLine) => Origin::Flag,
             Some(ValueSource::EnvVariable) => Origin::Environment,
-            _ => line.map_or(default, Origin::File),
+            _ => line.map_or(Origin::Default, Origin::File),
         };
         let values = whole.get_raw(setting.id()).into_iter().flatten();
         let values = values.map(|value| value.to_string_lossy().into_owned()).collect();

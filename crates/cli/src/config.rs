@@ -7,6 +7,7 @@
 mod file;
 mod layers;
 mod lowered;
+mod misspelled;
 mod named_files;
 #[cfg(test)]
 mod page;
@@ -20,7 +21,9 @@ mod tests;
 pub(crate) use file::{Entry, File, PLACES, summary};
 pub(crate) use layers::{Layered, Layers, Origin};
 pub(crate) use lowered::{Lowered, lowered};
+pub(crate) use misspelled::check_variables;
 pub(crate) use named_files::unreadable_files;
 pub(crate) use setting::{
-    FILE, Setting, declared, flags_alone, settings, with_answerable_switches, without_environment,
+    CHECKED_FILE, FILE, Setting, declared, flags_alone, settings, with_answerable_switches,
+    without_environment,
 };

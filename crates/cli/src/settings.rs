@@ -3,11 +3,11 @@
 mod access;
 mod audit_log;
 pub(crate) mod browsers;
-pub(crate) mod level;
+pub(crate) mod computed;
 mod limits;
 pub(crate) mod logging;
 mod memory;
-pub(crate) mod object_store;
+mod object_store;
 mod tls;
 mod webhooks;
 
@@ -21,7 +21,6 @@ use headwater_server::forwarded::{Network, Proxies};
 use self::access::Access;
 use self::audit_log::AuditLogArgs;
 use self::browsers::{CorsArgs, HostArgs};
-use self::level::{Change, Level};
 use self::limits::{LIMITS, LimitArgs};
 use self::logging::LogArgs;
 use self::memory::{ContainerQuota, MemoryArgs};
@@ -45,10 +44,12 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "HEADWATER_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Use this level, a named set of safer defaults. Explicit settings take precedence. `headwater
-    /// config check` lists what would change.
-    #[arg(long, env = "HEADWATER_DEFAULTS", value_name = "LEVEL")]
-    pub(crate) defaults: Option<Level>,
+    /// Has no effect. Set it to 0.11 before a rollback to a version that needs it.
+    #[arg(
+        long, env = "HEADWATER_DEFAULTS", value_name = "VERSION",
+        value_parser = ["0.7", "0.9", "0.11"]
+    )]
+    defaults: Option<String>,
 
     #[command(flatten)]
     place: LocationArgs,
@@ -78,7 +79,7 @@ pub(crate) struct ServeArgs {
 
     /// Under /v1/stream, a plain read returns everything up to the tail instead of a page, as on
     /// the official Durable Streams servers.
-    #[arg(long, env = "HEADWATER_WHOLE_READS")]
+    #[arg(long, env = "HEADWATER_WHOLE_READS", default_value_t = DEFAULTS.whole_reads)]
     whole_reads: bool,
 
     /// Under /v1/stream, reads add `headers.offset` to each event of the State Protocol, as on the
@@ -365,17 +366,10 @@ const TIMES: &str = "Timeouts";
 const STORAGE: &str = "Storage";
 
 impl ServeArgs {
-    /// What `--defaults` adds to these settings.
-    pub(crate) fn into_changes(self, is_given: impl Fn(&str) -> bool) -> Vec<Change> {
-        let Some(level) = self.defaults else { return Vec::new() };
-        level.changes(&self.into_config(), is_given)
-    }
-
     /// The server's configuration. All fields are named, so that the compiler reports a missing
     /// one.
     pub(crate) fn into_config(self) -> Config {
         let bytes = |size: SizeArg| usize::try_from(size.0).unwrap_or(usize::MAX);
-        let has_level = |level: Level| self.defaults >= Some(level);
         Config {
             listen: self.place.listen,
             tls: self.tls.files(&self.place.data_dir),
@@ -392,13 +386,11 @@ impl ServeArgs {
             audit_log: self.audit_log.into_settings(),
             cors: self.cors.rules(),
             allowed_hosts: self.hosts.hosts(),
+            // Not a setting: `Layers::complete` fills it in.
+            has_default_hosts: false,
             long_poll_timeout: self.long_poll_timeout.0,
             sse_max_duration: self.sse_max_duration.0,
             sse_keep_alive: self.sse_keep_alive.0,
-            sse_id_last: has_level(Level::V0_9),
-            refuses_partial_repetitions: has_level(Level::V0_9),
-            close_needs_create: has_level(Level::V0_11),
-            refuses_trimmed_resumes: has_level(Level::V0_11),
             producer_wait: self.producer_wait.0,
             slow_reader_timeout: self.slow_reader_timeout.0,
             response_max_duration: self.response_max_duration.0,
@@ -417,10 +409,9 @@ impl ServeArgs {
             answer_bytes_in_flight_max: self.memory.max_answer_memory.0,
             memory_limit: self.memory.limit.map(|size| size.0),
             buffers: DEFAULTS.buffers,
-            strict_memory: self.memory.is_strict,
+            strict_memory: self.memory.is_strict.unwrap_or_default(),
             fixed_cache: self.memory.fixed_cache,
             enforces_container_quota: self.memory.container_quota == ContainerQuota::Refuse,
-            counts_all_memory_limits: has_level(Level::V0_7),
             connections_max: self.max_connections,
             http2_connection_streams_max: self.http2_max_connection_streams,
             http2_streams_max: self.http2_max_streams,

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::repetition::PartialRepetition;
+use self::repetition::partial_repetition;
 use crate::command::{Body, Command, Decision, Logged, Receipt, Undecided, View};
 use crate::ids::{BucketId, SHARD_COUNT, ShardNo, StreamName};
 use crate::refusal::Refusal;
@@ -162,11 +162,8 @@ pub fn decide(
         };
         results.push(result);
     }
-    if is_atomic
-        && let Some(partial) = PartialRepetition::find(appends, &results)
-        && (now.refuses_partial_repetitions || partial.stores_without_producer)
-    {
-        return Ok(MultiDecision::Refuse(partial.index, Refusal::AtomicRepetition));
+    if is_atomic && let Some(index) = partial_repetition(appends, &results) {
+        return Ok(MultiDecision::Refuse(index, Refusal::AtomicRepetition));
     }
     Ok(MultiDecision::Write(draft.group, results))
 }

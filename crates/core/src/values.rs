@@ -46,7 +46,6 @@ pub fn default_producer_limit(memory_limit: Option<u64>) -> u32 {
 
 /// The two clocks that decisions use, and the condition of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub struct Now {
     /// Node time, which determines all orders and never goes backwards.
     pub node: NodeTime,
@@ -56,8 +55,6 @@ pub struct Now {
     pub is_paused: bool,
     /// Whether a new producer replaces an idle temporary one, to save memory.
     pub is_memory_full: bool,
-    /// Whether each atomic request of which only a part is a repetition is refused.
-    pub refuses_partial_repetitions: bool,
     /// With this many producers that are not temporary, a stream takes no further one.
     pub producer_limit: u32,
     /// Whether a lack of memory has lowered that limit.
@@ -72,7 +69,6 @@ impl Now {
             wall,
             is_paused: false,
             is_memory_full: false,
-            refuses_partial_repetitions: false,
             producer_limit: PRODUCER_LIMIT_LOW,
             is_producer_limit_lowered: false,
         }

@@ -93,10 +93,6 @@ pub struct Writer {
     /// Until this node time, in milliseconds, background writes are paused.
     rests_until: AtomicU64,
     disk_pressure: AtomicBool,
-    /// See [`Now::refuses_partial_repetitions`].
-    refuses_partial_repetitions: AtomicBool,
-    /// How many of those requests were stored in this run.
-    partial_repetitions: AtomicU64,
     /// The retention rules of the streams of the audit log. Offline commands set none.
     audit_log_rules: OnceLock<[RetentionRule; 2]>,
     log_observer: OnceLock<LogObserver>,
@@ -125,8 +121,6 @@ impl Writer {
             refused_keys: Mutex::default(),
             rests_until: AtomicU64::new(0),
             disk_pressure: AtomicBool::new(false),
-            refuses_partial_repetitions: AtomicBool::new(false),
-            partial_repetitions: AtomicU64::new(0),
             audit_log_rules: OnceLock::new(),
             log_observer: OnceLock::new(),
         }

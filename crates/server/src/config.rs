@@ -2,6 +2,7 @@
 
 pub(crate) mod compared;
 pub(crate) mod cors;
+mod data_dir;
 pub(crate) mod descriptors;
 pub(crate) mod hosts;
 pub(crate) mod memory;
@@ -20,7 +21,8 @@ pub use headwater_store_client::StoreUrl;
 use headwater_uplink::trust::Policy;
 
 use self::cors::Cors;
-use self::hosts::Hosts;
+pub use self::data_dir::check_new_data_dir;
+use self::hosts::{Host, Hosts};
 use self::node_url::NodeUrl;
 use self::trusted_proxies::Proxies;
 pub use self::webhook_proxy::WebhookProxy;
@@ -29,7 +31,8 @@ use crate::common::limits::Limits;
 
 const MIB: u64 = 1024 * 1024;
 
-/// The settings of one server. `Default` has the values that `headwater serve` uses without flags.
+/// The settings of one server. `Default` has the values that `headwater serve` uses without flags,
+/// except for those that it computes from other settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting of its own")]
 pub struct Config {
@@ -65,6 +68,8 @@ pub struct Config {
     pub cors: Cors,
     /// Allowed hosts in `Host` and `Origin`; others get 403. `None` allows all.
     pub allowed_hosts: Option<Hosts>,
+    /// Whether `allowed_hosts` comes from [`Self::default_hosts`], and not from the operator.
+    pub has_default_hosts: bool,
 
     /// How long a long-poll waits for data before it answers 204.
     pub long_poll_timeout: Duration,
@@ -72,17 +77,6 @@ pub struct Config {
     pub sse_max_duration: Duration,
     /// How often an idle SSE response repeats its control event.
     pub sse_keep_alive: Duration,
-    /// Whether the `id` of an SSE event follows its data.
-    pub sse_id_last: bool,
-    /// Whether an atomic request of which only a part is a repetition is refused: 409. Otherwise
-    /// the new part is stored, and the log warns.
-    pub refuses_partial_repetitions: bool,
-    /// Whether closing an existing stream needs `create` as well as `append`. Otherwise the log
-    /// names the credentials that lack it.
-    pub close_needs_create: bool,
-    /// Whether a download that a client resumes without `If-Range` is refused if the beginning of
-    /// its stream is discarded: 410.
-    pub refuses_trimmed_resumes: bool,
     /// How long a batch of a producer waits for the next missing one before it: 409.
     pub producer_wait: Duration,
     /// A client that reads no byte of a response for this long is disconnected.
@@ -131,9 +125,6 @@ pub struct Config {
     pub fixed_cache: bool,
     /// Whether creates are refused near the limit of a container. Otherwise the log warns.
     pub enforces_container_quota: bool,
-    /// Whether `memory.high` counts like the limit of a container, and without `memory_limit` also
-    /// the memory of the machine.
-    pub counts_all_memory_limits: bool,
     /// The most connections at a time. Further ones wait. The limit is lower
     /// if the process may not open that many files.
     pub connections_max: usize,
@@ -244,6 +235,8 @@ pub struct ObjectStore {
     pub cache_bytes: u64,
     /// How long unused objects are kept for a backup or a restore that reads them.
     pub delete_after: Duration,
+    /// Whether the operator has set `delete_after`.
+    pub is_delete_after_given: bool,
     /// A standby takes over when the owner's heartbeat has not changed for this long.
     pub takeover_after: Duration,
     /// The URL at which other nodes reach this one. `None` derives it from the listen address.
@@ -323,7 +316,8 @@ impl Default for ObjectStore {
             window: None,
             timeout: defaults.timeout,
             cache_bytes: defaults.cache_bytes,
-            delete_after: defaults.delete_after,
+            delete_after: headwater_replication::Settings::DEFAULT_DELETE_AFTER_MAX,
+            is_delete_after_given: false,
             takeover_after: defaults.takeover_after,
             advertise_url: None,
             redirect: false,
@@ -392,6 +386,36 @@ impl Config {
         self.memory_limit.filter(|_| self.strict_memory)
     }
 
+    /// The allowed hosts if the operator names none. Without credentials, only this list keeps the
+    /// pages in a local browser away from a server on loopback.
+    pub fn default_hosts(&self) -> Option<Hosts> {
+        let public = self.public_url.as_deref().and_then(Host::of_url);
+        let is_local = self.auth.is_none() && self.listen.ip().is_loopback();
+        is_local.then(|| Hosts::of_this_machine(public))
+    }
+
+    /// These settings for a server that has got a socket with another address than `listen`.
+    pub(crate) fn listening_on(mut self, address: SocketAddr) -> Self {
+        self.listen = address;
+        if self.has_default_hosts {
+            self.allowed_hosts = self.default_hosts();
+        }
+        self
+    }
+
+    /// Refuses a proxy whose clients would all get 403. Forwarded headers cannot name the host
+    /// instead, because a page can send them from loopback.
+    pub(crate) fn check_proxied_hosts(&self) -> Result<(), &'static str> {
+        let allows_only_localhost =
+            self.has_default_hosts && self.allowed_hosts.is_some() && self.public_url.is_none();
+        if allows_only_localhost && !self.trusted_proxies.is_empty() {
+            return Err("without --auth, the server answers only requests for localhost, so it \
+                        would refuse the clients of --trusted-proxies: set --public-url to the \
+                        address that they use, or list their host names in --allowed-hosts");
+        }
+        Ok(())
+    }
+
     /// The URL scheme that the server speaks.
     pub fn scheme(&self) -> &'static str {
         if self.tls.is_some() { "https" } else { "http" }
@@ -437,13 +461,10 @@ impl Default for Config {
             audit_log: AuditLogSettings::default(),
             cors: Cors::default(),
             allowed_hosts: None,
+            has_default_hosts: false,
             long_poll_timeout: Duration::from_secs(30),
             sse_max_duration: Duration::from_mins(1),
             sse_keep_alive: Duration::from_secs(15),
-            sse_id_last: false,
-            refuses_partial_repetitions: false,
-            close_needs_create: false,
-            refuses_trimmed_resumes: false,
             producer_wait: Duration::from_millis(500),
             slow_reader_timeout: Duration::from_secs(30),
             response_max_duration: Duration::from_hours(1),
@@ -456,7 +477,7 @@ impl Default for Config {
             snapshot_bytes_max: 128 * MIB,
             header_bytes_max: 64 * 1024,
             read_page_bytes: 4 * MIB,
-            whole_reads: false,
+            whole_reads: true,
             state_offsets: false,
             body_bytes_in_flight_max: 256 * MIB,
             answer_bytes_in_flight_max: 256 * MIB,
@@ -464,8 +485,7 @@ impl Default for Config {
             buffers: BufferSizes::default(),
             strict_memory: false,
             fixed_cache: false,
-            enforces_container_quota: false,
-            counts_all_memory_limits: false,
+            enforces_container_quota: true,
             connections_max: 16_384,
             http2_connection_streams_max: 1024,
             http2_streams_max: 16_384,
@@ -489,5 +509,22 @@ impl Default for Config {
             purge_rate: headwater_storage::Options::default().purge_rate,
             store: ObjectStore::default(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_hosts_follow_the_address_of_a_passed_socket() {
+        let (local, public) = (Config::default().listen, SocketAddr::from(([0, 0, 0, 0], 80)));
+        let localhost = Some(Hosts::of_this_machine(None));
+        let given = Config { allowed_hosts: localhost.clone(), ..Config::default() };
+        assert_eq!(given.clone().listening_on(public).allowed_hosts, localhost);
+
+        let open = Config { has_default_hosts: true, ..given }.listening_on(public);
+        assert_eq!(open.allowed_hosts, None);
+        assert_eq!(open.listening_on(local).allowed_hosts, localhost);
     }
 }

@@ -61,10 +61,10 @@ use headwater_os::abort::AbortOnPanic;
 use crate::api::route_names;
 use crate::common::certificates::{Certificates, check_as_client};
 use crate::common::metrics::Metrics;
-use crate::config::Config;
 use crate::config::descriptors::DescriptorLimits;
 use crate::config::memory::MemoryPlan;
 use crate::config::node_url::NodeUrl;
+use crate::config::{Config, check_new_data_dir};
 use crate::dispatch::StartAs;
 use crate::http::Traces;
 use crate::net;
@@ -103,7 +103,10 @@ pub fn run(config: Config, ready: impl FnOnce(SocketAddr)) -> Result<(), RunErro
     let addresses = addresses.map_err(RunError::System)?;
     // Prefer an address beyond loopback: it is the one that requires credentials.
     let listen = addresses.into_iter().min_by_key(|address| address.ip().is_loopback());
-    let config = Config { listen: listen.unwrap_or(config.listen), ..config };
+    let config = match listen {
+        Some(address) => config.listening_on(address),
+        None => config,
+    };
     let clock = Box::new(SystemClock::new());
     run_until(config, passed, clock, ready, || Signals::new().map(ShutdownSignal::Signals))
 }
@@ -158,7 +161,7 @@ pub(crate) fn join(thread: JoinHandle<Result<(), RunError>>) -> Result<(), RunEr
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Refuses settings with which the server does not start on any machine, and logs warnings.
+/// Refuses settings with which the server does not start, and logs warnings.
 ///
 /// # Errors
 ///
@@ -182,16 +185,21 @@ pub fn check_settings(config: &Config) -> Result<(), String> {
     {
         jwt.check(&rules.anonymous)?;
     }
+    config.check_proxied_hosts()?;
+    check_new_data_dir(&config.data_dir)?;
     config.store.check()
 }
 
 /// Checks the settings, and loads the certificates.
 fn prepare(config: Config) -> Result<Prepared, RunError> {
     check_settings(&config).map_err(RunError::Config)?;
+    if let Some(jwt) = config.auth.as_ref().and_then(|rules| rules.jwt.as_ref()) {
+        jwt.check_ca().map_err(RunError::Config)?;
+    }
     if config.auth.is_none() && config.allowed_hosts.is_none() {
         tracing::info!(
-            "without credentials, any web page opened in a browser on this machine can use the \
-             server; --allowed-hosts localhost refuses pages of other sites"
+            "without credentials, any web page whose browser reaches the server can use it; \
+             --allowed-hosts refuses pages of other sites"
         );
     }
     let shares =

@@ -55,7 +55,7 @@ for (const [source, commands] of Object.entries({ path: fromPath, git: fromGit }
   test(`installed from ${source}, the page's code runs, and Yjs documents converge`, async (t) => {
     const home = mkdtempSync(join(tmpdir(), "headwater-client-"))
     const [clone, app] = [join(home, "headwater"), join(home, "app")]
-    const server = await startServer(process.env.HEADWATER_BINARY, ["dev", "--defaults", "0.11"])
+    const server = await startServer(process.env.HEADWATER_BINARY, ["dev"])
     t.after(() => server.stop())
     t.after(() => rmSync(home, { recursive: true }))
     const env = {

@@ -11,7 +11,7 @@ const unguarded = await setUp()
 const rootKey = randomUUID()
 process.env.HEADWATER_ROOT_KEY = rootKey
 const limits = ["--max-append-size", "1MiB", "--sse-keep-alive", "1s"]
-const { server } = await setUp("--auth", "--defaults", "0.11", ...limits)
+const { server } = await setUp("--auth", ...limits)
 // The server without --auth would refuse to restart with it.
 delete process.env.HEADWATER_ROOT_KEY
 const root = new Headwater(server.url, rootKey)

@@ -11,7 +11,7 @@ use crate::output::screen::{Screen, say};
 ///
 /// Closing a closed stream has no effect and is no error.
 ///
-/// With --auth, requires the action `append`, and `create` if the server has --defaults 0.11.
+/// With --auth, requires the actions `append` and `create`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
-use headwater_server::config::Config;
-
 use crate::commands::serve::log_unmet_settings;
-use crate::config::{File, Layers, PLACES, lowered, schema, show, template, unreadable_files};
+use crate::config::{
+    CHECKED_FILE, Layers, Origin, PLACES, check_variables, lowered, schema, show, template,
+    unreadable_files,
+};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{print, say};
-use crate::settings::{ServeArgs, level, logging};
+use crate::settings::{ServeArgs, logging};
 
 /// Show, check and describe the server's settings.
 #[derive(Debug, clap::Subcommand)]
@@ -20,13 +21,13 @@ pub(crate) enum Verb {
     /// for example to fit --memory, a comment shows the effective value.
     #[command(after_help = SHOW_EXAMPLES)]
     Show(Box<Show>),
-    /// Check a configuration file and print every mistake with its line.
+    /// Check that `serve` would start with this file, this environment and these flags.
     ///
-    /// Exits with 0 if the file has no mistakes, and otherwise with 2. Prints the warnings that a
-    /// server would log if it started with only this file, and what `defaults` would change. Warns
-    /// of certificates and keys that this user cannot read. Starts no server and reads no data.
+    /// Prints every mistake in the file with its line, and the warnings that a server would log.
+    /// Exits with 2 if the server would refuse its settings, and otherwise with 0. Warns of
+    /// certificates and keys that this user cannot read. Starts no server and changes nothing.
     #[command(after_help = "Example:\n  headwater config check /etc/headwater/config.toml")]
-    Check(Check),
+    Check(Box<Check>),
     /// Print the JSON Schema of the configuration file, for editors.
     #[command(after_help = "Example:\n  headwater config schema > headwater.schema.json")]
     Schema,
@@ -51,9 +52,12 @@ pub(crate) struct Show {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Check {
-    /// The file [default: headwater.toml or else /etc/headwater/config.toml].
-    #[arg(env = "HEADWATER_CONFIG", value_name = "FILE")]
+    /// The file, like --config.
+    #[arg(id = CHECKED_FILE, value_name = "FILE")]
     file: Option<PathBuf>,
+
+    #[command(flatten)]
+    settings: ServeArgs,
 }
 
 const EXAMPLES: &str = "\
@@ -63,7 +67,7 @@ Examples:
   headwater config show --origin";
 
 const SHOW_EXAMPLES: &str = "\
-Members with --json: setting, value, origin (default, defaults, file, environment or flag), file,
+Members with --json: setting, value, origin (default, file, environment or flag), file,
 line, variable, secret, and in_force if the server uses less than the value
 
 Examples:
@@ -74,7 +78,7 @@ Examples:
 pub(crate) fn run(verb: Verb, layers: &Layers) -> Outcome {
     match verb {
         Verb::Show(args) => show(*args, layers),
-        Verb::Check(check) => self::check(&check),
+        Verb::Check(check) => self::check(*check, layers),
         Verb::Schema => print(format!("{:#}\n", schema::schema()).as_bytes()),
         Verb::Default => print(template::template().as_bytes()),
     }
@@ -90,36 +94,32 @@ fn show(args: Show, layers: &Layers) -> Outcome {
     print(text.as_bytes())
 }
 
-fn check(args: &Check) -> Outcome {
-    let Some(file) = File::find(args.file.as_deref())? else {
+fn check(args: Check, layers: &Layers) -> Outcome {
+    check_variables(layers)?;
+    let given = layers.settings.iter().filter(|it| it.origin != Origin::Default).count();
+    if layers.file.is_none() && given == 0 {
         let [first, second] = PLACES;
         let what = format!("neither {first} nor {second} exists");
         return Err(
             Failure::new(Exit::Usage, what).hint("specify the file: headwater config check FILE")
         );
-    };
-    let entries = file.entries()?;
-    let is_given = |key: &str| entries.iter().any(|entry| entry.key == key);
-    let changes = file.check_together(&entries, &[])?.into_changes(is_given);
-    let settings = file.check_together(&entries, &changes)?;
-    if let Some(warning) = settings.root_key_warning() {
+    }
+    if let Some(warning) = args.settings.root_key_warning() {
         say(format_args!("warning: {warning}"));
     }
-    let config =
-        Config { is_encoders_max_given: is_given("max-encoders"), ..settings.into_config() };
+    let config = layers.complete(args.settings.into_config());
     logging::start_for_warnings();
-    log_unmet_settings(&config, is_given);
+    log_unmet_settings(&config, |key| layers.is_given(key));
     // The server may run as another user, or on another machine.
     for (key, path, error) in unreadable_files(&config) {
         say(format_args!("warning: cannot read {}, which {key} names: {error}", path.display()));
     }
-    // Flags or the environment can add what the file lacks.
-    if let Err(reason) = headwater_server::check_settings(&config) {
-        say(format_args!("warning: the server does not start with this file alone: {reason}"));
-    }
-    say(format_args!("{}: no mistakes, {} settings", file.path().display(), entries.len()));
-    if !is_given("defaults") {
-        say(format_args!("note: {}", level::advice(&config, is_given)));
-    }
+    headwater_server::check_settings(&config).map_err(|reason| {
+        Failure::new(Exit::Usage, "the server does not start with these settings")
+            .causes([reason])
+            .hint("if the server has further flags or variables, pass them to this command too")
+    })?;
+    let file = layers.file.as_ref().map(|file| format!("{}: ", file.display()));
+    say(format_args!("{}no mistakes, {given} settings", file.unwrap_or_default()));
     Ok(())
 }

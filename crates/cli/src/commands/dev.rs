@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use headwater_server::beside;
-use headwater_server::config::{Config, Dev};
+use headwater_server::config::{Config, Dev, check_new_data_dir};
 use headwater_server::hosts::{Host, Hosts};
 use headwater_server::self_signed::{self, SelfSigned};
 
@@ -22,7 +22,7 @@ use crate::settings::logging::{self, LogArgs};
 /// Run a server on this machine for development.
 ///
 /// Like `serve` with default settings and a bucket named `demo`. Writes are as durable as with
-/// `serve`. No configuration file is read. To match production, pass the same --defaults as there.
+/// `serve`. No configuration file is read.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -53,7 +53,6 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Examples:
   headwater dev
-  headwater dev --defaults 0.11
   headwater dev --tls
   headwater dev --static public
   headwater dev --cors '*=https://editor.example'
@@ -68,17 +67,20 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
     if !args.insecure && !args.place.listen.ip().is_loopback() {
         return Err(exposed(args.place.listen));
     }
+    // The certificate would be created beside it.
+    check_new_data_dir(&args.place.data_dir).map_err(|why| Failure::new(Exit::Usage, why))?;
     let own = args.tls.then(|| certificate(&args.place)).transpose()?;
     let public_host = args.public_url.as_deref().and_then(Host::of_url);
     let has_page = args.static_dir.is_some();
-    let public_url = args.public_url.as_deref();
-    let of_serve = args.serve_flags.into_config(args.place.listen, public_url)?;
+    let of_serve = args.serve_flags.into_config()?;
     let config = Config {
+        listen: args.place.listen,
         data_dir: args.place.data_dir,
+        public_url: args.public_url,
         insecure: args.insecure,
         tls: own.as_ref().map(|own| own.tls.clone()),
         bucket: Some(BUCKET.to_owned()),
-        // Even without a level, and beyond loopback, where a level allows all hosts.
+        // Also beyond loopback, where `serve` allows all hosts.
         allowed_hosts: Some(Hosts::of_this_machine(public_host)),
         cors: args.cors.rules(),
         dev: Some(Dev { static_dir: args.static_dir }),

@@ -6,6 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use headwater_client::escape;
 use headwater_offline_commands::{self as offline, CreatedKey, Key};
 use headwater_server::auth::{Scope, Scopes};
+use headwater_server::config::check_new_data_dir;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -118,6 +119,7 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
 fn create(args: Create, screen: Screen) -> Outcome {
     let scopes: Vec<String> = args.scope.iter().map(ToString::to_string).collect();
     let key = if let Some(dir) = &args.data_dir {
+        check_new_data_dir(dir).map_err(|why| Failure::new(Exit::Usage, why))?;
         let scopes = Scopes::new(args.scope)
             .map_err(|error| Failure::because(Exit::Usage, "cannot create the key", &error))?;
         let lives = args.expires.map(|span| span.0);

@@ -11,10 +11,10 @@ use headwater_server::RunError;
 use headwater_server::config::Config;
 
 use crate::commands::go_live;
-use crate::config::{Layers, Lowered, lowered};
+use crate::config::{Layers, Lowered, check_variables, lowered};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Screen, print};
-use crate::settings::{ServeArgs, level, logging};
+use crate::settings::{ServeArgs, computed, logging};
 
 /// Run the server.
 ///
@@ -46,6 +46,7 @@ Examples:
   HEADWATER_MAX_APPEND_SIZE=64MiB headwater serve --data-dir /data";
 
 pub(crate) fn run(args: Args, layers: &Layers, screen: Screen) -> Outcome {
+    check_variables(layers)?;
     logging::start(&args.settings.log, screen);
     if let Some(warning) = args.settings.root_key_warning() {
         tracing::warn!("{warning}");
@@ -95,11 +96,7 @@ pub(crate) fn announce(config: &Config, layers: &Layers) -> Config {
         upgraded_from_manifest = headwater_server::upgraded_from(&config.data_dir),
         "starting"
     );
-    let is_given = |key: &str| layers.is_given(key);
-    if config.dev.is_none() && !is_given("defaults") {
-        tracing::info!("{}", level::advice(&config, is_given));
-    }
-    log_unmet_settings(&config, is_given);
+    log_unmet_settings(&config, |key| layers.is_given(key));
     config
 }
 
@@ -122,27 +119,12 @@ pub(super) fn log_unmet_settings(config: &Config, is_given: impl Fn(&str) -> boo
     }
     log_late_erasure(config, is_given("purge-within"));
     warn_of_many_commits(config);
-    warn_of_commas(config);
-}
-
-/// Other lists are separated by commas, but here a comma is a valid part of a stream's name.
-fn warn_of_commas(config: &Config) {
-    let jwt = config.auth.iter().filter_map(|rules| rules.jwt.as_ref());
-    let templates = jwt.flat_map(|jwt| &jwt.scope_streams).map(ToString::to_string);
-    for template in templates.filter(|template| template.ends_with(',')) {
-        tracing::warn!(
-            "--jwt-scope-stream `{template}` ends with a comma, which becomes part of the stream's \
-             name, so the streams without it are not protected as scope streams; separate \
-             templates by spaces only"
-        );
-    }
 }
 
 /// Each commit is an object in one folder, and stays for `--store-delete-after`.
 fn warn_of_many_commits(config: &Config) {
     const MILLIONS_TOO_MANY: u128 = 2;
-    // Hardly any store takes a commit in less than a millisecond.
-    let window_ms = config.store.window().as_millis().max(1);
+    let window_ms = computed::commit_interval(&config.store).as_millis();
     let millions = config.store.delete_after.as_millis() / window_ms / 1_000_000;
     if config.store.url().is_some() && millions >= MILLIONS_TOO_MANY {
         tracing::warn!(

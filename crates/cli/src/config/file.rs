@@ -8,8 +8,8 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
+use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Command, FromArgMatches as _};
 use headwater_server::text_file;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -17,9 +17,6 @@ use toml::de::{DeTable, DeValue};
 use super::setting::{Kind, Setting, declared, flags_alone, quoted, settings_of};
 use crate::failure::{Exit, Failure};
 use crate::output::screen::printable;
-use crate::settings::ServeArgs;
-use crate::settings::level::Change;
-use crate::settings::object_store::ObjectStoreArgs;
 
 /// Default paths. The first existing file is read.
 pub(crate) const PLACES: [&str; 2] = ["headwater.toml", "/etc/headwater/config.toml"];
@@ -105,31 +102,11 @@ impl File {
             .hint("`headwater config default` prints every setting and its format"))
     }
 
-    /// Checks for missing or conflicting settings, without flags and environment.
-    pub(crate) fn check_together(
-        &self,
-        entries: &[Entry],
-        changes: &[Change],
-    ) -> Result<ServeArgs, Failure> {
-        let flags =
-            entries.iter().flat_map(Entry::flags).chain(changes.iter().map(Change::to_string));
-        let matches = flags_alone(declared()).try_get_matches_from(flags);
-        let matches = matches.map_err(|error| self.clashes(&error))?;
-        let store = ObjectStoreArgs::from_arg_matches(&matches);
-        let store = store.map_err(|error| self.clashes(&error))?.into_settings();
-        store.check().map_err(|rule| self.conflict(rule))?;
-        ServeArgs::from_arg_matches(&matches).map_err(|error| self.clashes(&error))
-    }
-
     /// Converts an error of clap about the combination of settings in this file.
     pub(crate) fn clashes(&self, error: &clap::Error) -> Failure {
-        self.conflict(summary(error))
-    }
-
-    fn conflict(&self, cause: String) -> Failure {
         let what = format!("the settings in {} conflict", self.path.display());
         Failure::new(Exit::Usage, what)
-            .causes([cause])
+            .causes([summary(error)])
             .hint("each setting of the file has the same requirements as the flag of its name")
     }
 }
@@ -261,7 +238,7 @@ fn spelled(kind: &Kind, value: &DeValue<'_>) -> Result<String, String> {
                 Err(_too_long) => Ok(number.as_str().to_owned()),
             }
         }
-        // A level such as 0.7. Its text is kept, so 0.10 is not 0.1.
+        // A version such as 0.7. Its text is kept, so 0.10 is not 0.1.
         (Kind::Choice(_), DeValue::Float(number)) => Ok(number.as_str().to_owned()),
         (_, DeValue::String(text)) if !matches!(kind, Kind::Switch | Kind::Count) => {
             Ok(text.as_ref().to_owned())

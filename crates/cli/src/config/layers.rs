@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use headwater_server::config::Config;
 
 use super::setting::Setting;
-use crate::settings::level::Level;
 
 /// The settings and their origins. Empty for commands without settings.
 #[derive(Debug, Default)]
@@ -19,12 +18,15 @@ impl Layers {
     /// Whether a flag, a variable or the file has set the setting `key`.
     pub(crate) fn is_given(&self, key: &str) -> bool {
         let layered = self.settings.iter().find(|layered| layered.setting.key() == key);
-        layered.is_some_and(|it| !matches!(it.origin, Origin::Default | Origin::Level(_)))
+        layered.is_some_and(|it| it.origin != Origin::Default)
     }
 
     /// `config` with what depends on the origins of its values.
-    pub(crate) fn complete(&self, config: Config) -> Config {
-        Config { is_encoders_max_given: self.is_given("max-encoders"), ..config }
+    pub(crate) fn complete(&self, mut config: Config) -> Config {
+        config.is_encoders_max_given = self.is_given("max-encoders");
+        config.store.is_delete_after_given = self.is_given("store-delete-after");
+        config.has_default_hosts = config.dev.is_none() && !self.is_given("allowed-hosts");
+        config
     }
 }
 
@@ -40,8 +42,6 @@ pub(crate) struct Layered {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Default,
-    /// The default at this level of `--defaults`.
-    Level(Level),
     /// On this line of the file.
     File(usize),
     Environment,

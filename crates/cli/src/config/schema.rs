@@ -38,7 +38,7 @@ fn property(setting: &Setting) -> Value {
         Kind::Size => json!({ "$ref": "#/$defs/size" }),
         Kind::Duration => json!({ "$ref": "#/$defs/duration" }),
         Kind::Choice(words) => {
-            // A level needs no quotes.
+            // A version needs no quotes.
             let numbers = words.iter().filter_map(|word| word.parse().ok().map(Value::Number));
             let texts = words.iter().cloned().map(Value::String);
             json!({ "enum": texts.chain(numbers).collect::<Vec<_>>() })
@@ -46,13 +46,8 @@ fn property(setting: &Setting) -> Value {
         Kind::Address | Kind::Path | Kind::Text => json!({ "type": "string" }),
     };
     let several = json!({ "type": "array", "items": one });
-    let mut property = if setting.is_one_or_several() {
-        json!({ "anyOf": [one, several] })
-    } else if setting.is_list() {
-        several
-    } else {
-        one
-    };
+    // A file may have the only value of a list without an array.
+    let mut property = if setting.is_list() { json!({ "anyOf": [one, several] }) } else { one };
     property["description"] = description(setting).into();
     if let Some(default) = setting.json(&setting.default()) {
         property["default"] = default;

@@ -65,11 +65,13 @@ pub(crate) fn with_answerable_switches(command: Command) -> Command {
         if !is_setting(&arg) || !matches!(arg.get_action(), ArgAction::SetTrue) {
             return arg;
         }
+        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+        let has_default = !arg.get_default_values().is_empty() || help.contains(DEFAULT_IN_WORDS);
+        let arg = if has_default { arg } else { arg.default_value("false") };
         arg.action(ArgAction::Set)
             .num_args(0..=1)
             .require_equals(true)
             .default_missing_value("true")
-            .default_value("false")
             .value_name("true|false")
             .hide_possible_values(true)
     })
@@ -82,6 +84,9 @@ fn is_setting(arg: &Arg) -> bool {
 
 /// The id of the flag that names the file.
 pub(crate) const FILE: &str = "config";
+
+/// The id of the argument that names it for `config check`.
+pub(crate) const CHECKED_FILE: &str = "checked_file";
 
 impl Setting {
     /// clap's id of the flag.
@@ -110,17 +115,6 @@ impl Setting {
     /// Whether it accepts several values: an array in the file.
     pub(crate) fn is_list(&self) -> bool {
         matches!(self.0.get_action(), ArgAction::Append)
-    }
-
-    /// Whether it is a list whose only value is written without an array. Programs that read the
-    /// output of 0.3.0, where these settings have one value, expect that.
-    pub(crate) fn is_one_or_several(&self) -> bool {
-        matches!(self.key(), "jwt-audience" | "jwt-issuer")
-    }
-
-    /// Whether `values` are written as an array.
-    pub(crate) fn is_array(&self, values: &[String]) -> bool {
-        if self.is_one_or_several() { values.len() > 1 } else { self.is_list() }
     }
 
     /// Whether it is a secret, which is never shown.
@@ -190,12 +184,11 @@ impl Setting {
     /// `values` in the type of the JSON Schema. `None` if there is none, and it is not an array.
     pub(crate) fn json(&self, values: &[String]) -> Option<Value> {
         let kind = self.kind();
-        let is_array = self.is_array(values);
         let mut values = values.iter().map(|value| match kind {
             Kind::Switch | Kind::Count => value.parse().unwrap_or_else(|_| value.as_str().into()),
             _ => Value::from(value.as_str()),
         });
-        if is_array { Some(values.collect()) } else { values.next() }
+        if self.is_list() { Some(values.collect()) } else { values.next() }
     }
 
     /// Formats `values` for the file.
@@ -205,7 +198,7 @@ impl Setting {
             Kind::Switch | Kind::Count => value.clone(),
             _ => quoted(value),
         };
-        if self.is_array(values) {
+        if self.is_list() {
             return format!("[{}]", values.iter().map(one).collect::<Vec<_>>().join(", "));
         }
         values.iter().map(one).collect()

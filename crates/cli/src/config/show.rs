@@ -61,7 +61,6 @@ fn origin(layered: &Layered, layers: &Layers) -> String {
             format!("{}:{line}", printable(&file.display().to_string()))
         }
         (Origin::Default | Origin::File(_), _) => "default".to_owned(),
-        (Origin::Level(level), _) => format!("defaults = \"{level}\""),
         (Origin::Environment, _) => layered.setting.variable().to_owned(),
         (Origin::Flag, _) => format!("--{}", layered.setting.key()),
     }
@@ -71,7 +70,6 @@ fn object(layered: &Layered, layers: &Layers, lowered: Option<&Lowered>) -> Stri
     let Layered { setting, values, origin } = layered;
     let (origin, line) = match origin {
         Origin::Default => ("default", None),
-        Origin::Level(_) => ("defaults", None),
         Origin::File(line) => ("file", Some(*line)),
         Origin::Environment => ("environment", None),
         Origin::Flag => ("flag", None),

@@ -27,6 +27,11 @@ fn serve(name: &str, text: &str, flags: &[String]) -> (Config, Layers) {
     (args.settings.into_config(), layers)
 }
 
+/// The configuration of a server without settings.
+fn plain() -> Config {
+    Config { allowed_hosts: Config::default().default_hosts(), ..Config::default() }
+}
+
 /// A value that differs from all defaults. Text settings with a specific format need a line here.
 fn sample(setting: &Setting) -> String {
     match (setting.key(), setting.kind()) {
@@ -42,6 +47,8 @@ fn sample(setting: &Setting) -> String {
         ("replicate" | "durable-in" | "split-from", _) => "s3://seven".to_owned(),
         ("memory", _) => "77MiB".to_owned(),
         ("log-level", _) => "headwater=debug".to_owned(),
+        ("whole-reads" | "strict-memory", _) => "false".to_owned(),
+        ("container-quota", _) => "warn".to_owned(),
         (_, Kind::Switch) => "true".to_owned(),
         (_, Kind::Count) => "7".to_owned(),
         (_, Kind::Size) => "7KiB".to_owned(),
@@ -107,8 +114,8 @@ fn every_setting_of_a_file_reaches_the_configuration_as_its_flag_does() {
         } else {
             required_flags
         };
-        let logged = key.starts_with("log-") && !key.starts_with("log-file");
-        assert!(by_file != serve(key, "", &otherwise).0 || logged, "{key}");
+        let has_no_effect = matches!(key, "log-level" | "log-format" | "defaults");
+        assert!(by_file != serve(key, "", &otherwise).0 || has_no_effect, "{key}");
 
         let layered = layers.settings.iter().find(|l| l.setting.key() == key).unwrap();
         assert_eq!((&layered.values, layered.origin), (&vec![value], Origin::File(1)), "{key}");
@@ -142,10 +149,10 @@ fn a_required_setting_may_come_from_any_layer() {
     assert!(by_flag.auth.as_ref().is_some_and(|rules| rules.conceal));
     assert_eq!(by_flag, by_file);
     // What is off needs nothing.
-    assert_eq!(serve("off", "conceal = false\nauth = false", &[]).0, Config::default());
-    assert_eq!(serve("off-alone", "conceal = false", &[]).0, Config::default());
+    assert_eq!(serve("off", "conceal = false\nauth = false", &[]).0, plain());
+    assert_eq!(serve("off-alone", "conceal = false", &[]).0, plain());
     let off = ["--conceal=false", "--strict-memory=false"].map(str::to_owned);
-    assert_eq!(serve("off-by-flags", "", &off).0, Config::default());
+    assert_eq!(serve("off-by-flags", "", &off).0, plain());
 }
 
 #[test]
@@ -167,7 +174,7 @@ fn active() -> String {
 fn the_template_has_every_setting_and_its_default() {
     for (name, text) in [("as-it-is", template()), ("active", active())] {
         assert_eq!(mistakes(&text), [], "{name}");
-        assert_eq!(serve(name, &text, &[]).0, Config::default(), "{name}");
+        assert_eq!(serve(name, &text, &[]).0, plain(), "{name}");
     }
     let Parsed { entries: active, .. } = entries(&active(), declared());
     for setting in settings() {
@@ -373,15 +380,15 @@ fn a_secret_is_shown_nowhere() {
 }
 
 #[test]
-fn one_audience_is_shown_as_a_string_and_several_as_an_array() {
+fn a_file_may_have_one_audience_as_a_string_and_it_is_shown_as_an_array() {
     for value in [json!("web, and mobile"), json!(["web", "mobile"])] {
         let text = format!("jwt-audience = {value}\n");
         let (config, layers) = serve("audiences", &text, &required_flags("jwt-audience"));
-        let count = value.as_array().map_or(1, Vec::len);
-        assert_eq!(config.auth.unwrap().jwt.unwrap().audiences.len(), count);
+        let values = value.as_array().cloned().unwrap_or_else(|| vec![value.clone()]);
+        assert_eq!(config.auth.unwrap().jwt.unwrap().audiences.len(), values.len());
         let shown = show::json(&layers, &[]);
         let line = shown.lines().find(|line| line.contains("\"jwt-audience\"")).unwrap();
-        assert_eq!(serde_json::from_str::<Value>(line).unwrap()["value"], value);
+        assert_eq!(serde_json::from_str::<Value>(line).unwrap()["value"], json!(values));
         let schema = schema();
         assert!(fits(&value, &schema["properties"]["jwt-audience"], &schema));
     }
@@ -399,7 +406,7 @@ fn the_schema_has_every_setting_and_accepts_valid_values() {
         assert!(described.contains(setting.variable()), "{described}");
         let default = property.get("default");
         // An unset list is an empty one.
-        let has_none = setting.default().is_empty() && !setting.is_array(&[]);
+        let has_none = setting.default().is_empty() && !setting.is_list();
         assert_eq!(default.is_none(), has_none, "{}", setting.key());
         if let Some(default) = default {
             assert!(fits(default, property, &schema), "{default} in {property}");

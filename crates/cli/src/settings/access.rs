@@ -1,5 +1,6 @@
 //! Settings for authentication and authorization.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use headwater_server::auth::{
@@ -74,7 +75,7 @@ pub(crate) struct Access {
     /// several conditions.
     #[arg(
         long, env = "HEADWATER_JWT_REQUIRE", value_name = "CONDITION",
-        value_parser = ClaimCondition::parse, requires = "jwt_keys", help_heading = ACCESS
+        value_parser = condition, requires = "jwt_keys", help_heading = ACCESS
     )]
     jwt_require: Vec<ClaimCondition>,
 
@@ -86,7 +87,8 @@ pub(crate) struct Access {
     jwt_iat_offset: Option<DurationArg>,
 
     /// JWT claim that lists scopes, separated by spaces. With `none`, only --jwt-scope and
-    /// --jwt-scope-stream grant access [default: the claims `scope` and `scp`].
+    /// --jwt-scope-stream grant access [default: `none` with one of those two, otherwise the claims
+    /// `scope` and `scp`].
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE_CLAIM", value_name = "NAME|none",
         value_parser = ScopeClaim::parse, requires = "jwt_keys", help_heading = ACCESS,
@@ -98,7 +100,7 @@ pub(crate) struct Access {
     /// Repeat it, or separate several by spaces.
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE", value_name = "TEMPLATE", value_delimiter = ' ',
-        value_parser = ScopeTemplate::parse, requires = "jwt_keys", help_heading = ACCESS
+        value_parser = scope_template, requires = "jwt_keys", help_heading = ACCESS
     )]
     jwt_scope: Vec<ScopeTemplate>,
 
@@ -106,7 +108,7 @@ pub(crate) struct Access {
     /// like `demo/scopes.{sub}`. Repeat it, or separate several by spaces.
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE_STREAM", value_name = "TEMPLATE", value_delimiter = ' ',
-        value_parser = ScopeStreamTemplate::parse, requires = "jwt_keys", help_heading = ACCESS
+        value_parser = scope_stream_template, requires = "jwt_keys", help_heading = ACCESS
     )]
     jwt_scope_stream: Vec<ScopeStreamTemplate>,
 
@@ -121,7 +123,7 @@ pub(crate) struct Access {
 
 const ACCESS: &str = "Access";
 
-/// How people disable a line in other files. A root key can begin with the same characters.
+/// How people disable a line in other files. A single root key can begin with the same characters.
 const COMMENT_MARKS: [&str; 3] = ["#", ";", "//"];
 
 #[derive(Debug, Clone, Copy)]
@@ -179,6 +181,10 @@ fn root_key(text: &str) -> Result<RootKeys, &'static str> {
     let mut lines = text.lines().filter(|line| !line.trim_ascii().is_empty());
     let first = parse(lines.next().unwrap_or_default())?;
     let second = lines.next().map(parse).transpose()?;
+    // Whoever knows a key that was commented out could still use it, with the mark in front.
+    if has_comment && second.is_some() {
+        return Err("comments are not allowed: to revoke a root key, delete its line");
+    }
     lines.next().map_or(Ok(RootKeys { first, second, has_comment }), |_| {
         Err("at most two root keys are allowed")
     })
@@ -190,7 +196,45 @@ fn root_key_file(path: &str) -> Result<RootKeys, String> {
 }
 
 fn scopes(text: &str) -> Result<Scopes, String> {
-    Scopes::parse(text).map_err(|error| error.to_string())
+    without_comma_list(text, Scopes::parse)
+}
+
+fn scope_template(text: &str) -> Result<ScopeTemplate, String> {
+    without_comma_list(text, ScopeTemplate::parse)
+}
+
+fn scope_stream_template(text: &str) -> Result<ScopeStreamTemplate, String> {
+    without_comma_list(text, ScopeStreamTemplate::parse)
+}
+
+/// Other lists are separated by commas, but here a comma is a valid part of a stream's name. So a
+/// list would be taken as one name, and leave the streams that it means without their rules.
+fn without_comma_list<T, E: Display>(
+    text: &str,
+    parse: fn(&str) -> Result<T, E>,
+) -> Result<T, String> {
+    if is_comma_list(text, |part| parse(part).is_ok()) {
+        let rule = "separate several values by spaces, not by a comma; write a comma in a stream's \
+                    name as %2C";
+        return Err(rule.to_owned());
+    }
+    parse(text).map_err(|error| error.to_string())
+}
+
+/// Taken as one condition, `a!=x,b!=y` would hold for every token.
+fn condition(text: &str) -> Result<ClaimCondition, String> {
+    if text.contains("!=") && is_comma_list(text, |part| ClaimCondition::parse(part).is_ok()) {
+        return Err("repeat the flag for several conditions, instead of a comma".to_owned());
+    }
+    ClaimCondition::parse(text).map_err(|error| error.to_string())
+}
+
+/// Whether a comma follows a valid value, and precedes another one or the end.
+fn is_comma_list(text: &str, is_valid: impl Fn(&str) -> bool) -> bool {
+    text.match_indices(',').any(|(at, _)| {
+        let rest = text[at + 1..].trim();
+        is_valid(&text[..at]) && (rest.is_empty() || is_valid(rest))
+    })
 }
 
 #[cfg(test)]
@@ -210,12 +254,31 @@ mod tests {
     }
 
     #[test]
+    fn a_comma_between_values_is_refused_and_one_within_a_value_is_not() {
+        for list in ["demo/s.{sub},", "/s/{sub},/t/{sub}", "demo/s.{sub},news/s.{sub}"] {
+            assert!(scope_stream_template(list).unwrap_err().contains("by spaces"), "{list}");
+        }
+        assert!(scope_template("demo/{sub}:read,news:read").unwrap_err().contains("by spaces"));
+        assert!(scopes("demo/a:read,news:read").unwrap_err().contains("by spaces"));
+        assert!(condition("sts!=pending,aal=aal2").unwrap_err().contains("repeat the flag"));
+
+        for name in ["demo/s,{sub}", "demo/s.{org},{sub}", "demo/s.{sub}%2C"] {
+            scope_stream_template(name).unwrap();
+        }
+        scope_template("demo/{sub},*:read,append").unwrap();
+        scopes("demo/a,b:read,append news:read").unwrap();
+        condition("dn=CN=a,O=b").unwrap();
+    }
+
+    #[test]
     fn a_root_key_setting_has_one_or_two_valid_lines() {
         let (a, b) = ("a".repeat(32), "b".repeat(32));
         let keys = |text: String| root_key(&text).ok().map(|it| (Some(it.first), it.second));
         assert_eq!(keys(format!("\n{a}\n\n")), Some((RootKey::new(&a), None)));
         assert_eq!(keys(format!("{a}\r\n {b}\r\n")), Some((RootKey::new(&a), RootKey::new(&b))));
-        for text in [String::new(), format!("{a}\nshort"), format!("{a}\n{b}\n{a}")] {
+        for text in
+            [String::new(), format!("{a}\nshort"), format!("{a}\n{b}\n{a}"), format!("#{a}\n{b}")]
+        {
             assert_eq!(keys(text), None);
         }
     }

@@ -7,9 +7,8 @@ use headwater_server::hosts::{Host, Hosts};
 #[derive(Debug, clap::Args)]
 pub(crate) struct CorsArgs {
     /// Allowed CORS origins per bucket, as rules separated by spaces. `/` means streams in no
-    /// bucket, `*` buckets without a rule. Without rules, origins on all allowed hosts are allowed:
-    /// by default, any host for `serve`, and this machine for `dev`. If a rule applies, its origins
-    /// may send credentials, and other origins may not write.
+    /// bucket, `*` buckets without a rule. Without rules, origins on all allowed hosts are allowed.
+    /// If a rule applies, its origins may send credentials, and other origins may not write.
     #[arg(
         long = "cors", env = "HEADWATER_CORS", value_name = "BUCKET=ORIGIN,…",
         value_parser = Rule::parse, value_delimiter = ' ', help_heading = BROWSERS
@@ -21,8 +20,8 @@ pub(crate) struct CorsArgs {
 #[derive(Debug, clap::Args)]
 pub(crate) struct HostArgs {
     /// Allowed hosts, comma-separated (else 403). `localhost` includes all loopback names. Web
-    /// pages on other hosts need a --cors rule. If neither this nor --auth is set, any web page in
-    /// a local browser can use the server.
+    /// pages on other hosts need a --cors rule [default: on loopback without --auth, `localhost`
+    /// and the host of --public-url; otherwise all].
     #[arg(
         long, env = "HEADWATER_ALLOWED_HOSTS", value_name = "HOST,…", value_delimiter = ',',
         value_parser = Host::parse, help_heading = BROWSERS

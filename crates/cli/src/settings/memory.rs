@@ -7,28 +7,29 @@ use crate::units::SizeArg;
 #[derive(Debug, clap::Args)]
 pub(super) struct MemoryArgs {
     /// Memory limit. Caches, default budgets and streams each get a share (else 507) [default: the
-    /// limit of the container or systemd unit, with a larger share for streams].
+    /// limit of the container, systemd unit or machine, with a larger share for streams].
     #[arg(
         long = "memory", env = "HEADWATER_MEMORY", value_name = "SIZE", id = "memory",
         value_parser = memory_limit, help_heading = LIMITS
     )]
     pub(super) limit: Option<SizeArg>,
 
-    /// Refuse live readers that would take the process above --memory (503). Needs --memory.
+    /// Refuse live readers that would take the process above --memory (503). Needs --memory
+    /// [default: true with --memory].
     #[arg(
         long = "strict-memory", env = "HEADWATER_STRICT_MEMORY", id = "strict_memory",
-        requires_if("true", "memory"), help_heading = LIMITS
+        action = clap::ArgAction::SetTrue, requires_if("true", "memory"), help_heading = LIMITS
     )]
-    pub(super) is_strict: bool,
+    pub(super) is_strict: Option<bool>,
 
     /// Keep the cache of the newest messages from growing into spare memory.
     #[arg(long, env = "HEADWATER_FIXED_CACHE", help_heading = LIMITS)]
     pub(super) fixed_cache: bool,
 
-    /// Without --memory: refuse new streams near the memory limit of the container or systemd unit
-    /// (507), or only warn. The kernel kills a server that reaches that limit.
+    /// Without --memory: refuse new streams near the memory limit of the container, systemd unit
+    /// or machine (507), or only warn. The kernel kills a server that reaches that limit.
     #[arg(
-        long, env = "HEADWATER_CONTAINER_QUOTA", value_name = "ACTION", default_value = "warn",
+        long, env = "HEADWATER_CONTAINER_QUOTA", value_name = "ACTION", default_value = "refuse",
         help_heading = LIMITS
     )]
     pub(super) container_quota: ContainerQuota,

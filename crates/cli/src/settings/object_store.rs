@@ -10,8 +10,7 @@ const STORE: &str = "Object store";
 
 /// How the server uses an object store.
 #[derive(Debug, clap::Args)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
-pub(crate) struct ObjectStoreArgs {
+pub(super) struct ObjectStoreArgs {
     /// Keep a replica in `s3://NAME/PREFIX`, `gs://NAME/PREFIX` or `az://NAME/PREFIX`.
     /// Writes wait only for the disk.
     #[arg(long, env = "HEADWATER_REPLICATE", value_name = "URL", help_heading = STORE)]
@@ -52,7 +51,8 @@ pub(crate) struct ObjectStoreArgs {
     store_cache_size: SizeArg,
 
     /// How long replaced objects are kept. This limits how far `restore --at` can go back, and how
-    /// long a backup, restore or verify may take.
+    /// long a backup, restore or verify may take. The default is lower with a short --purge-within
+    /// or --store-window.
     #[arg(
         long, env = "HEADWATER_STORE_DELETE_AFTER", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().delete_after), help_heading = STORE
@@ -87,9 +87,12 @@ pub(crate) struct ObjectStoreArgs {
     cold_standby: bool,
 
     /// After a split, forward requests for another cluster's buckets to that cluster, instead of
-    /// responding with 421.
-    #[arg(long, env = "HEADWATER_FORWARD_MOVED", help_heading = STORE)]
-    forward_moved: bool,
+    /// responding with 421 [default: true with --durable-in].
+    #[arg(
+        long, env = "HEADWATER_FORWARD_MOVED", action = clap::ArgAction::SetTrue,
+        help_heading = STORE
+    )]
+    forward_moved: Option<bool>,
 }
 
 /// Parses a duration, or 0 without a unit.
@@ -98,7 +101,7 @@ fn window(text: &str) -> Result<DurationArg, &'static str> {
 }
 
 impl ObjectStoreArgs {
-    pub(crate) fn into_settings(self) -> ObjectStore {
+    pub(super) fn into_settings(self) -> ObjectStore {
         ObjectStore {
             replicate: self.replicate,
             durable_in: self.durable_in,
@@ -107,12 +110,14 @@ impl ObjectStoreArgs {
             timeout: self.store_timeout.0,
             cache_bytes: self.store_cache_size.0,
             delete_after: self.store_delete_after.0,
+            // Not a setting: `Layers::complete` fills it in.
+            is_delete_after_given: false,
             takeover_after: self.takeover_after.0,
             advertise_url: self.advertise_url,
             redirect: self.redirect,
             insecure_peers: self.insecure_peers,
             cold_standby: self.cold_standby,
-            forward_moved: self.forward_moved,
+            forward_moved: self.forward_moved.unwrap_or_default(),
         }
     }
 }

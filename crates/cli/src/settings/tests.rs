@@ -71,13 +71,10 @@ fn every_flag_reaches_its_own_setting() {
         },
         cors: Cors::new([Rule::parse("demo=https://a.b").unwrap()]),
         allowed_hosts: Some(Hosts::new([Host::parse("a.b").unwrap()])),
+        has_default_hosts: false,
         long_poll_timeout: seconds(1),
         sse_max_duration: seconds(2),
         sse_keep_alive: seconds(3),
-        sse_id_last: true,
-        refuses_partial_repetitions: true,
-        close_needs_create: true,
-        refuses_trimmed_resumes: true,
         producer_wait: seconds(59),
         slow_reader_timeout: seconds(4),
         response_max_duration: seconds(5),
@@ -98,8 +95,7 @@ fn every_flag_reaches_its_own_setting() {
         buffers: DEFAULTS.buffers,
         strict_memory: true,
         fixed_cache: true,
-        enforces_container_quota: true,
-        counts_all_memory_limits: true,
+        enforces_container_quota: false,
         connections_max: 14,
         http2_connection_streams_max: 18,
         http2_streams_max: 19,
@@ -135,6 +131,7 @@ fn every_flag_reaches_its_own_setting() {
             timeout: seconds(31),
             cache_bytes: 32,
             delete_after: seconds(33),
+            is_delete_after_given: false,
             takeover_after: seconds(34),
             advertise_url: Some("http://n".into()),
             redirect: true,
@@ -162,9 +159,9 @@ fn every_flag_reaches_its_own_setting() {
         --audit-log l --audit-log-retention 71s --max-audit-log-size 72 \
         --max-encoders 23 --compress-nearby --max-requests 24 --metrics-buckets 25 \
         --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
-        --max-answer-memory 26 --memory 99MiB --strict-memory --container-quota refuse \
+        --max-answer-memory 26 --memory 99MiB --strict-memory --container-quota warn \
         --webhook-loopback --webhook-timeout 29s --webhook-ca w --webhook-proxy http://p:36 \
-        --defaults 0.11 --fixed-cache --split-from s3://bucket/q \
+        --fixed-cache --split-from s3://bucket/q \
         --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
         --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \
         --advertise-url http://n --redirect --insecure-peers --cold-standby --forward-moved \

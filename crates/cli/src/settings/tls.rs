@@ -47,7 +47,8 @@ pub(crate) struct TlsArgs {
     )]
     acme_domain: Vec<Domain>,
 
-    /// E-mail addresses for notices from the CA, comma-separated.
+    /// Email addresses for the account at the CA, comma-separated. Let's Encrypt does not use them
+    /// to warn of an expiring certificate.
     #[arg(
         long, env = "HEADWATER_ACME_CONTACT", value_name = "MAIL", value_delimiter = ',',
         requires = "acme_domain", help_heading = TLS

@@ -113,17 +113,18 @@ fn a_public_address_without_auth_or_insecure_exits_with_2() {
 }
 
 #[test]
-fn a_root_key_that_looks_commented_out_stays_valid_with_a_warning() {
+fn a_root_key_may_begin_like_a_comment_only_if_it_is_the_only_one() {
     let directory = Directory::new();
     let old = format!("#{}", "a".repeat(32));
-    let server = Server::start(&directory, &["--auth", "--root-key", &format!("{ROOT}\n{old}")]);
+    let server = Server::start(&directory, &["--auth", "--root-key", &old]);
     with(&server, &old, &["bucket", "create", "demo"]).ok();
     let log = server.stop().stderr;
     assert!(log.contains("a root key begins like a comment") && !log.contains(&old), "{log}");
 
-    let with_text = format!("# the new key\n{ROOT}");
-    let refused = run(&["serve", "--auth", "--root-key", &with_text]).fails_with(2);
-    assert!(refused.contains("comments are not allowed"), "{refused}");
+    for keys in [format!("# the new key\n{ROOT}"), format!("{ROOT}\n{old}")] {
+        let refused = run(&["serve", "--auth", "--root-key", &keys]).fails_with(2);
+        assert!(refused.contains("comments are not allowed"), "{refused}");
+    }
 }
 
 #[test]

@@ -201,12 +201,9 @@ hint: `headwater config default` prints every setting and its format
 }
 
 #[test]
-fn check_warns_of_a_file_that_does_not_start_a_server_by_itself() {
+fn check_prints_the_warnings_of_a_start() {
     let commented = format!("auth = true\nroot-key = \"#{}\"\n", "k".repeat(32));
     for (text, warning) in [
-        ("listen = \"0.0.0.0:80\"\n", Some("--auth")),
-        ("listen = \"[::]:80\"\nauth = false\n", Some("--auth")),
-        ("bucket = \"No Name\"\n", Some("does not start")),
         ("paused = true\n", Some("no webhook")),
         ("memory = \"64MiB\"\nlog-file-size = \"64MiB\"\n", Some("is lowered")),
         ("replicate = \"s3://store\"\npurge-within = \"1m\"\n", Some("keeps deleted data")),
@@ -224,7 +221,7 @@ fn check_warns_of_a_file_that_does_not_start_a_server_by_itself() {
 
 #[test]
 fn check_of_a_file_without_mistakes_succeeds_and_without_a_file_does_not() {
-    let directory = with_file("defaults = \"0.7\"\nmust-exist = true\n");
+    let directory = with_file("auth = true\nmust-exist = true\n");
     let checked = finish(&mut inside(&directory, &["config", "check"]));
     assert_eq!(checked.stderr, "headwater.toml: no mistakes, 2 settings\n");
     checked.ok();

@@ -1,13 +1,13 @@
 //! The flags that `dev` shares with `serve`.
 
-use crate::defaults::{metrics, relay};
+use crate::defaults::metrics;
 use crate::support::{Directory, Server, exchange, headwater, run};
 
 const DEV: [&str; 3] = ["dev", "--listen", "127.0.0.1:0"];
 const CLOSE: &str = "Host: localhost\r\nConnection: close";
 
 /// Which settings a client finds in force.
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 struct Observed(Vec<&'static str>);
 
 fn observe(server: &Server) -> Observed {
@@ -31,28 +31,20 @@ fn observe(server: &Server) -> Observed {
     assert!(append_as("first").starts_with("HTTP/1.1 200"));
     let second_producer = append_as("second");
 
-    assert!(relay(server, &["a"]).starts_with("HTTP/1.1 200"));
-    let partial_repetition = relay(server, &["a", "b"]);
-
     let signs = [
         ("whole reads", long.len() > 2 * part.len()),
         ("state offsets", state.contains(r#""offset":"#)),
         ("one producer", second_producer.starts_with("HTTP/1.1 429")),
-        ("no partial repetitions", partial_repetition.starts_with("HTTP/1.1 409")),
     ];
     Observed(signs.into_iter().filter_map(|(name, is_seen)| is_seen.then_some(name)).collect())
 }
 
 #[test]
 fn each_flag_has_the_effect_that_it_has_on_serve() {
-    let cases: [(&[&str], &[&str]); 4] = [
-        (&[], &[]),
-        (&["--whole-reads", "--max-producers", "1"], &["whole reads", "one producer"]),
-        (&["--defaults", "0.9"], &["whole reads", "no partial repetitions"]),
-        (
-            &["--defaults=0.9", "--whole-reads=false", "--state-offsets"],
-            &["state offsets", "no partial repetitions"],
-        ),
+    let cases: [(&[&str], &[&str]); 3] = [
+        (&[], &["whole reads"]),
+        (&["--defaults", "0.7", "--max-producers", "1"], &["whole reads", "one producer"]),
+        (&["--whole-reads=false", "--state-offsets"], &["state offsets"]),
     ];
     for (flags, expected) in cases {
         for verb in [&DEV[..], &["serve", "--listen", "127.0.0.1:0", "--bucket", "demo"]] {
@@ -67,19 +59,18 @@ fn each_flag_has_the_effect_that_it_has_on_serve() {
 #[test]
 fn their_variables_get_a_warning_and_have_no_effect_even_with_a_bad_value() {
     let variables = [
-        ("HEADWATER_DEFAULTS", "--defaults"),
         ("HEADWATER_WHOLE_READS", "--whole-reads"),
         ("HEADWATER_STATE_OFFSETS", "--state-offsets"),
         ("HEADWATER_MAX_PRODUCERS", "--max-producers"),
     ];
-    for values in [["0.9", "true", "true", "1"], ["latest", "maybe", "2", "0"]] {
+    for values in [["false", "true", "1"], ["maybe", "2", "0"]] {
         let mut binary = headwater();
         binary.envs(variables.iter().map(|(variable, _)| variable).zip(values));
         // The other variables of `serve` are ignored without a word.
         binary.env("HEADWATER_AUTH", "true").env("HEADWATER_MAX_STREAMS", "many");
         let directory = Directory::new();
         let server = Server::of(binary, &directory, &DEV);
-        assert_eq!(observe(&server), Observed::default());
+        assert_eq!(observe(&server), Observed(vec!["whole reads"]));
         let log = server.stop().stderr;
         let warnings: Vec<_> = log.lines().filter(|line| line.contains("dev ignores")).collect();
         assert_eq!(warnings.len(), variables.len(), "{log}");
@@ -90,10 +81,10 @@ fn their_variables_get_a_warning_and_have_no_effect_even_with_a_bad_value() {
 }
 
 #[test]
-fn the_level_keeps_the_hosts_origins_and_console_of_dev() {
+fn dev_admits_its_public_host_and_the_origins_of_cors() {
     let own = ["--public-url=https://tunnel.example", "--cors=*=https://editor.example"];
     let directory = Directory::new();
-    let server = Server::spawn(&directory, &[&DEV[..], &own, &["--defaults=0.9"]].concat());
+    let server = Server::spawn(&directory, &[&DEV[..], &own].concat());
     for (target, host, origin, status) in [
         ("GET /-/console", "localhost", "http://localhost", 200),
         ("GET /demo", "tunnel.example", "https://editor.example", 200),
@@ -120,12 +111,9 @@ fn the_help_and_the_errors_are_those_of_serve() {
     };
     let of_dev = help_of("dev");
     let of_serve = help_of("serve");
-    for (flag, bad_value) in [
-        ("--defaults", "latest"),
-        ("--whole-reads", "maybe"),
-        ("--state-offsets", "2"),
-        ("--max-producers", "0"),
-    ] {
+    for (flag, bad_value) in
+        [("--whole-reads", "maybe"), ("--state-offsets", "2"), ("--max-producers", "0")]
+    {
         let (before_variable, _) = of_serve
             .split_once(&format!(
                 " [env: HEADWATER_{}=",

@@ -87,7 +87,7 @@ async fn a_drop_inside_tokio_ends_live_reads_and_closes_the_port() {
 }
 
 #[test]
-fn flags_a_named_file_and_a_level_apply_as_for_the_command() {
+fn flags_a_named_file_and_computed_defaults_apply_as_for_the_command() {
     let dir = TempDir::new().unwrap();
     let file = dir.path().join("settings.toml");
     fs::write(&file, "auth = true\nbucket = \"shop\"\nmax-append-size = \"1KiB\"\n").unwrap();
@@ -102,8 +102,8 @@ fn flags_a_named_file_and_a_level_apply_as_for_the_command() {
         let request = ureq::put(format!("{}/shop", server.url())).header("host", "other.example");
         request.config().http_status_as_error(false).build().send_empty().unwrap().status()
     };
-    assert!(status_for_other_host(&[]).is_success());
-    assert!(status_for_other_host(&["--defaults", "0.7"]).is_client_error());
+    assert!(status_for_other_host(&["--allowed-hosts", "other.example"]).is_success());
+    assert!(status_for_other_host(&[]).is_client_error());
 }
 
 #[test]

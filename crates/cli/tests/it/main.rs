@@ -45,6 +45,7 @@ mod reserved_names;
 mod restores;
 mod retention;
 mod serving;
+mod start_checks;
 mod streams;
 mod subscriptions;
 mod support;

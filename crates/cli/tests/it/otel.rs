@@ -231,7 +231,11 @@ fn spans_are_retried_until_the_collector_is_reachable() {
 #[test]
 fn spans_use_forwarded_headers_and_omit_unknown_methods_from_their_name() {
     let (collector, directory) = (Collector::start(true), Directory::new());
-    let server = collector.server(&directory, &[], &["--trusted-proxies", "127.0.0.1"]);
+    let server = collector.server(
+        &directory,
+        &[],
+        &["--trusted-proxies", "127.0.0.1", "--allowed-hosts", "localhost"],
+    );
     let output = "X-Forwarded-For: 203.0.113.9\r\nX-Forwarded-Proto: https\r\n\
         X-Forwarded-Host: streams.example\r\n";
     send(&server, "BREW", "/demo/x", output, "");

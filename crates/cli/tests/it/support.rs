@@ -121,7 +121,7 @@ pub(crate) fn send(
     headers: &str,
     body: &str,
 ) -> String {
-    let common = "Host: x\r\nConnection: close\r\n";
+    let common = "Host: localhost\r\nConnection: close\r\n";
     exchange(server, &format!("{method} {target} HTTP/1.1\r\n{common}{headers}\r\n{body}"))
 }
 

@@ -8,44 +8,33 @@ use crate::command::Receipt;
 use crate::ids::StreamName;
 use crate::refusal::Refusal;
 
-/// A request that repeats a producer's batch, and would store another append.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct PartialRepetition {
-    /// The index of the first repeated append.
-    pub index: usize,
-    /// Whether a new append has no producer. It may have been stored with the repeated one.
-    pub stores_without_producer: bool,
-}
-
-impl PartialRepetition {
-    /// Examines the `results` of `appends`. It is `None` too if the request only resumes: each new
-    /// append follows a repetition of its producer on its stream, and no repetition has a
-    /// condition.
-    pub fn find(appends: &[StreamAppend], results: &[Result<Receipt, Refusal>]) -> Option<Self> {
-        let index = results.iter().position(|result| Effect::of(result) == Effect::Repeated)?;
-        let mut repeated = HashSet::new();
-        let mut skips_condition = false;
-        let mut stores = false;
-        let mut only_resumes = true;
-        let mut stores_without_producer = false;
-        for (append, result) in appends.iter().zip(results) {
-            let producer = producer_on_stream(append);
-            match Effect::of(result) {
-                Effect::Repeated => {
-                    repeated.extend(producer);
-                    skips_condition |= has_condition(append);
-                }
-                Effect::Stored => {
-                    stores = true;
-                    only_resumes &= producer.is_some_and(|producer| repeated.contains(&producer));
-                    stores_without_producer |= producer.is_none();
-                }
-                Effect::Neutral => {}
+/// The index of the first repeated append, if the request repeats a producer's batch and would
+/// store another append. It is `None` too if the request only resumes: each new append follows a
+/// repetition of its producer on its stream, and no repetition has a condition.
+pub(super) fn partial_repetition(
+    appends: &[StreamAppend],
+    results: &[Result<Receipt, Refusal>],
+) -> Option<usize> {
+    let index = results.iter().position(|result| Effect::of(result) == Effect::Repeated)?;
+    let mut repeated = HashSet::new();
+    let mut skips_condition = false;
+    let mut stores = false;
+    let mut only_resumes = true;
+    for (append, result) in appends.iter().zip(results) {
+        let producer = producer_on_stream(append);
+        match Effect::of(result) {
+            Effect::Repeated => {
+                repeated.extend(producer);
+                skips_condition |= has_condition(append);
             }
+            Effect::Stored => {
+                stores = true;
+                only_resumes &= producer.is_some_and(|producer| repeated.contains(&producer));
+            }
+            Effect::Neutral => {}
         }
-        let is_partial = stores && (skips_condition || !only_resumes);
-        is_partial.then_some(Self { index, stores_without_producer })
     }
+    (stores && (skips_condition || !only_resumes)).then_some(index)
 }
 
 /// What one append does.

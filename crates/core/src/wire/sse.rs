@@ -49,9 +49,9 @@ pub struct Control<'a> {
     pub next_record: Option<u64>,
 }
 
-/// Writes the id of the next event: the offset at which to continue after it. A reconnecting
+/// Writes the id of an event: the offset at which to continue after it. A reconnecting
 /// browser sends it as `Last-Event-ID`. An offset cannot contain a line end.
-pub fn id(out: &mut BytesMut, next_offset: &str) {
+fn id(out: &mut BytesMut, next_offset: &str) {
     debug_assert!(next_offset.bytes().all(|b| b.is_ascii_digit() || b == b'_'), "an offset");
     out.put_slice(b"id:");
     out.put_slice(next_offset.as_bytes());
@@ -63,24 +63,17 @@ pub fn id(out: &mut BytesMut, next_offset: &str) {
 pub struct Ids {
     /// The end of the read, if the ids have it: see [`crate::position::EventId`].
     pub end_record: Option<u64>,
-    /// Whether an id follows the data. Some clients remember it before its event is complete, and
-    /// otherwise skip an event that was cut off.
-    pub are_last: bool,
 }
 
 impl Ids {
-    /// Writes one event with its id.
+    /// Writes one event, with its id last. Some clients remember an id before its event is
+    /// complete, and would otherwise skip an event that was cut off.
     pub fn write(self, out: &mut BytesMut, next_offset: &str, event: impl FnOnce(&mut BytesMut)) {
-        if self.are_last {
-            event(out);
-            debug_assert!(out.ends_with(b"\n\n"), "a blank line ends an event");
-            out.truncate(out.len() - 1);
-            self.write_id(out, next_offset);
-            out.put_u8(b'\n');
-        } else {
-            self.write_id(out, next_offset);
-            event(out);
-        }
+        event(out);
+        debug_assert!(out.ends_with(b"\n\n"), "a blank line ends an event");
+        out.truncate(out.len() - 1);
+        self.write_id(out, next_offset);
+        out.put_u8(b'\n');
     }
 
     fn write_id(self, out: &mut BytesMut, next_offset: &str) {
@@ -91,14 +84,8 @@ impl Ids {
     }
 }
 
-/// Writes the `control` event with its id: one JSON object on one line.
+/// Writes the `control` event, for [`Ids::write`]: one JSON object on one line.
 pub fn control(out: &mut BytesMut, control: &Control<'_>) {
-    id(out, control.next_offset);
-    control_without_id(out, control);
-}
-
-/// Like [`control`], for [`Ids::write`].
-pub fn control_without_id(out: &mut BytesMut, control: &Control<'_>) {
     // An offset needs no escapes, see `id`.
     out.put_slice(b"event: control\ndata:{\"streamNextOffset\":\"");
     out.put_slice(control.next_offset.as_bytes());

@@ -4,15 +4,10 @@
 //! An atomic request can thus lock all shards while its body is copied, and a full disk refuses a
 //! whole group. A request that names a stream twice pays for a copy of its producers.
 
-use std::sync::atomic::Ordering;
-
 use headwater_core::command::{Logged, Receipt};
 use headwater_core::ids::{BucketId, SHARD_COUNT, ShardNo, StreamName};
-use headwater_core::multi_append::{
-    self, MultiAppend, MultiDecision, PartialRepetition, StreamAppend,
-};
+use headwater_core::multi_append::{self, MultiAppend, MultiDecision, StreamAppend};
 use headwater_core::refusal::Refusal;
-use headwater_core::state::Now;
 use headwater_storage::Error;
 use headwater_storage::Use;
 
@@ -38,16 +33,6 @@ pub enum MultiOutcome {
 }
 
 impl Writer {
-    /// Sets whether each atomic request of which only a part is a repetition is refused.
-    pub fn set_refuses_partial_repetitions(&self, refuses: bool) {
-        self.refuses_partial_repetitions.store(refuses, Ordering::Relaxed);
-    }
-
-    /// How many such requests were stored in this run, because they are not refused.
-    pub fn partial_repetitions(&self) -> u64 {
-        self.partial_repetitions.load(Ordering::Relaxed)
-    }
-
     /// Decides and applies the appends of `request`. The outcome may be sent once it is durable.
     /// After an error, nothing was applied.
     pub fn submit_multi(
@@ -100,22 +85,7 @@ impl Writer {
                 Err(later) => error = Some(later),
             }
         }
-        if *is_atomic && let Some(partial) = PartialRepetition::find(appends, &results) {
-            self.report_stored(partial, appends);
-        }
         Ok((MultiOutcome::Results(results, error), self.log.durable(self.log.store.enqueued())))
-    }
-
-    #[cold]
-    fn report_stored(&self, partial: PartialRepetition, appends: &[StreamAppend]) {
-        self.partial_repetitions.fetch_add(1, Ordering::Relaxed);
-        tracing::warn!(
-            stream = appends[partial.index].name().key(),
-            index = partial.index,
-            "an atomic request was stored in part, because this append is a repetition; give only \
-             the first append a producer, or set defaults = \"0.9\", which refuses such a request \
-             with ATOMIC_REPETITION"
-        );
     }
 
     fn submit_group(
@@ -127,14 +97,13 @@ impl Writer {
         let (mut needed, mut removable) = (shards(bucket, appends), Vec::new());
         let mut attempts = 0;
         let mut may_free_memory = true;
-        let refuses_partial_repetitions = self.refuses_partial_repetitions.load(Ordering::Relaxed);
         let submitted = loop {
             let mut locked = self.shards.lock(&needed);
             // Earlier groups may be applied, so this ends the request like an error of the log.
             if self.shards.check_bucket(|| Some(bucket.as_str())).is_err() {
                 break Err(Error::unavailable("", "the bucket is moving to another cluster").into());
             }
-            let now = Now { refuses_partial_repetitions, ..self.usage.now_for_appends() };
+            let now = self.usage.now_for_appends();
             let decide = |locked: &Locked<'_>| {
                 let counters =
                     self.usage.has_byte_limit().then(|| self.usage.counters(bucket.as_str()));

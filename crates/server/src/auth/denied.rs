@@ -119,6 +119,7 @@ impl ForbiddenReason {
 
 /// The sources of scopes that give a JWT nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "a token can have any of these gaps")]
 pub(crate) struct TokenGaps {
     /// Its claims do not fit a template of `--jwt-scope`.
     pub(super) has_unfit_scope: bool,
@@ -126,6 +127,8 @@ pub(crate) struct TokenGaps {
     pub(super) has_unfit_stream: bool,
     /// Its own claim is ignored, since it has too many scopes.
     pub(super) has_many_scopes: bool,
+    /// It has scopes of its own, but no claim is trusted with them.
+    pub(super) has_ignored_scopes: bool,
     /// What is wrong with its scope stream in the bucket of the request.
     pub(super) scope_stream: Option<NoScopeList>,
 }
@@ -150,6 +153,10 @@ impl TokenGaps {
             "Its claim scope or scp, or that of --jwt-scope-claim, is ignored, because it has more \
              than 64 scopes.",
         );
+        let ignored_scopes = self.has_ignored_scopes.then_some(
+            "The scopes in its claim scope or scp are ignored, because --jwt-scope-claim does not \
+             name that claim.",
+        );
         let scope_stream = self.scope_stream.map(|gap| match gap {
             NoScopeList::Missing => "Its scope stream is missing or empty, so it grants nothing.",
             NoScopeList::Malformed => {
@@ -160,7 +167,7 @@ impl TokenGaps {
                 "The last message of its scope stream is larger than 256 KiB, so it grants nothing."
             }
         });
-        [unfit_scope, unfit_stream, many_scopes, scope_stream].into_iter().flatten()
+        [unfit_scope, unfit_stream, many_scopes, ignored_scopes, scope_stream].into_iter().flatten()
     }
 }
 

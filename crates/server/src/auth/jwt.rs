@@ -14,7 +14,7 @@ mod source;
 mod watcher;
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::{Arc, Once, mpsc};
 
 use headwater_core::access::{KeyHash, is_over};
 use headwater_core::ids::{StreamName, WallTime};
@@ -48,6 +48,8 @@ pub(crate) struct Jwt {
     keys: RwLock<Vec<VerificationKey>>,
     /// Whether the newest set had no usable key.
     is_unusable: AtomicBool,
+    /// The log mentions the first token whose own scopes are ignored.
+    ignored_scopes: Once,
     /// Tokens that were verified with the current keys.
     checked: Mutex<TokenCache>,
     /// Requests to fetch the JWK set at once.
@@ -102,7 +104,15 @@ impl Jwt {
         token_cache_bytes: u64,
     ) -> Self {
         let checked = Mutex::new(TokenCache::new(token_cache_bytes));
-        Self { rules, keys: RwLock::default(), is_unusable: false.into(), checked, asks, revoked }
+        Self {
+            rules,
+            keys: RwLock::default(),
+            is_unusable: false.into(),
+            ignored_scopes: Once::new(),
+            checked,
+            asks,
+            revoked,
+        }
     }
 
     /// Makes the [`Watcher`] look for a key, unless the set is fresh. Returns false if the set
@@ -170,6 +180,14 @@ impl Jwt {
             dangerous::insecure_decode_claims(token).map_err(|_no_object| INVALID)?;
         let Grant { scopes, scope_streams, gaps, issued_at, ends_at } =
             claims.check(&self.rules, wall).map_err(refusal)?;
+        if gaps.has_ignored_scopes {
+            self.ignored_scopes.call_once(|| {
+                tracing::warn!(
+                    "a JWT has scopes in its claim scope or scp, which are ignored; if users \
+                     cannot choose the value of that claim, name it in --jwt-scope-claim"
+                );
+            });
+        }
         let made_at = issued_at.map(|second| WallTime(second.0.saturating_add(999)));
         let sub = claims.get("sub");
         let subject_text = sub.map(subject_text);

@@ -72,7 +72,7 @@ const LIMIT_BYTES_A_WAITING_WITH_TLS: u64 = 512 << 10;
 /// file from `config show` names every default. Any other value is used as it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemoryPlan {
-    /// The smaller of `--memory` and the limit of the container.
+    /// The smallest of the limits of the container, and `--memory` or else the machine's memory.
     pub limit: Option<u64>,
     /// The memory for streams. Without `--memory`, it is larger, and changes while the server runs.
     pub stream_quota: Option<MemoryQuota>,
@@ -102,21 +102,9 @@ impl MemoryPlan {
         Self::within(config, SystemLimits::read(platform::current().memory_limit()))
     }
 
-    /// The sizes that refuse no request may follow a lower limit than the others.
     fn within(config: &Config, limits: SystemLimits) -> Self {
         let machine = limits.machine.filter(|_| config.memory_limit.is_none());
-        let limits = SystemLimits { machine, ..limits };
-        let refusing = Self::new(config, limits.for_refusals(config));
-        let lowest = Self::new(config, limits.for_warnings(config));
-        Self {
-            limit: refusing.limit,
-            // `container::update_quota` decides whether the second one is enforced.
-            stream_quota: refusing.stream_quota.or(lowest.stream_quota),
-            body_bytes: refusing.body_bytes,
-            response_bytes: refusing.response_bytes,
-            waiting_connections: refusing.waiting_connections,
-            ..lowest
-        }
+        Self::new(config, SystemLimits { machine, ..limits }.lowest())
     }
 
     fn new(config: &Config, container_limit: Option<u64>) -> Self {
@@ -328,20 +316,8 @@ mod tests {
     }
 
     #[test]
-    fn memory_high_lowers_buffers_but_no_size_that_refuses_requests() {
-        let limits = SystemLimits { container: None, high: Some(48 * MIB), machine: None };
-        let refusing = |plan: MemoryPlan| (plan.limit, plan.body_bytes, plan.response_bytes);
-        for config in [Config::default(), with_memory(512)] {
-            let plan = MemoryPlan::within(&config, limits);
-            assert_eq!(plan.buffers.tail_cache_bytes, 3 * MIB);
-            assert_eq!(refusing(plan), refusing(MemoryPlan::new(&config, None)));
-            assert_eq!(plan.stream_quota.map(|it| it.limit), config.memory_limit.or(limits.high));
-        }
-    }
-
-    #[test]
-    fn if_all_limits_count_the_lowest_is_like_that_of_a_container() {
-        let config = Config { counts_all_memory_limits: true, ..Config::default() };
+    fn the_lowest_limit_is_like_that_of_a_container() {
+        let config = Config::default();
         let machine = Some(512 * MIB);
         for high in [None, Some(48 * MIB)] {
             let plan = MemoryPlan::within(&config, SystemLimits { container: None, high, machine });

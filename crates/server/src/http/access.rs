@@ -2,20 +2,18 @@
 
 pub(crate) mod admission;
 pub(super) mod browser_hint;
-mod close;
 pub(super) mod cors;
 pub(super) mod limit;
 pub(crate) mod permission;
 pub(crate) mod rate;
 pub(crate) mod subscription;
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use headwater_core::access::KeyId;
 use headwater_core::ids::{BucketId, WallTime};
 use headwater_core::state::Now;
-use headwater_engine::{Engine, WarningLimit};
-use parking_lot::Mutex;
+use headwater_engine::Engine;
 
 use self::browser_hint::BrowserReaders;
 use crate::auth::{Auth, BadKeys};
@@ -59,7 +57,8 @@ pub(crate) struct Access {
     admission: Arc<AdmissionControl>,
     refusal_delay: Arc<RefusalDelay>,
     browser_readers: Arc<BrowserReaders>,
-    close_warnings: Arc<Mutex<WarningLimit>>,
+    /// The log names the first host that is refused.
+    refused_host: Arc<Once>,
     worker_metrics: Arc<WorkerMetrics>,
 }
 
@@ -90,18 +89,13 @@ impl Access {
             )),
             refusal_delay: Arc::new(refusal_delay),
             browser_readers: Arc::default(),
-            close_warnings: Arc::default(),
+            refused_host: Arc::new(Once::new()),
             worker_metrics: Arc::clone(worker_metrics),
         })
     }
 
     pub(crate) fn for_worker(&self, worker_metrics: &Arc<WorkerMetrics>) -> Self {
         Self { worker_metrics: Arc::clone(worker_metrics), ..self.clone() }
-    }
-
-    /// Whether closing an existing stream needs the action `create` as well as `append`.
-    pub(crate) fn close_needs_create(&self) -> bool {
-        self.config.close_needs_create
     }
 
     pub(crate) fn auth(&self) -> Option<&Arc<Auth>> {

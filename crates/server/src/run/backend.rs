@@ -140,7 +140,6 @@ impl Starter {
         if let Some(jwt) = config.auth.as_ref().and_then(|rules| rules.jwt.as_ref()) {
             engine.usage.set_scope_streams(&jwt.scope_streams);
         }
-        engine.writer.set_refuses_partial_repetitions(config.refuses_partial_repetitions);
         container::update_quota(&engine, &config);
         let mut limits = config.limits.subscriptions;
         limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);
@@ -175,6 +174,7 @@ impl Starter {
             timeout: store.timeout,
             takeover_after: store.takeover_after,
             delete_after: store.delete_after,
+            inherits_delete_after: !store.is_delete_after_given,
             cache_bytes: store.cache_bytes,
             ..Settings::default()
         }

@@ -39,29 +39,23 @@ fn a_download_of_one_page_is_compressed() {
 }
 
 #[test]
-fn only_the_level_refuses_to_resume_after_the_beginning_is_discarded() {
-    for has_level in [true, false] {
-        let server = Headwater::with(|config| config.refuses_trimmed_resumes = has_level);
-        let ends = server.text_stream("/demo/s", &["ab", "cd", "ef"]);
-        let download = |range| get("/demo/s/download").header("Range", range);
-        let first = server.send(download("bytes=3-")).expect(200);
-        assert_eq!(first.text(), "abcdef");
+fn a_download_is_not_resumed_after_the_beginning_is_discarded() {
+    let server = Headwater::start();
+    let ends = server.text_stream("/demo/s", &["ab", "cd", "ef"]);
+    let download = |range| get("/demo/s/download").header("Range", range);
+    let first = server.send(download("bytes=3-")).expect(200);
+    assert_eq!(first.text(), "abcdef");
 
-        server.publish(&format!("/ds/demo/s/snapshot/{}", ends[0]), "a state");
-        for range in ["bytes=1-", "bytes=3-4", "bytes=4-", "bytes=99-"] {
-            let answer = server.send(download(range));
-            if has_level {
-                answer.problem(410, "OFFSET_TRIMMED").has(&[("stream-retained-offset", &ends[0])]);
-            } else {
-                assert_eq!(answer.expect(200).text(), "cdef");
-            }
-        }
-        let checked = download("bytes=3-").header("If-Range", first.need("etag"));
-        for request in [checked, download("bytes=0-"), get("/demo/s/download")] {
-            assert_eq!(server.send(request).expect(200).text(), "cdef");
-        }
-        server.send(head("/demo/s/download").header("Range", "bytes=3-")).expect(200);
+    server.publish(&format!("/ds/demo/s/snapshot/{}", ends[0]), "a state");
+    for range in ["bytes=1-", "bytes=3-4", "bytes=4-", "bytes=99-"] {
+        let answer = server.send(download(range));
+        answer.problem(410, "OFFSET_TRIMMED").has(&[("stream-retained-offset", &ends[0])]);
     }
+    let checked = download("bytes=3-").header("If-Range", first.need("etag"));
+    for request in [checked, download("bytes=0-"), get("/demo/s/download")] {
+        assert_eq!(server.send(request).expect(200).text(), "cdef");
+    }
+    server.send(head("/demo/s/download").header("Range", "bytes=3-")).expect(200);
 }
 
 #[test]

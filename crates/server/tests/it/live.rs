@@ -209,7 +209,7 @@ fn sse_sets_retry_and_a_reconnect_at_the_end_of_a_closed_stream_is_204() {
     let again = || get("/demo/s?offset=-1&live=sse").header("Last-Event-ID", offset(2));
     let mut sse = Sse::open_with(server.connect(), &again());
     sse.control();
-    assert!(sse.raw.starts_with(b"retry:1000\nid:"), "{:?}", String::from_utf8_lossy(&sse.raw));
+    assert!(sse.raw.starts_with(b"retry:1000\nevent:"), "{:?}", String::from_utf8_lossy(&sse.raw));
     drop(sse);
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
     let closed = [("stream-closed", "true"), ("stream-next-offset", &*offset(2))];

@@ -167,8 +167,8 @@ fn payment(payer: &str) -> Request {
 }
 
 #[test]
-fn with_the_level_a_partial_repetition_stores_nothing_even_after_a_restart() {
-    let mut server = Headwater::with(|config| config.refuses_partial_repetitions = true);
+fn a_partial_repetition_stores_nothing_even_after_a_restart() {
+    let mut server = Headwater::start();
     server.send(payment("first")).expect(200);
     for restart in RESTARTS {
         let refused = server.send(payment("second")).problem(409, "ATOMIC_REPETITION").value();

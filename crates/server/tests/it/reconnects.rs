@@ -119,8 +119,8 @@ fn the_parameter_last_event_id_resumes_the_change_feed() {
 }
 
 #[test]
-fn with_the_level_the_id_is_the_last_line_of_each_event() {
-    let server = Headwater::with(|config| config.sse_id_last = true);
+fn the_id_is_the_last_line_of_each_event() {
+    let server = Headwater::start();
     for (name, content_type, body, query) in [
         ("text", "text/plain", "a\nid:1\n", "offset=-1"),
         ("binary", "application/octet-stream", "a", "offset=-1"),

@@ -297,10 +297,10 @@ fn a_response_is_not_delayed_by_pipelined_bytes() {
     assert_eq!(live.answer_head().status, 200);
     assert_eq!(live.chunk().unwrap().unwrap(), b"retry:1000\n");
     let first = live.chunk().unwrap().unwrap();
-    assert!(first.ends_with(b"}\n\n") && holds(&first, "event: data\ndata:a\n\n"));
+    assert!(first.ends_with(b"\n\n") && holds(&first, "event: data\ndata:a\nid:"));
     server.append("/demo/s", "text/plain", "b");
     let second = live.chunk().unwrap().unwrap();
-    assert!(holds(&second, "event: data\ndata:b\n\n"));
+    assert!(holds(&second, "event: data\ndata:b\nid:"));
 }
 
 fn holds(bytes: &[u8], part: &str) -> bool {

@@ -80,8 +80,8 @@ fn control(mut input: Input<'_>) {
         next_record: flag(4).then_some(records[1]),
     };
     let mut out = BytesMut::new();
-    sse::control(&mut out, &metadata);
-    assert!(out.starts_with(format!("id:{next_offset}\nevent:").as_bytes()));
+    sse::Ids { end_record: None }.write(&mut out, &next_offset, |out| sse::control(out, &metadata));
+    assert!(out.ends_with(format!("}}\nid:{next_offset}\n\n").as_bytes()));
     let read = parse(&out);
     assert_eq!(read.len(), 1);
     assert_eq!(read[0].0, "control");

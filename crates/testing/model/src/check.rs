@@ -66,7 +66,7 @@ fn has_caught_up(body: &[u8]) -> bool {
     let Some(text) = text else { return false };
     let last = text.rsplit("\n\n").next().unwrap_or_default();
     let control =
-        last.split_once('\n').and_then(|(_id, event)| event.strip_prefix("event: control\ndata:"));
+        last.rsplit_once('\n').and_then(|(event, _id)| event.strip_prefix("event: control\ndata:"));
     let control = control.and_then(|json| serde_json::from_str::<Value>(json).ok());
     control.is_some_and(|it| it["upToDate"] == true || it["streamClosed"] == true)
 }
@@ -183,7 +183,7 @@ fn check_events(answer: &Answer, wanted: &[u8], control: &Value) -> Result<(), S
     let text = text.strip_prefix(RETRY).ok_or("the retry line is missing")?;
     for block in text.split_terminator("\n\n") {
         let mut lines = block.split('\n');
-        let id = lines.next().and_then(|line| line.strip_prefix("id:")).ok_or("no id")?;
+        let id = lines.next_back().and_then(|line| line.strip_prefix("id:")).ok_or("no id")?;
         let id = id.split_once(':').map_or(id, |(offset, _end_record)| offset);
         let event = lines.next().unwrap_or_default();
         let payload = lines.map(|line| {

@@ -81,9 +81,9 @@ pub enum InjectedFault {
     RepeatedEvent,
     /// Webhooks after the first are lost.
     LostWebhook,
-    /// The new part of a partly repeated atomic request is stored.
+    /// The appends of an atomic request with a producer are stored one by one.
     HalfStored,
-    /// An editor closes a stream in spite of the level.
+    /// An editor may close a stream.
     EditorCloses,
 }
 
@@ -138,10 +138,6 @@ impl InjectedFault {
         match self {
             Self::NoGrace => Settings { snapshot_grace_ms: 0, ..settings },
             Self::NoQuota => Settings { bucket_bytes: None, ..settings },
-            Self::HalfStored => Settings { refuses_partial_repetitions: false, ..settings },
-            Self::EditorCloses if settings.access == Access::CloseNeedsCreate => {
-                Settings { access: Access::AppendCloses, ..settings }
-            }
             _ => settings,
         }
     }
@@ -173,6 +169,10 @@ impl InjectedFault {
                     *at = json!("now");
                 }
             }),
+            Self::HalfStored if String::from_utf8_lossy(&ask.body).contains("\"producer\"") => {
+                edit(&mut ask.body, "/atomic", |is_atomic| *is_atomic = json!(false));
+            }
+            Self::EditorCloses if ask.header("stream-closed").is_some() => ask.is_of_editor = false,
             Self::NoSequence => without(&mut ask, "Stream-Seq"),
             Self::NoRecordMatch => without(&mut ask, "Stream-Record-Match"),
             Self::NoIfMatch => without(&mut ask, "If-Match"),

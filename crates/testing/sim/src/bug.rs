@@ -50,12 +50,11 @@ pub enum Bug {
     FeedOmitsDeletion,
     FeedResumesAtTheEnd,
     AtomicAppendSplit,
-    AtomicAppendHalfStored,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 41] = [
         Self::SyncDoesNothing,
         Self::DirectorySyncDoesNothing,
         Self::LengthNotSynced,
@@ -97,7 +96,6 @@ impl Bug {
         Self::FeedOmitsDeletion,
         Self::FeedResumesAtTheEnd,
         Self::AtomicAppendSplit,
-        Self::AtomicAppendHalfStored,
     ];
 
     /// Maximum number of seeds until it must be detected.

@@ -1,5 +1,4 @@
 {{- /* Renders nothing. Refuses values that the schema cannot explain well. */}}
-{{- include "headwater.addDefaults" . }}
 
 {{- $_ := required "set image: build deploy/Dockerfile and push it to your registry" .Values.image }}
 {{- $_ = required "set store.url, for example to s3://S3_BUCKET/PREFIX" .Values.store.url }}

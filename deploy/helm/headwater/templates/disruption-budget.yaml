@@ -1,4 +1,3 @@
-{{- include "headwater.addDefaults" . -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,3 @@
-{{- include "headwater.addDefaults" . -}}
 {{- if (.Values.networkPolicy).enabled -}}
 # Nodes and clients use the same port. Outgoing connections, as to the store, are not limited.
 apiVersion: networking.k8s.io/v1

@@ -1,4 +1,3 @@
-{{- include "headwater.addDefaults" . -}}
 {{- with .Values.rootKey.value }}
 ---
 apiVersion: v1

@@ -1,4 +1,3 @@
-{{- include "headwater.addDefaults" . -}}
 # For clients: the nodes that are ready.
 apiVersion: v1
 kind: Service

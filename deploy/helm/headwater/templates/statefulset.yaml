@@ -1,4 +1,3 @@
-{{- include "headwater.addDefaults" . -}}
 {{- $name := include "headwater.name" . }}
 {{- $labels := include "headwater.labels" . }}
 {{- $selector := include "headwater.selector" . }}

@@ -12,7 +12,7 @@ use self::program::{Program, receipts, set_up, until};
 
 #[test]
 fn a_command_is_booked_once_and_never_overdraws() -> Result<(), BoxError> {
-    let server = Server::temporary(["--defaults", "0.11", "--auth", "--bucket", "wallet"])?;
+    let server = Server::temporary(["--auth", "--bucket", "wallet"])?;
     let bucket = Headwater::new(server.url(), server.first_key()).bucket("wallet")?;
     let wallet = Program::start(server.url(), server.first_key().ok_or("no key")?)?;
 

@@ -20,7 +20,7 @@ pub type Reply = (u16, Value);
 
 /// A server, its bucket, and a key with only the rights that the service needs.
 pub fn set_up() -> Result<(Server, Bucket, String), BoxError> {
-    let server = Server::temporary(["--defaults", "0.11", "--auth", "--bucket", "wallet"])?;
+    let server = Server::temporary(["--auth", "--bucket", "wallet"])?;
     let client = Headwater::new(server.url(), server.first_key());
     let key = client.create_key(&[SCOPE], KeyOptions::default())?;
     Ok((server, client.bucket("wallet")?, key.token))

@@ -1,12 +1,10 @@
 //! The flags that `dev` shares with `serve`, so that an application can be developed on the
 //! behaviour that it meets in production.
 //!
-//! They are taken from the declarations of `serve`, and become a [`ServeArgs`], which applies the
-//! level of `--defaults`. Their variables stay without effect: a shell may have them for `serve`,
-//! and they would change what existing scripts get from `dev`.
+//! They are taken from the declarations of `serve`, and become a [`ServeArgs`]. Their variables
+//! have no effect, because a shell may have them for `serve`.
 
 use std::env;
-use std::net::SocketAddr;
 
 use clap::builder::Resettable;
 use clap::parser::ValueSource;
@@ -16,7 +14,6 @@ use headwater_server::config::Config;
 use crate::config::{Setting, declared, flags_alone, settings, summary};
 use crate::failure::{Exit, Failure};
 use crate::settings::ServeArgs;
-use crate::settings::level::Change;
 
 const KEYS: [&str; 4] = ["defaults", "whole-reads", "state-offsets", "max-producers"];
 
@@ -25,36 +22,20 @@ const KEYS: [&str; 4] = ["defaults", "whole-reads", "state-offsets", "max-produc
 pub(super) struct ServeFlags(Vec<(String, String)>);
 
 impl ServeFlags {
-    /// What `serve` makes of these flags at this address, without variables and without a file.
-    pub(super) fn into_config(
-        self,
-        listen: SocketAddr,
-        public_url: Option<&str>,
-    ) -> Result<Config, Failure> {
-        let Self(mut given) = self;
-        given.push(("listen".to_owned(), listen.to_string()));
-        given.extend(public_url.map(|url| ("public-url".to_owned(), url.to_owned())));
-        let is_given = |wanted: &str| given.iter().any(|(key, _)| key == wanted);
-
-        let mut flags: Vec<_> =
-            given.iter().map(|(key, value)| format!("--{key}={value}")).collect();
-        let changes = parse(&flags)?.into_changes(is_given);
-        flags.extend(changes.iter().map(Change::to_string));
-        Ok(parse(&flags)?.into_config())
+    /// What `serve` makes of these flags, without variables and without a file.
+    pub(super) fn into_config(self) -> Result<Config, Failure> {
+        let flags = self.0.iter().map(|(key, value)| format!("--{key}={value}"));
+        let matches = flags_alone(declared()).try_get_matches_from(flags);
+        let args = matches.and_then(|matches| ServeArgs::from_arg_matches(&matches));
+        args.map(ServeArgs::into_config).map_err(|error| Failure::new(Exit::Usage, summary(&error)))
     }
-}
-
-fn parse(flags: &[String]) -> Result<ServeArgs, Failure> {
-    let matches = flags_alone(declared()).try_get_matches_from(flags);
-    let args = matches.and_then(|matches| ServeArgs::from_arg_matches(&matches));
-    args.map_err(|error| Failure::new(Exit::Usage, summary(&error)))
 }
 
 pub(super) fn warn_of_variables() {
     for setting in shared_settings() {
         let variable = setting.variable();
         let key = setting.key();
-        if env::var_os(variable).is_some() {
+        if env::var_os(variable).is_some() && key != "defaults" {
             tracing::warn!(
                 "dev ignores {variable}, and takes this setting only as the flag --{key}"
             );
@@ -84,7 +65,6 @@ impl FromArgMatches for ServeFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut flags = Vec::new();
         for setting in shared_settings() {
-            // A default that was passed on would count as explicit, and win over the level.
             if matches.value_source(setting.id()) != Some(ValueSource::CommandLine) {
                 continue;
             }

@@ -208,7 +208,7 @@ fn control_events_omit_unset_fields() {
         next_record: None,
     };
     let out = written(|out| control(out, &least));
-    let expected = "id:00000000000000000042\nevent: control\n\
+    let expected = "event: control\n\
         data:{\"streamNextOffset\":\"00000000000000000042\"}\n\n";
     assert_eq!(out, expected);
 
@@ -221,7 +221,7 @@ fn control_events_omit_unset_fields() {
         ..least
     };
     let out = written(|out| control(out, &most));
-    let expected = "id:00000000000000000042\nevent: control\n\
+    let expected = "event: control\n\
         data:{\"streamNextOffset\":\"00000000000000000042\",\
         \"streamCursor\":\"1000\",\"upToDate\":true,\"streamClosed\":true,\
         \"streamFirstRecord\":0,\"streamNextRecord\":7}\n\n";

@@ -484,9 +484,8 @@ impl Session {
         "ok".to_owned()
     }
 
-    /// Replaces the settings of the server. `defaults=0.9` is the level.
+    /// Replaces the settings of the server.
     fn settings(&mut self, words: &mut Words<'_>) -> String {
-        self.world.now.refuses_partial_repetitions = words.take("defaults") == Some("0.9");
         let limit = words.number("max-producers").map(|limit| limit.try_into().unwrap());
         self.world.now.producer_limit = limit.unwrap_or(PRODUCER_LIMIT_LOW);
         "ok".to_owned()

@@ -54,7 +54,7 @@ pub(crate) fn get(config: &Config, encoders: &Encoders, head: &Parts) -> Handler
     let path = head.uri.path();
     let file = FILES.iter().find(|(name, ..)| path.splitn(4, '/').nth(3) == Some(name));
     let (content_type, content) = file.map_or_else(
-        || ("text/html; charset=utf-8", page(config, path)),
+        || ("text/html; charset=utf-8", page(path)),
         |(_, content_type, content)| (*content_type, Bytes::from_static(content.as_bytes())),
     );
     let etag = format!("W/\"{}\"", &blake3::hash(&content).to_hex()[..16]);
@@ -81,12 +81,7 @@ pub(crate) fn get(config: &Config, encoders: &Encoders, head: &Parts) -> Handler
 }
 
 /// The page for a view. Its links are relative, so that it works behind a proxy with a prefix.
-/// It tells the script whether a close needs `create`, which the scopes do not show.
-fn page(config: &Config, path: &str) -> Bytes {
+fn page(path: &str) -> Bytes {
     let up = "../".repeat(path.matches('/').count().saturating_sub(2));
-    let page = PAGE.replace("\"./", &format!("\"{up}console/"));
-    if config.close_needs_create {
-        return page.replacen("<html", "<html data-close-needs-create", 1).into();
-    }
-    page.into()
+    PAGE.replace("\"./", &format!("\"{up}console/")).into()
 }

@@ -22,9 +22,8 @@ pub(crate) async fn get(
     stream_ref: StreamRef,
 ) -> HandlerResult {
     // `Range` applies to GET only (RFC 9110 §14.2).
-    let needs_beginning = app.config.refuses_trimmed_resumes
-        && head.method == Method::GET
-        && Fields::of(&head.headers).resumes_unchecked();
+    let needs_beginning =
+        head.method == Method::GET && Fields::of(&head.headers).resumes_unchecked();
     for _ in 0..ATTEMPTS_MAX {
         let metadata = stream_ref.check(engine.lookup_for_read(&stream_ref.name).await??)?;
         let oldest = metadata.boundary_of_retention();

@@ -116,7 +116,7 @@ pub(crate) async fn read(
         metadata,
         position,
         records_left: query.max_records,
-        ids: Ids { end_record, are_last: app.config.sse_id_last },
+        ids: Ids { end_record },
         view,
         text,
         seen: None,
@@ -557,7 +557,7 @@ impl LiveReader {
             first_record: json.then_some(self.metadata.first.0),
             next_record: json.then_some(next_record),
         };
-        self.ids.write(out, next_offset, |out| sse::control_without_id(out, &control));
+        self.ids.write(out, next_offset, |out| sse::control(out, &control));
         self.last_offset_sent = Some(self.next_offset());
         self.ended |= closed;
     }

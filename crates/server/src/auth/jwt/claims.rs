@@ -80,6 +80,7 @@ impl Claims {
             has_unfit_scope: granted.len() < rules.templates.len(),
             has_unfit_stream: scope_streams.len() < rules.scope_streams.len(),
             has_many_scopes,
+            has_ignored_scopes: rules.scope_claim == ScopeClaim::None && self.names_scopes(),
             scope_stream: None,
         };
         scopes.extend(granted);
@@ -108,6 +109,11 @@ impl Claims {
             return Err(BadClaim::NoScope);
         }
         Scopes::among(&own.concat().join(" ")).map_err(|_too_many| BadClaim::ManyScopes)
+    }
+
+    /// Whether a standard claim has a scope in the form of this server.
+    fn names_scopes(&self) -> bool {
+        self.own_scopes(&ScopeClaim::Standard).is_ok_and(|scopes| scopes != Scopes::default())
     }
 
     /// A claim that is not null.

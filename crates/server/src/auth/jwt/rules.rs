@@ -77,16 +77,23 @@ impl JwtRules {
         !self.templates.is_empty() || !self.scope_streams.is_empty()
     }
 
+    /// Refuses a file of CA certificates that this process cannot use.
+    pub(crate) fn check_ca(&self) -> Result<(), String> {
+        let roots = self.keys_ca.as_deref().map(trusted_roots).transpose();
+        roots.map(drop).map_err(|error| error.to_string())
+    }
+
     /// Refuses settings that cannot work, or that give one user the streams of another.
     pub(crate) fn check(&self, anonymous: &Scopes) -> Result<(), String> {
-        if let Some(file) = &self.keys_ca {
-            trusted_roots(file).map_err(|error| error.to_string())?;
-        }
         if self.templates.len() > SCOPES_MAX {
             return Err(format!("--jwt-scope can have at most {SCOPES_MAX} templates"));
         }
         self.check_scope_streams(anonymous)?;
-        self.warn_of_scope_claim();
+        if self.scope_claim == ScopeClaim::None && !self.has_templates() {
+            tracing::warn!(
+                "JWTs grant nothing, because --jwt-scope-claim is none and --jwt-scope is not set"
+            );
+        }
         for (at, one) in self.templates.iter().enumerate() {
             for other in &self.templates[at + 1..] {
                 match one.overlap(other) {
@@ -129,20 +136,5 @@ impl JwtRules {
             }
         }
         Ok(())
-    }
-
-    fn warn_of_scope_claim(&self) {
-        match self.scope_claim {
-            ScopeClaim::Standard if self.has_templates() => tracing::warn!(
-                "the claims scope and scp of a JWT grant access in addition to --jwt-scope, so a \
-                 user who can ask the identity provider for a scope such as BUCKET:read reaches \
-                 the streams of other users: set --jwt-scope-claim none, or name the claim that \
-                 you trust"
-            ),
-            ScopeClaim::None if !self.has_templates() => tracing::warn!(
-                "JWTs grant nothing, because --jwt-scope-claim is none and --jwt-scope is not set"
-            ),
-            _ => {}
-        }
     }
 }

@@ -6,8 +6,8 @@
 //! second, since an operator can resize a running container, and is raised if the process uses less
 //! memory than was estimated for the state.
 //!
-//! The point of the kill is only an estimate, and a server can run beyond it. So the quota refuses
-//! writes only with `--container-quota refuse`. Otherwise the server just warns.
+//! The point of the kill is only an estimate, and a server can run beyond it. So with
+//! `--container-quota warn`, the quota refuses nothing, and the server just warns.
 
 use std::time::Duration;
 
@@ -53,10 +53,8 @@ pub(crate) fn update_quota(engine: &Engine, config: &Config) {
 }
 
 fn quota_within(limits: SystemLimits, config: &Config, overestimate: u64) -> Option<MemoryQuota> {
-    let enforced = limits.for_refusals(config).filter(|_| config.enforces_container_quota);
-    let limit = enforced.or(limits.for_warnings(config))?;
-    let has_store = config.store.url().is_some();
-    Some(MemoryQuota { is_enforced: enforced.is_some(), ..quota(limit, has_store, overestimate) })
+    let quota = quota(limits.lowest()?, config.store.url().is_some(), overestimate);
+    Some(MemoryQuota { is_enforced: config.enforces_container_quota, ..quota })
 }
 
 /// Repeats [`update_quota`], since an operator can resize a container while it runs.
@@ -76,22 +74,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_high_and_the_machine_refuse_streams_only_if_all_limits_count() {
-        for (container, high, refuses, counts_all, expected) in [
-            (None, None, true, false, None),
-            (None, Some(1), true, false, Some((1, false))),
-            (Some(2), Some(1), false, false, Some((1, false))),
-            (Some(2), Some(1), true, false, Some((2, true))),
-            (Some(2), Some(1), true, true, Some((1, true))),
-            (None, None, true, true, Some((3, true))),
-            (None, None, false, true, Some((3, false))),
+    fn the_lowest_limit_refuses_streams_unless_the_server_only_warns() {
+        for (container, high, refuses, expected) in [
+            (None, None, true, Some((3, true))),
+            (Some(2), None, true, Some((2, true))),
+            (Some(2), Some(1), true, Some((1, true))),
+            (Some(2), Some(1), false, Some((1, false))),
         ] {
             let limits = SystemLimits { container, high, machine: Some(3) };
-            let config = Config {
-                enforces_container_quota: refuses,
-                counts_all_memory_limits: counts_all,
-                ..Config::default()
-            };
+            let config = Config { enforces_container_quota: refuses, ..Config::default() };
             let quota = quota_within(limits, &config, 0);
             assert_eq!(quota.map(|it| (it.limit, it.is_enforced)), expected, "{limits:?}");
         }

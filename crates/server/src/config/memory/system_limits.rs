@@ -2,8 +2,6 @@
 
 use headwater_os::platform;
 
-use crate::config::Config;
-
 /// The limits of this process, in bytes.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SystemLimits {
@@ -21,14 +19,7 @@ impl SystemLimits {
         Self { container, high: platform.memory_high(), machine }
     }
 
-    /// The lowest limit for which the server may refuse requests.
-    pub(super) fn for_refusals(self, config: &Config) -> Option<u64> {
-        let others = [self.high, self.machine].into_iter().flatten();
-        others.filter(|_| config.counts_all_memory_limits).chain(self.container).min()
-    }
-
-    /// The lowest limit for buffers and warnings.
-    pub(super) fn for_warnings(self, config: &Config) -> Option<u64> {
-        self.for_refusals(config).into_iter().chain(self.high).min()
+    pub(super) fn lowest(self) -> Option<u64> {
+        [self.container, self.high, self.machine].into_iter().flatten().min()
     }
 }

@@ -91,15 +91,25 @@ impl Access {
         // Browsers always send `Host`, so a request without it comes from another program.
         let host = head.headers.get(header::HOST).map(shown);
         if let Some(host) = host.filter(|host| !hosts.contains(host)) {
+            self.refused_host.call_once(|| {
+                tracing::warn!(
+                    "refused a request for the host {host:?}; if clients use this name, set \
+                     --public-url or --allowed-hosts; further refusals are not logged"
+                );
+            });
             let detail = format!(
                 "The server does not answer requests for {host:?}. --allowed-hosts names the hosts \
-                 that it answers for; for headwater dev it is --public-url."
+                 that it answers for: by default, localhost and the host of --public-url."
             );
             return Err(refused("HOST_NOT_ALLOWED", "Another host", detail));
         }
         let Some(origin) = origin_of(head).map(shown) else { return Ok(()) };
-        let bucket = bucket_of(target);
-        if self.is_own_page(&origin) || self.config.cors.names(bucket.as_ref(), &origin) {
+        // A proxy may have replaced the host of the server's own page. No page can set this header.
+        let is_same_origin = head.headers.get(SEC_FETCH_SITE).is_some_and(|it| it == "same-origin");
+        if is_same_origin
+            || self.is_own_page(&origin)
+            || self.config.cors.names(bucket_of(target).as_ref(), &origin)
+        {
             return Ok(());
         }
         let detail = format!(

@@ -31,7 +31,7 @@ impl Permissions<'_> {
         let to_write = unread(Action::Append, |_| true);
         self.read_for(to_write.or_else(|| unread(Action::Create, StreamAppend::may_create)))
             .await?;
-        self.read_for_close(unread(Action::Create, |it| it.append().close)).await?;
+        self.read_for(unread(Action::Create, |it| it.append().close)).await?;
 
         let mut denials = Vec::new();
         for (index, append) in request.appends.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! The permission to close an existing stream. A close cannot be undone, so from the level 0.11 of
-//! `--defaults` on, it needs `create` as well as `append`.
+//! The permission to close an existing stream. A close cannot be undone, so it needs `create` as
+//! well as `append`.
 //!
 //! The request alone decides, and not the state of its stream. So no other request can change the
 //! result, and a repeated close needs the same permissions as the first one.
@@ -14,26 +14,12 @@ use crate::http::Failure;
 impl Permissions<'_> {
     /// Checks a request that may append to the stream `name`, and closes it.
     pub(crate) async fn require_close(self, name: &StreamName) -> Result<(), Failure> {
-        self.read_for_close(self.unread_bucket(Action::Create, [name])).await?;
+        self.read_for(self.unread_bucket(Action::Create, [name])).await?;
         self.check_close(name)
     }
 
-    pub(super) async fn read_for_close(self, bucket: Option<&str>) -> Result<(), Failure> {
-        let read = self.read_for(bucket).await;
-        // Without the level, only a warning depends on the scope streams.
-        if self.access.close_needs_create() { read } else { Ok(()) }
-    }
-
     pub(super) fn check_close(self, name: &StreamName) -> Result<(), Failure> {
-        if self.access.close_needs_create() {
-            return self.check(Action::Create, Subject::Stream(name)).map_err(with_reason);
-        }
-        if let Some(sender) = self.sender
-            && !self.shows(Action::Create, name)
-        {
-            self.access.warn_of_close(sender, name);
-        }
-        Ok(())
+        self.check(Action::Create, Subject::Stream(name)).map_err(with_reason)
     }
 }
 

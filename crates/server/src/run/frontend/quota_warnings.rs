@@ -29,8 +29,7 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
             let consequence = if engine.usage.is_memory_quota_enforced() {
                 "creates will get MEMORY_FULL at the limit"
             } else {
-                "without `--container-quota refuse`, which `--defaults` sets, they \
-                 can grow until no node can start"
+                "with `--container-quota warn`, they can grow until no node can start"
             };
             tracing::warn!(
                 bytes,
@@ -78,7 +77,7 @@ pub(super) async fn watch_segments(engine: &Engine, segments_max: Option<usize>)
 /// Never returns. Connections and live readers can take more than `--memory` allows.
 pub(super) async fn watch_process(quota: Option<MemoryQuota>, is_strict: bool) {
     let Some(MemoryQuota { limit, .. }) = quota else { return std::future::pending().await };
-    let for_readers = if is_strict { "" } else { ", or set --strict-memory for live readers" };
+    let for_readers = if is_strict { "" } else { ", or turn on --strict-memory for live readers" };
     let platform = platform::current();
     let mut warning = Warning::at_percent(100);
     loop {

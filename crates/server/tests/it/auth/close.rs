@@ -1,4 +1,4 @@
-//! Who may close a stream, with the level 0.11 of `--defaults` and without it.
+//! Who may close a stream.
 
 use headwater_core::access::Scopes;
 use headwater_server::auth::Rules;
@@ -7,12 +7,9 @@ use serde_json::{Value, json};
 use super::{ROOT, bearer, rules, token};
 use crate::support::{Answer, Headwater, Request, SURFACES, get, head, post, put};
 
-fn server(has_level: bool) -> Headwater {
+fn server() -> Headwater {
     let anonymous = Scopes::parse("demo/open:append").unwrap();
-    Headwater::with(|config| {
-        config.auth = Some(Rules { anonymous, ..rules() });
-        config.close_needs_create = has_level;
-    })
+    Headwater::with(|config| config.auth = Some(Rules { anonymous, ..rules() }))
 }
 
 fn closing(request: Request) -> Request {
@@ -63,26 +60,24 @@ fn forms(prefix: &str, id: &str) -> Vec<Request> {
 }
 
 #[test]
-fn each_form_of_a_close_needs_create_and_append_only_at_the_level() {
-    for has_level in [true, false] {
-        let server = server(has_level);
-        let keys = ["read,append", "create", "create,append", "admin"].map(|actions| {
-            let may_close = actions != "create" && (actions != "read,append" || !has_level);
-            (token(&server, &[&format!("*:{actions}")]), may_close)
-        });
-        let mut ids = (0..).map(|number| format!("s{number}"));
-        for (prefix, _) in SURFACES {
-            for (key, may_close) in &keys {
-                for form in 0..forms(prefix, "").len() {
-                    let id = ids.next().unwrap();
-                    let path = format!("{prefix}/{id}");
-                    create(&server, &path);
-                    let answer = server.send(bearer(forms(prefix, &id).swap_remove(form), key));
-                    assert_eq!(is_closed(&server, &path), *may_close, "{form}: {}", answer.shown());
-                    if !may_close {
-                        assert_eq!(status(&answer), 403, "{path}, form {form}");
-                        assert_eq!(server.send(bearer(get(&path), ROOT)).text(), "[0]");
-                    }
+fn each_form_of_a_close_needs_create_and_append() {
+    let server = server();
+    let keys = ["read,append", "create", "create,append", "admin"].map(|actions| {
+        let may_close = actions != "create" && actions != "read,append";
+        (token(&server, &[&format!("*:{actions}")]), may_close)
+    });
+    let mut ids = (0..).map(|number| format!("s{number}"));
+    for (prefix, _) in SURFACES {
+        for (key, may_close) in &keys {
+            for form in 0..forms(prefix, "").len() {
+                let id = ids.next().unwrap();
+                let path = format!("{prefix}/{id}");
+                create(&server, &path);
+                let answer = server.send(bearer(forms(prefix, &id).swap_remove(form), key));
+                assert_eq!(is_closed(&server, &path), *may_close, "{form}: {}", answer.shown());
+                if !may_close {
+                    assert_eq!(status(&answer), 403, "{path}, form {form}");
+                    assert_eq!(server.send(bearer(get(&path), ROOT)).text(), "[0]");
                 }
             }
         }
@@ -91,7 +86,7 @@ fn each_form_of_a_close_needs_create_and_append_only_at_the_level() {
 
 #[test]
 fn a_refusal_says_why_and_other_appends_go_on() {
-    let server = server(true);
+    let server = server();
     let editor = token(&server, &["demo:read,append", "demo/own:create"]);
     let send = |request| server.send(bearer(request, &editor));
     for path in ["/demo/shared", "/demo/own"] {
@@ -117,7 +112,7 @@ fn a_refusal_says_why_and_other_appends_go_on() {
 
 #[test]
 fn no_other_request_closes_an_existing_stream() {
-    let server = server(true);
+    let server = server();
     create(&server, "/demo/open");
     let editor = token(&server, &["demo:read,append"]);
     let creating = json!([{ "stream": "open", "close": true, "create": true }]);
@@ -136,7 +131,7 @@ fn no_other_request_closes_an_existing_stream() {
 
 #[test]
 fn creating_a_closed_stream_needs_only_create() {
-    let server = server(true);
+    let server = server();
     let creator = token(&server, &["demo:create"]);
     for expected in [201, 200] {
         server.send(bearer(closing(put("/demo/new").json("1")), &creator)).expect(expected);
@@ -148,7 +143,7 @@ fn creating_a_closed_stream_needs_only_create() {
 
 #[test]
 fn a_repeated_close_needs_the_same_permissions_as_the_first() {
-    let server = server(true);
+    let server = server();
     create(&server, "/demo/s");
     let owner = token(&server, &["demo:create,append"]);
     let editor = token(&server, &["demo:append"]);

@@ -11,7 +11,7 @@ use crate::rng::Rng;
 /// Fills in the body of `POST /-/append`.
 pub(super) fn append(rng: &mut Rng<'_>, model: &Model, scope: &Scope, mut ask: Ask) -> Ask {
     let (mut appends, mut frames) = (Vec::new(), Vec::new());
-    let resends = model.settings.refuses_partial_repetitions && rng.one_in(2);
+    let resends = rng.one_in(4);
     for _ in 0..=rng.below(if resends { 2 } else { 3 }) {
         let key = scope.key(rng.pick(&STREAMS));
         let stream = model.streams.get(&key);

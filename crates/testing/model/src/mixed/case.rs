@@ -59,13 +59,8 @@ impl Case {
         let replies = [&[Done][..], &[Accepted], &[Failed, Done, Failed, Failed, Failed, Accepted]];
         let receivers = replies.map(Receiver::start);
         let scope = Scope { is_base: rng.one_in(5), urls: receivers.each_ref().map(Receiver::url) };
-        model.settings.refuses_partial_repetitions = rng.one_in(2);
         model.settings.producers = rng.one_in(3).then_some(1);
-        model.settings.access = match log_id % 5 {
-            0 => Access::AppendCloses,
-            1 | 2 => Access::CloseNeedsCreate,
-            _ => Access::Open,
-        };
+        model.settings.access = if log_id % 5 < 3 { Access::Keys } else { Access::Open };
         if workload == Workload::Keys {
             model.settings = Settings::default();
         }
@@ -105,9 +100,10 @@ impl Case {
     pub(super) fn send(&mut self, ask: &Ask, expect: &Expect) -> Result<Answer, String> {
         let open = || Connection::open(self.host.address()).map_err(|lost| format!("{lost:?}"));
         let mut connection = self.connection.take().map_or_else(open, Ok)?;
-        let mut sent =
-            self.fault.map_or_else(|| ask.request(), |fault| fault.request(ask).request());
-        let needs_key = self.model.settings.access != Access::Open && !ask.is_of_editor;
+        let changed = self.fault.map(|fault| fault.request(ask));
+        let changed = changed.as_ref().unwrap_or(ask);
+        let mut sent = changed.request();
+        let needs_key = self.model.settings.access != Access::Open && !changed.is_of_editor;
         if needs_key && ask.header("authorization").is_none() {
             sent = sent.header("Authorization", format!("Bearer {ROOT_KEY}"));
         }

@@ -61,18 +61,14 @@ impl Machine {
             producers_max: settings.producers,
             ..Quotas::default()
         });
-        engine.writer.set_refuses_partial_repetitions(settings.refuses_partial_repetitions);
         let subscriptions_max = settings.subscriptions;
         engine
             .subscriptions
             .start(SubscriptionLimits { subscriptions_max, ..SubscriptionLimits::default() });
         let editors = Scopes::parse("*:append").expect("a valid scope");
         let rules = Rules { root: RootKey::new(ROOT_KEY), anonymous: editors, ..Rules::default() };
-        let mut config = Config {
-            auth: (settings.access != Access::Open).then_some(rules),
-            close_needs_create: settings.access == Access::CloseNeedsCreate,
-            ..config()
-        };
+        let mut config =
+            Config { auth: (settings.access != Access::Open).then_some(rules), ..config() };
         config.webhooks.loopback = Some(true);
         let server = SteppedServer::start(&config, &engine).expect("a server starts");
         (engine, Some(server))

@@ -10,17 +10,14 @@ pub enum Access {
     #[default]
     Open,
     /// `--auth`, with `--anonymous '*:append'` for the editors.
-    AppendCloses,
-    /// The same with `--defaults 0.11`.
-    CloseNeedsCreate,
+    Keys,
 }
 
 impl Model {
     /// Checks the permissions of an append, which `creates` its stream if that is missing.
     pub(super) fn check_permissions(&mut self, append: &Ask, creates: bool) -> Result<(), Expect> {
         let closes = asks_to_close(append);
-        let is_guarded = closes && self.settings.access == Access::CloseNeedsCreate;
-        let is_refused = append.is_of_editor && (creates || is_guarded);
+        let is_refused = append.is_of_editor && (creates || closes);
         self.coverage.count("editor may not close", is_refused && !creates);
         if is_refused { Err(Expect::problem(401, "UNAUTHORIZED")) } else { Ok(()) }
     }

@@ -100,13 +100,11 @@ impl Model {
         let is_mixed = is_atomic
             && parts.iter().any(Part::is_dropped)
             && parts.iter().any(|part| part.has_changed);
-        let is_strict = self.settings.refuses_partial_repetitions;
-        let may_mix = if is_strict { is_resumption(&parts) } else { is_deduplicated(&parts) };
-        if is_mixed && !may_mix {
+        if is_mixed && !is_resumption(&parts) {
             self.coverage.count("half of an atomic append is refused", is_deduplicated(&parts));
             return Err(Expect::problem(409, "ATOMIC_REPETITION"));
         }
-        after.coverage.count("atomic append resumes", is_mixed && is_strict);
+        after.coverage.count("atomic append resumes", is_mixed);
         *self = after;
         self.coverage.count("atomic append is stored", is_atomic);
         Ok(Expect::json(200, json!({ "results": results })))

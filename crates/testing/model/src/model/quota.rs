@@ -25,8 +25,6 @@ pub struct Settings {
     /// The share of their memory that the streams take, in percent. Keys beyond 10,000 are only a
     /// small part of that.
     pub memory_percent: u64,
-    /// `--defaults 0.9`, for atomic requests.
-    pub refuses_partial_repetitions: bool,
     /// Which credentials a request needs.
     pub access: Access,
 }

@@ -126,7 +126,6 @@ impl Case {
         let host = Host::start_with(|config| {
             config.auth =
                 Some(Rules { root: RootKey::new(ROOT), jwt: Some(jwt), ..Rules::default() });
-            config.close_needs_create = true;
             config.sse_max_duration = Duration::from_hours(1);
         });
         let sign = |user| {

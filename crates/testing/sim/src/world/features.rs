@@ -12,7 +12,6 @@ use super::feed::Follower;
 use super::requests::Gate;
 use super::webhooks::Webhook;
 use super::workers::Worker;
-use crate::bug::Bug;
 use crate::model::{Action, Model};
 use crate::oracle::Check;
 
@@ -95,8 +94,6 @@ impl World {
     /// Passes the settings to a new engine.
     pub(super) fn start_features(&mut self) -> Check {
         let engine = self.engine();
-        let is_strict = self.tests_producers && self.bug != Some(Bug::AtomicAppendHalfStored);
-        engine.writer.set_refuses_partial_repetitions(is_strict);
         if self.tests_producers {
             // Streams often have more producers than the limit of the next run allows.
             self.history.live.quotas.producers_max = Some(*self.rng.pick(&[1, 2, 4]));

@@ -116,9 +116,6 @@ impl World {
         let Some(senders) = changes.iter().map(sender).collect::<Option<Vec<_>>>() else {
             return false;
         };
-        if !self.tests_producers {
-            return true;
-        }
         let before = &self.history.live;
         let resumes = senders.into_iter().all(|(name, id)| has_begun(before, elements, name, id));
         self.sometimes(if resumes {

@@ -108,7 +108,7 @@ fn requests(metrics: &Metrics) -> [Family; 2] {
     ]
 }
 
-fn appends(owner: &OwnerHandle, metrics: &Metrics) -> [Family; 8] {
+fn appends(owner: &OwnerHandle, metrics: &Metrics) -> [Family; 7] {
     [
         histogram("headwater_ack_duration_seconds", one(durations(metrics, |it| &it.ack)))
             .help("Time from accepting an append until it is durable."),
@@ -118,11 +118,6 @@ fn appends(owner: &OwnerHandle, metrics: &Metrics) -> [Family; 8] {
             .help("Messages stored by appends, without duplicates."),
         counter("headwater_producer_duplicates", count(metrics, |it| &it.producer_duplicates))
             .help("Retried appends of idempotent producers that were already stored."),
-        counter(
-            "headwater_atomic_partial_repetitions",
-            one(owner.engine.writer.partial_repetitions()),
-        )
-        .help("Atomic requests that were stored in part, because the rest were duplicates."),
         counter("headwater_producer_fenced", count(metrics, |it| &it.producer_fenced))
             .help("Appends refused because a newer epoch of the producer exists."),
         counter("headwater_producer_gaps", count(metrics, |it| &it.producer_gaps))

@@ -189,7 +189,7 @@ fn the_scopes_hold_only_in_the_bucket_of_their_stream_and_me_shows_them() {
 
 #[test]
 fn the_scopes_count_in_the_further_checks_of_a_request_that_the_token_itself_may_make() {
-    let site = Site::with(|config| config.close_needs_create = true);
+    let site = Site::new();
     let appender =
         site.sign(json!({ "sub": "ada", "scope": "demo/b:append,snapshot demo/a:read" }));
     let send = |request| site.server.send(bearer(request, &appender));

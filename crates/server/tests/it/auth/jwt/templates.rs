@@ -215,6 +215,16 @@ fn only_the_configured_claim_adds_scopes_to_the_templates() {
 }
 
 #[test]
+fn a_refusal_says_that_the_scopes_in_a_token_are_ignored() {
+    let site = Site::with(&[OWN_STREAMS], false, |jwt| jwt.scope_claim = ScopeClaim::None);
+    for (scope, is_explained) in [("openid demo/news:create", true), ("openid email", false)] {
+        let answer = site.send(&json!({ "sub": "ada", "scope": scope }), put("/demo/news"));
+        let refusal = answer.problem(403, "FORBIDDEN");
+        assert_eq!(refusal.text().contains("--jwt-scope-claim"), is_explained, "{scope}");
+    }
+}
+
+#[test]
 fn a_backdated_token_opens_only_a_bucket_that_existed_when_it_was_issued() {
     let before_bucket = now() - 1;
     let site = Site::with(&[OWN_STREAMS], false, |jwt| jwt.iat_offset = Duration::from_mins(5));
