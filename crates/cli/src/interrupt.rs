@@ -2,9 +2,10 @@
 
 use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{future, process, thread};
 
+use headwater_os::signals::FirstSignal;
 use headwater_os::stdio;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
@@ -61,8 +62,9 @@ pub(crate) fn set_exit_note(note: String) {
     *EXIT_NOTE.lock().unwrap_or_else(PoisonError::into_inner) = Some(note);
 }
 
-/// The first signal fails [`check`], and runs `on_first` on another thread. After it, SIGINT exits
-/// at once. The others do not, since `timeout` and a closing terminal send them twice.
+/// The first signal fails [`check`], and runs `on_first` on another thread. After it, a second
+/// Ctrl-C exits at once. Other signals do not, since `timeout` and a closing terminal send them
+/// twice.
 pub(crate) fn on_signal(on_first: impl Fn() + Send + Sync + 'static) -> Outcome {
     let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
     kinds.extend(hangup());
@@ -97,7 +99,11 @@ fn on_first_of(
     ending: Ending,
     on_first: impl Fn() + Send + Sync + 'static,
 ) -> Outcome {
+    let first = FirstSignal::default();
     listen(kinds, move |kind| {
+        if first.is_repeated_at(Instant::now()) {
+            return;
+        }
         if EXIT_CODE.load(Ordering::Relaxed) == 0 {
             EXIT_CODE.store(exit_code(kind), Ordering::Relaxed);
             on_first();

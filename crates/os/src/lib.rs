@@ -5,4 +5,5 @@ pub mod heap;
 pub mod log;
 pub mod platform;
 pub mod random;
+pub mod signals;
 pub mod stdio;

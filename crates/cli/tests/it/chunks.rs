@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::process::{Child, ChildStderr, Command, Stdio};
+use std::process::{Child, ChildStderr, Command, ExitStatus, Stdio};
 use std::thread;
 
 use headwater_plain_http::Received;
@@ -52,6 +52,16 @@ impl Job {
         self.stderr.read_to_string(&mut notes).expect("UTF-8");
         assert_eq!(self.append.wait().expect("it ends").code(), Some(code), "{notes}");
         notes
+    }
+
+    /// Sends SIGINT until it counts as a second Ctrl-C, which ends the command without a note.
+    pub(crate) fn interrupt_again(&mut self) -> ExitStatus {
+        eventually("the command ends", || {
+            signal(&self.append, "INT");
+            self.append.try_wait().expect("a child").is_some()
+        });
+        assert_eq!((&mut self.stderr).lines().count(), 0);
+        self.append.wait().expect("a child")
     }
 
     /// The exit code, while the input stays open.
@@ -324,8 +334,7 @@ fn a_deadline_or_a_second_ctrl_c_ends_the_command_although_its_input_stays_open(
     await_stored(&server, "a");
     signal(&twice.append, "INT");
     twice.await_note("interrupted");
-    signal(&twice.append, "INT");
-    assert_eq!(twice.await_exit(), Some(130));
+    assert_eq!(twice.interrupt_again().code(), Some(130));
 
     let mut once = Job::start(&server, &["--close"]);
     once.write(b"b\xc3");

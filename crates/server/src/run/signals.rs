@@ -1,7 +1,9 @@
 //! The signals that stop a server, and those that must not.
 
 use std::io;
+use std::time::Instant;
 
+use headwater_os::signals::FirstSignal;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
 
@@ -59,18 +61,25 @@ pub(crate) enum ShutdownKind {
 pub(crate) struct Signals {
     terminate: Signal,
     interrupt: Signal,
+    first: FirstSignal,
 }
 
 impl Signals {
     pub(super) fn new() -> io::Result<Self> {
         let (terminate, interrupt) = (SignalKind::terminate(), SignalKind::interrupt());
-        Ok(Self { terminate: signal(terminate)?, interrupt: signal(interrupt)? })
+        let first = FirstSignal::default();
+        Ok(Self { terminate: signal(terminate)?, interrupt: signal(interrupt)?, first })
     }
 
     async fn next(&mut self) -> ShutdownKind {
-        tokio::select! {
-            _ = self.terminate.recv() => ShutdownKind::Delayed,
-            _ = self.interrupt.recv() => ShutdownKind::Immediate,
+        loop {
+            let kind = tokio::select! {
+                _ = self.terminate.recv() => ShutdownKind::Delayed,
+                _ = self.interrupt.recv() => ShutdownKind::Immediate,
+            };
+            if !self.first.is_repeated_at(Instant::now()) {
+                return kind;
+            }
         }
     }
 }
