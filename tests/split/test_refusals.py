@@ -53,5 +53,7 @@ class Refusals(SplitTest):
         for _ in range(2):
             self.tool("backup", self.target, "of-new", says=f"cluster of {self.url}, ")
         self.tool("backup", self.url, "of-new", code=USAGE, says="another cluster")
-        done = self.tool("backup", self.url, "of-old", says=f"{self.target}, which has acme")
-        self.assertIn("of-old keeps no earlier backup of the moved buckets", done.stderr)
+        self.tool("backup", self.url, "of-old", code=USAGE, says="to a new directory")
+        self.assertIn("acme/orders", self.tool("inspect", "streams", "of-old").stdout)
+        for _ in range(2):
+            self.tool("backup", self.url, "of-rest", says=f"{self.target}, which has acme")

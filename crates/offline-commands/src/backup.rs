@@ -48,9 +48,9 @@ struct Unpublished {
 ///
 /// # Errors
 ///
-/// `Format` if `from` is no data directory or `to` contains something else. `Corrupt` if the
-/// manifest is damaged. `Locked` if another backup to the same place is running. `Full`, `Io`.
-/// `Unavailable` for a store.
+/// `Format` if `from` is no data directory or `to` contains something else, or a bucket that a
+/// split has moved since. `Corrupt` if the manifest is damaged. `Locked` if another backup to the
+/// same place is running. `Full`, `Io`. `Unavailable` for a store.
 pub fn backup(from: impl Into<Source>, to: &Path, but_damage: bool) -> Result<Saved, Error> {
     let from = from.into();
     from.check_target(to)?;
@@ -105,6 +105,10 @@ fn copy_directory(from: &Path, to: &Path, damaged: BTreeSet<String>) -> Result<U
         capture.copy_to(&out, |state| Ok(snapshots(state)?.into_keys().collect()))?;
     let view = backup.view(Arc::clone(&out))?;
     let report = verify_disk(&view)?;
+    // The placement of a directory in use is known only from its copy.
+    if let Some(placement) = report.streams.placement() {
+        split::keep_backup_of_moved(placement, &out)?;
+    }
     Ok(Unpublished { out, backup, view, copied, report })
 }
 
@@ -136,6 +140,7 @@ fn copy_store(
     let source = &store.view;
     let out: Arc<dyn Disk> = Arc::new(OsDisk::open(to)?);
     refuse_other_cluster(source, &*out)?;
+    split::keep_backup_of_moved(&*split::placement_unless_damaged(store)?, &out)?;
     let mut writer = BackupWriter::begin(&*source.disk(), &*out)?.replacing(damaged);
     let mut paths = store.paths()?;
     paths.retain(|path| !writer.reuse(&source.unique_path(path)));

@@ -28,7 +28,8 @@ pub(crate) struct BackupArgs {
     /// The URL of a store, or a data directory [default: --data-dir].
     source: Option<PathBuf>,
 
-    /// Target directory: missing, empty, or an earlier backup of the same data directory.
+    /// Target directory: missing, empty, or an earlier backup of the same data directory that has
+    /// no bucket which a split has moved since.
     out: PathBuf,
 
     /// Finish the backup despite damaged data, if a server could start on it. Damaged parts are
@@ -94,11 +95,6 @@ pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
         say(format_args!("warning: the earlier backup in {out} had damaged files: {files}"));
     }
     name_other_clusters(&saved.report.streams);
-    let placement = saved.report.streams.placement();
-    if saved.published && placement.is_some_and(|placement| !placement.moved.is_empty()) {
-        let out = args.out.display();
-        say(format_args!("warning: {out} keeps no earlier backup of the moved buckets"));
-    }
     verify::findings(&saved.report, args.json)?;
     let mut fields = copied(&saved.copied);
     fields.push(("streams", saved.report.streams.of_clients().count().into()));

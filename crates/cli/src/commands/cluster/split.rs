@@ -87,20 +87,17 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         let fields = [("target", json!(target)), ("cancelled", json!(cancelled))];
         return screen.record(&fields, args.common.json);
     }
-    let mut body =
-        json!({ "target": target, "buckets": args.bucket, "duplicate_keys": args.duplicate_keys });
-    // A server of version 0.5.0 refuses this member.
-    if args.allow_weaker_access {
-        body["allow_weaker_access"] = true.into();
-    }
+    let body = json!({
+        "target": target,
+        "buckets": args.bucket,
+        "duplicate_keys": args.duplicate_keys,
+        "allow_weaker_access": args.allow_weaker_access,
+    });
     let post =
         |path| client.call(Method::POST, path, "split").send_json(Some(body.clone()))?.json();
     if args.dry_run {
         let plan = post("/-/split/plan")?;
         print_notes(&plan);
-        if plan["notes"].is_null() {
-            say("note: this server is too old to compare the access settings of the new nodes");
-        }
         if plan["shared_keys"] != json!([]) && !args.duplicate_keys {
             say("the shared keys stop the split: replace them, or use --duplicate-keys");
         }
@@ -121,8 +118,8 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         return Err(Failure::new(Exit::Conflict, "the split was cancelled"));
     }
     say(format_args!(
-        "hint: back up {target} to a directory of its own now, since the next backup of {} drops \
-         the moved buckets",
+        "hint: back up {target} to a directory of its own now, and continue the backups of {} in a \
+         new directory",
         cell(&source)
     ));
     let fields = [("source", source), ("target", json!(target)), ("buckets", json!(args.bucket))];
