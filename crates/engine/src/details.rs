@@ -1,6 +1,7 @@
 //! What a stream has besides its metadata: forks, producers and live readers, and the times of its
 //! messages.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use headwater_core::ids::{Offset, Record, StreamId, StreamName, WallTime};
@@ -52,7 +53,13 @@ impl Engine {
         }))
     }
 
-    /// The first `limit` direct forks of an incarnation whose ids follow `after`.
+    /// The incarnation that has this name, even a deleted or expired one, if it has forks.
+    pub fn with_forks(&self, name: &StreamName) -> Option<StreamId> {
+        self.shards.get(name.shard()).state.find(name).filter(|it| it.has_forks()).map(|it| it.id)
+    }
+
+    /// The first `limit` direct forks of an incarnation whose ids follow `after`. For one that is
+    /// deleted or has expired, they are the live forks that keep its name.
     pub fn forks(
         &self,
         id: StreamId,
@@ -60,9 +67,9 @@ impl Engine {
         limit: usize,
     ) -> DurableResult<Vec<Relative>> {
         let forks = self.with_live(id, |it| it.forks_after(after).take(limit).collect::<Vec<_>>());
-        let forks = forks
-            .map(|forks| forks.into_iter().map(|(id, offset)| self.relative(id, offset)).collect());
-        self.log.after_whole_log(forks)
+        let forks = forks.unwrap_or_else(|_gone| self.forks_of_deleted(id, after, limit));
+        let forks = forks.into_iter().map(|(id, offset)| self.relative(id, offset));
+        self.log.after_whole_log(Ok(forks.collect()))
     }
 
     /// The first `limit` producers of an incarnation whose ids begin with `prefix` and follow
@@ -98,6 +105,30 @@ impl Engine {
     /// See [`Stream::discarded_until`].
     pub fn discarded_until(&self, id: StreamId) -> Option<WallTime> {
         self.with_live(id, Stream::discarded_until).ok()?
+    }
+
+    /// A deleted fork keeps the name too, so its own forks stand in its place.
+    fn forks_of_deleted(
+        &self,
+        id: StreamId,
+        after: Option<StreamId>,
+        limit: usize,
+    ) -> Vec<(StreamId, Offset)> {
+        let now = self.now();
+        let (mut open, mut found) = (vec![(id, Offset(u64::MAX))], BTreeMap::new());
+        while let Some((id, shared)) = open.pop() {
+            let shard = self.shards.get(id.shard());
+            let Some(stream) = shard.state.stream(id) else { continue };
+            if stream.check_live(now).is_err() {
+                open.extend(stream.forks_after(None).map(|(fork, end)| (fork, end.min(shared))));
+            } else if Some(id) > after {
+                found.insert(id, shared);
+            }
+            if found.len() > limit {
+                found.pop_last();
+            }
+        }
+        found.into_iter().collect()
     }
 
     fn relative(&self, id: StreamId, offset: Offset) -> Relative {

@@ -10,6 +10,8 @@ use crate::output::screen::Screen;
 use crate::output::table::{Column, Kind, Table};
 
 /// List the forks of a stream, and the offsets at which they branch off.
+///
+/// For a deleted or expired stream, lists the forks that keep its name in use.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

@@ -77,6 +77,10 @@ fn next_command(code: &str, subject: &Subject) -> Option<String> {
             "`headwater create {stream}` creates it; `headwater ls {bucket}` lists what is there"
         ),
         "STREAM_EXISTS" => format!("`headwater head {stream}` shows how it was created"),
+        "STREAM_DELETED" | "STREAM_HELD" => format!(
+            "`headwater forks {stream}` lists its forks; the name is free again once they are \
+             deleted"
+        ),
         "STREAM_CLOSED" => format!("`headwater fork {stream} NEW` continues it under another name"),
         "OFFSET_TRIMMED" => {
             format!(
@@ -118,7 +122,7 @@ fn next_command(code: &str, subject: &Subject) -> Option<String> {
 fn advice(code: &str) -> Option<&'static str> {
     let hint = match code {
         "INVALID_BUCKET_ID" => "a bucket name has 4 to 64 characters of a-z, 0-9, _ and -",
-        "STREAM_DELETED" | "STREAM_HELD" | "FORK_SOURCE_DELETED" => {
+        "FORK_SOURCE_DELETED" => {
             "the name is free again once the last fork of that stream is deleted"
         }
         "STREAM_REPLACED" => REPLACED,
@@ -126,9 +130,7 @@ fn advice(code: &str) -> Option<&'static str> {
         "SUBSCRIPTION_PAUSED" => {
             "`headwater subscription resume` resumes it, unless the server runs with --paused"
         }
-        "METHOD_NOT_ALLOWED" | "NOT_FOUND" => {
-            "check --url; the server may also be too old for this"
-        }
+        "METHOD_NOT_ALLOWED" | "NOT_FOUND" => "check --url, and that it leads to Headwater",
         "CONTENT_TYPE_MISMATCH" => "`headwater head` shows the content type of a stream",
         "RECORDS_NEED_JSON" => "only application/json streams have records; others have offsets",
         "PRODUCER_FENCED" => {

@@ -30,6 +30,18 @@ fn a_stream_shows_its_forks_producers_boundaries_and_size() {
 }
 
 #[test]
+fn the_error_for_a_held_name_leads_to_the_forks_that_hold_it() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &["--bucket", "demo"]);
+    server.create_json("demo/a", "[1]");
+    server.run(&["fork", "demo/a", "demo/b"]).ok();
+    server.run(&["delete", "demo/a"]).ok();
+    let error = server.run(&["create", "demo/a"]).fails_with(4);
+    assert!(error.contains("`headwater forks demo/a`"), "{error}");
+    assert_eq!(server.json(&["forks", "demo/a"])["path"], "/demo/b");
+}
+
+#[test]
 fn whoami_shows_the_scopes_of_the_credential() {
     let directory = Directory::new();
     let (server, admin) = Server::with_auth(&directory);

@@ -81,6 +81,32 @@ fn forks_are_paged_without_the_deleted_ones() {
 }
 
 #[test]
+fn a_deleted_stream_lists_the_live_forks_that_keep_its_name() {
+    let server = Headwater::start();
+    server.text_stream("/demo/a", &["one", "two"]);
+    fork(&server, "/demo/direct", 6);
+    fork(&server, "/demo/between", 3);
+    server.append("/demo/between", "text/plain", "more");
+    for (path, source) in [("/demo/indirect", "/demo/between"), ("/demo/other", "/demo/direct")] {
+        server.send(put(path).header("Stream-Forked-From", source)).expect(201);
+    }
+    for gone in ["/demo/between", "/demo/a"] {
+        server.send(delete(gone)).expect(204);
+    }
+    let first = shown(&server, "/demo/a/forks?limit=1");
+    let after = first["next_cursor"].as_str().unwrap();
+    let second = shown(&server, &format!("/demo/a/forks?limit=1&after={after}"));
+    assert_eq!(second["has_more"], false);
+    let mut found = [&first, &second].map(|page| {
+        format!("{} {}", page["forks"][0]["path"].as_str().unwrap(), page["forks"][0]["offset"])
+    });
+    found.sort();
+    assert_eq!(found, ["/demo/direct 6", "/demo/indirect 3"]);
+    server.send(get("/demo/a/info")).problem(410, "STREAM_DELETED");
+    server.send(get("/demo/none/forks")).problem(404, "STREAM_NOT_FOUND");
+}
+
+#[test]
 fn forks_and_sources_are_named_only_to_credentials_that_may_read_them() {
     let server = auth::server();
     auth::stream(&server, "/demo/a");

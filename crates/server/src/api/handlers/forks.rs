@@ -1,28 +1,34 @@
-//! `GET {stream}/forks`: the direct forks of a stream (`protocol.md` §27).
+//! `GET {stream}/forks`: the forks of a stream (`protocol.md` §27).
 
 use headwater_core::ids::StreamId;
+use headwater_core::refusal::Refusal;
 use headwater_core::wire::query::ListingQuery;
 use headwater_engine::Relative;
 use http::request::Parts;
 use serde_json::json;
 
 use crate::api::App;
-use crate::http::{HandlerResult, StreamRef};
+use crate::http::{Failure, HandlerResult, StreamRef};
 use crate::node::OwnerHandle;
 
 /// A page leaves out the forks that are deleted, or that the credential may not read. It can
-/// therefore be short.
+/// therefore be short. A deleted or expired stream lists the forks that keep its name.
 pub(crate) async fn list(
     owner: &OwnerHandle,
     app: &App,
     head: &Parts,
     stream_ref: StreamRef,
 ) -> HandlerResult {
-    let stream = owner.handle.requested_stream(&stream_ref).await?;
+    let stream = match owner.handle.requested_stream(&stream_ref).await {
+        Err(gone @ Failure::Refused(Refusal::StreamDeleted | Refusal::StreamNotFound)) => {
+            owner.engine.with_forks(&stream_ref.name).ok_or(gone)?
+        }
+        stream => stream?.id,
+    };
     let query = ListingQuery::parse(head.uri.query())?;
-    let after = query.cursor(|text| parse_cursor(text, owner.handle.salt()))?;
+    let after = query.cursor(parse_cursor)?;
     let limit = query.limit as usize;
-    let mut forks = owner.engine.forks(stream.id, after, limit + 1).wait().await??;
+    let mut forks = owner.engine.forks(stream, after, limit + 1).wait().await??;
     let has_more = forks.len() > limit;
     forks.truncate(limit);
     let names: Vec<_> = forks.iter().filter_map(|fork| fork.name.as_ref()).collect();
@@ -39,11 +45,10 @@ pub(crate) async fn list(
         "next_cursor": forks.last().filter(|_| has_more).map(|it| format!("f-{:x}", it.id.0)),
         "has_more": has_more,
     });
-    Ok(owner.handle.json_about(stream.id, &page))
+    Ok(owner.handle.json_about(stream, &page))
 }
 
-/// A cursor is the id of a fork, which a restore keeps. Older versions mixed it with the salt.
-fn parse_cursor(text: &str, salt: u64) -> Option<StreamId> {
-    let (hex, salt) = text.strip_prefix("f-").map_or((text, salt), |id| (id, 0));
-    Some(StreamId(u64::from_str_radix(hex, 16).ok()? ^ salt))
+/// A cursor is the id of a fork, which a restore keeps.
+fn parse_cursor(text: &str) -> Option<StreamId> {
+    u64::from_str_radix(text.strip_prefix("f-")?, 16).ok().map(StreamId)
 }
