@@ -1,21 +1,23 @@
 //! Reads input from the command line or stdin, as a whole, by lines, or as it arrives.
 
 mod buffer;
+pub(crate) mod charset;
 mod mistakes;
 mod read_ahead;
 
+use std::borrow::Cow;
 use std::fs::{File, FileType};
 use std::io::{self, Cursor, IsTerminal as _, Read, Seek as _, SeekFrom};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
-use std::time::Duration;
 
 use headwater_os::stdio;
 
 pub(crate) use self::buffer::Buffer;
-pub(crate) use self::mistakes::warn_if_mistyped;
+pub(crate) use self::mistakes::check_argument;
 pub(crate) use self::read_ahead::{InputControl, ReadAhead};
 use crate::failure::{Exit, Failure, Outcome};
+use crate::json;
 use crate::output::screen::say;
 
 /// Maximum line, and maximum input of a single append. Far above the server's default limits; it
@@ -34,6 +36,28 @@ pub(crate) fn whole(data: Option<&str>) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
+/// The body that stores all of the input in a stream of `content_type`. `what` completes
+/// "cannot …".
+pub(crate) fn body<'a>(
+    input: &'a [u8],
+    content_type: &str,
+    keep_arrays: bool,
+    what: &str,
+) -> Result<Cow<'a, [u8]>, Failure> {
+    charset::check_beginning(input, content_type, what)?;
+    if !json::is_json(content_type) {
+        return Ok(input.into());
+    }
+    let text = json::without_mark(input);
+    json::body(text, keep_arrays).map_err(|json::BadValue { line, error }| {
+        let what = format!("cannot {what}: the value that begins in line {line} is not JSON");
+        if error.is_eof() {
+            return Failure::new(Exit::Failed, what).causes(["the input ends inside of it"]);
+        }
+        Failure::because(Exit::Failed, what, &error)
+    })
+}
+
 /// Returns the lines of `data`, or of stdin if it is absent or `-`.
 pub(crate) fn lines(data: Option<&str>) -> Lines<ReadAhead> {
     Lines::new(ReadAhead::new(open(data)))
@@ -47,11 +71,6 @@ pub(crate) fn buffer(data: Option<&str>) -> Buffer {
 /// Whether the input is stdin, and another program writes it.
 pub(crate) fn has_writer(data: Option<&str>) -> bool {
     data.is_none_or(|data| data == "-") && is_stdin_piped()
-}
-
-/// Whether the input is neither an argument nor a file.
-pub(crate) fn may_be_endless(data: Option<&str>) -> bool {
-    data.is_none_or(|data| data == "-") && !stdin_type().is_ok_and(|kind| kind.is_file())
 }
 
 /// Whether stdin comes from another program. Some runtimes start their children with sockets.
@@ -115,11 +134,6 @@ impl<R: Read> Lines<R> {
 impl Lines<ReadAhead> {
     pub(crate) fn control(&self) -> InputControl {
         self.input.control()
-    }
-
-    /// Whether the input ends within `timeout`, without another line.
-    pub(crate) fn ends_within(&mut self, timeout: Duration) -> bool {
-        self.rest.is_empty() && self.input.ends_within(timeout)
     }
 }
 

@@ -55,19 +55,41 @@ pub(crate) fn messages(text: &[u8]) -> Result<Vec<&[u8]>, serde_json::Error> {
     Ok(elements.into_iter().map(|element| element.0.as_bytes()).collect())
 }
 
-/// The values in `text`, if it is nothing but JSON values, one after the other.
-pub(crate) fn values(text: &[u8]) -> Option<Vec<&[u8]>> {
-    let values = serde_json::Deserializer::from_slice(text).into_iter::<RawJson<&str>>();
-    values.map(|value| Some(value.ok()?.0.as_bytes())).collect()
+/// A value that is not JSON, after others that are.
+#[derive(Debug)]
+pub(crate) struct BadValue {
+    /// The line in which it begins.
+    pub(crate) line: usize,
+    pub(crate) error: serde_json::Error,
+}
+
+/// The JSON values that follow each other in `text`. There are none if the first one, or one in the
+/// first line, is not JSON.
+fn values(text: &[u8]) -> Result<Vec<&[u8]>, BadValue> {
+    let mut rest = serde_json::Deserializer::from_slice(text).into_iter::<RawJson<&str>>();
+    let (mut values, mut end) = (Vec::new(), 0);
+    while let Some(value) = rest.next() {
+        match value {
+            Ok(value) => values.push(value.0.as_bytes()),
+            Err(error) => {
+                let start = text.len() - text[end..].trim_ascii_start().len();
+                let line = 1 + memchr::memchr_iter(b'\n', &text[..start]).count();
+                let is_later = end > 0 && line > 1;
+                return if is_later { Err(BadValue { line, error }) } else { Ok(Vec::new()) };
+            }
+        }
+        end = rest.byte_offset();
+    }
+    Ok(values)
 }
 
 /// The body that appends the JSON values in `text`. Other text is returned as it is, so that the
-/// server says what is wrong with it.
-pub(crate) fn body(text: &[u8], keep_arrays: bool) -> Cow<'_, [u8]> {
-    let values = values(text).unwrap_or_default();
+/// server says what is wrong with it, unless the server would blame the second value.
+pub(crate) fn body(text: &[u8], keep_arrays: bool) -> Result<Cow<'_, [u8]>, BadValue> {
+    let values = values(text)?;
     let is_one_append = |value: &[u8]| !keep_arrays || !is_array(value);
     if values.len() <= 1 && values.iter().copied().all(is_one_append) {
-        return text.into();
+        return Ok(text.into());
     }
     let mut all = Vec::new();
     for value in values {
@@ -76,7 +98,7 @@ pub(crate) fn body(text: &[u8], keep_arrays: bool) -> Cow<'_, [u8]> {
             _ => all.push(value),
         }
     }
-    [&b"["[..], &all.join(&b','), b"]"].concat().into()
+    Ok([&b"["[..], &all.join(&b','), b"]"].concat().into())
 }
 
 /// Appends each element of the JSON array `text` to `out`, one per line.
@@ -174,11 +196,19 @@ mod tests {
             ("[1]", "[1]", "[[1]]"),
             ("[] 1", "[1]", "[[],1]"),
         ] {
-            assert_eq!(body(text.as_bytes(), false), split.as_bytes());
-            assert_eq!(body(text.as_bytes(), true), kept.as_bytes());
+            assert_eq!(body(text.as_bytes(), false).unwrap(), split.as_bytes());
+            assert_eq!(body(text.as_bytes(), true).unwrap(), kept.as_bytes());
         }
         for text in ["", " 1 ", "{} {\"a\":", "1],[2", "1,2", "1 x"] {
-            assert_eq!(body(text.as_bytes(), true), text.as_bytes());
+            assert_eq!(body(text.as_bytes(), true).unwrap(), text.as_bytes());
+        }
+    }
+
+    #[test]
+    fn a_bad_value_is_blamed_on_the_line_in_which_it_begins() {
+        for bad in ["{\"n\":", "{\"n\":\n{}\n{}\n", "NaN\n1", "\u{feff}{}", "{},\n{}", "1x"] {
+            let text = format!("{{\n}}\r\n\n[1]\n{bad}");
+            assert_eq!(body(text.as_bytes(), false).unwrap_err().line, 5, "{bad}");
         }
     }
 

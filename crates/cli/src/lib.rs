@@ -24,6 +24,7 @@ mod output;
 mod parallel;
 mod passwords;
 mod platform;
+mod rule;
 mod settings;
 mod source;
 mod text;

@@ -5,6 +5,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use headwater_server::units::{COUNTS, DURATIONS, SIZE_EXPECTED, SIZES};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 /// A number of bytes: `64MiB`, `512KiB`, `4096`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -53,6 +55,27 @@ impl fmt::Display for DurationArg {
         let milliseconds = u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX);
         DURATIONS.write(milliseconds, f)
     }
+}
+
+impl DurationArg {
+    /// With its unit spelled out, since `12m` can be mistaken for months.
+    pub(crate) fn in_words(self) -> String {
+        let text = self.to_string();
+        let number = text.trim_end_matches(char::is_alphabetic);
+        let unit = match &text[number.len()..] {
+            "d" => "day",
+            "h" => "hour",
+            "m" => "minute",
+            "s" => "second",
+            _ => "millisecond",
+        };
+        format!("{number} {unit}{}", if number == "1" { "" } else { "s" })
+    }
+}
+
+/// Whether `time` is in the form of RFC 3339, and not in the future.
+pub(crate) fn has_passed(time: &str) -> bool {
+    OffsetDateTime::parse(time, &Rfc3339).is_ok_and(|time| time <= OffsetDateTime::now_utc())
 }
 
 impl FromStr for Ttl {

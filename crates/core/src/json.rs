@@ -184,15 +184,22 @@ pub fn join(texts: &[&[u8]]) -> Result<Messages, JsonError> {
     Ok(messages.finish())
 }
 
+/// Whether `text` begins like UTF-16: with its byte order mark, or with two Latin characters.
+pub fn is_utf16(text: &[u8]) -> bool {
+    matches!(
+        text,
+        [0xff, 0xfe, ..]
+            | [0xfe, 0xff, ..]
+            | [0, 1..=u8::MAX, 0, 1..=u8::MAX, ..]
+            | [1..=u8::MAX, 0, 1..=u8::MAX, 0, ..]
+    )
+}
+
 /// Begins to read a text, and checks that it is UTF-8 without a byte order mark.
 fn begin(text: &[u8]) -> Result<Scan<'_>, JsonError> {
     let name = match text {
         [0xef, 0xbb, 0xbf, ..] => "a byte order mark (BOM) before the text",
-        // Every JSON text begins with an ASCII character.
-        [0xff, 0xfe, ..]
-        | [0xfe, 0xff, ..]
-        | [0, 1..=u8::MAX, 0, 1..=u8::MAX, ..]
-        | [1..=u8::MAX, 0, 1..=u8::MAX, 0, ..] => "UTF-16",
+        _ if is_utf16(text) => "UTF-16",
         _ => return Scan::new(text),
     };
     Err(JsonError::Encoding { name })

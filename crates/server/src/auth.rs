@@ -274,7 +274,7 @@ impl Auth {
     }
 
     /// The templates of `--jwt-scope-stream`.
-    fn scope_stream_templates(&self) -> &[ScopeStreamTemplate] {
+    pub(crate) fn scope_stream_templates(&self) -> &[ScopeStreamTemplate] {
         self.rules.jwt.as_ref().map_or(&[], |jwt| &jwt.scope_streams)
     }
 

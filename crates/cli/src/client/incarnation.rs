@@ -19,7 +19,7 @@ pub(crate) struct Pin {
     #[arg(skip)]
     from_header: IncarnationPin,
 
-    /// For servers that do not take the parameter `incarnation`.
+    /// For Ursula, which names incarnations, but refuses the parameter `incarnation`.
     #[arg(skip)]
     from_response: Arc<OnceLock<String>>,
 }
@@ -33,17 +33,20 @@ impl Pin {
         self.shared().get()
     }
 
-    /// The incarnation, even on older versions of Headwater, which ignore the parameter.
+    /// Whether the incarnation is from the command line.
+    pub(crate) fn is_given(&self) -> bool {
+        self.incarnation.is_some()
+    }
+
+    /// The incarnation, even if the requests do not name it.
     pub(crate) fn identity(&self) -> Option<&str> {
         self.incarnation().or(self.from_response.get().map(String::as_str))
     }
 
     /// Fails if the response is about another stream than the first one.
     pub(super) fn check_response(&self, headers: &HeaderMap, what: &str) -> Outcome {
-        let header = |name: &str| headers.get(name)?.to_str().ok();
-        let in_etag = || identity_in(header("etag")?, header("stream-next-offset")?);
-        let found = header("stream-incarnation").map(str::to_owned).or_else(in_etag);
-        let is_same = found.is_none_or(|it| *self.from_response.get_or_init(|| it.clone()) == it);
+        let found = headers.get("stream-incarnation").and_then(|value| value.to_str().ok());
+        let is_same = found.is_none_or(|it| self.from_response.get_or_init(|| it.to_owned()) == it);
         if is_same { Ok(()) } else { Err(replaced(what)) }
     }
 }
@@ -58,14 +61,4 @@ pub(crate) fn replaced(what: &str) -> Failure {
     Failure::new(Exit::Conflict, what)
         .causes(["the stream was replaced: another stream has its name now"])
         .hint(hint::REPLACED)
-}
-
-/// Headwater tags a page that ends at `end` with `"SALT-STREAM-START-END…"`, in hexadecimal. The
-/// first two parts are the incarnation.
-fn identity_in(etag: &str, end: &str) -> Option<String> {
-    let end: u64 = end.parse().ok().filter(|_| end.len() == 20)?;
-    let parts: Vec<&str> = etag.trim_start_matches("W/").trim_matches('"').split('-').collect();
-    let [salt, stream, start, last] = parts[..] else { return None };
-    let is_hex = [salt, stream, start].iter().all(|part| u64::from_str_radix(part, 16).is_ok());
-    (is_hex && last.starts_with(&format!("{end:x}"))).then(|| format!("{salt}-{stream}"))
 }

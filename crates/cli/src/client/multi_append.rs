@@ -70,7 +70,7 @@ impl<'a> AtomicAppend<'a> {
     }
 }
 
-/// Older versions lack it, and so do proxies that pass on only the paths of streams.
+/// Other servers lack it, and so do proxies that pass on only the paths of streams.
 fn lacks_route(failure: &Failure) -> bool {
     let is_unknown = failure.is_refusal() && matches!(failure.code(), None | Some("NOT_FOUND"));
     is_unknown || failure.is_foreign()

@@ -9,9 +9,10 @@ use http::{Method, StatusCode};
 use super::incarnation::Pin;
 use super::{Client, EARLIEST, Response};
 use crate::address::StreamAddress;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome, hint};
 use crate::json::{self, media_type};
 use crate::output::screen::{print, pump};
+use crate::text::printable;
 
 /// Content type with each message behind its length.
 pub(crate) const FRAMES: &str = "application/vnd.headwater.frames";
@@ -20,6 +21,8 @@ pub(crate) const NDJSON: &str = "application/x-ndjson";
 /// The value of `Accept` for a server that may lack frames.
 pub(crate) const FRAMES_OR_PLAIN: &str = "application/vnd.headwater.frames, */*;q=0.5";
 
+/// The page that a plain read asks for. Without a limit, it would have all of the stream.
+pub(crate) const PAGE_BYTES: u64 = 8 << 20;
 /// Maximum page that is kept in memory. A page exceeds the server's limit by at most one message.
 pub(crate) const PAGE_BYTES_MAX: u64 = 1 << 30;
 
@@ -64,22 +67,36 @@ struct Received {
 
 impl Pages<'_> {
     pub(crate) fn request(&self, query: &[(&str, &str)]) -> Result<Page, Failure> {
-        // Under `/v1/stream`, `--whole-reads` and `--state-offsets` change a plain read.
+        // Under `/v1/stream`, `--state-offsets` changes a plain read.
         let wants_frames = !self.as_lines && self.client.bucket(self.stream).is_none();
+        let has_pages = self.as_lines || query.iter().any(|(name, _)| *name == "live");
         let call = self
             .client
             .stream_call(Method::GET, self.stream, None, self.what)
             .pinned(self.pin)
             .header_if("accept", self.as_lines.then_some(NDJSON))
             .header_if("accept", wants_frames.then_some(FRAMES_OR_PLAIN));
-        let response =
-            query.iter().fold(call, |call, (name, value)| call.query(name, value)).send()?;
+        let call = query.iter().fold(call, |call, (name, value)| call.query(name, value));
+        let response = call.query_if("max_bytes", (!has_pages).then_some(PAGE_BYTES)).send()?;
         let is_framed = wants_frames && has_frames(&response);
         // Only Headwater and Ursula identify a stream, and the offsets of both count bytes.
         let counts_bytes = is_framed || self.pin.identity().is_some();
         let start = query.iter().find(|(name, _)| *name == "offset" && counts_bytes);
         let length = Length::of(&response, start.map(|(_, offset)| *offset));
         Ok(Page { response, is_framed, length })
+    }
+
+    /// Requests the page at a position from the command line. Only an incarnation from there shows
+    /// that an offset beyond the end belongs to this stream.
+    pub(crate) fn request_start(&self, name: &str, value: &str) -> Result<Page, Failure> {
+        let page = self.request(&[(name, value)])?;
+        if page.response.flag("stream-beyond-tail") && !self.pin.is_given() {
+            let why = "the stream ends before this offset, so it has replaced the one that had it";
+            return Err(Failure::new(Exit::Conflict, printable(&format!("cannot {}", self.what)))
+                .causes([format!("{why} (STREAM_REPLACED)")])
+                .hint(hint::REPLACED));
+        }
+        Ok(page)
     }
 
     /// The content type that `page` has as a plain read. Frames do not name it.

@@ -22,16 +22,7 @@ pub(crate) fn has_placeholder(head: &Response) -> bool {
 
 /// Whether the response describes the empty snapshot of a retention rule (`protocol.md` §26).
 pub(crate) fn is_placeholder(response: &Response) -> bool {
-    if response.header("stream-incarnation").is_some() {
-        return response.flag("stream-snapshot-placeholder");
-    }
-    // Older servers have neither header. There, an empty snapshot counts unless it is known to be
-    // the application's: a placeholder is at the retained offset, and no rule waits for it.
-    let empty = hasher("application/octet-stream").finalize().to_hex();
-    let offset = response.header("stream-snapshot-offset");
-    response.header("stream-snapshot-digest") == Some(empty.as_str())
-        && response.header("stream-retained-offset").is_none_or(|retained| Some(retained) == offset)
-        && response.header("stream-retention-waits-for") != Some("snapshot")
+    response.flag("stream-snapshot-placeholder")
 }
 
 /// Prints a note on stderr if the response has a placeholder.

@@ -7,7 +7,6 @@ use blake3::{Hash, Hasher};
 
 use super::{Call, Response, snapshot};
 use crate::failure::Failure;
-use crate::output::screen::say;
 
 /// A body whose last read fails unless it is the whole snapshot.
 pub(crate) struct SnapshotBody<'a, R> {
@@ -98,14 +97,10 @@ impl<'a> Digest<'a> {
         let mismatch = "the snapshot does not match its digest";
         let why = match self.has_only_another_type() {
             Ok(true) => return Ok(()),
-            // Programs of 0.8.0 work behind a proxy that replaces the type and hides the length.
-            Err(failure) if failure.is_refusal() && failure.code().is_none() => {
-                say(format_args!(
-                    "warning: {mismatch}, so it may be incomplete. Let your proxy pass on its \
-                     Content-Type, or requests for /info"
-                ));
-                return Ok(());
-            }
+            Err(failure) if failure.is_refusal() && failure.code().is_none() => format!(
+                "{mismatch}, so it may be incomplete: let the proxy pass on its Content-Type, or \
+                 requests for /info"
+            ),
             Ok(false) => format!("{mismatch}: a proxy may have shortened or changed it"),
             Err(failure) => format!("{mismatch}, and its length is unknown: {}", failure.reason()),
         };

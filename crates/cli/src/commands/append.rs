@@ -3,27 +3,27 @@
 mod chunks;
 mod json_lines;
 mod producer;
+mod resume;
 mod retry;
 mod signals;
 
 use std::borrow::Cow;
-use std::time::Duration;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
 
 use self::json_lines::{Block, Checked, check};
 use self::producer::{Producer, ProducerArgs};
+use self::resume::EarlierRun;
 use self::signals::Job;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::multi_append::{APPENDS_MAX, AtomicAppend};
 use crate::client::server_args::ServerArgs;
 use crate::client::{Call, Client, Response, batch};
-use crate::failure::hint::{Subject, shell};
+use crate::failure::hint::Subject;
 use crate::failure::{Exit, Failure, Outcome, unless_broken_pipe};
-use crate::input;
-use crate::input::Buffer;
+use crate::input::{self, Buffer, charset};
 use crate::interrupt;
 use crate::json;
 use crate::output::screen::{Field, Screen, say};
@@ -43,16 +43,15 @@ use crate::output::screen::{Field, Screen, say};
 /// the signal arrives, they drop it and stop at once. A job that outlasts the command can get
 /// SIGPIPE. To avoid that, ignore the signals: `job | (trap '' INT TERM; exec headwater append …)`.
 ///
-/// If the reader of the --json output exits, --lines and --batch still store the rest of a file.
-/// With a pipe, they stop, and exit with 1 unless they have stored all input.
+/// If the reader of the --json output exits, the command still stores all of its input.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
     stream: StreamAddress,
 
-    /// Data to append. Without it, or with `-`, stdin is read. To avoid a warning, put `--` before
-    /// data that looks like a flag or a file name.
+    /// Data to append. Without it, or with `-`, stdin is read. Put `--` before data that looks
+    /// like a flag or a file name.
     #[arg(value_name = "DATA", allow_hyphen_values = true)]
     data: Option<String>,
 
@@ -144,9 +143,6 @@ impl Pieces {
 const NOT_FENCED: [&str; 4] =
     ["PRODUCER_GAP", "PRODUCER_EPOCH_START", "PRODUCER_LIMIT", "STREAM_CLOSED"];
 
-/// When the reader of stdout has gone, the command waits this long for the end of a quiet pipe.
-const INPUT_END_DELAY_MAX: Duration = Duration::from_secs(1);
-
 const EXAMPLES: &str = "\
 Examples:
   headwater append demo/hello 'hello'
@@ -156,9 +152,8 @@ Examples:
   headwater append demo/events --batch --producer-id import-7 --producer-seq 0 < events.ndjson";
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
-    if let Some(data) = &args.data {
-        input::warn_if_mistyped(data, "To store such text without a warning, write `--` before it");
-    }
+    let splits = args.pieces.chunks || args.pieces.is_split();
+    input::check_argument(args.data.as_deref(), splits, "`--` before it")?;
     if args.pieces.chunks {
         return chunks::run(args, screen);
     }
@@ -172,13 +167,10 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
 fn append(args: &Args, screen: Screen, job: Option<&Job>) -> Outcome {
     let mut appender = Appender::open(args, screen, None)?;
     let is_json = json::is_json(&appender.content_type);
-    if let Some(argument) = args.data.as_deref().filter(|data| !is_json && *data != "-") {
-        warn_of_charset(argument, &appender.content_type);
-    }
     if !args.pieces.is_split() {
         let data = input::whole(args.data.as_deref())?;
+        let body = input::body(&data, &appender.content_type, args.keep_arrays, &appender.what)?;
         let data = if is_json { json::without_mark(&data) } else { &data };
-        let body = if is_json { json::body(data, args.keep_arrays) } else { data.into() };
         appender.one(&body, args.close).map_err(|failure| {
             if each_line_fits(data, &failure) && can_split(args, data, is_json) {
                 return failure.hint("--lines appends each line separately");
@@ -206,8 +198,12 @@ fn append_lines(appender: &mut Appender<'_>, job: Option<&Job>) -> Outcome {
     let mut input = job.map_or_else(|| input::lines(args.data.as_deref()), Job::lines);
     let check_finished = || job.map_or(Ok(()), Job::check_finished);
     let set_stored = |bytes| job.into_iter().for_each(|job| job.set_stored(bytes));
+    let mut earlier_run = EarlierRun::find(appender)?;
     let mut block_start = 0;
     while let Some(block) = input.next_block()? {
+        if block_start == 0 {
+            charset::check_beginning(&block, &appender.content_type, &what)?;
+        }
         if !block.ends_with(b"\n") {
             check_finished().inspect_err(|_| say("the unfinished last line is not stored"))?;
         }
@@ -223,14 +219,14 @@ fn append_lines(appender: &mut Appender<'_>, job: Option<&Job>) -> Outcome {
             say("each element of an array becomes a message; --keep-arrays stores lines unchanged");
             warns_of_arrays = false;
         }
+        let lines = earlier_run.skip(appender, &lines)?;
         let requests: Vec<&[&[u8]]> = if args.pieces.batch {
-            batch::split(&lines).collect()
+            batch::split(lines).collect()
         } else {
             lines.chunks(APPENDS_MAX).collect()
         };
         let mut stored = block_start;
         for lines in requests {
-            appender.check_reader()?;
             if args.pieces.batch { appender.batch(lines) } else { appender.each(lines) }?;
             stored += lines.iter().map(|line| line.len()).sum::<usize>();
             set_stored(stored);
@@ -244,10 +240,8 @@ fn append_lines(appender: &mut Appender<'_>, job: Option<&Job>) -> Outcome {
         if let Some(wrong) = wrong {
             return Err(appender.progress(wrong));
         }
-        if appender.has_to_stop() && !input.ends_within(INPUT_END_DELAY_MAX) {
-            appender.check_reader()?;
-        }
     }
+    earlier_run.check_end(appender)?;
     if args.close {
         check_finished()?;
         appender.close()?;
@@ -263,32 +257,6 @@ fn each_line_fits(data: &[u8], failure: &Failure) -> bool {
         (Some("TOO_MANY_MESSAGES"), _) => !lines.any(json::is_array),
         _ => false,
     }
-}
-
-/// An argument is UTF-8, and is stored unchanged.
-fn warn_of_charset(argument: &str, content_type: &str) {
-    let Some(charset) = charset(content_type) else { return };
-    let extends_ascii = !charset.starts_with("utf") && !charset.starts_with("ucs");
-    let is_same = is_utf8(&charset) || (extends_ascii && argument.is_ascii());
-    if !is_same {
-        say(format_args!(
-            "the stream declares {charset}, but the argument is stored as UTF-8; `iconv -t {}` \
-             converts stdin",
-            shell(&charset)
-        ));
-    }
-}
-
-/// The parameter `charset`, in lower case.
-fn charset(content_type: &str) -> Option<String> {
-    let content_type = content_type.to_ascii_lowercase();
-    let mut parameters = content_type.split(';').map(str::trim);
-    let charset = parameters.find_map(|parameter| parameter.strip_prefix("charset="))?;
-    Some(charset.trim_matches('"').to_owned())
-}
-
-fn is_utf8(charset: &str) -> bool {
-    matches!(charset, "utf-8" | "utf8")
 }
 
 /// Whether the same command with --lines would accept `data`.
@@ -311,6 +279,8 @@ struct Appender<'a> {
     buffer: Option<&'a Buffer>,
     /// Number of successful appends.
     sent: u64,
+    /// Number of lines that an earlier run has stored.
+    skipped: u64,
     /// Result fields of the last append.
     last: Vec<Field>,
     /// Set when the reader of stdout has gone.
@@ -330,6 +300,7 @@ impl<'a> Appender<'a> {
             lacks_room_for_producer: false,
             buffer,
             sent: 0,
+            skipped: 0,
             last: Vec::new(),
             has_lost_reader: false,
             args,
@@ -340,6 +311,7 @@ impl<'a> Appender<'a> {
             let head = if args.pieces.chunks { appender.send_repeatable(head) } else { head() }?;
             head.promised("content-type")?.clone_into(&mut appender.content_type);
         }
+        charset::check_argument(args.data.as_deref(), &appender.content_type, &appender.what)?;
         Ok(appender)
     }
 
@@ -356,8 +328,11 @@ impl<'a> Appender<'a> {
                 .send_bytes(data)
         });
         let response = sent.map_err(|failure| self.progress(failure))?;
-        self.count(1);
         let duplicate = self.is_duplicate(&response);
+        if duplicate {
+            self.check_duplicate(response.number("producer-seq").as_u64())?;
+        }
+        self.count(1);
         let mut fields = response.receipt();
         if close {
             let closed = self.close_if_open(response).map_err(|failure| self.progress(failure))?;
@@ -384,6 +359,9 @@ impl<'a> Appender<'a> {
             Err(failure) if !failure.is_refusal() => return Err(self.progress(failure)),
             Ok(None) | Err(_) => return lines.iter().try_for_each(|line| self.one(line, false)),
         };
+        if self.has_users_producer() && results.iter().any(|result| result["duplicate"] == true) {
+            self.check_duplicate(None)?;
+        }
         self.count(results.len() as u64);
         results.iter().try_for_each(|result| {
             let mut fields = Vec::from(
@@ -464,6 +442,7 @@ impl<'a> Appender<'a> {
                     ("record_start", result["stream_record_start"].clone()),
                     ("record_next", result["stream_record_next"].clone()),
                     ("closed", false.into()),
+                    ("duplicate", false.into()),
                 ])?;
             } else if refused.is_none() {
                 refused = Some((index, self.refused(*status, result)));
@@ -523,6 +502,9 @@ impl<'a> Appender<'a> {
             return Ok(());
         }
         let mut fields: Vec<Field> = vec![("appends", self.sent.into())];
+        if self.args.pieces.is_split() && self.has_users_producer() {
+            fields.push(("duplicates", self.skipped.into()));
+        }
         fields.extend(self.last);
         self.screen.record(&fields, false)
     }
@@ -558,28 +540,6 @@ impl<'a> Appender<'a> {
             unless_broken_pipe(printed)?;
         }
         Ok(())
-    }
-
-    /// Whether the reader of stdout has gone, and nothing else may ever end the command. Ctrl-C
-    /// also ends that reader, but then the job's last lines are still to come.
-    fn has_to_stop(&self) -> bool {
-        self.has_lost_reader
-            && input::may_be_endless(self.args.data.as_deref())
-            && interrupt::check_at_once().is_ok()
-    }
-
-    /// Before more input is stored: fails if the command has to stop.
-    fn check_reader(&self) -> Outcome {
-        if !self.has_to_stop() {
-            return Ok(());
-        }
-        let open = if self.args.close { ", and the stream stays open" } else { "" };
-        let failure = Failure::new(Exit::Failed, format!("cannot {}", self.what))
-            .causes([format!(
-                "the reader of the output has gone, so the rest of the input is dropped{open}"
-            )])
-            .hint("omit --json, or read all of its output");
-        Err(self.progress(failure))
     }
 
     fn refused(&self, status: StatusCode, result: &Value) -> Failure {

@@ -11,6 +11,7 @@ use crate::confirm;
 use crate::failure::Outcome;
 use crate::output::screen::{Screen, say};
 use crate::output::table::{Column, Kind, Table};
+use crate::rule;
 
 /// Create, list, show and remove buckets.
 #[derive(Debug, clap::Subcommand)]
@@ -97,7 +98,9 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
     match verb {
         Verb::Create(Create { retention, one }) => {
             let client = Client::new(&one.common.server)?;
-            print(&bucket::create(&client, &one.bucket, retention.as_deref())?, screen, &one.common)
+            let created = bucket::create(&client, &one.bucket, retention.as_deref())?;
+            rule::report(retention.as_deref());
+            print(&created, screen, &one.common)
         }
         Verb::Show(One { bucket, common }) => {
             print(&bucket::get(&Client::new(&common.server)?, &bucket)?, screen, &common)

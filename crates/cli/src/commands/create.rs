@@ -5,11 +5,12 @@ use http::{Method, StatusCode};
 use crate::address::StreamAddress;
 use crate::client::server_args::RecordArgs;
 use crate::client::{Call, Client, Response};
-use crate::failure::Outcome;
-use crate::input;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::input::{self, charset};
 use crate::json;
 use crate::output::screen::{Field, Screen, say};
-use crate::units::Ttl;
+use crate::rule;
+use crate::units::{Ttl, has_passed};
 
 /// Create a stream.
 ///
@@ -67,6 +68,20 @@ Examples:
   gunzip < export.json.gz | headwater create demo/import --content-type application/json --data -";
 
 impl Life {
+    /// Fails if the stream would expire at once. `what` completes "cannot …".
+    pub(crate) fn check(&self, what: &str) -> Outcome {
+        let why = match (self.ttl, &self.expires_at) {
+            (Some(Ttl(0)), _) => "with a TTL of 0, it would expire at once".to_owned(),
+            (_, Some(time)) if has_passed(time) => {
+                format!("{time} is in the past, so it would expire at once")
+            }
+            _ => return Ok(()),
+        };
+        Err(Failure::new(Exit::Usage, format!("cannot {what}"))
+            .causes([why])
+            .hint("without --ttl and --expires-at, a stream does not expire"))
+    }
+
     pub(crate) fn headers<'a>(&self, call: Call<'a>) -> Call<'a> {
         call.header_if("stream-ttl", self.ttl.map(|ttl| ttl.0))
             .header_if("stream-expires-at", self.expires_at.as_deref())
@@ -75,24 +90,24 @@ impl Life {
 }
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
-    if let Some(data) = &args.data {
-        input::warn_if_mistyped(data, "To store such text without a warning, write --data=TEXT");
-    }
+    let what = format!("create {}", args.stream);
+    let content_type = args.content_type.as_deref().unwrap_or_default();
+    args.life.check(&what)?;
+    input::check_argument(args.data.as_deref(), false, "--data=TEXT")?;
+    charset::check_argument(args.data.as_deref(), content_type, &what)?;
     let data = match args.data.as_deref() {
         Some(data) => input::whole(Some(data))?,
         None => Vec::new(),
     };
-    let is_json = args.content_type.as_deref().is_some_and(json::is_json);
-    let data = if is_json { json::body(json::without_mark(&data), false) } else { (&data).into() };
+    let data = input::body(&data, content_type, false, &what)?;
     let client = Client::new(&args.common.server)?;
-    let what = format!("create {}", args.stream);
     let call = client
         .stream_call(Method::PUT, &args.stream, None, what)
         .header_if("content-type", args.content_type.as_deref())
         .header_if("stream-closed", args.closed.then_some("true"))
         .header_if("stream-attrs", args.attrs.as_deref().map(json::for_header));
     let response = args.life.headers(call).send_bytes(&data)?;
-    report(&response, &args.stream, screen, args.common.json)?;
+    report(&response, &args.stream, &args.life, screen, args.common.json)?;
     if response.status() != StatusCode::CREATED && !data.is_empty() {
         say("the data was not stored; `headwater append` adds data to an existing stream");
     }
@@ -103,12 +118,14 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
 pub(crate) fn report(
     response: &Response,
     stream: &StreamAddress,
+    life: &Life,
     screen: Screen,
     json: bool,
 ) -> Outcome {
     let created = response.status() == StatusCode::CREATED;
     if created {
         say(format_args!("created {stream}"));
+        rule::report(life.retention.as_deref());
     } else {
         say(format_args!("{stream} already exists with the same settings"));
     }

@@ -45,11 +45,12 @@ Examples:
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.common.server)?;
     let what = format!("fork {} as {}", args.source, args.target);
+    args.life.check(&what)?;
     let call = client
         .stream_call(Method::PUT, &args.target, None, what)
         .header("stream-forked-from", args.source.path_at(&args.common.server.url, None))
         .header_if("stream-fork-offset", args.offset.as_deref())
         .header_if("stream-fork-sub-offset", args.sub_offset);
     let response = args.life.headers(call).send()?;
-    create::report(&response, &args.target, screen, args.common.json)
+    create::report(&response, &args.target, &args.life, screen, args.common.json)
 }

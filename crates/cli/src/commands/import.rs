@@ -77,7 +77,7 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-Columns: stream, bytes, appended_bytes, offsets_less, closed, and with --json differences
+Columns: stream, bytes, appended_bytes, closed, and with --json differences
 
 Differences (export and restore-stream report them too):
   rule_omitted          the rule has max-unacked-age, and is not set
@@ -92,10 +92,8 @@ Differences (export and restore-stream report them too):
   not_compared          the source is not Headwater, and discarded messages were not compared
   own_rule              an existing copy keeps its own; also own_lifetime, own_snapshot, own_close
                         and own_retention
-  offsets_shifted       an older version made or serves the copy: offsets are smaller by
-                        offsets_less, and readers get no 410
   old_offsets_accepted  the copy lacks Stream-Imported: the source's offsets can skip messages
-  counted_as_appended   a restore without *:admin, or to an older server, counts for the bucket
+  counted_as_appended   a restore without *:admin counts for the bucket
   line_breaks_replaced  export replaced line breaks between JSON tokens with spaces
 
 Examples:

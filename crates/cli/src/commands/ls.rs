@@ -117,13 +117,7 @@ fn split(path: &str) -> (Namespace, &str) {
 /// Prints the entries that the pages have in `member`.
 fn print(args: &Args, listing: Call<'_>, member: &str, mut table: Table) -> Outcome {
     let mut left = args.limit.unwrap_or(usize::MAX);
-    let is_search = args.contains.is_some() || args.attr.is_some();
     let printed = listing.pages_while(|page| {
-        // An older server ignores the conditions, and lists all streams.
-        if is_search && page["contains"].is_null() && page["attr"].is_null() {
-            return Err(Failure::new(Exit::Failed, "the server cannot search streams")
-                .hint("this needs a newer version of Headwater on that server"));
-        }
         let entries = page[member].as_array().map_or(&[][..], Vec::as_slice);
         let entries = &entries[..left.min(entries.len())];
         left -= entries.len();

@@ -133,7 +133,7 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
         Pages { client, stream: &args.stream, pin: &args.pin, what: &what, as_lines: args.json };
     let mut page = match args.start.parameter() {
         Some((name, value)) if value != EARLIEST && value != OLDEST => {
-            pages.request(&[(name, &value)]).map_err(|failure| match failure.code() {
+            pages.request_start(name, &value).map_err(|failure| match failure.code() {
                 Some("RECORDS_NEED_JSON") => failure.hint(without_records("read", &args.stream)),
                 _ => failure,
             })?

@@ -1,6 +1,7 @@
 //! `headwater restore-stream`: copies streams from a backup to a running server.
 
 mod bucket;
+mod scope_streams;
 mod unfinished;
 
 use std::path::PathBuf;
@@ -9,6 +10,7 @@ use std::sync::OnceLock;
 use headwater_offline_commands::{Archive, Error, StreamMetadata};
 use serde_json::json;
 
+use self::scope_streams::ScopeStreams;
 use self::unfinished::is_unfinished;
 use crate::address::StreamAddress;
 use crate::client::selection::Namespace;
@@ -38,8 +40,8 @@ use crate::source::point_in_time::PointInTimeArgs;
 /// undoes a rollback to an older backup. A note names each such stream. No other existing stream
 /// gets messages. To leave all existing streams as they are, restore under a new name with --as.
 ///
-/// A restored scope stream grants what it granted in the backup, even if it was deleted since. So a
-/// restore readmits members who were removed after the backup, until you remove them again.
+/// For a bucket, scope streams are skipped, since they would readmit members who were removed after
+/// the backup. To restore one, give its own name.
 ///
 /// With the scope `*:admin`, the messages do not count as appended, and the bucket's limits do not
 /// apply to them.
@@ -73,7 +75,7 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-Fields: stream, messages, offsets_less, snapshot, differences
+Fields: stream, messages, snapshot, differences
 
 Examples:
   headwater restore-stream /backup/headwater demo/hello --as demo/hello-before
@@ -138,15 +140,25 @@ fn restore_all(
     screen: Screen,
     summary: &mut Summary,
 ) -> Result<Vec<Failure>, Failure> {
-    let (mut left_out, is_only) = (Vec::new(), streams.len() == 1);
+    let mut left_out = Vec::new();
     let lacks_restore_route = &OnceLock::new();
+    let is_named = matches!(streams, [only] if only.name.key() == key_of(&args.name));
+    let scope_streams = if is_named { None } else { Some(ScopeStreams::of(client)?) };
     for streams in streams.chunks(STREAMS_A_STEP) {
         let copies = streams.iter().map(|stream| {
             let (address, rules) = (args.address_of(stream.name.key())?, args.rules);
             let original = original(archive, stream);
             Ok(Copy { client, archive, stream, original, rules, address, lacks_restore_route })
         });
-        let copies: Vec<Copy<'_>> = copies.collect::<Result<_, Failure>>()?;
+        let mut copies: Vec<Copy<'_>> = copies.collect::<Result<_, Failure>>()?;
+        let is_skipped = |copy: &mut Copy<'_>| {
+            let includes =
+                |all: &ScopeStreams<'_>| all.include(&copy.address, archive, copy.stream);
+            scope_streams.as_ref().is_some_and(includes)
+        };
+        for skipped in copies.extract_if(.., is_skipped) {
+            summary.add_one(&skipped.address, Difference::ScopeStreamSkipped);
+        }
         parallel::in_order(&copies, COPIES_MAX, Copy::run, |copy, copied| {
             match copied {
                 Ok(Copied { row: fields, differences }) => {
@@ -156,9 +168,7 @@ fn restore_all(
                 Err(failure) if failure.is_conflict() && copy.set_omitted_rule()? => {
                     say(format_args!("{} already exists, and has its rule now", copy.address));
                 }
-                Err(failure) if is_only && copy.stream.name.key() == key_of(&args.name) => {
-                    return Err(failure);
-                }
+                Err(failure) if is_named => return Err(failure),
                 Err(failure)
                     if failure.is_conflict() && retry::while_stale(|| copy.is_there(summary))? =>
                 {
@@ -241,11 +251,10 @@ struct Copy<'a> {
 
 impl Copy<'_> {
     /// Copies the stream, or completes the copy of an earlier run.
-    fn run(&self) -> Result<Copied<[Field; 5]>, Failure> {
+    fn run(&self) -> Result<Copied<[Field; 4]>, Failure> {
         let conflict = match self.create() {
             Ok((mut writer, route)) => {
-                let shift = self.original.retained().saturating_sub(writer.tail());
-                let copied = self.complete(&mut writer, route, shift);
+                let copied = self.complete(&mut writer, route);
                 return copied.inspect_err(|_| writer.remove_unless_grown());
             }
             Err(failure) if failure.is_conflict() => failure,
@@ -258,7 +267,7 @@ impl Copy<'_> {
         let route = self.route();
         let mut writer = StreamWriter::resume(self.client, &self.address, &copy).with_route(route);
         let end = writer.tail();
-        let completed = self.complete(&mut writer, route, 0);
+        let completed = self.complete(&mut writer, route);
         if completed.is_ok() || writer.has_pushed() {
             say(format_args!(
                 "note: {} existed, and this restore has added to it what the backup has from \
@@ -269,25 +278,21 @@ impl Copy<'_> {
         completed
     }
 
-    /// Writes what the copy lacks. Its offsets are smaller than the original's by `shift`.
+    /// Writes what the copy lacks.
     fn complete(
         &self,
         writer: &mut StreamWriter<'_>,
         route: Route,
-        shift: u64,
-    ) -> Result<Copied<[Field; 5]>, Failure> {
-        let messages = self.fill(writer, shift).map_err(|failure| match failure.code() {
+    ) -> Result<Copied<[Field; 4]>, Failure> {
+        let messages = self.fill(writer).map_err(|failure| match failure.code() {
             Some(OFFSET_MISMATCH) => self.conflict_with_writer(),
             _ => failure,
         })?;
-        let mut differences = self.original.differences(self.rules, shift);
-        let lacks_mark = self.original.properties.is_imported && writer.is_on_older_server();
-        differences.add_if(lacks_mark, Difference::OldOffsetsAccepted);
+        let mut differences = self.original.differences(self.rules);
         differences.add_if(route == Route::Client && messages > 0, Difference::CountedAsAppended);
         let fields = [
             ("stream", self.address.to_string().into()),
             ("messages", messages.into()),
-            ("offsets_less", shift.into()),
             ("snapshot", self.original.has_snapshot.into()),
             ("differences", json!(differences)),
         ];
@@ -328,9 +333,7 @@ impl Copy<'_> {
     /// The stream on the server, if it has the same end and the same kind of snapshot.
     fn complete_copy(&self) -> Result<Option<StreamReader<'_>>, Failure> {
         Ok(self.existing()?.filter(|copy| {
-            // With older versions of Headwater, the copy of a trimmed stream starts at offset 0.
-            let shift = if copy.is_trimmed() { 0 } else { self.original.retained() };
-            copy.tail() == Some(self.stream.tail.0 - shift)
+            copy.tail() == Some(self.stream.tail.0)
                 && copy.is_closed() == self.stream.closed
                 && copy.snapshot_offset().is_some() == self.original.has_snapshot
         }))
@@ -427,16 +430,21 @@ impl Copy<'_> {
                     .causes(["a stream with this name exists"])
                     .hint(NAME_CONFLICT_HINT))
             }
+            Err(failure) if failure.code() == Some("STREAM_HELD") => Err(failure.hint(format!(
+                "restore under another name with --as, or first delete the forks that `headwater \
+                 forks {}` lists",
+                shell(&address.printable())
+            ))),
             Err(failure) if failure.is_conflict() => Err(failure.hint(NAME_CONFLICT_HINT)),
             created => Ok((created?, route)),
         }
     }
 
     /// Returns the number of messages that the copy has.
-    fn fill(&self, writer: &mut StreamWriter<'_>, shift: u64) -> Result<u64, Failure> {
+    fn fill(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
         let (archive, stream) = (self.archive, self.stream);
         let mut count = 0;
-        let first_missing = writer.tail() + shift;
+        let first_missing = writer.tail();
         self.each_message(stream.tail.0, |offset, message| {
             count += 1;
             if offset < first_missing { Ok(()) } else { writer.push(message) }
@@ -444,7 +452,7 @@ impl Copy<'_> {
         writer.flush()?;
         if let Some(snapshot) = stream.application_snapshot() {
             let body = archive.snapshot(snapshot).map_err(|error| self.damaged(&error))?;
-            let offset = snapshot.offset.0.saturating_sub(shift);
+            let offset = snapshot.offset.0;
             writer
                 .publish(offset, snapshot.content.as_str(), false, |call| call.send_bytes(&body))?;
         }

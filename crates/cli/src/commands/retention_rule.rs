@@ -9,6 +9,7 @@ use crate::client::{Client, NO_RETENTION_RULE};
 use crate::confirm;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::Screen;
+use crate::rule;
 
 /// Set the retention rule of a stream, or the default of a bucket.
 ///
@@ -43,6 +44,8 @@ Directives:
   delete-after=30d     delete the stream this long after its last write
   max-unacked-age=14d  wait this long for subscriptions to acknowledge a message
 
+Units of time: ms, s, m (minutes), h and d (days)
+
 Examples:
   headwater retention-rule demo/log 'max-age=7d, max-bytes=1GiB'
   headwater retention-rule demo/log none
@@ -52,15 +55,11 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.server)?;
     let call = match &args.name {
         Name::Stream(stream) => {
-            let question = format!("discard data of {stream} by the rule {}?", args.rule);
             let pin = Pin::default();
-            confirm::ask_about(
-                &client,
-                stream,
-                &pin,
-                &question,
-                args.yes || args.rule == NO_RETENTION_RULE,
-            )?;
+            if let Some(effects) = rule::effects(&args.rule) {
+                let question = format!("give {stream} a rule that {effects}?");
+                confirm::ask_about(&client, stream, &pin, &question, args.yes)?;
+            }
             let what = format!("set the retention rule of {stream}");
             client.stream_call(Method::PUT, stream, Some("retention-rule"), what).pinned(&pin)
         }
@@ -74,5 +73,6 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     };
     let response = call.header("stream-retention", &args.rule).send()?;
     let rule = response.header("stream-retention").filter(|rule| *rule != NO_RETENTION_RULE);
+    rule::report(rule);
     screen.record(&[("retention_rule", rule.into())], args.json)
 }

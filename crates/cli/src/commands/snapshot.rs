@@ -16,7 +16,7 @@ use crate::client::snapshot_body::SnapshotBody;
 use crate::client::upload::{Pipe, WholeFile};
 use crate::client::{Client, Response};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Field, Screen, pump, say};
+use crate::output::screen::{Field, Screen, pump};
 
 /// Publish, get or show the snapshot of a stream.
 #[derive(Debug, clap::Subcommand)]
@@ -25,7 +25,7 @@ pub(crate) enum Verb {
     /// Publish a snapshot of the stream's state at an offset.
     ///
     /// For /ds/BUCKET/STREAM, the data up to that offset is also discarded. In that case, an empty
-    /// input causes a warning.
+    /// input needs --yes.
     #[command(after_help = "Examples:\n  \
         headwater snapshot put demo/doc doc.bin --offset 00000000000000004096\n  \
         make-state | headwater snapshot put demo/events - --record 1000 \
@@ -63,9 +63,9 @@ pub(crate) struct Put {
     #[arg(long = "match", value_name = "DIGEST")]
     expected: Option<String>,
 
-    /// Has no effect: the command does not ask for confirmation.
-    #[arg(long = "yes", short = 'y')]
-    _yes: bool,
+    /// Under /ds/, publish even an empty input.
+    #[arg(long, short)]
+    yes: bool,
 
     /// Print one JSON object.
     #[arg(long)]
@@ -123,16 +123,16 @@ fn put(args: &Put, screen: Screen) -> Outcome {
     let mut reader = BufReader::new(file);
     // A failed program before a pipe leaves an empty input.
     if args.stream.publish_discards()
+        && !args.yes
         && reader
             .fill_buf()
             .map_err(|error| unreadable(&args.file, &error))?
             .trim_ascii()
             .is_empty()
     {
-        say(format_args!(
-            "warning: the input is empty, and this snapshot discards the history of {} before it",
-            args.stream
-        ));
+        return Err(Failure::new(Exit::Failed, format!("cannot {what}"))
+            .causes(["the input is empty, and the snapshot would discard the history before it"])
+            .hint("check the program that makes the state; --yes publishes an empty snapshot"));
     }
     let call = client
         .stream_call(Method::PUT, &args.stream, Some(&resource(args.offset.as_deref())), what)

@@ -260,7 +260,7 @@ impl Follower {
                 earliest_page(&pages)
             }
             // The server responds at once, with the next offset.
-            Position::Start(name, value) => pages.request(&[(name, value)]),
+            Position::Start(name, value) => pages.request_start(name, value),
         };
         page.map(Part::from)
     }

@@ -22,7 +22,6 @@ pub(crate) enum Difference {
     OwnClose,
     OwnRetention,
     BeginningDiscarded,
-    OffsetsShifted,
     OffsetsNew,
     OldOffsetsAccepted,
     BoundariesNew,
@@ -36,6 +35,7 @@ pub(crate) enum Difference {
     NotInSource,
     OnlyInBackup,
     CountedAsAppended,
+    ScopeStreamSkipped,
 }
 
 /// The differences of one stream.
@@ -82,10 +82,6 @@ impl Difference {
             Self::BeginningDiscarded => {
                 "the source had discarded its first messages, and no snapshot covers them"
             }
-            Self::OffsetsShifted => {
-                "offsets and records start at 0 again, so saved ones are invalid, and readers get \
-                 no 410 for the discarded beginning; a new copy on a current server avoids this"
-            }
             Self::OffsetsNew => {
                 "offsets that clients have saved are invalid, unless the source counts bytes as \
                  Ursula does and the copy keeps its message boundaries; subscriptions of the \
@@ -93,7 +89,7 @@ impl Difference {
             }
             Self::OldOffsetsAccepted => {
                 "the copy does not refuse offsets of the source, so they can skip messages; a new \
-                 copy on a current server avoids this"
+                 copy avoids this"
             }
             Self::BoundariesNew => {
                 "the copy has new message boundaries where the source does not show them or the \
@@ -119,7 +115,11 @@ impl Difference {
             }
             Self::CountedAsAppended => {
                 "the messages count in the bucket's appended_bytes and for its limits; a key with \
-                 *:admin on a current server avoids this"
+                 *:admin avoids this"
+            }
+            Self::ScopeStreamSkipped => {
+                "skipped, since an old scope stream readmits members who were removed; let your \
+                 backend write the current scopes, or restore such a stream by its own name"
             }
             Self::LineBreaksReplaced => "line breaks between JSON tokens have become spaces",
         }

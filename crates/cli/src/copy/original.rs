@@ -1,11 +1,10 @@
 //! The settings of a stream that is copied, and which of them the copy gets.
 
 use headwater_core::values::Properties;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 
 use crate::copy::copy_of::{CopyOf, SourcePath};
 use crate::copy::differences::{Difference, Differences};
+use crate::units::has_passed;
 
 /// A stream on another server or in a backup.
 pub(crate) struct Original {
@@ -54,9 +53,6 @@ impl Original {
     /// A past expiry would delete the copy at once. A stream cannot also have a TTL, which never
     /// ends the copy before its source.
     pub(crate) fn expiry_of_copy(&self) -> Option<&str> {
-        let has_passed = |at: &str| {
-            OffsetDateTime::parse(at, &Rfc3339).is_ok_and(|at| at <= OffsetDateTime::now_utc())
-        };
         self.expires_at.as_deref().filter(|at| self.ttl.is_none() && !has_passed(at))
     }
 
@@ -71,15 +67,14 @@ impl Original {
         self.rule_of_copy(rules).filter(|rule| waits_for_subscriptions(rule))
     }
 
-    /// The differences of a copy whose offsets are smaller by `shift`.
-    pub(crate) fn differences(&self, rules: Rules, shift: u64) -> Differences {
+    /// The differences that each copy has.
+    pub(crate) fn differences(&self, rules: Rules) -> Differences {
         let (mut found, rule) = (Differences::default(), self.rule_of_copy(rules));
         let has_age = |rule: &str| rule.contains("-age=") || rule.contains("delete-after=");
         let is_endless = self.ttl.is_none() && self.expiry_of_copy().is_none();
         found.add_if(rule != self.rule.as_deref(), Difference::RuleOmitted);
         found.add_if(rule.is_some_and(has_age), Difference::AgesRestart);
         found.add_if(self.retained() > 0 && !self.has_snapshot, Difference::BeginningDiscarded);
-        found.add_if(shift > 0, Difference::OffsetsShifted);
         found.add_if(self.ttl.is_some(), Difference::TtlRestarts);
         found.add_if(self.expires_at.is_some() && is_endless, Difference::ExpiryOmitted);
         found

@@ -22,7 +22,7 @@ use self::page::Each;
 use self::resume::Resume;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
-use crate::client::page::{FRAMES, FRAMES_OR_PLAIN, OFFSET_DIGITS, has_frames, reaches};
+use crate::client::page::{FRAMES, FRAMES_OR_PLAIN, PAGE_BYTES, has_frames, reaches};
 use crate::client::snapshot_body::SnapshotBody;
 use crate::client::{Call, Client, EARLIEST, Response, retry, snapshot};
 use crate::copy::copy_of::{CopyOf, SourcePath};
@@ -82,9 +82,6 @@ pub(crate) struct Snapshot {
 
 /// Maximum attributes, far above the server's limit.
 const ATTRIBUTES_BYTES_MAX: u64 = 1 << 20;
-/// The page that is requested from Ursula. Its versions 0.4 and 0.5 otherwise load the whole stream
-/// into their memory.
-const URSULA_PAGE_BYTES: u64 = 8 << 20;
 
 impl<'a> StreamReader<'a> {
     pub(crate) fn open(client: &'a Client, location: Location<'a>) -> Result<Self, Failure> {
@@ -119,14 +116,7 @@ impl<'a> StreamReader<'a> {
             head => head?,
         };
         let content_type = head.promised("content-type")?.to_owned();
-        let tail = head.promised("stream-next-offset")?;
-        if matches!(location, Location::Headwater(_))
-            && pin.identity().is_none()
-            && tail.len() == OFFSET_DIGITS
-        {
-            // Older versions identify the stream only in the ETag of a page.
-            call(Method::GET).query("offset", tail).send_with_retries()?;
-        }
+        head.promised("stream-next-offset")?;
         let counts_bytes =
             matches!(location, Location::Headwater(_)) || Self::is_like_ursula(&head);
         let mut reader = Self {
@@ -356,7 +346,7 @@ impl<'a> StreamReader<'a> {
         let response = self
             .call(Method::GET, None)
             .query("offset", &previous.offset)
-            .query_if("max_bytes", self.is_ursula().then_some(URSULA_PAGE_BYTES))
+            .query_if("max_bytes", self.sends_whole_reads().then_some(PAGE_BYTES))
             .header_if("accept", self.is_headwater().then_some(FRAMES))
             .header_if("accept", self.may_have_frames().then_some(FRAMES_OR_PLAIN))
             .send_with_retries()
@@ -413,6 +403,12 @@ impl<'a> StreamReader<'a> {
     /// `--state-offsets` would change the messages of a plain read.
     fn may_have_frames(&self) -> bool {
         !self.is_headwater() && !self.is_ursula() && self.is_json() && self.pin.identity().is_some()
+    }
+
+    /// Whether a plain read has all of the stream unless it asks for a page. That holds for Ursula,
+    /// and for Headwater where it counts as another server.
+    fn sends_whole_reads(&self) -> bool {
+        self.is_ursula() || (!self.is_headwater() && self.pin.identity().is_some())
     }
 
     /// Whether `offset` is at or after the end that the stream had when it was opened.

@@ -2,7 +2,6 @@
 
 use std::borrow::Cow;
 
-use headwater_core::values::Properties;
 use http::{Method, StatusCode};
 
 use crate::address::StreamAddress;
@@ -13,7 +12,7 @@ use crate::copy::cut::{self, PIECE_BYTES_MAX};
 use crate::copy::original::Original;
 use crate::copy::stream_reader::{Location, StreamReader};
 use crate::failure::hint::Subject;
-use crate::failure::{Failure, Outcome, unless_missing};
+use crate::failure::{Exit, Failure, Outcome, unless_missing};
 use crate::interrupt;
 use crate::json;
 use crate::output::screen::say;
@@ -56,8 +55,7 @@ enum Cuts {
     Made,
 }
 
-/// To older servers, batches are sent as a producer, so that they append no message after a refused
-/// one.
+/// Batches are sent as a producer, so that the server appends no message after a refused one.
 const PRODUCER: &str = "headwater-copy";
 
 /// The error code for a write to a stream that has grown.
@@ -106,7 +104,7 @@ impl<'a> StreamWriter<'a> {
     }
 
     /// Creates the stream, and its bucket if missing. The stream starts at the retained offset of
-    /// `original`; on older servers, at 0. `rule` can be [`PENDING_RULE`].
+    /// `original`. `rule` can be [`PENDING_RULE`].
     pub(crate) fn create(
         client: &'a Client,
         address: &'a StreamAddress,
@@ -151,16 +149,23 @@ impl<'a> StreamWriter<'a> {
             }
             (created, _) => created?,
         };
-        Ok(Self { tail, ..writer })
+        let writer = Self { tail, ..writer };
+        if tail != original.retained() {
+            writer.remove_unless_grown();
+            return Err(Failure::new(
+                Exit::Failed,
+                format!("cannot create {}", address.printable()),
+            )
+            .causes([format!("it begins at offset {tail}, not at {}", original.retained())])
+            .hint("let the proxy pass on the Stream- headers"));
+        }
+        Ok(writer)
     }
 
     /// The end of the stream, if it is as [`Self::create`] leaves it.
     fn end_of_new_copy(&self, original: &Original) -> Result<Option<u64>, Failure> {
         let Some(copy) = unless_missing(self.reader())? else { return Ok(None) };
-        // An older server drops a property that it does not know, so a new one may differ.
-        let Properties { is_imported, copy_of } = original.properties_of_copy();
-        let is_new = copy.properties.is_imported == is_imported
-            && copy.properties.copy_of == copy_of
+        let is_new = copy.properties == original.properties_of_copy()
             && copy.content_type.eq_ignore_ascii_case(self.content_type)
             && copy.retention_rule() == self.rule.as_deref()
             && !copy.is_closed();
@@ -170,11 +175,6 @@ impl<'a> StreamWriter<'a> {
     /// The end of the stream on the server.
     pub(crate) fn tail(&self) -> u64 {
         self.tail
-    }
-
-    /// A server without incarnations also ignores `Stream-Imported`.
-    pub(crate) fn is_on_older_server(&self) -> bool {
-        self.pin.incarnation().is_none()
     }
 
     pub(crate) fn has_pushed(&self) -> bool {
@@ -212,10 +212,6 @@ impl<'a> StreamWriter<'a> {
 
     /// Returns false if the stream has another end than this writer knows.
     fn delete_at_tail(&self) -> Result<bool, Failure> {
-        // An older server may ignore the expected offset.
-        if self.is_on_older_server() && self.reader()?.tail() != Some(self.tail) {
-            return Ok(false);
-        }
         let call = self.call(Method::DELETE, None, "delete");
         match call.header("stream-expected-offset", format_args!("{:020}", self.tail)).send() {
             Err(failure) if failure.code() == Some(OFFSET_MISMATCH) => Ok(false),
@@ -268,12 +264,7 @@ impl<'a> StreamWriter<'a> {
 
     fn send_messages(&mut self, messages: &[&[u8]]) -> Outcome {
         let request = || self.request_append(messages);
-        if self.is_on_older_server() {
-            // It may ignore the expected offset, and store a repeated append twice.
-            while_rate_limited(request)?;
-        } else {
-            send_conditional(request, || Ok(self.ends_with(messages)?.then_some(())))?;
-        }
+        send_conditional(request, || Ok(self.ends_with(messages)?.then_some(())))?;
         let separator = usize::from(json::is_json(self.content_type));
         self.tail += messages.iter().map(|message| (message.len() + separator) as u64).sum::<u64>();
         Ok(())
@@ -369,7 +360,7 @@ impl<'a> StreamWriter<'a> {
             .map(drop)
     }
 
-    /// Sends `messages` as one append. Returns false if the server lacks that route.
+    /// Sends `messages` as one append. Returns false if that route is not available.
     fn send_atomic(&self, messages: &[&[u8]]) -> Result<bool, Failure> {
         let Self { client, address, content_type, pin, .. } = self;
         let Some(mut request) = AtomicAppend::new(client, address, pin, content_type) else {
@@ -419,7 +410,7 @@ impl<'a> StreamWriter<'a> {
 }
 
 /// Whether `failure` says that `route` is not available: the credential is not the operator's, or
-/// the server is older, or a proxy passes on only the known paths.
+/// a proxy passes on only the known paths.
 pub(crate) fn lacks_route(failure: &Failure, route: Route) -> bool {
     let is_about_the_copy = failure.is_conflict() || failure.code() == Some("BUCKET_NOT_FOUND");
     route == Route::Restore && failure.is_refusal() && !is_about_the_copy

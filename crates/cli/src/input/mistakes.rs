@@ -1,32 +1,39 @@
-//! Warns if an argument that is stored as data looks like a typing error.
+//! Recognises an argument that would be stored as data, but looks like a typing error.
 
 use std::fs;
 
 use crate::failure::hint::shell;
+use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::say;
 use crate::text::printable;
 
 /// The hyphen, and the dashes by which word processors replace it.
 const DASHES: [char; 3] = ['-', '\u{2013}', '\u{2014}'];
 
-/// Warns if `data` looks like a flag or names a file, unless the user has marked it as data by `--`
-/// or as `--data=TEXT`. `to_silence` says which of these the command takes.
-pub(crate) fn warn_if_mistyped(data: &str, to_silence: &str) {
+/// Fails if `data` looks like a flag, unless the user has marked it as data by `--` or as
+/// `--data=TEXT`. `to_mark` says which of these the command takes. The name of a file can be a
+/// message, so it only causes a warning, unless the command `splits` its input.
+pub(crate) fn check_argument(data: Option<&str>, splits: bool, to_mark: &str) -> Outcome {
     let mut unmarked = std::env::args_os().take_while(|argument| argument != "--");
-    if data == "-" || !unmarked.any(|argument| argument == data) {
-        return;
+    let Some(data) = data.filter(|data| *data != "-" && unmarked.any(|word| word == *data)) else {
+        return Ok(());
+    };
+    let (shown, hint) = (printable(data), format!("to store it as text, write {to_mark}"));
+    if looks_like_flag(data) {
+        let what = format!("`{shown}` is not a flag of this command");
+        return Err(Failure::new(Exit::Usage, what).hint(hint));
     }
     // curl reads a file that is named with `@`.
     let path = data.strip_prefix('@').unwrap_or(data);
-    let mistake = if looks_like_flag(data) {
-        "is not a flag of this command, and is taken as data".to_owned()
-    } else if fs::metadata(path).is_ok_and(|found| !found.is_dir()) {
-        let redirected = printable(&shell(path));
-        format!("is taken as data, not as a file; `- < {redirected}` in its place reads the file")
-    } else {
-        return;
-    };
-    say(format_args!("warning: `{}` {mistake}. {to_silence}", printable(data)));
+    if fs::metadata(path).is_ok_and(|found| !found.is_dir()) {
+        let hint = format!("`- < {}` in its place reads the file; {hint}", printable(&shell(path)));
+        if splits {
+            let what = format!("`{shown}` would be stored as text, and not read as a file");
+            return Err(Failure::new(Exit::Usage, what).hint(hint));
+        }
+        say(format_args!("warning: `{shown}` is taken as data, not as a file; {hint}"));
+    }
+    Ok(())
 }
 
 fn looks_like_flag(data: &str) -> bool {

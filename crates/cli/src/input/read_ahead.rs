@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, SyncSender};
 use std::sync::{Arc, OnceLock};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The most bytes of one read, and the most reads that are kept.
 const PIECE_BYTES: usize = 64 << 10;
@@ -89,21 +89,6 @@ impl ReadAhead {
 
     pub(super) fn control(&self) -> InputControl {
         self.control.clone()
-    }
-
-    /// Whether the input ends within `timeout`, with nothing left to read.
-    pub(super) fn ends_within(&mut self, timeout: Duration) -> bool {
-        if self.is_drained()
-            && !self.has_ended
-            && let Ok(piece) = self.pieces.recv_timeout(timeout)
-        {
-            self.begin(piece);
-        }
-        self.is_drained() && self.has_ended
-    }
-
-    fn is_drained(&self) -> bool {
-        self.begun.position() >= self.begun.get_ref().len() as u64
     }
 
     fn begin(&mut self, piece: Piece) {

@@ -17,31 +17,66 @@ use crate::support::{
 const REQUESTS_MAX: usize = 100;
 
 #[test]
-fn data_that_looks_like_a_flag_or_a_file_is_stored_with_a_warning() {
+fn data_that_looks_like_a_flag_or_a_file_is_not_stored_by_mistake() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     let work = Directory::new();
     fs::write(work.path().join("app.log"), "content").expect("a file");
     server.run(&["create", "demo/a", "--content-type=text/plain"]).ok();
-    for (words, warning) in [
-        ("append demo/a --line", Some("not a flag")),
-        ("append demo/a --lines app.log", Some("`- < app.log`")),
-        ("append demo/a @app.log", Some("`- < app.log`")),
-        ("append demo/a -- --line", None),
-        ("append demo/a --lines -- app.log", None),
-        ("append demo/a -5", None),
-        ("append demo/a .", None),
-        ("create demo/b --data --closed", Some("not a flag")),
-        ("create demo/c --data app.log", Some("not as a file")),
-        ("create demo/d --data=app.log", None),
+    for (words, code, note) in [
+        ("append demo/a --line", 2, "not a flag"),
+        ("append demo/a --lines app.log", 2, "`- < app.log`"),
+        ("append demo/a @app.log", 0, "`- < app.log`"),
+        ("append demo/a -- --line", 0, ""),
+        ("append demo/a --lines -- app.log", 0, ""),
+        ("append demo/a -5", 0, ""),
+        ("append demo/a .", 0, ""),
+        ("create demo/b --data --closed", 2, "not a flag"),
+        ("create demo/c --data app.log", 0, "not as a file"),
+        ("create demo/d --data=app.log", 0, ""),
     ] {
         let words: Vec<&str> = words.split(' ').collect();
         let run = finish(server.client(&words).current_dir(work.path()));
-        assert_eq!(run.stderr.contains("warning: "), warning.is_some(), "{words:?}: {run:?}");
-        assert!(run.stderr.contains(warning.unwrap_or_default()), "{words:?}: {run:?}");
-        run.ok();
+        assert!(run.code == Some(code) && run.stderr.contains(note), "{words:?}: {run:?}");
+        assert!(!note.is_empty() || !run.stderr.contains("warning"), "{words:?}: {run:?}");
     }
-    assert_eq!(server.run(&["read", "demo/a"]).ok(), "--lineapp.log@app.log--lineapp.log-5.");
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), "@app.log--lineapp.log-5.");
+}
+
+#[test]
+fn utf16_is_refused_by_a_stream_that_declares_utf8() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let text = "--content-type=text/plain; charset=UTF-8";
+    server.run(&["create", "demo/text", text]).ok();
+    server.run(&["create", "demo/bytes"]).ok();
+    let mut all = Vec::new();
+    for input in [&b"\xff\xfeo\0k\0\n\0"[..], b"\xfe\xff\0o\0k\0\n", b"o\0k\0\n\0"] {
+        for flag in ["-", "--lines", "--batch", "--chunks"] {
+            let error = server.run_with(&["append", "demo/text", flag], input).fails_with(1);
+            assert!(error.contains("the input is UTF-16"), "{flag}: {error}");
+            server.run_with(&["append", "demo/bytes", flag], input).ok();
+            all.extend_from_slice(input);
+        }
+        let error = server.run_with(&["create", "demo/new", text, "--data=-"], input).fails_with(1);
+        assert!(error.contains("the input is UTF-16"), "{error}");
+    }
+    assert_eq!(server.run(&["read", "demo/text"]).ok(), "");
+    assert_eq!(server.client(&["read", "demo/bytes"]).output().expect("it starts").stdout, all);
+}
+
+#[test]
+fn a_fault_in_json_lines_is_blamed_on_its_own_line() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/a", "[]");
+    let input = "{}\n".repeat(36) + "{\"n\":\n";
+    let create = ["create", "demo/b", "--content-type=application/json", "--data=-"];
+    for words in [&["append", "demo/a"][..], &create] {
+        let error = server.run_with(words, input.as_bytes()).fails_with(1);
+        assert!(error.contains("line 37 ") && error.matches("line").count() == 1, "{error}");
+    }
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), "[]");
 }
 
 #[test]

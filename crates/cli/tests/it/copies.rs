@@ -30,7 +30,9 @@ fn for_each_command(
 }
 
 fn publish(server: &Server, stream: &str, offset: &str, body: &str) {
-    server.run_with(&["snapshot", "put", stream, "-", "--offset", offset], body.as_bytes()).ok();
+    server
+        .run_with(&["snapshot", "put", stream, "-", "--offset", offset, "--yes"], body.as_bytes())
+        .ok();
 }
 
 fn wait_for_first_record(server: &Server, stream: &str, record: u64) {
@@ -101,7 +103,8 @@ fn rule_that_waits_for_subscriptions_is_set_only_with_all_rules() {
 fn expired_streams_are_copied_without_expiry_and_counted_by_restore() {
     let (directory, restored) = (Directory::new(), Directory::new());
     let source = Server::start(&directory, &["--bucket=demo", "--paused"]);
-    source.run(&["create", "demo/a", "--data=x", "--expires-at=2020-01-01T00:00:00Z"]).ok();
+    let expired = [("stream-expires-at", "2020-01-01T00:00:00Z")];
+    Wire::open(&source).send("PUT", "/demo/a", &expired, b"x");
     source.run(&["create", "demo/b", "--ttl=1d", "--retention=max-age=1d"]).ok();
     for_each_command(&source, &directory, |target, copy| {
         let rows = lines(&copy(&[]).ok());
@@ -176,18 +179,19 @@ fn repeated_restore_stream_sets_no_removed_rule_and_notes_discarded_messages() {
 }
 
 #[test]
-fn restore_stream_to_an_older_server_reports_the_lost_import_mark() {
+fn a_copy_that_would_not_have_the_offsets_of_its_source_is_refused() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
-    Wire::open(&server).send("PUT", "/demo/a", &[("stream-imported", "true")], b"");
-    let (saved, missing) = (backup(&directory), answer("404 Not Found", "", ""));
-    let (url, _serving) = serve(vec![
-        answer("201 Created", "Stream-Next-Offset: 0\r\n", ""),
-        missing.clone(),
-        missing,
+    server.create_json("demo/a", "[1,2]");
+    publish(&server, "/ds/demo/a", "2", "state");
+    let saved = backup(&directory);
+    let (url, serving) = serve(vec![
+        answer("201 Created", "Stream-Next-Offset: 0\r\nStream-Incarnation: a-1\r\n", ""),
+        answer("204 No Content", "", ""),
     ]);
-    let row = run(&["restore-stream", saved.text(), "demo/a", "--json", "--url", &url]).ok();
-    assert_eq!(json(&row)["differences"], json!(["old_offsets_accepted"]));
+    let error = run(&["restore-stream", saved.text(), "demo/a", "--url", &url]).fails_with(1);
+    assert!(error.contains("begins at offset 0, not at 2"), "{error}");
+    assert!(serving.join().expect("it served")[1].starts_with("DELETE"));
 }
 
 #[test]
@@ -301,23 +305,18 @@ fn repeated_import_applies_removed_settings_and_a_replaced_snapshot() {
 }
 
 #[test]
-fn import_continues_a_copy_of_an_older_version_only_by_common_messages() {
+fn import_continues_a_stream_that_names_no_source_only_by_common_messages_at_the_same_offsets() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     server.create_json("demo/log", "[1,2,3,4]");
     publish(&server, "/ds/demo/log", "4", "state");
-    for (old, result) in [
-        ("[3]", Some(("[3,4]", 4))),
-        ("[1,2,3]", Some(("[1,2,3,4]", 0))),
-        ("[1,2]", None),
-        ("[]", None),
-    ] {
+    for (old, is_continued) in
+        [("[1,2,3]", true), ("[3]", false), ("[3,4,5]", false), ("[1,2]", false), ("[]", false)]
+    {
         server.create_json("demo/copy", old);
-        match result {
-            Some((_, shift)) => assert_eq!(json(&import(&server).ok())["offsets_less"], shift),
-            None => drop(import(&server).fails_with(4)),
-        }
-        assert_eq!(server.run(&["read", "demo/copy"]).ok(), result.map_or(old, |(new, _)| new));
+        let (code, content) = if is_continued { (0, "[1,2,3,4]") } else { (4, old) };
+        assert_eq!(import(&server).code, Some(code), "{old}");
+        assert_eq!(server.run(&["read", "demo/copy"]).ok(), content);
         server.run(&["delete", "demo/copy"]).ok();
     }
 }

@@ -182,7 +182,7 @@ fn the_host_keeps_its_environment_signals_logger_and_providers() {
 }
 
 /// The public key of RFC 8037, appendix A.2.
-const JWT_KEYS: &str =
+pub(crate) const JWT_KEYS: &str =
     r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#;
 
 /// `{"alg":"EdDSA"}` and `{}`, with a wrong signature.

@@ -195,31 +195,12 @@ fn a_tail_that_falls_behind_retention_continues_through_the_snapshot() {
 }
 
 #[test]
-fn empty_snapshot_of_an_older_server_is_a_placeholder_only_at_the_retained_offset() {
-    let digest = blake3::hash(b"\x18\0\0\0\0\0\0\0application/octet-stream");
-    let snapshot = format!("Stream-Snapshot-Offset: 4\r\nStream-Snapshot-Digest: {digest}\r\n");
-    for (more, expected) in [
-        ("", false),
-        ("Stream-Retained-Offset: 2\r\n", false),
-        ("Stream-Retained-Offset: 4\r\n", true),
-        ("Stream-Retained-Offset: 4\r\nStream-Retention-Waits-For: snapshot\r\n", false),
-    ] {
-        let (url, serving) = serve(vec![answer("200 OK", &format!("{HEAD}{snapshot}{more}"), "")]);
-        let head = run(&url, &["head", "demo/x"]).ok();
-        assert!(head.contains(&format!("snapshot_placeholder\t{expected}")), "{more}");
-        serving.join().expect("it served");
-    }
-}
-
-#[test]
-fn ls_does_not_print_the_listing_of_a_server_that_ignores_its_search() {
-    let page = r#"{"streams":[{"stream_id":"other"}],"has_more":false}"#;
-    for search in ["--contains=acme", "--attr=customer=7"] {
-        let (url, _server) = serve(vec![answer("200 OK", "", page)]);
-        let listed = run(&url, &["ls", "demo", search]);
-        assert!(listed.stdout.is_empty(), "{listed:?}");
-        assert!(listed.fails_with(1).contains("the server cannot search streams"));
-    }
+fn read_asks_for_pages() {
+    let headers = format!("{HEAD}Stream-Up-To-Date: true\r\n");
+    let (url, serving) = serve(vec![answer("200 OK", &headers, "text")]);
+    run(&url, &["read", "demo/x"]).ok();
+    let requests = serving.join().expect("it served");
+    assert_eq!(requests, ["GET /demo/x?offset=-1&max_bytes=8388608 HTTP/1.1"]);
 }
 
 #[test]

@@ -40,7 +40,7 @@ fn a_bucket_is_copied_with_all_that_its_streams_have() {
 
     let import = || lines(&target.run(&["import", &format!("{}/demo", source.url), "--json"]).ok());
     let doc = json!({
-        "stream": "demo/doc", "bytes": 6, "appended_bytes": 6, "offsets_less": 0, "closed": true,
+        "stream": "demo/doc", "bytes": 6, "appended_bytes": 6, "closed": true,
         "differences": ["ttl_restarts"],
     });
     assert_eq!(import()[1], doc);
@@ -309,18 +309,28 @@ fn a_copy_is_continued_from_another_path_unless_that_is_another_stream() {
 }
 
 #[test]
-fn a_copy_that_keeps_its_path_names_no_source_so_that_older_versions_continue_it() {
+fn a_copy_is_not_continued_from_its_path_with_an_encoded_slash() {
     let directory = Directory::new();
     let target = Server::start(&directory, &[]);
-    let url = other_server(&[("/v1/stream/a/b", "[1]"), ("/v1/stream/a%2Fb", "[1,9]")], "");
-    target.run(&["import", &format!("{url}/v1/stream/a/b")]).ok();
-    let head = ureq::head(format!("{}/v1/stream/a/b", target.url)).call().expect("a copy");
-    assert_eq!(head.headers().get("stream-copy-of"), None);
-    target.run(&["import", &format!("{url}/v1/stream/a%2Fb")]).fails_with(4);
+    let streams = &[
+        ("/v1/stream/a/b", "[1]"),
+        ("/v1/stream/a%2Fb", "[1,9]"),
+        ("/v1/stream/c/d", "[1]"),
+        ("/v1/stream/c%2Fd", "[1,9]"),
+    ];
+    let url = other_server(streams, "");
+    let import = |path| target.run(&["import", &format!("{url}/v1/stream/{path}")]);
+    import("a/b").ok();
+    // A stored copy can lack the path of its source.
+    let create = ureq::put(format!("{}/v1/stream/c/d", target.url));
+    let create = create.header("stream-imported", "true").content_type("application/json");
+    create.send("[1]").expect("created");
+    import("a%2Fb").fails_with(4);
+    import("c%2Fd").fails_with(4);
 }
 
 #[test]
-fn a_renamed_copy_of_an_older_version_is_continued_with_a_warning() {
+fn a_stored_copy_without_a_source_path_is_continued_with_a_warning_if_it_is_renamed() {
     let directory = Directory::new();
     let target = Server::start(&directory, DEMO);
     for (name, is_renamed) in [("/v1/stream/inbox", true), ("/v1/stream/bob/inbox", false)] {

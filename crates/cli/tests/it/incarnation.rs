@@ -87,19 +87,15 @@ fn page(next: u64, headers: &str, body: &str) -> String {
 }
 
 #[test]
-fn readers_detect_a_replacement_by_incarnation_etag_or_length() {
+fn readers_detect_a_replacement_by_incarnation_or_length() {
     let at_end = "Stream-Up-To-Date: true";
-    for (old, new, end) in [
-        ("Stream-Incarnation: a-1", "Stream-Incarnation: a-2", 9),
-        ("ETag: \"a-1-0-3l\"", "ETag: \"a-2-3-9l\"", 9),
-        ("ETag: \"x\"", at_end, 1),
-    ] {
+    for (old, new, end) in
+        [("Stream-Incarnation: a-1", "Stream-Incarnation: a-2", 9), ("ETag: \"x\"", at_end, 1)]
+    {
         let (has_header, out) = (old.starts_with("Stream"), Directory::new());
         let (head, first, second) =
             (page(9, old, ""), page(3, old, "\0\0\0\x03old"), page(end, new, "\0\0\0\x03new"));
-        let mut opening = vec![head.clone(); if has_header { 1 } else { 2 }];
-        opening.push(answer("200 OK", "", "{}"));
-        opening.push(first.clone());
+        let opening = vec![head.clone(), answer("200 OK", "", "{}"), first.clone()];
         let tail = page(9, &format!("{old}\r\n{at_end}"), "");
         for (command, mut answers) in [
             (&["read", "demo/a"][..], vec![first.clone(), tail]),

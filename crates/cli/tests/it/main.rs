@@ -43,6 +43,7 @@ mod private_files;
 mod read_end;
 mod reserved_names;
 mod restores;
+mod resumed_appends;
 mod retention;
 mod serving;
 mod start_checks;

@@ -137,8 +137,7 @@ fn a_deadline_or_a_second_ctrl_c_ends_lines_although_the_input_stays_open() {
     let mut twice = started_job(&server, &["--lines", "--close"]);
     signal(&twice.append, "INT");
     twice.await_note("interrupted");
-    signal(&twice.append, "INT");
-    assert_eq!(await_end(&mut twice.append).signal(), Some(SIGINT));
+    assert_eq!(twice.interrupt_again().signal(), Some(SIGINT));
 
     let mut once = started_job(&server, &["--lines", "--close"]);
     once.write("cut of");
@@ -204,25 +203,50 @@ fn without_a_reader_of_its_output_append_stores_a_whole_file() {
 }
 
 #[test]
-fn without_a_reader_of_its_output_append_succeeds_only_if_its_pipe_is_stored_and_has_ended() {
-    let many = "x\n".repeat(5_000);
-    for (flag, text, has_ended, is_complete) in [
-        ("--lines", "a\nb\n", true, true),
-        ("--batch", "a\nb\n", true, true),
-        ("--batch", "a\nb\n", false, false),
-        ("--lines", many.as_str(), true, false),
-    ] {
+fn without_a_reader_of_its_output_append_stores_all_of_a_pipe() {
+    for flag in ["--lines", "--batch"] {
         let directory = Directory::new();
         let server = with_log(&directory, &[]);
         let (input, mut job) = io::pipe().expect("a pipe");
-        job.write_all(text.as_bytes()).expect("room in the pipe");
-        let _running_job = (!has_ended).then_some(job);
         let mut append = append_without_reader(&server, flag, input);
-        assert_eq!(await_end(&mut append).code(), Some(i32::from(!is_complete)), "{flag}");
-        let notes = io::read_to_string(append.stderr.take().expect("a pipe")).expect("UTF-8");
-        assert_eq!(notes.contains("the rest of the input is dropped"), !is_complete, "{notes}");
-        assert_eq!(is_closed(&server), is_complete);
-        assert!(!is_complete || stored(&server) == text.as_bytes());
+        let mut expected = String::new();
+        for text in ["a\nb\n", "c\n", "d\n"] {
+            job.write_all(text.as_bytes()).expect("it reads");
+            expected += text;
+            await_stored(&server, &expected);
+        }
+        drop(job);
+        assert_eq!(await_end(&mut append).code(), Some(0), "{flag}");
+        assert!(is_closed(&server), "{flag}");
+    }
+}
+
+#[test]
+fn a_ctrl_c_that_a_wrapper_repeats_counts_once() {
+    let directory = Directory::new();
+    let server = with_log(&directory, &[]);
+    for flag in ["--lines", "--chunks"] {
+        // On a busy machine, the repeat of an attempt can come too late.
+        eventually("the last line is stored", || {
+            let (input, mut job) = io::pipe().expect("a pipe");
+            let mut expected = [stored(&server), b"first\n".to_vec()].concat();
+            let mut append = spawn(server.client(&["append", LOG, flag]).stdin(input));
+            job.write_all(b"first\n").expect("it reads");
+            await_stored(&server, &expected);
+            signal(&append, "INT");
+            append.stderr.as_mut().expect("a pipe").read_exact(&mut [0]).expect("a note");
+            signal(&append, "INT");
+            for line in [&b"stopping\n"[..], b"last\n"] {
+                drop(job.write_all(line));
+                expected.extend(line);
+                eventually("the line, or the end", || {
+                    stored(&server) == expected || append.try_wait().expect("a child").is_some()
+                });
+            }
+            drop(job);
+            await_end(&mut append);
+            stored(&server) == expected
+        });
     }
 }
 

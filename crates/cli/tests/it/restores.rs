@@ -1,7 +1,12 @@
 //! After `restore` and `restore-stream`, bills, limits and saved cursors are right or are refused.
 
+use std::fs;
+
 use serde_json::{Value, json};
 
+use crate::append::forward;
+use crate::embedded::JWT_KEYS;
+use crate::fake::{answer, listen};
 use crate::support::{DEMO, Directory, Server, bearer, finish, json, lines, run};
 use crate::wire::Wire;
 
@@ -49,6 +54,48 @@ fn restore_stream_brings_back_a_full_bucket_with_its_limits_and_bills_nothing() 
     let notes = restore("demo").stderr;
     assert!(notes.contains("`headwater limits set demo --max-streams 1`"), "{notes}");
     assert_eq!(get(&server, "/-/limits/demo").1["max_streams"], 7);
+}
+
+#[test]
+fn restore_stream_skips_scope_streams_unless_one_is_named() {
+    let [directory, work] = [(); 2].map(|()| Directory::new());
+    let key = ["key", "create", "--scope=*:admin", "--json", "--data-dir", directory.text()];
+    let admin = bearer(&json(&run(&key).ok()));
+    let keys = format!("{}/keys.json", work.text());
+    fs::write(&keys, JWT_KEYS).expect("a file");
+    let template = "--jwt-scope-stream=demo/scopes.{sub}";
+    let server =
+        Server::start(&directory, &["--auth", "--bucket=demo", "--jwt-keys", &keys, template]);
+    let with = |args: &[&str]| finish(server.client(args).env("STREAM_AUTH", &admin));
+    let names = |bucket| -> Value {
+        let streams = lines(&with(&["ls", bucket, "--json"]).ok());
+        streams.iter().map(|stream| stream["stream_id"].clone()).collect()
+    };
+    for (name, data) in [("demo/doc", "1"), ("demo/scopes.bob", r#"{"scopes":["demo/doc:read"]}"#)]
+    {
+        with(&["create", name, "--content-type=application/json", "--data", data]).ok();
+    }
+    let saved = backup(&directory);
+    let restore = |args: &[&str]| with(&[&["restore-stream", saved.text()], args].concat());
+    let address = server.url.replace("http://", "");
+    let without_me = listen(move |request| {
+        if request.line.contains("/-/me") {
+            return answer("404 Not Found", "", "").into();
+        }
+        forward(&address, request)
+    });
+    for url in [&server.url, &without_me] {
+        with(&["bucket", "rm", "demo", "--with-streams"]).ok();
+        let done = restore(&["demo", "--url", url]);
+        assert!(done.stderr.contains("note: demo/scopes.bob: skipped"), "{done:?}");
+        done.ok();
+        assert_eq!(names("demo"), json!(["doc"]));
+    }
+    restore(&["demo", "--as=copy"]).ok();
+    restore(&["demo/scopes.bob"]).ok();
+    for bucket in ["copy", "demo"] {
+        assert_eq!(names(bucket), json!(["doc", "scopes.bob"]));
+    }
 }
 
 #[test]

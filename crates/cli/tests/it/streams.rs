@@ -46,19 +46,48 @@ fn create_says_that_it_stores_no_data_in_an_existing_stream() {
 }
 
 #[test]
-fn snapshot_put_warns_if_an_empty_input_discards_history() {
+fn snapshot_put_refuses_an_empty_input_that_would_discard_history() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     server.create_json("demo/a", "[1,2,3]");
-    for (stream, record, input, warns) in
-        [("demo/a", "1", "", false), ("/ds/demo/a", "2", "", true), ("/ds/demo/a", "3", "6", false)]
-    {
-        let put = ["snapshot", "put", stream, "-", "--record", record];
-        let run = server.run_with(&put, input.as_bytes());
-        assert_eq!(run.stderr.contains("warning: the input is empty"), warns, "{}", run.stderr);
-        run.ok();
-    }
+    let put = |stream, record, input: &str| {
+        server.run_with(&["snapshot", "put", stream, "-", "--record", record], input.as_bytes())
+    };
+    put("demo/a", "1", "").ok();
+    assert!(put("/ds/demo/a", "2", "").fails_with(1).contains("--yes"));
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), "[1,2,3]");
+    put("/ds/demo/a", "3", "6").ok();
     assert_eq!(server.run(&["snapshot", "get", "demo/a"]).ok(), "6");
+}
+
+#[test]
+fn a_stream_that_would_expire_at_once_is_not_created() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.run(&["create", "demo/a", "--ttl=1h"]).ok();
+    for life in ["--ttl=0", "--ttl=0s", "--expires-at=2020-01-01T00:00:00+01:00"] {
+        for words in [["create", "demo/b", "--data=x", life], ["fork", "demo/a", "demo/b", life]] {
+            assert!(server.run(&words).fails_with(2).contains("expire at once"), "{words:?}");
+        }
+    }
+}
+
+#[test]
+fn an_offset_beyond_the_end_is_that_of_a_replaced_stream_unless_the_incarnation_matches() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    for name in ["demo/a", "/v1/stream/a"] {
+        server.create_json(name, "[1]");
+        server.run(&["close", name]).ok();
+        let head = server.json(&["head", name]);
+        let pin = format!("--incarnation={}", head["incarnation"].as_str().expect("a text"));
+        for verb in ["read", "tail"] {
+            let error = server.run(&[verb, name, "--offset=8"]).fails_with(4);
+            assert!(error.contains("STREAM_REPLACED"), "{verb} {name}: {error}");
+            server.run(&[verb, name, "--offset=2"]).ok();
+            server.run(&[verb, name, "--offset=8", &pin]).ok();
+        }
+    }
 }
 
 #[test]
@@ -176,10 +205,10 @@ fn append_stores_all_values_that_jq_prints_or_none() {
 }
 
 #[test]
-fn append_warns_if_its_argument_is_not_in_the_charset_of_the_stream() {
+fn append_refuses_an_argument_that_is_not_in_the_charset_of_the_stream() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
-    for (charset, text, warns) in [
+    for (charset, text, is_refused) in [
         ("ISO-8859-1", "Käse", true),
         ("ISO-8859-1", "cheese", false),
         ("utf-16le", "cheese", true),
@@ -190,8 +219,8 @@ fn append_warns_if_its_argument_is_not_in_the_charset_of_the_stream() {
             .run(&["create", &name, &format!("--content-type=text/plain; charset={charset}")])
             .ok();
         let run = server.run(&["append", &name, text]);
-        assert_eq!(run.stderr.contains("is stored as UTF-8"), warns, "{charset}: {run:?}");
-        run.ok();
+        assert_eq!(run.stderr.contains("argument is UTF-8"), is_refused, "{charset}: {run:?}");
+        assert_eq!(run.code, Some(i32::from(is_refused)), "{charset}");
     }
 }
 
@@ -202,10 +231,10 @@ fn a_batch_larger_than_a_request_arrives_whole() {
     server.run(&["create", "demo/ev", "--content-type", "application/json"]).ok();
     let input = numbered(10_000, |n| n.to_string());
     let append = ["append", "demo/ev", "--batch", "--producer-id", "p", "--producer-seq", "0"];
-    for _ in 0..2 {
+    for summary in ["appends\t10000\nduplicates\t0\n", "appends\t0\nduplicates\t10000\n"] {
         // The second run repeats the first one's numbers, so nothing is stored twice.
         let answer = server.run_with(&append, input.as_bytes()).ok();
-        assert!(answer.starts_with("appends\t10000\n"), "{answer}");
+        assert!(answer.starts_with(summary), "{answer}");
     }
     assert_eq!(server.run(&["read", "demo/ev", "--json"]).ok(), input);
 }
@@ -300,8 +329,8 @@ fn a_producer_closes_its_stream_whichever_sequence_numbers_an_earlier_run_has_us
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     for (stream, flags, input) in [
-        ("demo/lines", "--lines --producer-seq=0", "1\n2\n"),
-        ("demo/batch", "--batch --producer-seq=0", "1\n2\n"),
+        ("demo/lines", "--lines --producer-seq=0", "1\n2\n3\n"),
+        ("demo/batch", "--batch --producer-seq=0", "1\n2\n3\n"),
         ("demo/whole", "--producer-seq=2", "3\n"),
         ("demo/gap", "--lines --producer-seq=9", ""),
         ("demo/gap", "--lines --producer-seq=3", ""),
@@ -480,7 +509,7 @@ fn publishing_on_the_ds_surface_trims() {
     let server = Server::start(&directory, DEMO);
     server.run(&["create", "demo/doc", "--data", "abc"]).ok();
     let tail = "00000000000000000003";
-    let put = ["snapshot", "put", "/ds/demo/doc", "/dev/null", "--offset", tail, "--json"];
+    let put = ["snapshot", "put", "/ds/demo/doc", "/dev/null", "--offset", tail, "--json", "-y"];
     assert_eq!(json(&server.run(&put).ok())["retained_offset"], tail);
     server.run(&["read", "demo/doc", "--offset", "0"]).fails_with(3);
 }

@@ -95,13 +95,11 @@ fn content_cannot_control_a_terminal_without_raw() {
 
 #[test]
 #[ignore = "needs script of util-linux"]
-fn snapshot_put_of_an_empty_file_warns_and_does_not_ask() {
+fn the_question_about_a_rule_spells_out_its_units() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
-    server.create_json("demo/a", "[1,2,3]");
-    for flags in ["--record 1", "--record 2 --yes"] {
-        let output = shown(&server, 200, &format!("snapshot put /ds/demo/a /dev/null {flags}"));
-        assert!(output.contains("warning: the input is empty"), "{output}");
-        assert!(!output.contains("[y/N]"), "{output}");
-    }
+    server.create_json("demo/a", "[1]");
+    let mut script = on_terminal(&server, 200, "retention-rule demo/a max-age=12m");
+    let asked = finish(&mut script).stdout;
+    assert!(asked.contains("older than 12 minutes? [y/N]"), "{asked}");
 }

@@ -215,7 +215,7 @@ fn behind_a_proxy_that_replaces_its_type_only_a_whole_snapshot_is_a_success() {
 }
 
 #[test]
-fn a_snapshot_that_cannot_be_checked_behind_a_proxy_gets_a_warning() {
+fn a_snapshot_that_cannot_be_checked_behind_a_proxy_is_no_success() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     short_streams(&server);
@@ -231,11 +231,9 @@ fn a_snapshot_that_cannot_be_checked_behind_a_proxy_gets_a_warning() {
     let export = format!("export demo/text {}", out.text());
     for command in ["snapshot get demo/text", "tail demo/text --bootstrap", &export] {
         let ran = run_at(&url, command);
-        assert!(ran.stderr.contains("may be incomplete"), "{command}: {ran:?}");
-        ran.ok();
+        assert!(ran.code == Some(6) && ran.stderr.contains("/info"), "{command}: {ran:?}");
     }
-    let saved = fs::read_to_string(out.path().join("streams/text.snapshot"));
-    assert_eq!(saved.expect("the snapshot"), "the state");
+    assert!(!out.path().join("streams/text.snapshot").exists());
 }
 
 #[test]

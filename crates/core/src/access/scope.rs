@@ -157,7 +157,8 @@ impl Scope {
         self.includes(action) && self.pattern.covers(subject)
     }
 
-    fn includes(&self, action: Action) -> bool {
+    /// Whether the scope allows `action` on something.
+    pub fn includes(&self, action: Action) -> bool {
         self.actions.iter().any(|own| own.includes(action))
     }
 }

@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use http::StatusCode;
 
-use super::{Appender, Args, charset, is_utf8, signals};
+use super::{Appender, Args, signals};
 use crate::client::Response;
 use crate::copy::cut;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::input::{self, Buffer};
+use crate::input::{self, Buffer, charset};
 use crate::interrupt::{Ending, SIGNAL_DELAY_MAX};
 use crate::output::screen::Screen;
 use crate::text::unfinished_character_len;
@@ -78,7 +78,7 @@ fn with_hint(failure: Failure) -> Failure {
 }
 
 fn is_utf8_text(content_type: &str) -> bool {
-    cut::is_text(content_type) && charset(content_type).is_none_or(|charset| is_utf8(&charset))
+    cut::is_text(content_type) && charset::of(content_type).is_none_or(|it| charset::is_utf8(&it))
 }
 
 /// The input of the command, and how much of it the server has.
@@ -133,6 +133,10 @@ impl Sender<'_> {
             let has_ended = needs_input && self.output.buffer.take(&mut self.pending, room)? == 0;
             if has_ended && self.pending.is_empty() {
                 return Ok(());
+            }
+            if self.appender.sent == 0 {
+                let Appender { content_type, what, .. } = &self.appender;
+                charset::check_beginning(&self.pending, content_type, what)?;
             }
             let begun = Instant::now();
             let is_full = self.pending.len() >= self.len_max;

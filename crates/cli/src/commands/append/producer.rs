@@ -22,21 +22,21 @@ pub(super) struct ProducerArgs {
     #[arg(
         id = "epoch",
         long = "producer-epoch",
-        alias = "epoch",
         value_name = "N",
         requires = "id",
         default_value_t = 0
     )]
     epoch: u64,
 
-    /// Sequence number of the first append. --lines and --batch increment it.
+    /// Sequence number of the first append. --lines and --batch increment it. If an earlier run
+    /// has used these numbers, they skip its lines on a JSON stream, and fail for other input.
     #[arg(id = "seq", long = "producer-seq", value_name = "N", requires = "id")]
     seq: Option<u64>,
 }
 
 pub(super) struct Producer {
-    id: String,
-    epoch: u64,
+    pub(super) id: String,
+    pub(super) epoch: u64,
     /// The sequence number of the next append.
     pub(super) next_seq: u64,
     /// Whether the command has chosen it, and not the user.

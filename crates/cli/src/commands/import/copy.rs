@@ -20,7 +20,6 @@ pub(super) const COLUMNS: &[Column] = &[
     Column::new("stream", Kind::Text),
     Column::new("bytes", Kind::Number),
     Column::new("appended_bytes", Kind::Number),
-    Column::new("offsets_less", Kind::Number),
     Column::new("closed", Kind::Text),
     Column::new("differences", Kind::JsonOnly),
 ];
@@ -45,9 +44,7 @@ pub(super) fn run(
              stream, add --source-moved",
         ));
     }
-    let mut original = source.original();
-    // Older versions continue only a copy without a path, and this one has it as its name.
-    original.path.take_if(|_| source.path() == Some(&name));
+    let original = source.original();
     let copy = Copy { source, original: &original, existing: existing.as_ref(), target, rules };
     let mut writer = match &existing {
         Some(existing) => StreamWriter::resume(client, target, existing),
@@ -83,7 +80,6 @@ pub(super) fn run(
         "stream": name,
         "bytes": writer.tail() - existing.as_ref().map_or(before, StreamReader::retained),
         "appended_bytes": writer.tail() - before,
-        "offsets_less": written.shift,
         "closed": source.is_closed(),
     });
     Ok(Copied { row, differences: copy.differences(&writer, &written)? })
@@ -100,8 +96,6 @@ struct Copy<'a> {
 
 /// How a complete copy departs from its source.
 struct Written {
-    /// The copy's offsets are smaller than the source's by this number.
-    shift: u64,
     is_snapshot_omitted: bool,
     /// Why the source cannot send its snapshot.
     snapshot_damage: Option<Failure>,
@@ -111,12 +105,12 @@ struct Written {
 
 impl Copy<'_> {
     fn write(&self, writer: &mut StreamWriter<'_>) -> Result<Written, Failure> {
-        let shift = match self.existing {
-            Some(copy) => self.resume(copy, writer)?,
-            None => self.fill(writer)?,
-        };
+        if let Some(copy) = self.existing {
+            self.check_can_continue(copy)?;
+        }
+        self.messages().copy(writer)?;
         let mut snapshot_damage = None;
-        let is_snapshot_omitted = match self.snapshot(writer, shift) {
+        let is_snapshot_omitted = match self.snapshot(writer) {
             // The rest is still saved, since the source may be about to lose it too.
             Err(failure) if failure.code() == Some("DATA_DAMAGED") => {
                 snapshot_damage = Some(failure);
@@ -132,25 +126,19 @@ impl Copy<'_> {
         };
         let are_attributes_omitted =
             self.omit_if_refused(self.attributes(writer))? || self.source.withholds_attributes();
-        let is_compared = self.compare_again(writer, shift)?;
+        let is_compared = self.compare_again(writer)?;
         writer.finish(self.rule(), self.source.is_closed())?;
-        Ok(Written {
-            shift,
-            is_snapshot_omitted,
-            snapshot_damage,
-            are_attributes_omitted,
-            is_compared,
-        })
+        Ok(Written { is_snapshot_omitted, snapshot_damage, are_attributes_omitted, is_compared })
     }
 
     /// Reads the source again, unless its offsets have confirmed the first read. Returns false if
     /// it has discarded the copied messages meanwhile.
-    fn compare_again(&self, writer: &StreamWriter<'_>, shift: u64) -> Result<bool, Failure> {
+    fn compare_again(&self, writer: &StreamWriter<'_>) -> Result<bool, Failure> {
         if self.source.is_headwater() || self.source.has_confirmed_length() {
             return Ok(true);
         }
         let copy = writer.reader()?;
-        Ok(unless_missing(self.messages(shift).compare_again(&copy))?.is_some())
+        Ok(unless_missing(self.messages().compare_again(&copy))?.is_some())
     }
 
     /// Whether the copy lacks messages that the source has discarded.
@@ -175,22 +163,12 @@ impl Copy<'_> {
         Ok(true)
     }
 
-    fn messages(&self, shift: u64) -> Messages<'_> {
-        Messages { source: self.source, existing: self.existing, target: self.target, shift }
+    fn messages(&self) -> Messages<'_> {
+        Messages { source: self.source, existing: self.existing, target: self.target }
     }
 
-    /// Fills a new copy. Returns the shift of its offsets.
-    fn fill(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
-        let shift = self.source.retained().saturating_sub(writer.tail());
-        self.messages(shift).copy(writer).map(|()| shift)
-    }
-
-    /// Continues `copy`. Returns the shift of its offsets.
-    fn resume(
-        &self,
-        copy: &StreamReader<'_>,
-        writer: &mut StreamWriter<'_>,
-    ) -> Result<u64, Failure> {
+    /// Fails unless `copy` may be a copy of the source. Its content is compared later.
+    fn check_can_continue(&self, copy: &StreamReader<'_>) -> Outcome {
         let Self { source, target, .. } = *self;
         if !media_type(&copy.content_type).eq_ignore_ascii_case(media_type(&source.content_type)) {
             return Err(conflict(target, "it exists with another content type"));
@@ -200,13 +178,11 @@ impl Copy<'_> {
             return Err(conflict(target, "it is the source itself").hint(hint));
         }
         match copy.source_incarnation() {
-            None => self.resume_by_content(copy, writer),
-            known if known == source.pin.identity() => self.messages(0).copy(writer).map(|()| 0),
-            known if known == source.source_incarnation() => self.resume_by_content(copy, writer),
+            None => self.check_overlap(copy),
+            known if known == source.pin.identity() => Ok(()),
+            known if known == source.source_incarnation() => self.check_overlap(copy),
             // The source is a copy of the target, which gets the later messages back.
-            _ if source.source_incarnation() == copy.pin.identity() => {
-                self.resume_by_content(copy, writer)
-            }
+            _ if source.source_incarnation() == copy.pin.identity() => self.check_overlap(copy),
             Some(_) => Err(conflict(
                 target,
                 "it is the copy of another stream, or the source was re-created or restored since",
@@ -214,35 +190,21 @@ impl Copy<'_> {
         }
     }
 
-    /// Continues a copy that does not name its source.
-    fn resume_by_content(
-        &self,
-        copy: &StreamReader<'_>,
-        writer: &mut StreamWriter<'_>,
-    ) -> Result<u64, Failure> {
-        let (retained, tail) = (self.source.retained(), writer.tail());
-        // With older versions of Headwater, the copy of a trimmed stream starts at offset 0.
-        let can_be_shifted = (self.source.is_headwater() || writer.is_on_older_server())
-            && retained > 0
-            && copy.retained() == 0;
-        if can_be_shifted && (tail > 0 || self.source.len() == Some(0)) {
-            match self.messages(retained).copy(writer) {
-                Err(failure) if failure.is_conflict() && !writer.has_pushed() => {}
-                done => return done.map(|()| retained),
-            }
-        }
+    /// Only common messages can show that a copy which does not name its source has no gap.
+    fn check_overlap(&self, copy: &StreamReader<'_>) -> Outcome {
+        let tail = copy.tail().unwrap_or(0);
         let is_from_other_server = copy.is_imported() && !self.source.is_headwater();
         let is_aligned = is_from_other_server && !self.source.has_unknown_start();
-        if tail > 0 && self.messages(0).common_start() >= tail && !is_aligned {
+        if tail > 0 && self.messages().common_start() >= tail && !is_aligned {
             let why = "it could have a gap: it shares no retained message with the source";
             return Err(conflict(self.target, why));
         }
-        self.messages(0).copy(writer).map(|()| 0)
+        Ok(())
     }
 
-    fn snapshot(&self, writer: &StreamWriter<'_>, shift: u64) -> Outcome {
+    fn snapshot(&self, writer: &StreamWriter<'_>) -> Outcome {
         let Some(snapshot) = self.source.snapshot()? else { return Ok(()) };
-        let offset = snapshot.offset.saturating_sub(shift);
+        let offset = snapshot.offset;
         let visible = self.existing.and_then(StreamReader::snapshot_offset);
         if visible > Some(offset) {
             return Ok(());
@@ -289,11 +251,9 @@ impl Copy<'_> {
         writer: &StreamWriter<'_>,
         written: &Written,
     ) -> Result<Differences, Failure> {
-        let Written { shift, is_snapshot_omitted, are_attributes_omitted, is_compared, .. } =
-            *written;
+        let Written { is_snapshot_omitted, are_attributes_omitted, is_compared, .. } = *written;
         let Self { source, original, .. } = *self;
-        let (mut found, is_other) =
-            (original.differences(self.rules, shift), !source.is_headwater());
+        let (mut found, is_other) = (original.differences(self.rules), !source.is_headwater());
         found.add_if(is_other, Difference::OffsetsNew);
         found.add_if(!source.has_boundaries() || writer.has_cut(), Difference::BoundariesNew);
         found.add_if(!is_compared, Difference::NotCompared);
@@ -302,7 +262,7 @@ impl Copy<'_> {
         let lacks_mark = original.properties.is_imported && !writer.reader()?.is_imported();
         found.add_if(lacks_mark, Difference::OldOffsetsAccepted);
         let Some(copy) = self.existing else { return Ok(found) };
-        let (rule, snapshot) = (copy.retention_rule(), copy.snapshot_offset().map(|at| at + shift));
+        let (rule, snapshot) = (copy.retention_rule(), copy.snapshot_offset());
         let lifetime = ["stream-ttl", "stream-expires-at"].map(|name| copy.head.header(name));
         let expected = [original.ttl.as_deref(), original.expiry_of_copy()];
         found.add_if(rule.is_some() && is_other, Difference::OwnRule);
@@ -314,7 +274,7 @@ impl Copy<'_> {
         // can have discarded more than the rule would.
         let catches_up =
             !original.has_snapshot && self.rule().is_some_and(|rule| rule.contains("max-"));
-        let retained = (copy.retained() + shift).cmp(&source.retained());
+        let retained = copy.retained().cmp(&source.retained());
         let stays = retained.is_gt() || (retained.is_lt() && !catches_up);
         found.add_if(stays, Difference::OwnRetention);
         found.add_if(

@@ -20,8 +20,6 @@ pub(super) struct Messages<'a> {
     /// The copy, if it existed before this run.
     pub(super) existing: Option<&'a StreamReader<'a>>,
     pub(super) target: &'a StreamAddress,
-    /// The copy's offsets are smaller than the source's by this number.
-    pub(super) shift: u64,
 }
 
 pub(super) const NOT_A_BOUNDARY: &str = "OFFSET_NOT_A_BOUNDARY";
@@ -31,7 +29,7 @@ const DIFFERS: &str = "it exists with other content";
 impl Messages<'_> {
     /// The first position of the source that both streams retain.
     pub(super) fn common_start(&self) -> u64 {
-        self.source.retained().max(self.existing.map_or(0, StreamReader::retained) + self.shift)
+        self.source.retained().max(self.existing.map_or(0, StreamReader::retained))
     }
 
     pub(super) fn copy(&self, writer: &mut StreamWriter<'_>) -> Outcome {
@@ -55,9 +53,9 @@ impl Messages<'_> {
     /// Compares the complete `copy` with a second read of the source. Where the offsets of the
     /// source do not count bytes, nothing else shows that the first read has lacked some.
     pub(super) fn compare_again(&self, copy: &StreamReader<'_>) -> Outcome {
-        let Self { source, target, shift, .. } = *self;
-        let start = source.retained().max(copy.retained() + shift);
-        let end = copy.tail().unwrap_or(0) + shift;
+        let Self { source, target, .. } = *self;
+        let start = source.retained().max(copy.retained());
+        let end = copy.tail().unwrap_or(0);
         let bar = progress("comparing", target, None);
         let mut content = Hasher::new();
         let mut position = source.retained();
@@ -70,8 +68,7 @@ impl Messages<'_> {
         if position > end && !source.has_grown_by(position - end, &read_to)? {
             return Err(failure(target, Exit::Corrupt, "the copy is shorter than its source"));
         }
-        let range = start - shift..position.saturating_sub(shift);
-        if self.hash_of(copy, range)? != content.finalize() {
+        if self.hash_of(copy, start..position)? != content.finalize() {
             let why = "the copy differs from a second read of its source";
             return Err(failure(target, Exit::Corrupt, why));
         }
@@ -81,7 +78,7 @@ impl Messages<'_> {
     /// Compares the common part, and appends what follows. Returns the hash of the latter.
     fn append_rest(&self, writer: &mut StreamWriter<'_>) -> Result<Hasher, Failure> {
         let Self { source, target, .. } = *self;
-        let (start, end) = (self.common_start(), writer.tail() + self.shift);
+        let (start, end) = (self.common_start(), writer.tail());
         self.check_continues_at(end)?;
         let bar = progress("copying", target, source.len());
         let offset = source.is_headwater().then_some(start).filter(|start| *start > 0);
@@ -127,7 +124,7 @@ impl Messages<'_> {
     fn compare(&self, common: &Hasher, ends_at_boundary: bool) -> Outcome {
         let Some(copy) = self.existing else { return Ok(()) };
         let is_equal = (ends_at_boundary || !self.keeps_boundaries())
-            && self.hash_of(copy, self.common_start() - self.shift..u64::MAX)? == common.finalize();
+            && self.hash_of(copy, self.common_start()..u64::MAX)? == common.finalize();
         if is_equal { Ok(()) } else { Err(conflict(self.target, DIFFERS)) }
     }
 

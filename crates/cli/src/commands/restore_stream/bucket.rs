@@ -16,7 +16,7 @@ pub(super) fn create_if_missing(client: &Client, name: &str, settings: &BucketSe
     }
     let limits = || Some(Value::Object(settings.limits.clone()));
     match retry::repeatable(|| call(client, Method::PUT, name).send_json(limits())) {
-        // Only the operator sets limits, and older servers have none. `compare_limits` reports it.
+        // Only the operator sets limits. `compare_limits` reports it.
         Err(failure) if failure.is_refusal() => Ok(()),
         set => set.map(drop),
     }

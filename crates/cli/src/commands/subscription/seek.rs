@@ -74,11 +74,7 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
 fn existing_streams(target: &Target) -> Result<Vec<String>, Failure> {
     let mut streams = Vec::new();
     target.each_page_of_links(|links| {
-        // Older servers name no incarnation. They have to get the request, to refuse it.
-        let exists = |link: &&Value| {
-            let is_empty = link["tail_offset"].as_str().is_some_and(|tail| tail.parse() == Ok(0));
-            link["incarnation"].is_string() || !is_empty
-        };
+        let exists = |link: &&Value| link["incarnation"].is_string();
         let names = links.iter().filter(exists).filter_map(|link| link["path"].as_str());
         streams.extend(names.map(str::to_owned));
         Ok(())

@@ -25,7 +25,7 @@ pub(crate) fn frames<R: Read>(
     if media_type(response.promised("content-type")?) != FRAMES {
         return Err(response
             .protocol_error("the server does not send the boundaries of messages")
-            .hint("this needs a newer version of Headwater on that server"));
+            .hint("let the proxy pass on the headers Accept and Content-Type"));
     }
     let lost = response.on_lost();
     let (mut body, mut message) = (BufReader::new(into_body(response)), Vec::new());

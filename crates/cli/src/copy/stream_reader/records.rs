@@ -5,6 +5,7 @@ use http::Method;
 use super::page::{self, Each};
 use super::resume::Resume;
 use super::{StreamReader, length};
+use crate::client::page::PAGE_BYTES;
 use crate::failure::Failure;
 
 impl StreamReader<'_> {
@@ -26,6 +27,7 @@ impl StreamReader<'_> {
             .query("offset", format!("{offset:020}"))
             .query("record_view", "envelope")
             .query("times", "true")
+            .query("max_bytes", PAGE_BYTES)
             .send_with_retries()
             .map_err(|failure| self.stale_if_trimmed(failure))?;
         let number = |name| -> Result<u64, Failure> {

@@ -1,5 +1,6 @@
 //! `GET /-/me`: what the credential of the request may do.
 
+use headwater_core::access::Action;
 use http::StatusCode;
 use http::request::Parts;
 use serde_json::json;
@@ -16,6 +17,9 @@ pub(crate) async fn get(owner: &OwnerHandle, app: &App, head: &Parts) -> Handler
     // Anybody may have a link, and does not learn about its key.
     let id = principal.filter(|it| !it.is_link()).and_then(Principal::key_id);
     let key = id.and_then(|id| owner.engine.key_now(id));
+    // Only `admin` can change a scope stream, and a template can name the bucket of somebody else.
+    let auth = app.access.auth().filter(|_| scopes.iter().any(|it| it.includes(Action::Admin)));
+    let templates = auth.iter().flat_map(|auth| auth.scope_stream_templates());
     let me = json!({
         "auth": principal.is_some(),
         "credential": principal.map_or("anonymous", Principal::kind_name),
@@ -23,6 +27,7 @@ pub(crate) async fn get(owner: &OwnerHandle, app: &App, head: &Parts) -> Handler
         "label": key.as_ref().map(|key| &key.label),
         "expires_at_ms": principal.and_then(Principal::ends_at).map(|at| at.0),
         "scopes": scopes.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "scope_streams": templates.map(ToString::to_string).collect::<Vec<_>>(),
     });
     Ok(respond::json(StatusCode::OK, &me))
 }

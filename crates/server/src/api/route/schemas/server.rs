@@ -246,6 +246,7 @@ pub(crate) const ME: Schema = object(
         required("label", TEXT_OR_NULL),
         required("expires_at_ms", COUNT_OR_NULL),
         required("scopes", List(&Text)),
+        required("scope_streams", List(&Text)),
     ]],
 );
 
