@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use headwater_client::escape;
 use http::Method;
 use serde_json::Value;
 
@@ -28,11 +29,20 @@ pub(crate) fn create_if_missing(
             create(client, bucket, rule()?.as_deref()).map(|_created| true)
         }
         // A proxy can pass on only the paths of streams.
-        Err(failure) if failure.is_foreign() => Ok(false),
+        Err(failure) if failure.is_foreign() && serves_streams(client, bucket) => Ok(false),
         Err(failure) if failure.is_transient() || failure.status().is_none() => Err(failure),
         // A credential for its streams need not be allowed to read the bucket.
         _ => Ok(was_missing.get()),
     })
+}
+
+/// A missing bucket has another code than a missing stream.
+fn serves_streams(client: &Client, bucket: &str) -> bool {
+    let path = format!("/{}/hw-probe", escape(bucket));
+    let read = client.call(Method::GET, &path, format_args!("find {bucket}")).send_with_retries();
+    read.and_then(|response| response.check_stream_headers())
+        .err()
+        .is_none_or(|failure| matches!(failure.code(), Some("STREAM_NOT_FOUND" | "FORBIDDEN")))
 }
 
 pub(crate) fn get(client: &Client, bucket: &str) -> Result<Value, Failure> {
