@@ -74,7 +74,7 @@ impl CommandLine {
             }
             Err(error) => without_needs(&arguments, &error).unwrap_or_else(|| {
                 let error = naming_its_variable(error, &arguments);
-                without_tokens(explaining_follow(error, &arguments)).exit()
+                exit_without_secrets(&explaining_follow(error, &arguments))
             }),
         };
         Self { arguments, matches, owner: Owner::Headwater }
@@ -238,14 +238,20 @@ fn explaining_follow(mut error: clap::Error, arguments: &[OsString]) -> clap::Er
     error
 }
 
-/// clap quotes the argument that it refuses.
-fn without_tokens(error: clap::Error) -> clap::Error {
+/// clap quotes the argument that it refuses, and its help shows the values of variables.
+fn exit_without_secrets(error: &clap::Error) -> ! {
+    use crate::output::screen::{print, say, without_secrets};
     let text = error.to_string();
-    let hidden = headwater_server::redact_tokens(&text);
-    if hidden == text || !error.use_stderr() {
-        return error;
+    let shown = without_secrets(&text);
+    if shown == text {
+        error.exit();
     }
-    clap::Error::raw(error.kind(), hidden.trim_start_matches("error: "))
+    if error.use_stderr() {
+        say(shown.trim_end());
+    } else {
+        drop(print(shown.as_bytes()));
+    }
+    std::process::exit(error.exit_code())
 }
 
 /// Adds the variables that are set, if a flag is missing. clap does not say which setting needs it.

@@ -13,6 +13,7 @@ use serde_json::Value;
 use crate::failure::{Failure, Outcome};
 use crate::output::escape::{Escaper, escape};
 use crate::text::escape_bidi;
+use crate::passwords::redact_passwords;
 pub(crate) use crate::text::printable;
 
 /// When to use colour.
@@ -109,7 +110,11 @@ pub(crate) fn say(text: impl fmt::Display) {
 
 /// Text for stderr, which can have names and words of the server.
 pub(crate) fn escape_message(text: &str) -> String {
-    escape(escape_bidi(&headwater_server::redact_tokens(text)).as_bytes())
+    escape(escape_bidi(&without_secrets(text)).as_bytes())
+}
+
+pub(crate) fn without_secrets(text: &str) -> String {
+    redact_passwords(&headwater_server::redact_tokens(text))
 }
 
 /// In a server, the log writes the text, so that the caller never waits.
