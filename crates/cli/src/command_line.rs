@@ -24,7 +24,7 @@ use crate::config::{
     with_answerable_switches, without_environment,
 };
 use crate::failure::{Exit, Failure};
-use crate::output::screen::ColorChoice;
+use crate::output::screen::{ColorChoice, print, say, without_secrets};
 use crate::settings::ServeArgs;
 use crate::settings::computed::{self, Computed};
 
@@ -240,7 +240,6 @@ fn explaining_follow(mut error: clap::Error, arguments: &[OsString]) -> clap::Er
 
 /// clap quotes the argument that it refuses, and its help shows the values of variables.
 fn exit_without_secrets(error: &clap::Error) -> ! {
-    use crate::output::screen::{print, say, without_secrets};
     let text = error.to_string();
     let shown = without_secrets(&text);
     if shown == text {
