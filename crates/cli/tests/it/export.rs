@@ -76,7 +76,7 @@ fn each_name_gets_its_own_plain_file() {
     let long = "ü".repeat(400);
     let names = ["-rf", "...", "a", "a%2Fb", "a.bin", "a/b", &long, &format!("{long}2")];
     for name in names {
-        server.run(&["create", &format!("/v1/stream/{name}"), "--data", name]).ok();
+        server.run(&["create", &format!("/v1/stream/{name}"), &format!("--data={name}")]).ok();
     }
     // A failure leaves the directory empty.
     server.run(&["export", "demo/none", out.text()]).fails_with(3);

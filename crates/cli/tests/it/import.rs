@@ -105,11 +105,7 @@ fn existing_streams_with_other_content_are_skipped_and_not_changed() {
     server.run(&["create", "demo/a-type"]).ok();
     let run =
         server.run(&["import", &format!("{}/v1/stream", server.url), "--prefix=a", "--as=demo"]);
-    assert_eq!(
-        (run.code, run.stdout.as_str()),
-        (Some(4), "demo/a-new\t6\t6\t0\tfalse\n"),
-        "{run:?}"
-    );
+    assert_eq!((run.code, run.stdout.as_str()), (Some(4), "demo/a-new\t6\t6\tfalse\n"), "{run:?}");
     assert!(run.stderr.contains("4 of 5 streams were skipped"), "{}", run.stderr);
     for (name, array) in existing {
         assert_eq!(server.run(&["read", name]).ok(), array);
@@ -210,7 +206,7 @@ fn sources_that_cannot_be_copied_end_with_their_reason() {
     let directory = Directory::new();
     let target = Server::start(&directory, &[]);
     let page = |next, body| page("application/json", next, "", body);
-    let old = answer("200 OK", "", r#"{"name":"headwater"}"#);
+    let version = answer("200 OK", "", r#"{"name":"headwater"}"#);
     for (path, answers, code, reason) in [
         ("", vec![not_found()], 2, "cannot list its streams"),
         ("/a", vec![not_found(), not_found()], 3, "at the source"),
@@ -222,7 +218,7 @@ fn sources_that_cannot_be_copied_end_with_their_reason() {
             "no progress",
         ),
         ("/a", vec![not_found(), page("z", ""), page("z", "{}")], 1, "unexpected JSON"),
-        ("/a", vec![old, page("2", ""), page("2", "[1]")], 1, "newer version"),
+        ("/a", vec![version, page("2", ""), page("2", "[1]")], 1, "boundaries of messages"),
     ] {
         let (url, serving) = serve(answers);
         let output = target.run(&["import", &format!("{url}/v1/stream{path}")]).fails_with(code);

@@ -121,7 +121,10 @@ fn another_server_is_not_sent_its_incarnation_and_must_keep_it() {
     ]);
     let message = target.run(&["import", &format!("{url}/a"), "--as=demo"]).fails_with(4);
     assert!(message.contains("was replaced"), "{message}");
-    assert_eq!(serving.join().expect("it served")[2], "GET /a?offset=-1 HTTP/1.1");
+    assert_eq!(
+        serving.join().expect("it served")[2],
+        "GET /a?offset=-1&max_bytes=8388608 HTTP/1.1"
+    );
 }
 
 #[test]
