@@ -11,6 +11,7 @@ export async function ask(method: string, path: string, body?: string): Promise<
 
 const session: { server: string; user: string } = JSON.parse(await ask("GET", "/session"))
 const headwater = new Headwater(session.server, () => ask("GET", "/token"), {
+  cacheToken: true,
   retryForMs: Infinity,
 })
 

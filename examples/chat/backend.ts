@@ -9,13 +9,13 @@ import { ChatStore, repairMessages } from "headwater-client/ai"
 import { type Context, Hono } from "hono"
 import { bodyLimit } from "hono/body-limit"
 import { getCookie, setCookie } from "hono/cookie"
-import { HTTPException } from "hono/http-exception"
+import { parse } from "hono/utils/cookie"
 import { z } from "zod"
 import { model } from "./model"
 
 const { STREAM_URL = "http://127.0.0.1:4438", STREAM_KEY, PORT = "3000" } = process.env
 const bucket = new Headwater(STREAM_URL, STREAM_KEY).bucket("demo")
-const chats = new ChatStore(bucket, { throttleData: true })
+const chats = new ChatStore(bucket, { authorize, throttleData: true })
 const conversationsOf = (user: string) => bucket.stream(`conversations-${user}`)
 
 const countWords = tool({
@@ -38,17 +38,18 @@ const Question = z.object({
   messages: z.array(Message).min(1),
 })
 
-/** A stand-in for a login: each browser is a user. */
-function userOf(context: Context): string {
+/** A stand-in for a login: each browser is a user, with a secret in a cookie. */
+const userOf = (secret: string) => createHash("sha256").update(secret).digest("hex").slice(0, 24)
+
+function signIn(context: Context): string {
   const secret = getCookie(context, "session") ?? randomUUID()
   setCookie(context, "session", secret, { httpOnly: true, sameSite: "Strict" })
-  return createHash("sha256").update(secret).digest("hex").slice(0, 24)
+  return userOf(secret)
 }
 
-function authorize(context: Context, chatId: unknown): string {
-  const user = userOf(context)
-  if (typeof chatId === "string" && chatId.startsWith(`${user}-`)) return user
-  throw new HTTPException(403, { message: "This conversation belongs to another user." })
+function authorize(request: Request, chatId: string): boolean {
+  const { session } = parse(request.headers.get("cookie") ?? "")
+  return session !== undefined && chatId.startsWith(`${userOf(session)}-`)
 }
 
 /** The key makes a repeated first question add no second entry. */
@@ -63,7 +64,7 @@ const app = new Hono()
 app.use("/api/chat", bodyLimit({ maxSize: 8 * 2 ** 20 }))
 
 app.get("/api/token", async (context) => {
-  const user = userOf(context)
+  const user = signIn(context)
   const { token } = await conversationsOf(user).link()
   return context.json({ user, server: STREAM_URL, token }, 200, { "cache-control": "no-store" })
 })
@@ -72,8 +73,8 @@ app.post("/api/chat", async (context) => {
   const { data } = Question.safeParse(await context.req.json().catch(() => undefined))
   if (!data) return context.text("The question is not valid.", 400)
   const { id, messages } = data as { id: string; messages: UIMessage[] }
-  const user = authorize(context, id)
-  if (messages.length === 1) await addToList(user, id, messages)
+  if (!authorize(context.req.raw, id)) return context.text("This is another user's chat.", 403)
+  if (messages.length === 1) await addToList(signIn(context), id, messages)
   const prompt = await convertToModelMessages(repairMessages(messages))
   const options = { model, prompt, tools: { countWords }, stopWhen: stepCountIs(2) }
   return chats.respond(id, messages, (abortSignal) =>
@@ -81,10 +82,7 @@ app.post("/api/chat", async (context) => {
   )
 })
 
-app.on(["GET", "PATCH", "DELETE"], "/api/chat", (context) => {
-  authorize(context, context.req.query("id"))
-  return chats.handle(context.req.raw)
-})
+app.on(["GET", "PATCH", "DELETE"], "/api/chat", (context) => chats.handle(context.req.raw))
 
 app.use(serveStatic({ root: `${import.meta.dirname}/chat` }))
 

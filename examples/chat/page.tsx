@@ -18,7 +18,9 @@ async function fetchSession(): Promise<Session> {
 }
 
 const { user, server } = await fetchSession()
-const headwater = new Headwater(server, async () => (await fetchSession()).token)
+const headwater = new Headwater(server, async () => (await fetchSession()).token, {
+  cacheToken: true,
+})
 const conversations = headwater.stream<Conversation>(`/demo/conversations-${user}`)
 const transport = new HeadwaterChatTransport({ api: "/api/chat" })
 const newId = () => `${user}-${generateId()}`

@@ -35,7 +35,7 @@ if (selected) {
   const link = () => fetchJson<{ server: string; path: string; token: string }>(`${job}/link`)
   const { server, path } = await link()
   // The client asks for a new link when the last one has expired.
-  const headwater = new Headwater(server, async () => (await link()).token)
+  const headwater = new Headwater(server, async () => (await link()).token, { cacheToken: true })
   byId<HTMLAnchorElement>("download").href = `${job}/download`
   showLog(headwater.stream(path, { contentType: "application/octet-stream" }))
 }

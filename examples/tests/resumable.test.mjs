@@ -11,8 +11,9 @@ import { DIST, setUpWithKey, startBackend } from "./support.mjs"
 const guide = readFileSync(new URL("../../docs/guides/ai-answers.md", import.meta.url), "utf8")
 const diffs = [...guide.matchAll(/^```diff\n(.*?)^```$/gms)].map(([, text]) => text.split("\n"))
 
-/** What a framework adds around the route and the component. */
+/** What a framework and a sign-in add around the route and the component. */
 const FRAMEWORK = {
+  "auth.ts": `export const authorize = async (_request: Request, id: string) => id === "one"`,
   "main.jsx": `
     import { createRoot } from "react-dom/client"
     import { Chat } from "./chat"

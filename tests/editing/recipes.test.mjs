@@ -37,10 +37,7 @@ test("StreamDB throws 410 on a trimmed stream, and a bootstrap loads its state",
   await assert.rejects(loadWithStreamDb(), { status: 410 })
 
   const rows = new MaterializedState()
-  for await (const { snapshot, messages, upToDate } of stream.follow({
-    bootstrap: true,
-    skipGaps: false,
-  })) {
+  for await (const { snapshot, messages, upToDate } of stream.follow({ bootstrap: true })) {
     if (snapshot) {
       rows.clear()
       rows.applyBatch(JSON.parse(new TextDecoder().decode(snapshot)))

@@ -30,7 +30,7 @@ const [newer] = await importRecipes("docs/guides/tiptap.md", (code) =>
     .replace("StarterKit.configure({", `${EXTENSIONS} $& listItem: false,`),
 )
 const [strict] = await importRecipes("docs/guides/tiptap.md", (code) =>
-  code.replace(", { strictNesting: false }", ""),
+  code.replace("editor.schema, options.onError", "$&, { strictNesting: true }"),
 )
 
 const text = (letters, ...marks) => ({ type: "text", text: letters, marks })

@@ -2,7 +2,10 @@
 
 import re
 import socket
+import sys
 from pathlib import Path
+from types import ModuleType
+from unittest.mock import AsyncMock
 
 import uvicorn
 from fastapi import Request
@@ -11,6 +14,8 @@ from pydantic_ai.ui.vercel_ai import VercelAIAdapter
 
 GUIDE = Path(__file__).parents[2] / "docs/guides/pydantic-ai.md"
 (code,) = re.findall(r"^```python\n(.*?)^```$", GUIDE.read_text(), re.M | re.S)
+sys.modules["auth"] = ModuleType("auth")
+vars(sys.modules["auth"]).update(authorize=AsyncMock())
 exec(code, guide := {})
 app = guide["app"]
 

@@ -101,7 +101,10 @@ test("the guide's chats and answers are written after their responses", async (t
   const { token: key } = await root.keys.create({ scopes: ["demo:read,create,append,delete"] })
   const gate = await root.stream("/demo/gate").create()
   const page = readFileSync(join(HERE, "../../docs/guides/cloudflare-workers.md"), "utf8")
-  const source = /^```js\n(.*?)^```$/ms.exec(page)[1].replace('"./model"', '"./model.mjs"')
+  const [, code] = /^```js\n(.*?)^```$/ms.exec(page)
+  const source = code
+    .replace('"./model"', '"./model.mjs"')
+    .replace('import { authorize } from "./auth"', 'const authorize = (_, id) => id !== "foreign"')
   const url = await startWorker(t, source, { url: server.url, key })
 
   const question = { id: "question", role: "user", parts: [{ type: "text", text: "Hi" }] }
@@ -114,6 +117,7 @@ test("the guide's chats and answers are written after their responses", async (t
   const textOf = async (id) => (await chats.load(id))[1]?.parts.map(({ text }) => text).join("")
   for (const id of ids) await until(async () => (await textOf(id)) === "Hel")
   assert.equal((await fetch(`${url}/api/chat?id=stopped`, { method: "DELETE" })).status, 204)
+  assert.equal((await fetch(`${url}/api/chat?id=foreign`)).status, 403)
   await gate.close()
 
   for (const link of links) {

@@ -3,10 +3,13 @@
 import asyncio
 import json
 import re
+import sys
 import threading
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from fastapi import HTTPException
 from fastapi.testclient import TestClient
 from headwater_client.ai import repair_messages
 from pydantic_ai.models.function import FunctionModel
@@ -18,6 +21,11 @@ REPAIRS = Path(__file__).parents[2] / "typescript/tests/chat-repairs.json"
 QUESTION = {"id": "1", "role": "user", "parts": [{"type": "text", "text": "Where is order 7?"}]}
 
 
+async def authorize(request, chat_id):
+    if chat_id == "foreign":
+        raise HTTPException(403)
+
+
 @pytest.fixture
 def backend(server, monkeypatch):
     for name, value in {
@@ -26,6 +34,7 @@ def backend(server, monkeypatch):
         "STREAM_KEY": server.token,
     }.items():
         monkeypatch.setenv(name, value)
+    monkeypatch.setitem(sys.modules, "auth", SimpleNamespace(authorize=authorize))
     (code,) = re.findall(r"^```python\n(.*?)^```$", GUIDE.read_text(), re.M | re.S)
     exec(code, names := {})
     return names
@@ -61,6 +70,12 @@ def test_a_run_with_a_tool_call_is_stored_as_chunks_of_the_ai_sdk(ask, browser, 
     assert "shipped" in "".join(chunk.get("delta", "") for chunk in chunks(events))
     assert (chunks(events)[-1]["type"], events[-1]["reason"]) == ("finish", "complete")
     assert browser.get("/api/chat", params={"id": name}).json()["answer"]["closed"]
+
+
+@pytest.mark.parametrize("method", ["POST", "GET", "PATCH", "DELETE"])
+def test_each_route_refuses_the_chat_of_another_user(browser, method):
+    body = {"id": "foreign", "messages": [QUESTION]}
+    assert browser.request(method, "/api/chat?id=foreign", json=body).status_code == 403
 
 
 def test_a_chat_that_is_too_large_gets_413_with_its_cause(browser, name):
