@@ -31,7 +31,7 @@ class Behind:
     """What holds behind each proxy, for its `reads`."""
 
     def setUp(self):
-        flags = ("--whole-reads", f"--read-page-size={self.page_size}", "--drain-timeout=1ms")
+        flags = (f"--read-page-size={self.page_size}", "--drain-timeout=1ms")
         flags += ("--shutdown-delay=0s", "--slow-reader-timeout=1h")
         self.server = self.enterContext(Server.temporary(*flags))
         self.proxy = self.start_proxy(temporary_folder(self))

@@ -12,7 +12,7 @@ LONG = "/v1/stream/long"
 #: More than the buffers between an owner, a standby and a client take.
 LONG_BYTES = 32 * MIB
 #: Only the end of its responses lets a node stop.
-ENDLESS_DRAIN = ("--whole-reads", "--drain-timeout=1h", "--slow-reader-timeout=1h")
+ENDLESS_DRAIN = ("--drain-timeout=1h", "--slow-reader-timeout=1h")
 #: Begins a whole read and a page. Reads the page when the other fails, and prints its length.
 TWO_STREAMS = """
 import { once } from "node:events"

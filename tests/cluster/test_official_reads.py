@@ -1,4 +1,4 @@
-"""`--whole-reads` and `--state-offsets` through a standby, and from an object store."""
+"""Whole reads and `--state-offsets` through a standby, and from an object store."""
 
 import gzip
 import http.client
@@ -9,7 +9,7 @@ from tests.cluster.nodes import metric, wait_for_log, wait_until
 from tests.cluster.uplinks import JSON, ClusterTest, data, proxied, wait_for_uplinks
 
 STREAM = "/v1/stream/events"
-BOTH = ("--whole-reads", "--state-offsets")
+OFFSETS = "--state-offsets"
 GZIP = {"Accept-Encoding": "gzip, identity;q=0"}
 MIB = 1 << 20
 
@@ -32,7 +32,7 @@ class OfficialReads(ClusterTest):
         return [self.append(node, value) for value in values]
 
     def test_a_standby_serves_short_and_live_reads_with_offsets_itself(self):
-        owner, standby = self.cluster(*BOTH, "--read-page-size", "1", standbys=1, put_seconds=0)
+        owner, standby = self.cluster(OFFSETS, "--read-page-size", "1", standbys=1, put_seconds=0)
         self.expect(201, owner, "PUT", STREAM, b"", JSON)
         events = [self.append(owner, value) for value in "ab"]
         self.assertEqual(json.loads(self.expect(200, standby, "GET", STREAM).body), events)
@@ -44,10 +44,10 @@ class OfficialReads(ClusterTest):
         self.assertEqual(proxied(standby), 0)
 
     def test_a_long_read_comes_whole_from_the_store_through_a_standby(self):
-        owner = self.node("owner", *BOTH, "--read-page-size", "64KiB")
+        owner = self.node("owner", OFFSETS, "--read-page-size", "64KiB")
         events = self.fill(owner, 6)
         self.evict(owner, 6 * MIB)
-        standby = self.node("standby", *BOTH, "--read-page-size", "64KiB")
+        standby = self.node("standby", OFFSETS, "--read-page-size", "64KiB")
         wait_for_uplinks(standby)
         compressed = self.expect(200, standby, "GET", f"{STREAM}?offset=-1", None, GZIP)
         self.assertEqual(compressed["stream-up-to-date"], "true")
@@ -56,8 +56,26 @@ class OfficialReads(ClusterTest):
         self.assertTrue(json.loads(by_record.body) == events[1:])
         self.assertEqual(proxied(standby), 2)
 
+    def test_a_standby_serves_a_bucket_whole_or_in_pages_and_marks_a_read_beyond_the_tail(self):
+        owner, standby = self.cluster("--read-page-size", "512KiB", standbys=1, put_seconds=0)
+        message = b"x" * (MIB // 8)
+        self.expect(201, owner, "PUT", "/demo/long", message)
+        for _ in range(7):
+            self.expect(204, owner, "POST", "/demo/long", message)
+        for query, size in [
+            ("offset=-1", MIB),
+            (f"max_bytes={MIB}", MIB // 2),
+            (f"max_bytes={MIB // 4 - 1}", MIB // 8),
+            (f"offset={MIB}", 0),
+        ]:
+            read = self.expect(200, standby, "GET", f"/demo/long?{query}")
+            self.assertEqual((len(read.body), read["stream-beyond-tail"]), (size, None), query)
+        beyond = self.expect(200, standby, "GET", f"/demo/long?offset={MIB + 1}")
+        self.assertEqual(beyond["stream-beyond-tail"], "true")
+        self.assertEqual(proxied(standby), 2)
+
     def test_slow_readers_take_little_memory_and_a_purge_breaks_their_responses(self):
-        flags = (*BOTH, "--slow-reader-timeout", "1h")
+        flags = (OFFSETS, "--slow-reader-timeout", "1h")
         owner, standby = nodes = self.cluster(*flags, standbys=1, put_seconds=0)
         tail = self.fill(owner, 48)[-1]["headers"]["offset"]
         before = [node.memory() for node in nodes]

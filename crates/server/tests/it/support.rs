@@ -84,7 +84,6 @@ impl Headwater {
             producer_wait: Duration::from_millis(5),
             drain_timeout: Duration::from_millis(500),
             read_page_bytes: PAGE as u64,
-            whole_reads: true,
             log_file_bytes: 4 * 1024 * 1024,
             disk_reserve: Some(0),
             ..Config::default()

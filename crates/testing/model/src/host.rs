@@ -120,7 +120,6 @@ pub(crate) fn config() -> Config {
         drain_timeout: Duration::from_millis(5),
         header_timeout: Duration::from_mins(5),
         read_page_bytes: PAGE_BYTES,
-        whole_reads: true,
         log_file_bytes: 4 * 1024 * 1024,
         replay_bytes_max: Some(2 * 1024 * 1024),
         disk_reserve: Some(0),
