@@ -50,7 +50,7 @@ pub struct Appended {
     pub(crate) first_record: Option<u64>,
     /// On a JSON stream, the number of the record after its last one.
     pub(crate) next_record: Option<u64>,
-    /// The end of its first message, if it was sent as a batch. For a duplicate, that of the stream.
+    /// In a batch, the end of its first message, or that of the stream for a duplicate.
     pub(crate) first_end: Option<String>,
     /// The highest number of its producer that the stream has.
     pub(crate) producer_seq: Option<u64>,
