@@ -211,65 +211,65 @@ const blockLists = (t) => limitBucket(t, 1000)
 
 const share = (user, ...documents) => writeList(user, () => documents)
 
-  test("in a full bucket, a user loses one document and keeps the other", async (t) => {
-    const [first, second, user] = [await newShare(), await newShare(), newUser()]
-    await share(user, first, second)
-    await limitBucket(t, 8 * MIB)
-    const document = user.bucket.stream(`doc-${first.id}`, BINARY)
-    await assert.rejects(document.append([Uint8Array.of(0)]), { status: 507 })
-    await share(user, second)
-    await assert.rejects(headOf(user, first), { status: 403 })
-    await headOf(user, second)
-  })
+test("in a full bucket, a user loses one document and keeps the other", async (t) => {
+  const [first, second, user] = [await newShare(), await newShare(), newUser()]
+  await share(user, first, second)
+  await limitBucket(t, 8 * MIB)
+  const document = user.bucket.stream(`doc-${first.id}`, BINARY)
+  await assert.rejects(document.append([Uint8Array.of(0)]), { status: 507 })
+  await share(user, second)
+  await assert.rejects(headOf(user, first), { status: 403 })
+  await headOf(user, second)
+})
 
-  test("a 507 does not block a removal, and takes no other right away", async (t) => {
-    const [first, second, user] = [await newShare(), await newShare(), newUser()]
-    await share(user, first)
-    const makeRoom = await blockLists(t)
-    for (const documents of [[first], [first, second]]) {
-      await assert.rejects(share(user, ...documents), { status: 507 })
-      await headOf(user, first)
-    }
-    await assert.rejects(share(user, second), { status: 507 })
-    await assert.rejects(headOf(user, first), { status: 403 })
-    await makeRoom()
-    await share(user, first)
+test("a 507 does not block a removal, and takes no other right away", async (t) => {
+  const [first, second, user] = [await newShare(), await newShare(), newUser()]
+  await share(user, first)
+  const makeRoom = await blockLists(t)
+  for (const documents of [[first], [first, second]]) {
+    await assert.rejects(share(user, ...documents), { status: 507 })
     await headOf(user, first)
-  })
+  }
+  await assert.rejects(share(user, second), { status: 507 })
+  await assert.rejects(headOf(user, first), { status: 403 })
+  await makeRoom()
+  await share(user, first)
+  await headOf(user, first)
+})
 
 /** Writes the same stream from a second process. */
 const writeFast = (user, load) => writeList(user, load, secondBackend)
 
-    test("a backend that is overtaken does not bring a removed right back", async () => {
-      const [document, user] = [await newShare(), newUser()]
-      await writeFast(user, () => [])
-      let documents = [document]
-      await writeList(user, async () => {
-        const loaded = documents
-        documents = []
-        // The removal writes the same empty list that the user had before.
-        if (loaded.length > 0) await writeFast(user, () => documents)
-        return loaded
-      })
-      await assert.rejects(headOf(user, document), { status: 403 })
-    })
+test("a backend that is overtaken does not bring a removed right back", async () => {
+  const [document, user] = [await newShare(), newUser()]
+  await writeFast(user, () => [])
+  let documents = [document]
+  await writeList(user, async () => {
+    const loaded = documents
+    documents = []
+    // The removal writes the same empty list that the user had before.
+    if (loaded.length > 0) await writeFast(user, () => documents)
+    return loaded
+  })
+  await assert.rejects(headOf(user, document), { status: 403 })
+})
 
-    test("a backend that is overtaken does not delete the newer list after a 507", async (t) => {
-      const [first, second, user] = [await newShare(), await newShare(), newUser()]
-      let documents = [first]
+test("a backend that is overtaken does not delete the newer list after a 507", async (t) => {
+  const [first, second, user] = [await newShare(), await newShare(), newUser()]
+  let documents = [first]
+  await writeFast(user, () => documents)
+  const slow = writeList(user, async () => {
+    const loaded = documents
+    if (loaded.length === 1) {
+      documents = [first, second]
       await writeFast(user, () => documents)
-      const slow = writeList(user, async () => {
-        const loaded = documents
-        if (loaded.length === 1) {
-          documents = [first, second]
-          await writeFast(user, () => documents)
-          await blockLists(t)
-        }
-        return loaded
-      })
-      await assert.rejects(slow, { status: 507 })
-      await headOf(user, second)
-    })
+      await blockLists(t)
+    }
+    return loaded
+  })
+  await assert.rejects(slow, { status: 507 })
+  await headOf(user, second)
+})
 
 test("a list keeps its stored form", async () => {
   const [document, user] = [await newShare(), newUser()]

@@ -97,7 +97,12 @@ const STEPS = {
   async update(bucket) {
     const fold = (sum, amount) => sum + amount
     const definition = { name: "sum", version: 1, initial: 0, fold, migrate: { 0: Number } }
-    return (await bucket.stream("sum").state(definition).update((sum) => [sum])).events
+    return (
+      await bucket
+        .stream("sum")
+        .state(definition)
+        .update((sum) => [sum])
+    ).events
   },
 
   refusal: (bucket) =>

@@ -4,10 +4,14 @@ import { env } from "cloudflare:workers"
 import { Headwater } from "headwater-client"
 
 const client = new Headwater(env.STREAM_URL)
-const withToken = new Headwater(env.STREAM_URL, async () => {
-  await (await fetch(`${env.STREAM_URL}/-/version`)).text()
-  return "token"
-}, { cacheToken: true })
+const withToken = new Headwater(
+  env.STREAM_URL,
+  async () => {
+    await (await fetch(`${env.STREAM_URL}/-/version`)).text()
+    return "token"
+  },
+  { cacheToken: true },
+)
 
 const ACTIONS = {
   append: (path, messages) =>

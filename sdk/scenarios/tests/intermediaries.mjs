@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { buffer } from "node:stream/consumers"
-import { BINARY, base64, ROOT_KEY, receives, TEXT, until } from "./context.mjs"
+import { base64, ROOT_KEY, receives, TEXT, until } from "./context.mjs"
 import { NGINX, startNginx } from "./nginx.mjs"
 import { afterServer, openProxy, pass } from "./proxy.mjs"
 import { filledStream, PACKAGES, PROGRAMS, WRITES } from "./writes.mjs"
@@ -193,8 +193,7 @@ const withHeadersAs200 =
     response.writeHead(statusCode < 300 ? 200 : statusCode, sent).end(body)
   }
 
-const hiding = (header) =>
-  rewriting(({ [header]: _, ...headers }) => ({ status: 200, headers }))
+const hiding = (header) => rewriting(({ [header]: _, ...headers }) => ({ status: 200, headers }))
 
 /** Each of these writes succeeds after `setUp`, and is stored. */
 async function storesEach(context, call, names, setUp) {
@@ -323,7 +322,9 @@ if (PROGRAMS.includes(CLIENT)) {
     const call = await context.client()
     const path = await context.stream()
     const answerWith = (status, body) =>
-      intercept(context.proxy, ANY_WRITE, ({ response }) => response.writeHead(status, CORS).end(body))
+      intercept(context.proxy, ANY_WRITE, ({ response }) =>
+        response.writeHead(status, CORS).end(body),
+      )
     for (const op of ["create", "close", "delete"]) {
       for (const status of [201, 204]) {
         answerWith(status)
