@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use crate::ask::Ask;
 use crate::check::Answer;
 use crate::json::elements;
-use crate::model::{Access, Deliveries, Settings};
+use crate::model::{Deliveries, Settings};
 
 /// The fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
