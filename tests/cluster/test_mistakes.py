@@ -146,6 +146,7 @@ class WrongFlags(StoreTest):
         self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
         self.assertEqual(node.stop(), 0)
         self.tool(*SERVE, "a", code=USAGE, says=f"start with --replicate {self.url}, or give")
+        self.tool("config", "check", "--data-dir", "a", code=USAGE, says="STORE_POSITION")
         (self.folder / "a/STORE_POSITION").unlink()
         self.assertEqual(read_all(self.serve("a"), "/demo/a"), b"kept")
 

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::commands::serve::log_unmet_settings;
+use headwater_server::RunError;
+
+use crate::commands::serve::{log_unmet_settings, stopped};
 use crate::config::{
     CHECKED_FILE, Layers, Origin, PLACES, check_variables, lowered, schema, show, template,
     unreadable_files,
@@ -24,8 +26,8 @@ pub(crate) enum Verb {
     /// Check that `serve` would start with this file, this environment and these flags.
     ///
     /// Prints every mistake in the file with its line, and the warnings that a server would log.
-    /// Exits with 2 if the server would refuse its settings, and otherwise with 0. Warns of
-    /// certificates and keys that this user cannot read. Starts no server and changes nothing.
+    /// Exits with 2 if the server would refuse its settings or its data directory, and otherwise
+    /// with 0. Warns of files that this user cannot read. Starts no server and changes nothing.
     #[command(after_help = "Example:\n  headwater config check /etc/headwater/config.toml")]
     Check(Box<Check>),
     /// Print the JSON Schema of the configuration file, for editors.
@@ -119,6 +121,12 @@ fn check(args: Check, layers: &Layers) -> Outcome {
             .causes([reason])
             .hint("if the server has further flags or variables, pass them to this command too")
     })?;
+    match headwater_server::check_data_directory(&config) {
+        Err(RunError::Open(error)) => {
+            say(format_args!("warning: cannot check the data directory: {}", error.0));
+        }
+        checked => checked.map_err(|error| stopped(&error, &config))?,
+    }
     let file = layers.file.as_ref().map(|file| format!("{}: ", file.display()));
     say(format_args!("{}no mistakes, {given} settings", file.unwrap_or_default()));
     Ok(())

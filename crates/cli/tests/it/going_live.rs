@@ -53,7 +53,9 @@ fn whatever_would_take_effect_stops_the_server_until_go_live() {
         Server::start(&original, &["--bucket=demo"]).run(command).ok();
         let (restored, output) = restore(&original, &[]);
         let go_live = format!("headwater go-live {}", restored.text());
-        for said in [output.stderr, refusal(&restored)] {
+        let check = ["config", "check", "--data-dir", restored.text()];
+        run(&[&check[..], &["--paused"]].concat()).ok();
+        for said in [output.stderr, refusal(&restored), run(&check).fails_with(2)] {
             for part in [effect, "key create --data-dir", "serve --paused", &go_live] {
                 assert!(said.contains(part), "{part}: {said}");
             }
@@ -61,6 +63,7 @@ fn whatever_would_take_effect_stops_the_server_until_go_live() {
         assert!(run(&["go-live", restored.text()]).stderr.contains("is live now"));
         assert!(run(&["go-live", restored.text()]).stderr.contains("is already live"));
         Server::start(&restored, &[]).run(&["bucket", "show", "demo"]).ok();
+        run(&check).ok();
     }
 }
 
