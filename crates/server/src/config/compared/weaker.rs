@@ -92,7 +92,9 @@ impl<'a> Sides<'a> {
     /// Whether JWTs grant something at the target, and not everybody has all rights at the source.
     fn jwts_can_gain(self) -> bool {
         let is_source_open = anonymous_scopes(self.source).allow(Action::Admin, Subject::Node);
-        !is_source_open && (self.target.is_set("jwt-scope-claim") || self.templates_exceed(&[]))
+        let has_own_scopes =
+            self.target.is_set("jwt-scope-claim") || self.target.is_set("jwt-scope-stream");
+        !is_source_open && (has_own_scopes || self.templates_exceed(&[]))
     }
 
     fn has_jwts_on_both(self) -> bool {
