@@ -58,7 +58,7 @@ class Links(ClusterTest):
         wait_for_log(standby, "the owner has another version")
         self.expect(201, standby, "PUT", STREAM, b"")
         self.expect(204, standby, "POST", STREAM, b"a")
-        self.assertEqual((served(standby), proxied(standby, "no_uplink")), (0, 2))
+        self.assertEqual((served(standby), proxied(standby)), (0, 2))
         self.assertEqual(owner.stop(), 0)
         self.expect(204, standby, "POST", STREAM, b"b")
         self.assertEqual(read_all(standby, STREAM), b"ab")

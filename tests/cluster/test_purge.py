@@ -234,7 +234,8 @@ class Holds(PurgeTest):
         """The deadline of a purge shows the range. It stops the node."""
         deadline_ms = (5.25 + 2 * days) * 86_400_000
         wait_until(
-            f"{days} days", lambda: fields(self.purge(node, "--status"))["deadline_ms"] == deadline_ms
+            f"{days} days",
+            lambda: fields(self.purge(node, "--status"))["deadline_ms"] == deadline_ms,
         )
         self.assertIn(node.ask("PUT", "/demo/a", b"x").status, (200, 201))
         self.assertEqual(node.stop(), 0)

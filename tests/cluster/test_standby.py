@@ -279,7 +279,9 @@ class Forwarding(StandbyTest):
 
         polls, followers = begin_all("long-poll"), begin_all("sse")
         only_gzip = {"Accept-Encoding": "gzip, identity;q=0"}
-        compressed = self.begin(standby, "GET", f"{STREAM}?offset=-1&live=sse", only_gzip)
+        compressed = standby.connect()
+        self.addCleanup(compressed.close)
+        compressed.request("GET", f"{STREAM}?offset=-1&live=sse", headers=only_gzip)
         wait_until("all wait", lambda: live_readers(owner) == 7)
         self.assertEqual(standby.stop(), 0)
 

@@ -70,7 +70,7 @@ class Users(ClusterTest):
         self.assertEqual(proxied(standby), 0)
 
         self.assertEqual(standby.stop(), 0)
-        standby.flags.append("--sse-keep-alive=7s")
+        standby.flags = [*standby.flags, "--sse-keep-alive=7s"]
         standby.start()
         wait_for_log(standby, "its settings differ: sse-keep-alive")
         assert_bob_cannot_close()
