@@ -322,13 +322,12 @@ fn the_password_of_a_url_is_sent_and_never_printed() {
     let with_password = |url: &str| url.replace("://", "://ada:secret@");
     let proxy = listen(|request| {
         let has_password = format!("{:?}", request.headers).contains("Basic YWRhOnNlY3JldA==");
-        let status = if has_password { "200 OK" } else { "401 Unauthorized" };
-        answer(status, "Content-Type: application/json\r\n", r#"{"url":"","token":"hwl_x"}"#).into()
+        answer(if has_password { "204 No Content" } else { "401 Unauthorized" }, "", "").into()
     });
-    assert_eq!(
-        run_at(&with_password(&proxy), "link demo/a").ok(),
-        format!("{proxy}/demo/a?token=hwl_x\n")
-    );
+    run_at(&with_password(&proxy), "close demo/a").ok();
+    let key = format!("Bearer hw_0123456789abcdef_{}", "A".repeat(43));
+    let link = run(&["link", "demo/a", "--auth", &key, "--url", &with_password(&proxy)]).ok();
+    assert!(link.starts_with(&format!("{proxy}/demo/a?token=")), "{link}");
 
     let url = with_password("http://127.0.0.1:1");
     let malformed = format!("{url}?a");
