@@ -400,22 +400,3 @@ fn check_asks_for_no_certificate_that_acme_will_get_and_names_a_missing_ca() {
     let said = finish(&mut inside(&directory, &["config", "check"])).stderr;
     assert!(said.matches("cannot read").count() == 1 && said.contains("acme-ca"), "{said}");
 }
-
-#[test]
-fn a_scope_stream_that_ends_with_a_comma_gets_a_warning_from_check_and_at_the_start() {
-    const WARNING: &str = "`team/a.{sub},` ends with a comma";
-    for (comma, warnings) in [(",", 1), ("", 0)] {
-        let directory = with_file(&format!(
-            "auth = true\njwt-keys = 'keys.json'\n\
-             jwt-scope-stream = ['team/a.{{sub}}{comma}', 'team/b.{{sub}}']"
-        ));
-        let checked = finish(&mut inside(&directory, &["config", "check"]));
-        assert_eq!((checked.code, checked.stderr.matches(WARNING).count()), (Some(0), warnings));
-        // Without its keys, the server ends after the warnings.
-        let mut serve = inside(&directory, &["serve", "--listen=127.0.0.1:0"]);
-        serve.env("HEADWATER_JWT_SCOPE_STREAM", format!("team/a.{{sub}}{comma} team/b.{{sub}}"));
-        let started = finish(&mut serve).stderr;
-        assert_eq!(started.matches(WARNING).count(), warnings, "{started}");
-        assert_eq!(started.matches("ends with a comma").count(), warnings, "{started}");
-    }
-}

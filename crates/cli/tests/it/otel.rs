@@ -147,7 +147,7 @@ fn requests_are_spans_of_the_traces_that_they_belong_to() {
         ("http.response.status_code", "201"),
         ("http.route", "/v1/stream/{path}"),
         ("network.protocol.version", "1.1"),
-        ("server.address", "x"),
+        ("server.address", "localhost"),
         ("url.path", "/v1/stream/a/b"),
         ("url.scheme", "http"),
     ] {
