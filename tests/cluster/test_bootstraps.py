@@ -6,7 +6,7 @@ import json
 import os
 
 from tests.cluster.nodes import is_ready, metric, wait_until
-from tests.cluster.uplinks import JSON, STREAM, ClusterTest, proxied, served, wait_for_uplinks
+from tests.cluster.uplinks import JSON, STREAM, ClusterTest, proxied, served
 from tests.cluster.workload import AUTH, ROOT_KEY
 
 BOOTSTRAP = f"{STREAM}/bootstrap"
