@@ -12,8 +12,8 @@ use serde_json::Value;
 
 use crate::failure::{Failure, Outcome};
 use crate::output::escape::{Escaper, escape};
-use crate::text::escape_bidi;
 use crate::passwords::redact_passwords;
+use crate::text::escape_bidi;
 pub(crate) use crate::text::printable;
 
 /// When to use colour.
