@@ -29,7 +29,7 @@ pub use writer::BackupWriter;
 const MAGIC: [u8; 8] = *b"HWATRBAK";
 const VERSION: u32 = 1;
 /// The directory for log files that were still being written. Their names contain their length.
-const TAIL_DIR: &str = "tail";
+const TAIL_DIR: &str = headwater_format::names::BACKUP_TAIL;
 /// The number of bytes copied at a time.
 const COPY_BYTES: usize = 1 << 20;
 /// The number of bytes written between two syncs. It is small, because a server may be waiting for

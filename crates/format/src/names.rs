@@ -26,6 +26,8 @@ pub const RESTORED: &str = "RESTORED";
 pub const BACKUP: &str = "BACKUP";
 /// The next list, while it is written. A directory with only this file is an unfinished backup.
 pub const NEXT_BACKUP: &str = "BACKUP.tmp";
+/// The directory of a backup for log files that were still being written.
+pub const BACKUP_TAIL: &str = "tail";
 /// The manifest versions in an object store that the directory has written or was restored from.
 pub const STORE_POSITION: &str = "STORE_POSITION";
 /// The same while it is written.

@@ -14,7 +14,7 @@ const FILE_BYTES_MAX: usize = 32;
 /// The mark of a restored directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Mark {
-    /// When the newest of the restored API keys was created. Later keys were made after the restore.
+    /// When the newest restored API key was created. Later keys were made after the restore.
     pub newest_key: NodeTime,
 }
 

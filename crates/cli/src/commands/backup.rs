@@ -48,7 +48,8 @@ pub(crate) struct BackupArgs {
 /// Restore a data directory from a backup or an object store.
 ///
 /// Every checksum is verified. If the restore is interrupted, servers refuse the directory, and the
-/// next run starts over. The new directory gets a new id. A store may be in use, and is not changed.
+/// next run starts over. The new directory gets a new id. A store may be in use, and is not
+/// changed.
 ///
 /// A backup cannot know what happened after it. So if the directory has API keys, scope streams,
 /// subscriptions, retention rules or expiries, a server starts on it only with --paused, until you

@@ -4,7 +4,7 @@ use std::fs::{self, Metadata, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 
-use crate::names::{BACKUP, DIRS, FILES, MANIFEST, STORE_CACHE};
+use crate::names::{BACKUP, BACKUP_TAIL, DIRS, FILES, MANIFEST, STORE_CACHE};
 
 /// The bit of a folder whose group shares it, as with `fsGroup` in Kubernetes.
 const SETGID: u32 = 0o2000;
@@ -36,7 +36,7 @@ impl Privacy {
     /// that is not ours, stay as they are. So does whatever this user may not change.
     pub(super) fn restrict_existing(self, root: &Path) {
         if [MANIFEST, BACKUP, STORE_CACHE].iter().any(|name| root.join(name).exists()) {
-            for name in FILES.iter().chain(&DIRS).chain(&[STORE_CACHE]) {
+            for name in FILES.iter().chain(&DIRS).chain(&[BACKUP_TAIL, STORE_CACHE]) {
                 self.restrict(&root.join(name));
             }
         }

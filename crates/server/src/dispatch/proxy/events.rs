@@ -16,7 +16,7 @@ use crate::http::{Body, Reply, Shutdown};
 /// Where a response may end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// After a `control` event, the reader of one stream has the offset of all data that it has got.
+    /// After a `control` event, the reader of one stream has the offset of all its data.
     AfterControl,
     /// Each event of `/-/changes` and `/-/read` has its own position.
     AfterEvent,
