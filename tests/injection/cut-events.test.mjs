@@ -62,28 +62,28 @@ function receivedData(library, url) {
 const completeLines = (text) => text.match(/(?<=^data:).*\n/gm)?.join("") ?? ""
 
 for (const [name, library] of Object.entries(LIBRARIES)) {
-    test(`${name} after a cut`, { timeout: 120_000 }, async (t) => {
-      const flags = ["serve", "--sse-max-duration", "100ms"]
-      const server = await startServer(process.env.HEADWATER_BINARY, flags)
-      t.after(() => server.stop())
-      const headers = { "content-type": "text/plain" }
-      await fetch(server.url + PATH, { method: "PUT", headers, body: "two\nlines" })
-      const whole = await (await fetch(server.url + READ)).text()
-      const relay = await startRelay(t, server)
+  test(`${name} after a cut`, { timeout: 120_000 }, async (t) => {
+    const flags = ["serve", "--sse-max-duration", "100ms"]
+    const server = await startServer(process.env.HEADWATER_BINARY, flags)
+    t.after(() => server.stop())
+    const headers = { "content-type": "text/plain" }
+    await fetch(server.url + PATH, { method: "PUT", headers, body: "two\nlines" })
+    const whole = await (await fetch(server.url + READ)).text()
+    const relay = await startRelay(t, server)
 
-      const eventEnd = whole.indexOf("\n\n") + 2
-      const cuts = Array.from({ length: eventEnd }, (_, index) => index + 1)
-      const results = await Promise.all(cuts.map((cut) => receivedData(library, `${relay}/${cut}`)))
-      const skipping = cuts.filter((_, index) => results[index].length === 0)
-      for (const [index, cut] of cuts.entries()) {
-        if (skipping.includes(cut)) continue
-        const keepsLines = name === "eventsource 2" && cut < eventEnd
-        const kept = keepsLines ? completeLines(whole.slice(0, cut)) : ""
-        assert.deepEqual(results[index], [`${kept}two\nlines`], `a cut after ${cut} bytes`)
-      }
-      // The loss begins with the end of the id's line.
-      const idEnd = whole.indexOf("\n", whole.indexOf("id:")) + 1
-      assert.deepEqual(skipping, cuts.slice(idEnd - 1, -1))
-      assert.equal(skipping.length, 1)
-    })
+    const eventEnd = whole.indexOf("\n\n") + 2
+    const cuts = Array.from({ length: eventEnd }, (_, index) => index + 1)
+    const results = await Promise.all(cuts.map((cut) => receivedData(library, `${relay}/${cut}`)))
+    const skipping = cuts.filter((_, index) => results[index].length === 0)
+    for (const [index, cut] of cuts.entries()) {
+      if (skipping.includes(cut)) continue
+      const keepsLines = name === "eventsource 2" && cut < eventEnd
+      const kept = keepsLines ? completeLines(whole.slice(0, cut)) : ""
+      assert.deepEqual(results[index], [`${kept}two\nlines`], `a cut after ${cut} bytes`)
+    }
+    // The loss begins with the end of the id's line.
+    const idEnd = whole.indexOf("\n", whole.indexOf("id:")) + 1
+    assert.deepEqual(skipping, cuts.slice(idEnd - 1, -1))
+    assert.equal(skipping.length, 1)
+  })
 }
