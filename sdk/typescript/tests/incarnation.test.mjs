@@ -88,6 +88,9 @@ test("a shared log that was offline neither reads nor writes a new stream", asyn
   const { log, events } = watched(t, (options) => openSharedLog(stream, { ...options, ...replica }))
   await until(() => proxy.requests.some(({ url }) => url.includes("live=")))
   assert.equal(log.incarnation, (await direct.head()).incarnation)
+  // The proxy ends the response after the next event, which must not be the opening one.
+  await direct.append([0])
+  await until(() => state.length === 1)
   proxy.blocks = () => true
   await direct.append([1])
   await until(() => log.status === "retrying")
@@ -96,7 +99,13 @@ test("a shared log that was offline neither reads nor writes a new stream", asyn
   proxy.blocks = () => false
   await assert.rejects(log.publish(), REPLACED)
   await until(() => events.includes("STREAM_REPLACED"))
-  assert.deepEqual([state, await messagesOf(direct.bootstrap())], [[1], [7, 8]])
+  assert.deepEqual(
+    [state, await messagesOf(direct.bootstrap())],
+    [
+      [0, 1],
+      [7, 8],
+    ],
+  )
 })
 
 for (const messages of [[], [7], [7, 8], [7, 8, 9]]) {

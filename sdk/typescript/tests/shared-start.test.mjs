@@ -125,7 +125,7 @@ test("last messages that do not fit into one response are in the first batches t
   for (const { batches } of readers) assert.deepEqual(batches[0].messages, [long])
 })
 
-/** What servers before 0.11.0 respond. */
+/** What a server without `tail-N` on this route responds. */
 function refuseOffset({ response }) {
   response.writeHead(400, { "content-type": "application/problem+json" })
   response.end(JSON.stringify({ status: 400, code: "INVALID_OFFSET", detail: "got tail-1" }))
