@@ -77,8 +77,8 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "HEADWATER_PAUSED")]
     paused: bool,
 
-    /// Under /v1/stream, a plain read returns everything up to the tail instead of a page, as on
-    /// the official Durable Streams servers.
+    /// A plain read returns everything up to the tail instead of a page, as on the official Durable
+    /// Streams servers.
     #[arg(long, env = "HEADWATER_WHOLE_READS", default_value_t = DEFAULTS.whole_reads)]
     whole_reads: bool,
 

@@ -104,7 +104,7 @@ pub struct Config {
     pub header_bytes_max: usize,
     /// The size of a page of a read, in bytes. A page has whole messages, and at least one.
     pub read_page_bytes: u64,
-    /// Whether a plain read under `/v1/stream` goes up to the tail, whatever the size of a page.
+    /// Whether a plain read goes up to the tail, whatever the size of a page.
     pub whole_reads: bool,
     /// Whether reads under `/v1/stream` give each event of the State Protocol its offset.
     pub state_offsets: bool,

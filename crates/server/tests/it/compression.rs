@@ -11,10 +11,12 @@ use headwater_testkit::Rng;
 
 use crate::support::{Answer, Connection, Headwater, Request, SURFACES, get, head, post, put};
 
-/// A server that compresses for the tests, although they are nearby clients.
+/// A server that compresses for the tests, although they are nearby clients. It sends pages, since
+/// a longer read of text is not compressed.
 fn compressing(change: impl FnOnce(&mut Config)) -> Headwater {
     Headwater::with(|config| {
         config.compress_nearby = true;
+        config.whole_reads = false;
         change(config);
     })
 }
@@ -408,7 +410,7 @@ fn a_trusted_proxy_that_adds_no_header_gets_compression() {
     let proxies = Proxies::new([Network::parse("127.0.0.2").unwrap()]);
     let server = Headwater::with(|config| config.trusted_proxies = proxies);
     server.create("/demo/s", "text/plain", long_text());
-    for path in ["/demo/s", "/demo/s/bootstrap"] {
+    for path in ["/demo/s?max_bytes=1", "/demo/s/bootstrap"] {
         // This is what a plain `proxy_pass` of nginx 1.30 sends.
         let request = get(path).header("Accept-Encoding", "gzip");
         server.connect_from([127, 0, 0, 2]).round(&request).has(&[("content-encoding", "gzip")]);

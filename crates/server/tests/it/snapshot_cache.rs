@@ -71,7 +71,7 @@ fn a_first_reader_without_a_free_encoder_gets_the_cached_gzip() {
     document(&server, long_text());
     server.create("/demo/noise", BYTES, Rng::new(1).bytes(LONGEST));
     let mut slow = server.connect();
-    slow.send(&proxied(get("/demo/noise"), "gzip"));
+    slow.send(&proxied(get("/demo/noise?max_bytes=1"), "gzip"));
     slow.answer_head().has(&[("content-encoding", "gzip")]);
     let answer = server.send(proxied(get(BOOTSTRAP), BROWSER));
     assert!(parts(&answer.has(&[("content-encoding", "gzip")])) == [long_text().as_bytes()]);
