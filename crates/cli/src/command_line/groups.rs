@@ -11,7 +11,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Snapshot and retention", "snapshot bootstrap retain retention-rule purge"),
     ("Bucket and access", "bucket limits usage key link whoami audit"),
     ("Server", "serve config check top stats cluster"),
-    ("Backup and copy", "backup restore restore-stream import export verify inspect"),
+    ("Backup and copy", "backup restore go-live restore-stream import export verify inspect"),
     ("Testing", "bench torture"),
     ("Other", "generate help"),
 ];
