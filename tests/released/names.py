@@ -8,6 +8,8 @@ from tests.support.server import BINARY
 
 
 class Names(unittest.TestCase):
+    maxDiff = None
+
     def test_the_changelog_has_each_name_that_is_gone(self):
         old = interface.names_of(os.environ["HEADWATER_OLD_BINARY"], previous.read)
         today = interface.names_of(BINARY, lambda page: (previous.ROOT / page).read_text())

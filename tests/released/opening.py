@@ -6,6 +6,9 @@ from tests.cluster.nodes import StoreTest, fields, find_owner, wait_until
 from tests.released import answers, fixtures, saved_objects
 from tests.released.fixtures import ROOT_KEY
 
+#: The saved responses show that a store lacks the buckets of the other one.
+NO_FORWARDING = "--forward-moved=false"
+
 
 class FixtureTest(StoreTest):
     def open(self, archive):
@@ -56,7 +59,7 @@ class FixtureTest(StoreTest):
         first = fields(self.tool("cluster", "status", stores["b"], "--json"))["restorable_from"]
         self.tool("restore", stores["b"], "first", "--at", first, code=2, says="still a copy")
         for side, other in ("ab", "ba"):
-            node = self.with_auth(side, "--durable-in", stores[side], "--store-window", "1ms")
+            node = self.with_auth(side, "--durable-in", stores[side], NO_FORWARDING)
             self.compare(find_owner([node]), index["answers"][side])
             self.tool("backup", stores[side], f"backup-{other}", code=2, says="another cluster")
 
@@ -68,9 +71,9 @@ class FixtureTest(StoreTest):
         self.assertEqual((status["split_phase"], status["split_target"]), ("audit", target))
         for command in ("backup", "restore"):
             self.tool(command, target, command, code=2, says="still a copy")
-        nodes = {"a": find_owner([self.serve("a", "--durable-in", source)])}
+        nodes = {"a": find_owner([self.serve("a", "--durable-in", source, NO_FORWARDING)])}
         self.assertEqual(nodes["a"].ask("DELETE", "/-/split").status, 409)
-        nodes["b"] = self.serve("b", "--durable-in", target, "--split-from", source)
+        nodes["b"] = self.serve("b", "--durable-in", target, "--split-from", source, NO_FORWARDING)
 
         def has_ended(node):
             response = node.ask("GET", "/-/split")
