@@ -36,7 +36,7 @@ def unannounced(previous: set[Name], today: set[Name], changelog: str) -> list[s
 
 
 def _commands(binary: str | Path, verbs: Name) -> Iterator[Name]:
-    """A command and those below it, with their flags, and the variables and choices of those."""
+    """A command and those below it, with their variables, their flags and the choices of those."""
     text = subprocess.check_output([binary, *verbs, "--help"], env={}, text=True)
     yield verbs
     described: dict[Name, str] = {}
@@ -54,8 +54,9 @@ def _commands(binary: str | Path, verbs: Name) -> Iterator[Name]:
             yield from [name, (*name, short[1])] if short else [name]
         described[name] = f"{described.get(name, '')} {line.strip()}"
     for name, description in described.items():
-        for values in re.findall(r"\[env: (\w+)|\[possible values: (.*?)\]", description):
-            yield from ((*name, value) for value in "".join(values).split(", "))
+        yield from ((*verbs, variable) for variable in re.findall(r"\[env: (\w+)", description))
+        for choices in re.findall(r"\[possible values: (.*?)\]", description):
+            yield from ((*name, choice) for choice in choices.split(", "))
 
 
 def _routes(binary: str | Path) -> Iterator[Name]:

@@ -14,7 +14,7 @@ class Names(unittest.TestCase):
         old = interface.names_of(os.environ["HEADWATER_OLD_BINARY"], previous.read)
         today = interface.names_of(BINARY, lambda page: (previous.ROOT / page).read_text())
         for name in [
-            ("serve", "--listen", "HEADWATER_LISTEN"),
+            ("serve", "HEADWATER_LISTEN"),
             ("key", "create", "--color", "never"),
             ("/-/readyz", "GET", "role"),
             ("error code", "STREAM_NOT_FOUND"),
@@ -24,6 +24,6 @@ class Names(unittest.TestCase):
         self.assertEqual(interface.unannounced(old, today, previous.changes()), [])
 
     def test_only_the_whole_name_in_the_changelog_counts(self):
-        old = {("ls",), ("ls", "--all"), ("ls", "--long"), ("ls", "--long", "LONG"), ("rm",)}
+        old = {("ls",), ("ls", "--all"), ("ls", "--long"), ("ls", "--long", "yes"), ("rm",)}
         missing = interface.unannounced(old, {("ls",)}, "`--long` and `--all-keys` are removed.")
         self.assertEqual(missing, ["ls --all", "rm"])
