@@ -45,12 +45,15 @@ export const dateTime = (atMs: number): string => `${date(atMs)}, ${time(atMs)}`
 export const messageTime = (atMs: number): string =>
   Date.now() - atMs < 12 * HOUR * 1000 ? TIME_MS.format(atMs) : dateTime(atMs)
 
-/** Parses a duration ago (`15m`), a time of today (`14:30`) or a date. NaN for other text. */
+/** Parses a duration ago (`15m`), a time in the last day (`14:30`) or a date. NaN for other text. */
 export function parseTime(text: string): number {
   const [, amount, unit = ""] = /^(\d+) ?([smhd])( ago)?$/.exec(text) ?? []
   const seconds = { s: 1, m: MINUTE, h: HOUR, d: DAY }[unit]
   if (seconds) return Math.max(0, Date.now() - Number(amount) * seconds * 1000)
-  if (/^\d\d?:\d\d/.test(text)) return Date.parse(`${new Date().toDateString()} ${text}`)
+  if (/^\d\d?:\d\d/.test(text)) {
+    const at = new Date(`${new Date().toDateString()} ${text}`)
+    return at.getTime() > Date.now() ? at.setDate(at.getDate() - 1) : at.getTime()
+  }
   // A date alone would be taken as UTC.
   if (/^\d{4}-\d\d-\d\d$/.test(text)) return Date.parse(`${text}T00:00`)
   return /^\d{4}-\d\d-\d\d/.test(text) ? Date.parse(text) : Number.NaN

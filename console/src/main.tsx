@@ -1,5 +1,6 @@
 import { render } from "preact"
 import { App } from "./app"
+import { ignoreRepeats } from "./ui/repeats"
 import "./styles/base.css"
 import "./styles/frame.css"
 import "./styles/overview.css"
@@ -7,4 +8,5 @@ import "./styles/timeline.css"
 import "./styles/stream.css"
 import "./styles/narrow.css"
 
+ignoreRepeats()
 render(<App />, document.body)

@@ -60,7 +60,7 @@ test("a key is offered only what its scopes allow, and sends no refused request"
   await shows(page.locator("tbody a"), "chat-1")
   await shows(actions(page))
   await follow(page, "chat-1")
-  await shows(actions(page), "Download", "Share…", "Close…", "Append")
+  await shows(actions(page), "Download", "Share…", "Append")
   await open("/demo/news")
   await shows(actions(page), "Download", "Share…")
   for (const path of ["/demo/secret", "/-/keys", "/-/store", "/-/subscriptions/demo"]) {
@@ -75,8 +75,8 @@ test("a key is offered only what its scopes allow, and sends no refused request"
   await sees(page, "another stream, which your key or link may not read")
 })
 
-test("at the level 0.11, only a key that may also create is offered Close", async (t) => {
-  const { page, open, send } = await setUp(t, ...AUTH, "--defaults", "0.11")
+test("only a key that may also create is offered Close", async (t) => {
+  const { page, open, send } = await setUp(t, ...AUTH)
   for (const id of ["own", "shared"]) await send("PUT", `/demo/${id}`, "1")
   const scopes = ["demo:read,append", "demo/own:create"]
   const { token } = (await send("POST", "/-/keys", { scopes })).json()

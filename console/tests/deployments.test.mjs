@@ -5,7 +5,7 @@ import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import { createServer } from "node:http"
 import { test } from "node:test"
-import { openProxy, pass, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
+import { heldUntil, openProxy, pass, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
 import {
   AUTH,
   follow,
@@ -65,6 +65,7 @@ test("a standby serves the console, and a tail on it goes on after the failover"
   await follow(page.getByRole("main").getByRole("paragraph"), "Object store")
   await sees(panel(page, "State"), `${owner.url}, epoch 1`)
   await sees(panel(page, "Can be restored"), `headwater restore '${store}' restored --at 2`)
+  await sees(panel(page, "Can be restored"), "headwater go-live restored")
   const nodes = panel(page, "Nodes")
   const row = (url) => nodes.getByRole("row").filter({ has: page.getByText(url, { exact: true }) })
   await shows(row(owner.url).locator(".role"), "owner")
@@ -98,6 +99,39 @@ test("a standby serves the console, and a tail on it goes on after the failover"
   await sees(panel(page, "State"), `${server.url}, epoch 2`)
 })
 
+test("an append that times out at the store is stored once when it is sent again", async (t) => {
+  const store = await openProxy(t, process.env.AWS_ENDPOINT_URL)
+  let isStalled = false
+  store.always(
+    /^PUT /,
+    heldUntil(() => !isStalled),
+  )
+  process.env.AWS_ENDPOINT_URL_S3 = store.url
+  t.after(() => delete process.env.AWS_ENDPOINT_URL_S3)
+  const flags = ["--durable-in", `${process.env.STORE_URL}/${randomUUID()}`]
+  const { page, open, send, server } = await setUp(t, ...flags)
+  // The proxy closes first, and a stop would wait for the store.
+  server.stop = () => server.kill()
+  await send("PUT", "/demo/a", "1")
+  await open("/demo/a")
+  await shows(contents(page), "1")
+  const box = page.getByLabel("Message", { exact: true })
+  await box.fill("2")
+  isStalled = true
+  await press(page, "Append")
+  await sees(panel(page, "Write").getByRole("alert"), "may be stored or not")
+  isStalled = false
+  await shows(contents(page), "1", "2")
+  await press(page, "Append")
+  await sees(panel(page, "Write"), "The earlier attempt was stored")
+  assert.deepEqual((await send("GET", "/demo/a")).json(), [1, 2])
+
+  // After a confirmation, the same text is a new message.
+  await box.fill("2")
+  await press(page, "Append")
+  await shows(contents(page), "1", "2", "2")
+})
+
 test("a replica shows its mode and its lag", async (t) => {
   const { page, open } = await setUp(t, "--replicate", `${process.env.STORE_URL}/${randomUUID()}`)
   await open("/-/store")
@@ -128,4 +162,15 @@ test("a catch-all's answer to a read of messages is an error, not an empty page"
   await page.route(isRead, (route) => route.fulfill({ json: {} }))
   await open("/demo/a")
   await sees(page, "something else has answered")
+})
+
+test("a catch-all's JSON is an error in each view", async (t) => {
+  const { page, open, send } = await setUp(t)
+  await send("PUT", "/demo/a", "1")
+  const isRead = (url) => !/^\/-\/(console|me)/.test(url.pathname)
+  await page.route(isRead, (route) => route.fulfill({ json: { ok: true } }))
+  for (const view of ["/demo", "/demo?contains=a", "/demo/a", "/-/store", "/-/audit-log"]) {
+    await open(view)
+    await sees(page.getByRole("alert"), "something else has answered")
+  }
 })

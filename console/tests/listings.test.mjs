@@ -97,13 +97,6 @@ inBothModes(
     await page.getByLabel("Attribute").fill("customer=4182")
     await page.reload()
     await shows(names(page), "run-1029")
-    // An older owner ignores the conditions.
-    const unfiltered = (await send("GET", "/demo/streams")).json()
-    await page.route(/\/demo\/streams\?/, (route) => route.fulfill({ json: unfiltered }))
-    await page.getByLabel("Name contains").fill("2")
-    await sees(page.getByRole("alert"), "The server cannot search streams")
-    await shows(names(page))
-    await page.unrouteAll()
 
     await follow(page.getByRole("navigation"), "Buckets")
     await sees(page, "130")

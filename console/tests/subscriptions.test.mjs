@@ -1,6 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import {
+  doubleClick,
   follow,
   inBothModes,
   inspect,
@@ -21,14 +22,15 @@ inBothModes(
     // Its wake stream is missing, so deliveries fail.
     await send("PUT", path, { type: "pull-wake", pattern: "mail-*", wake_stream: "wakes" })
     await send("POST", "/demo/mail-1", "3")
+    const changes = []
+    page.on("request", (it) => it.method() === "PATCH" && changes.push(it.postDataJSON()))
     await open("/")
     await follow(page.getByRole("navigation"), "Subscriptions")
     const row = page.getByRole("row", { name: "mailer" })
     await sees(row, "failed")
     await sees(row, /1 stream since \d+ \w+ \d{4}/)
     await sees(row, (await send("GET", path)).json().last_error)
-    await press(row, "Pause")
-    await sees(row, "paused")
+    await doubleClick(row.getByRole("button", { name: /Pause|Resume/ }), () => sees(row, "paused"))
     await inspect(page, "subscriptions")
 
     await follow(page, "mailer")
@@ -41,7 +43,10 @@ inBothModes(
     assert.equal((await send("GET", path)).json().streams[0].acked_offset, offset(0))
     await inspect(page, "subscription")
     await submit(page, "Replay…", { From: "now" }, "Move the cursor")
+    await sees(page.getByRole("dialog"), "never gets 6 B of pending messages")
+    await press(page, "Skip them")
     await press(page, "Resume")
     await sees(panel(page, "Progress"), "active")
+    assert.deepEqual(changes, [{ paused: true }, { paused: false }])
   },
 )

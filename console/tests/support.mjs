@@ -106,6 +106,15 @@ export async function signIn(page, key) {
 
 export const press = (scope, name) => scope.getByRole("button", { name, exact: true }).click()
 
+/** A double click whose second click comes only after `effect`, as with a fast server. */
+export async function doubleClick(button, effect) {
+  await button.click()
+  await effect()
+  const { mouse } = button.page()
+  await mouse.down({ clickCount: 2 })
+  await mouse.up({ clickCount: 2 })
+}
+
 export const follow = (scope, name) => scope.getByRole("link", { name, exact: true }).click()
 
 export const sees = (scope, text) => scope.getByText(text).first().waitFor()

@@ -35,9 +35,6 @@ export function parseScope(text: string): Scope {
   return { kind, bucket: pattern.slice(0, slash), id, actions }
 }
 
-/** The server marks the page if it has the level 0.11 of `--defaults`. */
-const CLOSE_NEEDS_CREATE = "closeNeedsCreate" in document.documentElement.dataset
-
 export class Permissions {
   readonly #scopes: Scope[]
 
@@ -74,7 +71,7 @@ export class Permissions {
   }
 
   closes(name: StreamName): boolean {
-    return this.onStream("append", name) && (!CLOSE_NEEDS_CREATE || this.onStream("create", name))
+    return this.onStream("append", name) && this.onStream("create", name)
   }
 
   get signsLinks(): boolean {

@@ -3,7 +3,7 @@
 import type { RequestOptions } from "headwater-client"
 import { useEffect, useState } from "preact/hooks"
 import { Observable, useValue } from "../observable"
-import { credential, isTemporary, request, statusOf } from "./session"
+import { credential, isRefusal, isTemporary, request, statusOf } from "./session"
 import type { Page } from "./types"
 
 /** The pause after a request without an answer. */
@@ -22,7 +22,7 @@ export function refresh(): void {
 document.addEventListener("visibilitychange", () => document.hidden || refresh())
 
 export interface Polled<T> {
-  /** It stays during a temporary error. */
+  /** It stays during a failure, and so do the drafts and dialogs that are shown with it. */
   data?: T
   error?: unknown
   /** The query to which `data` is the response. */
@@ -51,9 +51,10 @@ export function usePolled<T>(path: string | false, options: PollOptions<T> = {})
         if (!signal.aborted) setState({ data, query, source })
       } catch (error) {
         if (signal.aborted) return
-        const keeps = isTemporary(error)
+        const keeps = isTemporary(error) || !isRefusal(error)
         setState((old) => ({ ...(keeps && old.source === source && old), error, source }))
-        if (keeps) pauseMs = statusOf(error) === 429 ? everyMs + RATE_LIMITED_MS : RETRY_MS
+        if (isTemporary(error))
+          pauseMs = statusOf(error) === 429 ? everyMs + RATE_LIMITED_MS : RETRY_MS
       }
       if (!signal.aborted) timer = setTimeout(() => document.hidden || poll(path), pauseMs)
     }

@@ -2,6 +2,7 @@
 
 import { Headwater, HeadwaterError, type RequestOptions } from "headwater-client"
 import { Observable } from "../observable"
+import { requireOwnRead } from "./foreign"
 import { hasDotSegment } from "./paths"
 
 /** The URL of the server, with the prefix of a proxy. */
@@ -33,6 +34,7 @@ export async function request(path: string, options: RequestOptions = {}): Promi
   if (hasDotSegment(path)) throw new Error("A browser cannot use the names . and ..")
   try {
     const response = await client().request(path, options)
+    await requireOwnRead(path, options, response)
     offlineSince.value = null
     return response
   } catch (error) {
@@ -67,6 +69,10 @@ export const isOffline = (error: unknown): boolean =>
 
 export const isTemporary = (error: unknown): boolean =>
   isOffline(error) || isIntercepted(error) || [429, 503].includes(statusOf(error))
+
+/** Whether the server has refused the request itself. Other errors leave its outcome open. */
+export const isRefusal = (error: unknown): boolean =>
+  statusOf(error) >= 400 && statusOf(error) < 500 && statusOf(error) !== 408
 
 export function describe(error: unknown): string {
   if (isOffline(error)) return "The server did not answer."

@@ -104,11 +104,10 @@ export interface Store {
   missing_objects: number
   restorable_from_ms: number | null
   restorable_to_ms: number | null
-  /** Null if the store could not be read, empty for a replica, missing with an older owner. */
-  nodes?: ClusterNode[] | null
+  /** Null if the store could not be read, empty for a replica. */
+  nodes: ClusterNode[] | null
 }
 
-/** What a node has last reported about itself. */
 export interface PurgeStatus {
   oldest_deletion_age_ms: number | null
   deadline_ms: number
@@ -125,11 +124,12 @@ export interface ForkHold {
   deleted: boolean
   bytes: number
   snapshot: boolean
-  /** The paths of the first forks that keep the data. An older owner names none. */
+  /** The paths of the first forks that keep the data. */
   forks?: string[]
   has_more_forks?: boolean
 }
 
+/** What a node has last reported about itself. */
 export interface ClusterNode {
   url: string
   role: "owner" | "standby" | "unresponsive"

@@ -14,17 +14,19 @@ export type Fields = ((name: string) => string) & { data: FormData }
 /** Runs one request at a time, keeps its error, and refreshes the page after it. */
 export function useAction() {
   const [state, setState] = useState<{ isBusy?: boolean; error?: string }>({})
-  async function run(action: () => unknown): Promise<boolean> {
-    if (state.isBusy) return false
+  // The state changes only with the next render, and another event can come before that.
+  const isRunning = useRef(false)
+  async function run(action: () => unknown): Promise<void> {
+    if (isRunning.current) return
+    isRunning.current = true
     setState({ isBusy: true })
     try {
       await action()
       setState({})
-      return true
     } catch (error) {
       setState({ error: describe(error) })
-      return false
     } finally {
+      isRunning.current = false
       refresh()
     }
   }
@@ -50,6 +52,12 @@ export function ActionButton(props: Children & { class?: string; action: () => u
   )
 }
 
+/** What an action would discard, and the text of the button that accepts this. */
+export interface Question {
+  sentences: string[]
+  confirm: string
+}
+
 interface DialogProps extends Children {
   /** The text and the class of the button that opens it. */
   opener: string
@@ -60,6 +68,8 @@ interface DialogProps extends Children {
   isDangerous?: boolean
   /** The dialog shows a result, and stays open for that. */
   staysOpen?: boolean
+  /** Runs before the action. If it returns a question, the user has to confirm that too. */
+  review?: (fields: Fields) => Promise<Question | undefined>
   action: (fields: Fields) => unknown
   onClose?: () => void
 }
@@ -83,25 +93,51 @@ export function Dialog(props: DialogProps) {
 
 function OpenDialog({ confirm, isDangerous, staysOpen, ...props }: DialogProps) {
   // A poll must not change what the user is about to confirm.
-  const [{ title, action }] = useState(props)
+  const [{ title, review, action }] = useState(props)
   const [dialog, id] = [useRef<HTMLDialogElement>(null), useId()]
   const { submit, error } = useAction()
   const close = () => dialog.current?.close()
   useLayoutEffect(() => dialog.current?.showModal(), [])
-  async function onSubmit(event: SubmitEvent) {
-    if ((await submit(action)(event)) && !staysOpen) close()
+  const [question, setQuestion] = useState<Question>()
+  const [cancel, edits] = [useRef<HTMLButtonElement>(null), useRef(0)]
+  useLayoutEffect(() => question && cancel.current?.focus(), [question])
+  /** A question is about the values for which it was asked. */
+  function onInput() {
+    edits.current++
+    setQuestion(undefined)
+  }
+  async function proceed(fields: Fields) {
+    const reviewed = edits.current
+    const asked = question ? undefined : await review?.(fields)
+    if (edits.current !== reviewed || !dialog.current?.open) return
+    if (asked) return setQuestion(asked)
+    await action(fields)
+    if (!staysOpen) close()
   }
   return (
     <dialog ref={dialog} aria-labelledby={id} onClose={props.onClose}>
-      <form onSubmit={onSubmit}>
+      <form onSubmit={submit(proceed)} onInput={onInput}>
         <h2 id={id}>{title}</h2>
         {props.children}
+        {question && (
+          <div class="losses" id={`${id}-question`}>
+            {question.sentences.map((sentence) => (
+              <p key={sentence}>{sentence}</p>
+            ))}
+          </div>
+        )}
         <Alert text={error} />
         <div class="row">
-          <button type="submit" class={isDangerous ? "danger" : "main"}>
-            {confirm}
+          <button type="submit" class={isDangerous || question ? "danger" : "main"}>
+            {question?.confirm ?? confirm}
           </button>
-          <button type="button" autofocus={isDangerous} onClick={close}>
+          <button
+            type="button"
+            ref={cancel}
+            aria-describedby={question && `${id}-question`}
+            autofocus={isDangerous}
+            onClick={close}
+          >
             {staysOpen ? "Done" : "Cancel"}
           </button>
         </div>

@@ -71,7 +71,7 @@ export const Pairs = ({ pairs }: { pairs: Record<string, ComponentChildren> }) =
 export interface Column<T> {
   /** Empty for the column of actions. */
   title: string
-  /** `num` aligns to the right, and `wide` hides it in narrow windows. */
+  /** `num` aligns to the right. */
   class?: string
   cell: (row: T) => ComponentChildren
 }
@@ -100,7 +100,9 @@ export function Table<T>({ columns, rows, keyOf, empty }: TableProps<T>) {
           {rows.map((row) => (
             <tr key={keyOf(row)}>
               {columns.map((it) => (
-                <td class={it.title ? it.class : "actions-cell"}>{it.cell(row)}</td>
+                <td class={it.title ? it.class : "actions-cell"} data-title={it.title}>
+                  {it.cell(row)}
+                </td>
               ))}
             </tr>
           ))}
@@ -113,10 +115,10 @@ export function Table<T>({ columns, rows, keyOf, empty }: TableProps<T>) {
 export const Pager = ({ previous, next }: Paged<unknown>) =>
   previous || next ? (
     <div class="row below">
-      <button type="button" disabled={!previous} onClick={previous}>
+      <button type="button" data-repeats disabled={!previous} onClick={previous}>
         Previous page
       </button>
-      <button type="button" disabled={!next} onClick={next}>
+      <button type="button" data-repeats disabled={!next} onClick={next}>
         Next page
       </button>
     </div>

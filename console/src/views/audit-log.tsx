@@ -99,6 +99,6 @@ const COLUMNS: Column<AuditRecord>[] = [
     title: "Credential",
     cell: ({ credential: it }) => words(it.type, it.key_id, it.label, it.subject),
   },
-  { title: "Address", class: "wide", cell: (it) => it.address },
-  { title: "Details", class: "wide", cell: details },
+  { title: "Address", cell: (it) => it.address },
+  { title: "Details", cell: details },
 ]

@@ -3,7 +3,7 @@ import { type Scope, usePermissions } from "../api/permissions"
 import { usePaged } from "../api/polling"
 import { request } from "../api/session"
 import type { Bucket } from "../api/types"
-import { bytes, date, number } from "../format"
+import { bytes, count, date, number } from "../format"
 import { Link } from "../router"
 import { Dialog, TextField } from "../ui/controls"
 import { type Column, Pager, Table, Top } from "../ui/layout"
@@ -23,8 +23,8 @@ function AllBuckets() {
     { title: "Bucket", cell: (it) => <Link to={bucketPath(it.bucket_id)}>{it.bucket_id}</Link> },
     { title: "Streams", class: "num", cell: (it) => number(it.streams) },
     { title: "Holds", class: "num", cell: (it) => bytes(it.bytes ?? 0) },
-    { title: "Rule of new streams", class: "wide", cell: (it) => it.retention_rule ?? "none" },
-    { title: "Created", class: "wide", cell: (it) => date(it.created_at_ms) },
+    { title: "Rule of new streams", cell: (it) => it.retention_rule ?? "none" },
+    { title: "Created", cell: (it) => date(it.created_at_ms) },
     { title: "", cell: (it) => may.onBucket("admin", it.bucket_id) && <DeleteBucket {...it} /> },
   ]
   const empty = prefix ? "No bucket has a name that begins like this." : "No buckets yet."
@@ -97,7 +97,7 @@ const NewBucket = () => (
   </Dialog>
 )
 
-const DeleteBucket = ({ bucket_id }: Bucket) => (
+const DeleteBucket = ({ bucket_id, subscriptions = 0 }: Bucket) => (
   <Dialog
     opener="Delete…"
     class="plain"
@@ -107,7 +107,8 @@ const DeleteBucket = ({ bucket_id }: Bucket) => (
     action={() => request(bucketPath(bucket_id), { method: "DELETE" })}
   >
     <p>
-      Only an empty bucket can be deleted. Its subscriptions end, and keys lose their scopes for it.
+      Only an empty bucket can be deleted. Keys lose their scopes for it.
+      {subscriptions > 0 && ` This also deletes its ${count(subscriptions, "subscription")}.`}
     </p>
   </Dialog>
 )

@@ -16,7 +16,7 @@ const FORK_COLUMNS: Column<ForkHold>[] = [
   { title: "Source", cell: (hold) => <Name text={decode(hold.path)} /> },
   { title: "Forks", cell: (hold) => <ForkLinks {...hold} /> },
   { title: "Is", cell: (hold) => (hold.deleted ? "deleted" : "in use") },
-  { title: "Old snapshot", class: "wide", cell: (hold) => (hold.snapshot ? "kept" : "none") },
+  { title: "Old snapshot", cell: (hold) => (hold.snapshot ? "kept" : "none") },
   { title: "Messages", class: "num", cell: (hold) => bytes(hold.bytes) },
 ]
 
@@ -41,7 +41,7 @@ export function Erasure() {
   const { data, error } = usePolled<PurgeStatus>(isAdmin && "/-/purge", { everyMs: 1000 })
   return (
     <>
-      <Top title="Erasure">{isAdmin && <PurgeNow />}</Top>
+      <Top title="Erasure">{isAdmin && <PurgeNow ageMs={data?.oldest_deletion_age_ms} />}</Top>
       {!isAdmin && <Refused what="erase deleted data" needs="*:admin" />}
       <ErrorText error={error} />
       {data && (
@@ -102,7 +102,7 @@ function Forks() {
   )
 }
 
-const PurgeNow = () => (
+const PurgeNow = ({ ageMs }: { ageMs?: number | null }) => (
   <Dialog
     opener="Purge now…"
     title="Erase all deleted data now?"
@@ -110,6 +110,9 @@ const PurgeNow = () => (
     isDangerous
     action={() => request("/-/purge", { method: "POST" })}
   >
+    {typeof ageMs === "number" && (
+      <p>This erases all that was deleted or discarded in the last {duration(ageMs)}.</p>
+    )}
     <p>The server rewrites each file with deleted data. Earlier backups keep it.</p>
   </Dialog>
 )

@@ -1,4 +1,4 @@
-import { useState } from "preact/hooks"
+import { useLayoutEffect, useRef, useState } from "preact/hooks"
 import { ACTIONS, usePermissions } from "../api/permissions"
 import { usePaged } from "../api/polling"
 import { request, sendJson } from "../api/session"
@@ -30,7 +30,6 @@ export function Keys() {
 function KeyList() {
   const { me } = usePermissions()
   const page = usePaged<{ keys: Key[] }>("/-/keys")
-  const [secret, setSecret] = useState("")
   const name = (key: Key) => (
     <>
       <Name text={key.label} />
@@ -43,24 +42,13 @@ function KeyList() {
   const columns: Column<Key>[] = [
     { title: "Key", cell: name },
     { title: "Scopes", cell: (key) => <code class="name">{key.scopes.join(" ")}</code> },
-    { title: "Created", class: "wide", cell: (key) => date(key.created_at_ms) },
-    { title: "Ends", class: "wide", cell: end },
+    { title: "Created", cell: (key) => date(key.created_at_ms) },
+    { title: "Ends", cell: end },
     { title: "", cell: (key) => <Revoke {...key} /> },
   ]
   return (
     <div class="keys">
       <div>
-        <div role="status">
-          {secret && (
-            <div class="secret">
-              <h2>Copy this key now. It is not shown again</h2>
-              <div class="row">
-                <code>{secret}</code>
-                <CopyButton text={secret} />
-              </div>
-            </div>
-          )}
-        </div>
         <ErrorText error={page.error} />
         <Table
           columns={columns}
@@ -75,12 +63,16 @@ function KeyList() {
             : "This server runs without --auth, so it checks no keys, and each URL is a link."}
         </p>
       </div>
-      <NewKey onCreated={setSecret} />
+      <NewKey />
     </div>
   )
 }
 
-function NewKey({ onCreated }: { onCreated: (secret: string) => void }) {
+type CreatedKey = Key & { token: string }
+
+function NewKey() {
+  const form = useRef<HTMLFormElement>(null)
+  const [keys, setKeys] = useState<CreatedKey[]>([])
   const { submit, error } = useAction()
   async function create(field: Fields) {
     const actions = field.data.getAll("action").join(",")
@@ -91,13 +83,15 @@ function NewKey({ onCreated }: { onCreated: (secret: string) => void }) {
       scopes: patterns.map((pattern) => `${pattern}:${actions}`),
       expires_in_seconds: Number(field("seconds")) || null,
     })
-    onCreated((await created.json()).token)
+    setKeys([await created.json(), ...keys])
+    // Another click then finds the form empty, and creates no second key.
+    form.current?.reset()
   }
   const hint = "Like demo, demo/hello, demo/chat-* or *. Spaces separate several."
   return (
     <section class="sheet">
       <h2>New key</h2>
-      <form onSubmit={submit(create)}>
+      <form ref={form} onSubmit={submit(create)}>
         <TextField label="What it is for" name="label" isOptional />
         <TextField label="Where" name="patterns" hint={hint} />
         <fieldset>
@@ -124,6 +118,27 @@ function NewKey({ onCreated }: { onCreated: (secret: string) => void }) {
           </button>
         </div>
       </form>
+      {keys.map((key) => (
+        <Secret key={key.key_id} {...key} />
+      ))}
+    </section>
+  )
+}
+
+function Secret({ key_id, label, token }: CreatedKey) {
+  const box = useRef<HTMLElement>(null)
+  useLayoutEffect(() => {
+    box.current?.focus({ preventScroll: true })
+    box.current?.scrollIntoView({ block: "nearest" })
+  }, [])
+  return (
+    <section class="secret" ref={box} tabIndex={-1} aria-label={`Secret of the key ${key_id}`}>
+      <h3>Copy this key now. It is not shown again</h3>
+      <Name text={label || key_id} />
+      <div class="row">
+        <code>{token}</code>
+        <CopyButton text={token} />
+      </div>
     </section>
   )
 }

@@ -15,7 +15,7 @@ const role = (node: ClusterNode) => (
 const version = (node: ClusterNode) => (
   <>
     <Name text={node.version} />{" "}
-    <span class="soft wide">
+    <span class="soft">
       <Name text={node.commit} />
     </span>
   </>
@@ -29,12 +29,12 @@ const COLUMNS: Column<ClusterNode>[] = [
   { title: "Node", cell: (it) => <Name text={it.url} /> },
   { title: "Role", class: "role", cell: role },
   { title: "Version", cell: version },
-  { title: "Uplinks", class: "num wide", cell: load((it) => number(it.uplinks)) },
-  { title: "Connections", class: "num wide", cell: load((it) => number(it.connections)) },
-  { title: "Live readers", class: "num wide", cell: load((it) => number(it.live_readers)) },
-  { title: "Requests/s", class: "num wide", cell: load((it) => number(it.requests_per_second)) },
+  { title: "Uplinks", class: "num", cell: load((it) => number(it.uplinks)) },
+  { title: "Connections", class: "num", cell: load((it) => number(it.connections)) },
+  { title: "Live readers", class: "num", cell: load((it) => number(it.live_readers)) },
+  { title: "Requests/s", class: "num", cell: load((it) => number(it.requests_per_second)) },
   { title: "CPU", class: "num", cell: load((it) => `${number(it.cpu_percent)} %`) },
-  { title: "Reported", class: "num wide", cell: (it) => ago(it.reported_at_ms) },
+  { title: "Reported", class: "num", cell: (it) => ago(it.reported_at_ms) },
 ]
 
 export const Nodes = ({ nodes }: { nodes: ClusterNode[] }) => (

@@ -62,6 +62,11 @@ function State(store: Store) {
             <Command
               text={`headwater restore ${url} restored --at ${new Date(to).toISOString()}`}
             />
+            <p class="below">
+              That brings back revoked keys and removed members too. Check the data with{" "}
+              <code>serve --paused</code>, and then let a server start on it:
+            </p>
+            <Command text="headwater go-live restored" />
           </>
         ) : (
           <p>{store.error ? "Unknown." : "Only the newest state. The store has no times yet."}</p>

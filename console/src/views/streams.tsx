@@ -1,10 +1,10 @@
 /** The streams of a bucket, a page at a time. */
 
+import { createStream } from "../api/create"
 import { bucketLabel, listingPath, streamPath, usagePath } from "../api/paths"
 import { usePermissions } from "../api/permissions"
 import { usePaged } from "../api/polling"
-import { type Found, useSearch } from "../api/search"
-import { request } from "../api/session"
+import { type Found, idOf, titleOf, useSearch } from "../api/search"
 import type { StreamEntry } from "../api/types"
 import { ago, bytes, clamp, count, DAY, HOUR } from "../format"
 import { Link, navigate } from "../router"
@@ -29,13 +29,11 @@ const TTLS = {
 
 const ORDERS = { "By name": "", "By last write": "last_write", "By size": "size" }
 
-const idOf = (entry: StreamEntry) => entry.stream_id ?? entry.path ?? ""
-
 /** Longer titles are cut off. */
 const TITLE_CHARS_MAX = 100
 
-function titleOf({ attrs }: StreamEntry): string {
-  const characters = typeof attrs?.title === "string" ? [...attrs.title] : []
+function shortTitle(entry: StreamEntry): string {
+  const characters = [...titleOf(entry)]
   const end = characters.length > TITLE_CHARS_MAX ? "…" : ""
   return characters.slice(0, TITLE_CHARS_MAX).join("") + end
 }
@@ -59,7 +57,7 @@ export function Streams({ bucket }: { bucket: string }) {
       </Link>
       {titleOf(entry) && (
         <div class="stream-title">
-          <Name text={titleOf(entry)} />
+          <Name text={shortTitle(entry)} />
         </div>
       )}
     </>
@@ -68,9 +66,9 @@ export function Streams({ bucket }: { bucket: string }) {
     { title: "Stream", cell: link },
     { title: "Timeline", cell: (it) => <Strip {...it} /> },
     { title: "Kept", class: "num", cell: (it) => bytes(it.tail_offset - it.retained_offset) },
-    { title: "State", class: "wide", cell: (it) => it.status.toLowerCase() },
-    { title: "Type", class: "wide", cell: (it) => <Name text={it.content_type} /> },
-    { title: "Last write", class: "num wide", cell: (it) => ago(it.last_write_at_ms) },
+    { title: "State", cell: (it) => it.status.toLowerCase() },
+    { title: "Type", cell: (it) => <Name text={it.content_type} /> },
+    { title: "Last write", class: "num", cell: (it) => ago(it.last_write_at_ms) },
   ]
   const empty = prefix ? "No stream has a name that begins like this." : "No streams yet."
   return (
@@ -80,7 +78,7 @@ export function Streams({ bucket }: { bucket: string }) {
         {may.prefixes("create", bucket).length > 0 && <NewStream bucket={bucket} />}
       </Top>
       <search class="search row">
-        <SearchInput label="Name contains" value={contains} onChange={setContains} />
+        <SearchInput label="Title or name contains" value={contains} onChange={setContains} />
         <SearchInput label="Name begins with" value={prefix} onChange={setPrefix} />
         <SearchInput label="Attribute: name=value" value={attr} onChange={setAttr} />
         <Choice label="Order" options={ORDERS} value={order} onChange={setOrder} />
@@ -111,7 +109,12 @@ function Results({
   return (
     <>
       <ErrorText error={error} />
-      <Table columns={columns} rows={rows} keyOf={idOf} empty="No stream matches." />
+      <Table
+        columns={columns}
+        rows={rows}
+        keyOf={idOf}
+        empty="No stream matches. To search another attribute than the title, enter its whole value under “Attribute”."
+      />
       <div class="row below">
         <span role="status">{isSearching ? "Searching…" : result}</span>
         {more && (
@@ -150,7 +153,7 @@ export function NewStream({ bucket }: { bucket: string }) {
   async function create(field: Fields) {
     const path = streamPath({ bucket, id: field("name") })
     const headers = { "content-type": field("type"), "stream-ttl": field("ttl") || undefined }
-    await request(path, { method: "PUT", headers })
+    await createStream(path, headers)
     navigate(path)
   }
   return (

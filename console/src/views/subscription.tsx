@@ -16,6 +16,10 @@ interface Props {
   subscription: Subscription
 }
 
+const acked = (stream: SubscribedStream) => Math.max(0, Number(stream.acked_offset))
+
+const behind = (stream: SubscribedStream) => bytes(Number(stream.tail_offset) - acked(stream))
+
 export function SubscriptionView({ bucket, id }: { bucket: string; id: string }) {
   const path = subscriptionPath(bucket, id)
   const page = usePaged<Subscription & { streams: SubscribedStream[] }>(path, { everyMs: 2000 })
@@ -24,11 +28,9 @@ export function SubscriptionView({ bucket, id }: { bucket: string; id: string })
       <Name text={stream.path} />
     </Link>
   )
-  const acked = (stream: SubscribedStream) => Math.max(0, Number(stream.acked_offset))
-  const behind = (stream: SubscribedStream) => bytes(Number(stream.tail_offset) - acked(stream))
   const columns: Column<SubscribedStream>[] = [
     { title: "Stream", cell: link },
-    { title: "Acknowledged up to byte", class: "num wide", cell: (it) => number(acked(it)) },
+    { title: "Acknowledged up to byte", class: "num", cell: (it) => number(acked(it)) },
     { title: "Pending", class: "num", cell: (it) => (it.has_pending ? behind(it) : "nothing") },
     { title: "", cell: (it) => it.incarnation && <Replay path={path} stream={it} /> },
   ]
@@ -116,8 +118,15 @@ function Replay({ path, stream }: { path: string; stream: SubscribedStream }) {
     const cursors = [{ stream: name, incarnation, offset: field("offset").trim() }]
     return sendJson("POST", `${path}/seek`, { cursors })
   }
+  async function review(field: Fields) {
+    const [wanted, tail] = [field("offset").trim(), Number(stream.tail_offset)]
+    const skipped = (wanted === "now" ? tail : Math.min(Number(wanted), tail)) - acked(stream)
+    if (!(skipped > 0)) return undefined
+    const sentences = [`The consumer never gets ${bytes(skipped)} of pending messages.`]
+    return { sentences, confirm: "Skip them" }
+  }
   const title = ["Replay ", <Name text={stream.path} />, "?"]
-  const hint = "oldest, an offset at which a message begins, or now to skip what is pending"
+  const hint = "oldest, now, or an offset at which a message begins"
   return (
     <Dialog
       opener="Replay…"
@@ -125,6 +134,7 @@ function Replay({ path, stream }: { path: string; stream: SubscribedStream }) {
       title={title}
       confirm="Move the cursor"
       isDangerous
+      review={review}
       action={seek}
     >
       <p>The consumer gets all messages from there on again. Its current wake ends.</p>

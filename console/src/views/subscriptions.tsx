@@ -65,7 +65,7 @@ function List({ bucket }: { bucket: string }) {
     { title: "Subscription", cell: link },
     { title: "State", cell: (it) => <span class={it.last_error ? "error" : ""}>{it.status}</span> },
     { title: "Pending", cell: pendingText },
-    { title: "Last error", class: "wide", cell: (it) => <Name text={it.last_error ?? "none"} /> },
+    { title: "Last error", cell: (it) => <Name text={it.last_error ?? "none"} /> },
     { title: "", cell: actions },
   ]
   const empty = "No subscriptions here. The command “headwater subscription create” adds one."

@@ -24,8 +24,8 @@ const reason = (it: RefusedRequest) => (
 const COLUMNS: Column<RefusedRequest>[] = [
   { title: "Request", cell: (it) => <Name text={`${it.method} ${it.path}`} /> },
   { title: "Response", cell: reason },
-  { title: "Times", class: "num wide", cell: (it) => number(it.count) },
-  { title: "Last", class: "num wide", cell: (it) => time(it.last_at_ms) },
+  { title: "Times", class: "num", cell: (it) => number(it.count) },
+  { title: "Last", class: "num", cell: (it) => time(it.last_at_ms) },
 ]
 
 export function Refusals() {

@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks"
 import { bucketPath, streamPath } from "../../api/paths"
 import { usePermissions } from "../../api/permissions"
 import { SERVER, sendJson } from "../../api/session"
-import { DAY, dateTime, HOUR, MINUTE } from "../../format"
+import { bytes, DAY, dateTime, HOUR, MINUTE } from "../../format"
 import { CONSOLE, Link, navigate } from "../../router"
 import { Command } from "../../ui/clipboard"
 import { Dialog, type Fields, SelectField } from "../../ui/controls"
@@ -16,7 +16,7 @@ import { Download } from "./download"
 const LIFETIMES = { "1 hour": HOUR, "15 minutes": 15 * MINUTE, "1 day": DAY, "30 days": 30 * DAY }
 
 export function Actions(props: StreamProps) {
-  const { info, source, may } = props
+  const { info, extent, source, may } = props
   const permissions = usePermissions()
   const title = (verb: string) => [`${verb} `, <Name text={source.name.id} />, "?"]
   const close = () => source.request("", { method: "POST", headers: { "stream-closed": true } })
@@ -47,7 +47,11 @@ export function Actions(props: StreamProps) {
           isDangerous
           action={remove}
         >
-          <p>Its messages and its snapshot are gone for everybody. Forks keep what they inherit.</p>
+          <p>
+            This deletes {extent.amount(extent.next - extent.first)}
+            {!!info.snapshot?.bytes && ` and a snapshot of ${bytes(info.snapshot.bytes)}`} for
+            everybody. Forks keep what they inherit.
+          </p>
           <ChatText {...props} />
         </Dialog>
       )}

@@ -1,10 +1,10 @@
 /** Forks: their list, their labels under the timeline, and the dialog that creates one. */
 
 import { useEffect, useState } from "preact/hooks"
+import { createStream } from "../../api/create"
 import { parsePath, streamPath } from "../../api/paths"
 import { usePermissions } from "../../api/permissions"
 import type { Paged } from "../../api/polling"
-import { request } from "../../api/session"
 import type { Relative } from "../../api/types"
 import { Link, navigate } from "../../router"
 import { Dialog, type Fields, TextField } from "../../ui/controls"
@@ -120,7 +120,7 @@ export function ForkDialog({ source, message }: { source: Source; message: Messa
     const path = streamPath({ bucket, id: field("name") })
     const offset = await source.offsetAfter(message)
     const headers = { "stream-forked-from": streamPath(source.name), "stream-fork-offset": offset }
-    await request(path, { method: "PUT", headers })
+    await createStream(path, headers)
     navigate(path)
   }
   return (

@@ -99,6 +99,7 @@ export function Messages(stream: StreamProps) {
 
   const isJoined = !extent.isJson && format === "text" && !reader.filter
   const drawn = mode === "following" ? Math.ceil(innerHeight / ROW_PX) : rows.length
+  const discardedBefore = Math.max(extent.first, rows[0]?.position ?? 0)
   const content = useMemo(
     () =>
       isAnswer ? (
@@ -114,7 +115,15 @@ export function Messages(stream: StreamProps) {
       ) : (
         <Rows {...stream} rows={rows.slice(-drawn)} format={format} />
       ),
-    [rows, drawn, format, isJoined, isAnswer && state.joined, isAnswer && reader.filter],
+    [
+      rows,
+      drawn,
+      discardedBefore,
+      format,
+      isJoined,
+      isAnswer && state.joined,
+      isAnswer && reader.filter,
+    ],
   )
   return (
     <section class="reader" ref={section} aria-label="Messages">
@@ -176,6 +185,9 @@ export function Messages(stream: StreamProps) {
         </p>
       )}
       {mode === "following" && state.error && <p class="command">Waiting: {state.error}</p>}
+      {isAnswer && start < extent.first && (
+        <p class="command">Everything before {extent.label(extent.first)} is discarded by now.</p>
+      )}
       {isAnswer && state.error && (
         <div class="command">
           <Alert text={state.error} />
@@ -234,7 +246,9 @@ function command({ source, reader, extent, state }: Props): string {
       : `offset=${offsetText(state.start)}`
     return curl("-N", `${path}?${start}&live=sse`)
   }
-  const query = Object.entries(source.query(state.start, Math.max(state.end - state.start, 1)))
+  const span = Math.max(state.end - state.start, 1)
+  const limit = !extent.isJson && { max_bytes: span }
+  const query = Object.entries({ ...source.query(state.start, span), ...limit })
   return curl("", `${path}?${query.map((pair) => pair.join("=")).join("&")}`)
 }
 
@@ -259,7 +273,7 @@ function More({ text, onClick }: { text: string; onClick: () => void }) {
   }
   return (
     <p class="more">
-      <button type="button" class="plain" onClick={click}>
+      <button type="button" class="plain" data-repeats onClick={click}>
         {text}
       </button>
     </p>

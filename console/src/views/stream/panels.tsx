@@ -1,17 +1,18 @@
 /** The panels beside the messages: write, retention rule, attributes and producers. */
 
-import { useState } from "preact/hooks"
+import { useRef, useState } from "preact/hooks"
 import { decode, resourcePath, subscriptionPath } from "../../api/paths"
 import { usePaged, usePolled } from "../../api/polling"
-import { isOffline } from "../../api/session"
 import type { Producer } from "../../api/types"
 import { ago } from "../../format"
 import { Link } from "../../router"
 import { Dialog, type Fields, TextField, useAction } from "../../ui/controls"
 import { Pager, Panel } from "../../ui/layout"
 import { Alert, Name } from "../../ui/text"
+import { Appender } from "./appender"
 import { block } from "./content"
 import type { StreamProps } from "./context"
+import { effectsOf, parseRule } from "./rule"
 
 const PRODUCERS_ON_PAGE = 10
 
@@ -24,15 +25,17 @@ const WAITS: Record<string, string> = {
 }
 
 export function Write({ info, extent, source, reader, may }: StreamProps) {
-  const { submit, error } = useAction()
+  const { submit, error, isBusy } = useAction()
   const [text, setText] = useState("")
+  const [appender] = useState(() => new Appender(source, info.content_type))
+  const [wasDuplicate, setWasDuplicate] = useState(false)
+  const box = useRef<HTMLTextAreaElement>(null)
   if (info.status === "Closed" || !may("append")) return null
   async function append() {
-    const body = source.charset.encode(text)
-    const headers = { "content-type": info.content_type }
-    await source.request("", { method: "POST", headers, body }).catch((error) => {
-      throw isOffline(error) ? new Error("No answer. The message may be stored or not.") : error
-    })
+    // The button is disabled once the box is empty, and would lose the focus.
+    box.current?.focus()
+    setWasDuplicate(false)
+    setWasDuplicate((await appender.append(text)).isDuplicate)
     // What was typed during the request stays.
     setText((now) => (now === text ? "" : now))
     if (["page", "paused"].includes(reader.state.value.mode)) reader.resume()
@@ -41,6 +44,7 @@ export function Write({ info, extent, source, reader, may }: StreamProps) {
     <Panel title="Write">
       <form onSubmit={submit(append)}>
         <textarea
+          ref={box}
           aria-label="Message"
           spellcheck={false}
           placeholder={extent.isJson ? "A JSON value" : "Text"}
@@ -54,6 +58,11 @@ export function Write({ info, extent, source, reader, may }: StreamProps) {
           </button>
           {extent.isJson && <span class="soft">Each element of an array is a message.</span>}
         </div>
+        <p class="soft" role="status">
+          {isBusy
+            ? "Sending…"
+            : wasDuplicate && "The earlier attempt was stored, so this one added nothing."}
+        </p>
       </form>
     </Panel>
   )
@@ -67,6 +76,10 @@ export function Rule({ info, source, may }: StreamProps) {
       method: "PUT",
       headers: { "stream-retention": field("rule").trim() || "none" },
     })
+  async function review(field: Fields) {
+    const wanted = parseRule(field("rule"))
+    return wanted && { sentences: await effectsOf(wanted, source), confirm: "Set this rule" }
+  }
   const hint = "Like max-age=7d, max-bytes=1GiB, max-messages=1000. Empty removes the rule."
   return (
     <Panel title="Retention rule">
@@ -94,9 +107,9 @@ export function Rule({ info, source, may }: StreamProps) {
             class="plain"
             title="Retention rule"
             confirm="Set rule"
+            review={review}
             action={change}
           >
-            <p>Without a snapshot, the messages beyond these limits are lost.</p>
             <TextField label="Rule" name="rule" initial={rule} hint={hint} isOptional />
           </Dialog>
         )}

@@ -9,6 +9,7 @@ import { ActionButton } from "../../ui/controls"
 import { PARTIAL_BYTES_MAX } from "./charset"
 import { block, type Format, line, markedText } from "./content"
 import type { StreamProps } from "./context"
+import type { Extent } from "./extent"
 import { ForkDialog } from "./forks"
 import type { Matches } from "./matches"
 import type { Gap, Row } from "./reader"
@@ -22,6 +23,9 @@ type Props = Pick<StreamProps, "extent" | "source" | "reader">
 /** Whether the rows are one binary message. Closed, it would be one short line in an empty pane. */
 export const isDocument = (source: Source, format: Format, rows: Row[]): boolean =>
   !source.isJson && format === "hex" && rows.length === 1
+
+/** A message that was discarded after it was read stays, since somebody may be looking at it. */
+const isDiscarded = ({ end }: Row, { first }: Extent) => end <= first
 
 export const Rows = ({ rows, format, ...props }: Props & { rows: Row[]; format: Format }) => (
   <>
@@ -46,6 +50,21 @@ export function JoinedText({
   rows,
   ...props
 }: Props & Pick<StreamProps, "info"> & { rows: Row[] }) {
+  const discarded = rows.filter((row) => isDiscarded(row, props.extent))
+  return (
+    <>
+      {discarded.length > 0 && (
+        <div class="discarded">
+          <TextParts rows={discarded} {...props} />
+          <p class="more">The text above is discarded.</p>
+        </div>
+      )}
+      <TextParts rows={rows.slice(discarded.length)} {...props} />
+    </>
+  )
+}
+
+function TextParts({ rows, ...props }: Props & Pick<StreamProps, "info"> & { rows: Row[] }) {
   const parts: (Row | Message[])[] = []
   for (const row of rows) {
     const last = parts.at(-1)
@@ -143,6 +162,7 @@ function MessageRow({ beginsOpen, ...props }: MessageProps & { beginsOpen: boole
   const { message, format, extent, source, reader } = props
   const [isOpen, setOpen] = useState(beginsOpen)
   const { matches } = message
+  const isGone = isDiscarded(message, extent)
   const summary = useMemo(
     () => (
       <summary>
@@ -154,11 +174,11 @@ function MessageRow({ beginsOpen, ...props }: MessageProps & { beginsOpen: boole
             line(message.bytes, format, source.charset, message.before)
           )}
         </span>
-        <span class="at wide">{message.timeMs && messageTime(message.timeMs)}</span>
-        <span class="size">{bytes(message.length)}</span>
+        <span class="at time">{message.timeMs && messageTime(message.timeMs)}</span>
+        <span class="size">{isGone ? "discarded" : bytes(message.length)}</span>
       </summary>
     ),
-    [message, format],
+    [message, format, isGone],
   )
   function toggle(event: Event) {
     const { open } = event.currentTarget as HTMLDetailsElement
@@ -167,7 +187,7 @@ function MessageRow({ beginsOpen, ...props }: MessageProps & { beginsOpen: boole
     if (open && !isOpen && reader.state.value.mode === "following") reader.pause()
   }
   return (
-    <details open={isOpen} onToggle={toggle}>
+    <details class={isGone ? "discarded" : undefined} open={isOpen} onToggle={toggle}>
       {summary}
       {isOpen && <Opened {...props} />}
     </details>
@@ -188,7 +208,7 @@ const MatchingLines = ({ shown, omitted }: Matches) => (
   </>
 )
 
-function Opened({ message, format, source }: MessageProps) {
+function Opened({ message, format, extent, source }: MessageProps) {
   const [shown, setShown] = useState<Bytes>(() => message.bytes.subarray(0, PREVIEW_BYTES))
   const isCut = shown.length < message.length
   const query = `?${source.isJson ? "record" : "offset"}=${message.position}`
@@ -204,13 +224,17 @@ function Opened({ message, format, source }: MessageProps) {
       {format !== "hex" && <pre class={format}>{content}</pre>}
       <div class="actions row">
         {isCut && <b>{`The first ${bytes(shown.length)} of ${bytes(message.length)}`}</b>}
-        <WholeActions message={message} source={source} onShow={isCut ? setShown : undefined} />
-        <ForkDialog source={source} message={message} />
-        <CopyButton
-          class="plain"
-          label="Copy link"
-          text={CONSOLE + streamPath(source.name) + query}
-        />
+        {!isDiscarded(message, extent) && (
+          <>
+            <WholeActions message={message} source={source} onShow={isCut ? setShown : undefined} />
+            <ForkDialog source={source} message={message} />
+            <CopyButton
+              class="plain"
+              label="Copy link"
+              text={CONSOLE + streamPath(source.name) + query}
+            />
+          </>
+        )}
       </div>
       {/* A dump has many lines, so the actions come first. */}
       {format === "hex" && <pre class="hex">{content}</pre>}

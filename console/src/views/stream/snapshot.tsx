@@ -104,6 +104,14 @@ function Publish({ info, extent, source }: StreamProps) {
     const resource = extent.isJson ? "snapshot" : resourceOf(position)
     await source.request(resource, { method: "PUT", query, headers, body })
   }
+  async function review() {
+    const { snapshot, retention_rule: rule } = await source.info()
+    if (!snapshot || snapshot.placeholder) return undefined
+    const at = extent.label(snapshot.record ?? snapshot.offset)
+    const sentences = [`This discards the snapshot at ${at}, which has ${bytes(snapshot.bytes)}.`]
+    if (rule) sentences.push(`The rule ${rule} can then discard all that the new one covers.`)
+    return { sentences, confirm: "Replace the snapshot" }
+  }
   const label = `It covers everything before this ${extent.isJson ? "message number" : "byte"}`
   const hint = "Newcomers skip all messages before it, also those that the file lacks."
   // State handles would ignore a corrected copy that has lost its version.
@@ -115,6 +123,7 @@ function Publish({ info, extent, source }: StreamProps) {
       class="plain"
       title="Publish a snapshot"
       confirm="Publish snapshot"
+      review={review}
       action={publish}
     >
       <p>A file with what the messages add up to. Newcomers read it, and then only what follows.</p>

@@ -1,6 +1,6 @@
 /** Reads messages of one incarnation of a stream, in bounded pages. */
 
-import { HeadwaterError, type RequestOptions, Unframer } from "headwater-client"
+import { type RequestOptions, Unframer } from "headwater-client"
 import { offsetText, resourcePath, type StreamName, streamPath } from "../../api/paths"
 import { hasCode, LONG_POLL_SECONDS, request } from "../../api/session"
 import type { Boundary, Info } from "../../api/types"
@@ -91,8 +91,12 @@ export class Source {
     })
   }
 
+  async info(signal?: AbortSignal): Promise<Info> {
+    return (await this.request("info", { signal })).json()
+  }
+
   async extent(signal: AbortSignal): Promise<Extent> {
-    return new Extent(await (await this.request("info", { signal })).json())
+    return new Extent(await this.info(signal))
   }
 
   /** The message that has the byte at `offset`. */
@@ -111,7 +115,9 @@ export class Source {
   }
 
   /** The first record at or after a time. */
-  async recordSince(since: number, signal?: AbortSignal): Promise<number> {
+  async recordSince(timeMs: number, signal?: AbortSignal): Promise<number> {
+    // The server would take a small number for seconds, and refuse it.
+    const since = new Date(timeMs).toISOString()
     const headers = await this.#headersOf({ since, max_records: 1 }, signal)
     return Number(headers.get("stream-record-start"))
   }
@@ -127,7 +133,7 @@ export class Source {
     return headers
   }
 
-  /** The query of a read from `position`. */
+  /** The query of a read from `position`. Unless it is JSON, only `Accept` makes that a page. */
   query(position: number, count?: number): Record<string, string | number | undefined> {
     return this.isJson ? { record: position, max_records: count } : { offset: offsetText(position) }
   }
@@ -137,7 +143,6 @@ export class Source {
     const query = { ...this.query(start, count), times: this.isJson, live: waits && "long-poll" }
     const headers = { accept: this.isJson ? RECORDS : FRAMES, prefer: `wait=${LONG_POLL_SECONDS}` }
     const response = await this.request("", { query, headers, signal })
-    await requirePage(response, headers.accept)
     const messages: Message[] = []
     const matchesIn = filter ? matcher(filter) : undefined
     let [end, seen, seenBytes] = [start, 0, 0]
@@ -193,13 +198,6 @@ export class Source {
     const [message] = (await this.page(position, { count: 1, isWhole: true })).messages
     return message?.bytes ?? new Uint8Array()
   }
-}
-
-/** The package leaves a raw read to its caller, and a catch-all would look like an empty page. */
-async function requirePage({ status, headers, body }: Response, type: string): Promise<void> {
-  if (headers.has("stream-next-offset") || headers.get("content-type")?.startsWith(type)) return
-  await body?.cancel()
-  throw new HeadwaterError(status, "FOREIGN_RESPONSE", "something else has answered: check the URL")
 }
 
 /** The chunks of a body. Its connection is closed if the caller stops early. */

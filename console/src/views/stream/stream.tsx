@@ -89,7 +89,7 @@ function Incarnation({ name, info, error, isReplaced }: IncarnationProps) {
       </div>
       <ErrorText error={error} />
       <div class="stream">
-        <Messages {...props} />
+        {/* The panels come first, so that the keyboard need not pass each message. */}
         <div class="aside">
           <Write {...props} />
           <SnapshotPanel {...props} />
@@ -98,6 +98,7 @@ function Incarnation({ name, info, error, isReplaced }: IncarnationProps) {
           <Forks page={forks} />
           <Producers {...props} />
         </div>
+        <Messages {...props} />
       </div>
     </>
   )

@@ -116,13 +116,13 @@ function Band(props: StreamProps & { scale: Scale }) {
             <div class="tl-frame" style={{ "--x": Math.min(from, 99), "--w": to - from }} />
           )}
           {hovered !== undefined && extent.next > 0 && (
-            <div class="tl-cursor wide" style={{ "--x": hoverX }}>
+            <div class="tl-cursor" style={{ "--x": hoverX }}>
               <span>{hovered < first ? "discarded" : `Read from ${extent.label(hovered)}`}</span>
             </div>
           )}
         </div>
       </div>
-      <div class="tl-below wide" aria-hidden="true">
+      <div class="tl-below" aria-hidden="true">
         {hasFrame && (
           <span style={{ "--x": (from + to) / 2 }}>
             {mode === "following" ? "followed below" : "shown below"}

@@ -40,7 +40,7 @@ async function outcome(success, scope = page) {
   if (text) throw new Error(text)
 }
 
-/** A dialog reports success by closing. */
+/** A dialog reports success by closing. `confirm` has a second button if it asks a question. */
 async function submit(opener, fields, confirm, scope) {
   await press(opener, scope)
   const dialog = page.locator("dialog")
@@ -48,7 +48,7 @@ async function submit(opener, fields, confirm, scope) {
     const field = dialog.getByLabel(label)
     await (value.buffer ? field.setInputFiles(value) : field.fill(value))
   }
-  await press(confirm, dialog)
+  for (const name of [confirm].flat()) await press(name, dialog)
   // The tail behind the dialog can report a deleted stream before the dialog has its response.
   await outcome(page.locator("body:not(:has(dialog))"), dialog)
 }
@@ -102,12 +102,12 @@ function operations(request) {
     set_attrs: dialog(path, "Change attributes…", attrs, "Save attributes"),
     publish_snapshot: dialog(path, "Publish a snapshot…", snapshot, "Publish snapshot"),
     retain: dialog(path, /^Discard the /, {}, "Discard them"),
-    set_rule: dialog(path, "Change the rule…", { Rule: request.rule }, "Set rule"),
+    set_rule: dialog(path, "Change the rule…", { Rule: request.rule }, ["Set rule", "Set this rule"]),
     create_bucket: dialog("/-/buckets", "New bucket", { Name: bucket }, "Create bucket"),
     delete_bucket: dialog("/-/buckets", "Delete…", {}, "Delete bucket", row(bucket)),
     set_limits: dialog(`/-/usage/${bucket}`, "Edit limits…", limits, "Save limits"),
     revoke_key: dialog("/-/keys", "Revoke…", {}, "Revoke key", row(request.key_id)),
-    seek: dialog(subscription, "Replay…", { From: request.offset }, "Move the cursor"),
+    seek: dialog(subscription, "Replay…", { From: request.offset }, ["Move the cursor", "Skip them"]),
   }
 }
 
