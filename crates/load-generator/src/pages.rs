@@ -12,6 +12,10 @@ use crate::report::{Report, per};
 use crate::target::Target;
 use crate::wire::Head;
 
+/// A reader that wants gzip asks for pages, since Headwater compresses a longer read only if it is
+/// JSON.
+const COMPRESSED_PAGES: &str = "&max_bytes=4194304";
+
 /// The headers of reads.
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct ReadHeaders {
@@ -46,12 +50,14 @@ impl Reads {
     ) -> io::Result<u64> {
         let mut bytes = 0;
         let mut offset = "-1".to_owned();
+        let page_size = if self.headers.gzip { COMPRESSED_PAGES } else { "" };
         loop {
             let count = |piece: &[u8]| {
                 bytes += piece.len() as u64;
                 on_piece(piece);
             };
-            let head = self.get(&format!("{stream}?offset={offset}"), connection, count).await?;
+            let path = format!("{stream}?offset={offset}{page_size}");
+            let head = self.get(&path, connection, count).await?;
             match head.next_offset {
                 _ if head.up_to_date => return Ok(bytes),
                 Some(next) if next != offset => offset = next,
