@@ -226,7 +226,7 @@ fn catch_up_and_replay_report_throughput_and_delete_their_streams() {
 #[test]
 fn a_newcomer_gets_the_text_of_a_trace_by_replay_and_by_bootstrap() {
     let directory = Directory::new();
-    let server = Server::start(&directory, &["--read-page-size", "1KiB"]);
+    let server = Server::start(&directory, &["--read-page-size=1KiB", "--whole-reads=false"]);
     let mut edits = vec![serde_json::json!({"patches": [[0, 0, "ab"], [1, 1, "\r\n"]]}); 100];
     edits.push(serde_json::json!({"patches": [[0, 3, "end"]]}));
     let text = format!("end{}", "a\r\n".repeat(99));
