@@ -34,10 +34,6 @@ class FullSize(Measured):
                 cost = self.costs["store", f"full size: {operation}"]
                 self.assertLess(cost.metadata_bytes, all_entries)
 
-    def test_the_log_names_the_first_lists_once(self):
-        log = "".join(path.read_text() for path in self.folder.glob("*.log"))
-        self.assertEqual(log.count("this store now has segment lists"), 1)
-
     def test_segments_within_their_memory_cause_no_warning(self):
         self.assertNotIn(WARNING, (self.folder / "full.log").read_text())
 

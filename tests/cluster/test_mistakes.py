@@ -159,6 +159,7 @@ class WrongFlags(StoreTest):
         self.tool(*SERVE, "b", "--replicate", self.url, code=USAGE, says="headwater go-live b")
         node = self.serve("b", "--replicate", self.url, "--paused")
         self.assertEqual(node.ask("POST", "/demo/a", b"two;").status, 204)
+        self.tool("purge", "--url", node.url, code=1, says="the replica keeps the data")
         self.assertEqual(node.stop(), 0)
         self.assertEqual(self.tool("verify", self.url, "--json").stdout, before)
 

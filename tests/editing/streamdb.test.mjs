@@ -388,10 +388,10 @@ test("a signed link and a Request load the snapshot", async () => {
   assert.deepEqual(await response.json(), [insert("a")])
 })
 
-test("a first read in a bucket has more than one page", async () => {
+test("a first read of more than a page is whole, with and without snapshotFetch", async () => {
   const { stream } = await streamWith([insert("a", { text: "x".repeat(3 << 20) })], "/demo/large")
   await stream.append([insert("b", { text: "x".repeat(3 << 20) })])
-  assert.equal((await readAll(stream.url, { fetch })).length, 1)
+  assert.equal((await readAll(stream.url, { fetch })).length, 2)
   assert.equal((await readAll(stream.url)).length, 2)
 })
 

@@ -87,8 +87,7 @@ networkPolicy:
     - podSelector: {}
 
 # The same for all nodes, since each can become the owner.
-# With the recommended defaults of docs/configuration.md, the cluster refuses new streams with 507 near
-# the memory limit. Without them, it only warns, and the kernel kills each pod at the limit.
+# Near the memory limit, the cluster refuses new streams with 507.
 resources:
   requests:
     cpu: "1"

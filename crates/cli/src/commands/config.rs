@@ -26,8 +26,9 @@ pub(crate) enum Verb {
     /// Check that `serve` would start with this file, this environment and these flags.
     ///
     /// Prints every mistake in the file with its line, and the warnings that a server would log.
-    /// Exits with 2 if the server would refuse its settings or its data directory, and otherwise
-    /// with 0. Warns of files that this user cannot read. Starts no server and changes nothing.
+    /// Exits with 2 if the server would refuse its settings, or a restored or replicated data
+    /// directory with them. Warns of named files that this user cannot read, but does not check
+    /// their content. Starts no server and changes nothing.
     #[command(after_help = "Example:\n  headwater config check /etc/headwater/config.toml")]
     Check(Box<Check>),
     /// Print the JSON Schema of the configuration file, for editors.

@@ -167,7 +167,7 @@ fn warn_of_earlier(keys: &[Key]) {
         let more = keys.len() - EARLIER_KEYS_SHOWN;
         say(format_args!("  and {more} more, which `headwater key ls` lists"));
     }
-    say("hint: without --auth, anybody could create one; `headwater key revoke` ends it");
+    say("hint: revoke any that you do not know, with `headwater key revoke`");
 }
 
 const EARLIER_KEYS_SHOWN: usize = 100;

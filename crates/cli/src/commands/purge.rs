@@ -105,6 +105,10 @@ fn check_store(status: &Value) -> Outcome {
             "the object store keeps deleted objects by soft delete",
             "the data stays until the store's retention period ends; turn soft delete off",
         ),
+        Some("replica") => (
+            "the replica keeps the data, because a restored directory does not change it yet",
+            "run the command again after `headwater go-live`",
+        ),
         Some(_) => {
             let what = "cannot find out whether the object store keeps deleted objects";
             return Err(Failure::new(Exit::Unavailable, what).hint("see the server's log"));
@@ -227,7 +231,7 @@ mod tests {
         assert_eq!(verdict(&json!({})).unwrap(), "erased");
         let of_google = verdict(&json!({ "kept_by_store": SOFT_BY_DEFAULT })).unwrap();
         assert!(of_google.contains("unless the bucket has soft delete"), "{of_google}");
-        for kept in ["versions", "soft-delete", "unknown"] {
+        for kept in ["versions", "soft-delete", "replica", "unknown"] {
             let status = json!({ "kept_by_store": kept });
             assert!(verdict(&status).is_none() && check_store(&status).is_err(), "{kept}");
         }

@@ -28,10 +28,15 @@ const ALTERNATIVES: [[&str; 2]; 2] = [["replicate", "durable-in"], ["root-key", 
 
 /// Fails if a variable of this process is nearly the name of a missing setting.
 pub(crate) fn check_variables(layers: &Layers) -> Outcome {
-    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    let mistakes: Vec<_> = names
-        .filter_map(|name| {
+    let mistakes: Vec<_> = env::vars_os()
+        .filter_map(|(name, value)| {
+            let name = name.into_string().ok()?;
             let meant = meant(&name, layers).filter(|setting| is_missing(setting.key(), layers))?;
+            // A number, as in `HEADWATER_REPLICAS=3`, names no place.
+            let is_number = value.to_str().is_some_and(|text| text.parse::<u64>().is_ok());
+            if is_number && PLACES_OF_DATA.contains(&meant.key()) {
+                return None;
+            }
             Some(format!("unknown variable {name}; did you mean {}?", meant.variable()))
         })
         .collect();

@@ -221,12 +221,21 @@ fn without_comma_list<T, E: Display>(
     parse(text).map_err(|error| error.to_string())
 }
 
-/// Taken as one condition, `a!=x,b!=y` would hold for every token.
+/// A value with a list, a comment or quotes in it equals no claim, so `!=` would admit every token.
 fn condition(text: &str) -> Result<ClaimCondition, String> {
-    if text.contains("!=") && is_comma_list(text, |part| ClaimCondition::parse(part).is_ok()) {
-        return Err("repeat the flag for several conditions, instead of a comma".to_owned());
+    let condition = ClaimCondition::parse(text)?;
+    let negated = text.split_once('=').filter(|(claim, _)| claim.ends_with('!'));
+    let value = negated.map_or("", |(_, value)| value);
+    let begins_more = |word: &str| word.contains('=') || word.starts_with('#');
+    if value.contains([',', ';', '\n'])
+        || value.starts_with(['"', '\''])
+        || value.split_whitespace().skip(1).any(begins_more)
+    {
+        let rule = "!= takes one value, without quotes or a comment; for several conditions, repeat \
+                    the flag, or use an array in the configuration file";
+        return Err(rule.to_owned());
     }
-    ClaimCondition::parse(text).map_err(|error| error.to_string())
+    Ok(condition)
 }
 
 /// Whether a comma follows a valid value, and precedes another one or the end.

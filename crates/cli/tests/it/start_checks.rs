@@ -52,6 +52,18 @@ fn a_comma_does_not_separate_templates() {
 }
 
 #[test]
+fn a_negated_condition_that_would_admit_every_token_is_refused() {
+    let jwts = "auth = true\njwt-keys = 'keys.json'";
+    for text in ["a!=x,b!=y", "a!=x b!=y", "a!=x\nb!=y", "a!=x;y", "a!=x # no guests", "a!=\"x\""] {
+        assert_refused(jwts, &[("HEADWATER_JWT_REQUIRE", text)], "!= takes one value");
+    }
+    for text in ["role!=Guest User", "group=CN=staff,OU=people"] {
+        let said = check(jwts, &[("HEADWATER_JWT_REQUIRE", text)]).stderr;
+        assert!(!said.contains("!= takes one value"), "{text}: {said}");
+    }
+}
+
+#[test]
 fn a_misspelled_variable_is_refused_with_the_right_name() {
     for (wrong, right) in [
         ("REPLICA", "REPLICATE"),
@@ -75,7 +87,9 @@ fn other_variables_are_no_mistake() {
     let names: Vec<_> = names.split(' ').map(|name| format!("HEADWATER_{name}")).collect();
     check("", &names.iter().map(|name| (name.as_str(), "x")).collect::<Vec<_>>()).ok();
 
-    let near_misses = [("HEADWATER_REPLICAS", "3"), ("HEADWATER_DATA", "/srv")];
+    check("", &[("HEADWATER_REPLICAS", "3"), ("HEADWATER_REPLICA_COUNT", "3")]).ok();
+
+    let near_misses = [("HEADWATER_REPLICA", "s3://old"), ("HEADWATER_DATA", "/srv")];
     check("durable-in = 's3://store'\ndata-dir = 'cache'", &near_misses).ok();
     run_in(&with_file(""), &["config", "show"], &near_misses).ok();
 }

@@ -61,6 +61,7 @@ impl Starter {
         if restored.is_none() || !self.config.paused {
             if restored.is_some() {
                 Mark::remove(&*disk).map_err(RunError::open)?;
+                tracing::info!("this restored directory has nothing to decide, and is live now");
             }
             return Ok((self.start_live(disk, began)?, None));
         }

@@ -102,12 +102,18 @@ function operations(request) {
     set_attrs: dialog(path, "Change attributes…", attrs, "Save attributes"),
     publish_snapshot: dialog(path, "Publish a snapshot…", snapshot, "Publish snapshot"),
     retain: dialog(path, /^Discard the /, {}, "Discard them"),
-    set_rule: dialog(path, "Change the rule…", { Rule: request.rule }, ["Set rule", "Set this rule"]),
+    set_rule: dialog(path, "Change the rule…", { Rule: request.rule }, [
+      "Set rule",
+      "Set this rule",
+    ]),
     create_bucket: dialog("/-/buckets", "New bucket", { Name: bucket }, "Create bucket"),
     delete_bucket: dialog("/-/buckets", "Delete…", {}, "Delete bucket", row(bucket)),
     set_limits: dialog(`/-/usage/${bucket}`, "Edit limits…", limits, "Save limits"),
     revoke_key: dialog("/-/keys", "Revoke…", {}, "Revoke key", row(request.key_id)),
-    seek: dialog(subscription, "Replay…", { From: request.offset }, ["Move the cursor", "Skip them"]),
+    seek: dialog(subscription, "Replay…", { From: request.offset }, [
+      "Move the cursor",
+      "Skip them",
+    ]),
   }
 }
 

@@ -15,14 +15,14 @@ use crate::http::{HandlerResult, respond};
 use crate::node::OwnerHandle;
 
 /// `GET /-/purge`. An owner without a lease could call something erased that its successor keeps.
-pub(crate) async fn status(owner: &OwnerHandle) -> HandlerResult {
-    let status = describe(owner);
+pub(crate) async fn status(owner: &OwnerHandle, app: &App) -> HandlerResult {
+    let status = describe(owner, app);
     owner.engine.log.wait_for_lease().await?;
     Ok(respond::json(StatusCode::OK, &status))
 }
 
 /// `POST /-/purge`. The purge goes on after the response.
-pub(crate) async fn start(owner: &OwnerHandle) -> HandlerResult {
+pub(crate) async fn start(owner: &OwnerHandle, app: &App) -> HandlerResult {
     let requested_at = owner.engine.purges.request();
     // A replica may have deleted no object since its start.
     if let Some(remote) = owner.engine.remote().filter(|_| deletion(owner).is_none()).cloned() {
@@ -31,7 +31,7 @@ pub(crate) async fn start(owner: &OwnerHandle) -> HandlerResult {
             tracing::warn!(%error, "cannot find out whether the store keeps deleted objects");
         }
     }
-    let mut status = describe(owner);
+    let mut status = describe(owner, app);
     status["requested_at_ms"] = requested_at.0.into();
     Ok(respond::json(StatusCode::ACCEPTED, &status))
 }
@@ -59,7 +59,7 @@ pub(crate) async fn forks(owner: &OwnerHandle, app: &App, head: &Parts) -> Handl
     Ok(respond::json(StatusCode::OK, &json!({ "count": holds.count, "streams": streams })))
 }
 
-fn describe(owner: &OwnerHandle) -> Value {
+fn describe(owner: &OwnerHandle, app: &App) -> Value {
     let mut status = to_json(&owner.engine.purges.status());
     let placement = owner.engine.placement().unwrap_or_default();
     let others = placement.other_clusters();
@@ -67,6 +67,8 @@ fn describe(owner: &OwnerHandle) -> Value {
         status["other_clusters"] = json!(others);
     }
     status["kept_by_store"] = json!(match deletion(owner) {
+        // A restored directory leaves its replica alone until it is live.
+        _ if app.config.store.replicate.is_some() && owner.engine.remote().is_none() => "replica",
         Some(Deletion::Final) => return status,
         Some(Deletion::Versioned) => "versions",
         Some(Deletion::Soft) => "soft-delete",

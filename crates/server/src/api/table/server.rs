@@ -61,11 +61,11 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Store", "The owner of the object store, its lag, and the times that can be restored")
         .returns(&server::STORE),
     get("/-/purge", RouteName::PurgeStatus, Permission::Node(Action::Admin))
-        .owner(Server(|owner, _| Box::pin(purge::status(owner))))
+        .owner(Server(|owner, call| Box::pin(purge::status(owner, call.app))))
         .docs("Purge", "The oldest deletion that is not erased, and the progress of a purge")
         .returns(&server::PURGE),
     post("/-/purge", RouteName::Purge, Permission::Node(Action::Admin))
-        .owner(Server(|owner, _| Box::pin(purge::start(owner))))
+        .owner(Server(|owner, call| Box::pin(purge::start(owner, call.app))))
         .audit_log(Recorded::As("purge"))
         .docs("Purge", "Begin to erase all deleted data now")
         .returns(&server::PURGE)

@@ -242,7 +242,9 @@ impl Access {
     pub(crate) fn deny(&self, denied: Denied, subject: Subject<'_>) -> Failure {
         self.worker_metrics.denied(match denied {
             Denied::Missing => Denial::Missing,
-            Denied::Invalid(_) | Denied::Unchecked | Denied::NotLive => Denial::Invalid,
+            // The credential may be valid, so it must not set off the alert about guessed keys.
+            Denied::NotLive => return denied_on(denied, subject),
+            Denied::Invalid(_) | Denied::Unchecked => Denial::Invalid,
             Denied::Forbidden(_) | Denied::Concealed | Denied::ConcealedBucket => Denial::Forbidden,
         });
         denied_on(denied, subject)
