@@ -7,7 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 
 import anyio
 import pytest
-from headwater_client import Conflict, drain_answers, finish_interrupted, stop_answer, write_answer
+from headwater_client import (
+    AsyncHeadwater,
+    Conflict,
+    drain_answers,
+    finish_interrupted,
+    stop_answer,
+    write_answer,
+)
 from support import GUARD_SECONDS, collect, other_tasks, shown, until
 from test_stream import messages, refused
 
@@ -210,3 +217,20 @@ def test_a_token_that_is_none_is_stored_as_empty_text_and_other_types_raise(clie
     with pytest.raises(TypeError):
         write_answer(stream, ["a", None, 7])
     assert [event.get("text") for event in messages(stream.read())] == [None, "a", "", None]
+
+
+@pytest.mark.parametrize("first", [RuntimeError("the token endpoint has failed"), "expired"])
+async def test_an_answer_outlasts_a_bad_first_token(server, client, name, first):
+    results = [first]
+
+    def token():
+        result = results.pop() if results else server.token
+        if isinstance(result, Exception):
+            raise result
+        return result
+
+    stream = client.stream(f"demo/{name}")
+    stream.create()
+    async with AsyncHeadwater(server.url, token) as backend:
+        assert await write_answer(backend.stream(f"demo/{name}"), ["a"]) == "complete"
+    assert shown(messages(stream.read())) == "start,a,complete"

@@ -5,7 +5,7 @@ from operator import add
 
 import httpx
 import pytest
-from headwater_client import Appended, Conflict, Gap, Headwater, StateDefinition
+from headwater_client import Appended, Conflict, Gap, Headwater, HeadwaterError, StateDefinition
 from test_stream import messages, refused, total_after
 
 ZERO = "0" * 20
@@ -53,13 +53,14 @@ def test_after_a_trim_readers_report_a_gap_and_updates_fail(stream):
         next(stream.read(seen))
 
 
-def test_an_empty_snapshot_of_the_application_is_restored_unless_at_offset_0(stream):
+def test_an_empty_snapshot_of_the_application_holds_no_state(stream):
     stream.publish_snapshot(ZERO, b"")
     assert stream.state(LENGTH).load().state == 5
     offset = stream.append(1, -1).offset
     stream.publish_snapshot(offset, b"")
     stream.retain(offset)
-    assert stream.state(LENGTH).update(lambda _: [2]).state == 2
+    with refused("OFFSET_TRIMMED"):
+        stream.state(LENGTH).update(lambda _: [2])
 
 
 def test_create_without_the_inherited_rule_accepts_an_existing_stream(server, client):
@@ -180,3 +181,16 @@ def test_an_offset_beyond_the_end_is_that_of_another_stream(stream):
     head = stream.head()
     assert messages(stream.read(head.offset)) == []
     assert messages(stream.with_incarnation(head.incarnation).read(saved)) == []
+
+
+def test_a_delete_whose_incarnation_is_none_deletes_nothing(stream):
+    with pytest.raises(TypeError, match="the incarnation is None"):
+        stream.with_incarnation(None).delete()
+    stream.with_incarnation(None).delete(expect_offset=stream.head().offset)
+    stream.create()
+    stream.with_incarnation().delete()
+
+
+def test_an_offset_beyond_the_end_is_named_as_the_cause(stream):
+    with pytest.raises(HeadwaterError, match="STREAM_REPLACED: the offset is beyond the end"):
+        next(stream.read(f"{99:020}"))

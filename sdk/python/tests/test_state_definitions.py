@@ -11,7 +11,8 @@ from uuid import UUID
 import httpx
 import pydantic
 import pytest
-from headwater_client import Appended, Conflict, Loaded, Response, StateDefinition
+from headwater_client import Appended, Conflict, HeadwaterError, Loaded, Response, StateDefinition
+from support import until
 from test_retention_and_incarnation import ZERO
 from test_state import LIST, SUM, push, withdraw
 from test_state_snapshots import COUNT, LARGE, TENS, snapshot, store
@@ -258,3 +259,38 @@ def test_stored_pickles_find_their_classes():
     for module, kind in modules.items():
         assert pickle.loads(f"cheadwater_client.{module}\n{kind.__name__}\n.".encode()) is kind
     assert pickle.loads(b"cheadwater_client._state.definition\n_unchanged\n.") is COUNT.encode
+
+
+def test_a_coroutine_never_becomes_a_state(stream):
+    async def later(value):
+        return value
+
+    with pytest.raises(TypeError, match="fold has returned a coroutine"):
+        stream.state(replace(SUM, fold=lambda total, _: later(total))).update(lambda _: [1])
+    assert messages(stream.read()) == []
+    stream.publish_snapshot(stream.append(1).offset, b"1")
+    with pytest.raises(TypeError, match="migrate has returned a coroutine"):
+        stream.state(replace(SUM, migrate={0: lambda total: later(total)})).load()
+
+
+def test_an_empty_snapshot_never_becomes_a_state(client, name):
+    stream = client.stream(f"demo/{name}")
+    stream.create()
+    definition = replace(SUM, migrate={0: lambda value: value})
+    offset = stream.append(100).offset
+    stream.publish_snapshot(offset, b"")
+    assert stream.state(definition).load().state == 100
+    stream.retain(offset)
+    with pytest.raises(HeadwaterError, match=r"OFFSET_TRIMMED.*snapshot is empty"):
+        stream.state(definition).load()
+
+
+async def test_at_a_gap_a_state_handle_does_not_advise_to_skip_it(client, name):
+    stream = client.stream(f"demo/{name}")
+    stream.create(retention_rule="max-messages=1")
+    stream.append(1, 2, 3)
+    await until(lambda: stream.head().snapshot_is_placeholder)
+    with pytest.raises(HeadwaterError, match="skip_gaps=True"):
+        next(stream.read(bootstrap=True))
+    with pytest.raises(HeadwaterError, match=r"covers them$"):
+        stream.state(SUM).load()

@@ -27,11 +27,11 @@ def append_raw(client, bucket):
     return response.headers["Stream-Next-Offset"]
 
 
-@pytest.mark.parametrize("bootstrap", [False, True])
-def test_a_reader_gets_the_earlier_messages_and_can_continue(client, bucket, bootstrap):
+@pytest.mark.parametrize("options", [{}, {"bootstrap": True}, {"times": True}])
+def test_a_reader_gets_the_earlier_messages_and_can_continue(client, bucket, options):
     end, stream, batches = append_raw(client, bucket), bucket.stream("b"), []
     with pytest.raises(ValueError, match=f"ends at offset {end}"):
-        batches.extend(stream.read(bootstrap=bootstrap))
+        batches.extend(stream.read(**options))
     assert (messages(batches), int(batches[-1].offset), batches[-1].up_to_date) == ([1], 2, False)
     assert messages(stream.read(end)) == [2]
 

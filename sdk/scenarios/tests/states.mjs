@@ -51,6 +51,14 @@ export default {
     await assert.rejects(book(call, path, 1), /may be a duplicate/)
   },
 
+  async "a credential that may only read gets the plain refusal of a command"(context) {
+    const call = await context.client({
+      token: (await context.key(`${context.bucket}:read`)).token,
+    })
+    const { duplicate, events } = await book(call, await context.stream(), 0)
+    assert.deepEqual([duplicate, events], [false, [[]]])
+  },
+
   async "a snapshot without a name is used once the history is discarded"(context) {
     const { path, discard } = await withSnapshot(context, "state-version=1")
     assert.deepEqual(await load(context, path), [1, 2, 3])
@@ -81,6 +89,21 @@ export default {
     const paths = [`/${bucket}/one`, `/${bucket}/other`]
     await (await context.client())("state_update_all", { paths, events: [[1], [2]], create: true })
     for (const path of paths) assert.equal(await snapshotOffset(context, path), START)
+  },
+
+  async "a handle that may not publish appends once its events are safe"(context) {
+    const { bucket, stream, direct } = context
+    const call = await context.client({ token: (await context.key(`${bucket}:read,append`)).token })
+    const remedies = [
+      (path) => direct("PUT", `${path}/retention-rule`, undefined, { "stream-retention": "none" }),
+      (path) => direct("PUT", `${path}/snapshot/${START}`),
+    ]
+    for (const remedy of remedies) {
+      const path = await stream(undefined, RULE)
+      await assert.rejects(call("state_update", { path, messages: [1] }), { status: 403 })
+      await remedy(path)
+      assert.deepEqual(await call("state_update", { path, messages: [2] }), [2])
+    }
   },
 
   async "without the action publish, a handle appends only where no rule discards"(context) {

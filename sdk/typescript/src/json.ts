@@ -2,6 +2,9 @@
 
 import { isObject, tagOf } from "./state/values.js"
 
+/** Objects of these kinds are stored even if they have no members. */
+const KEPT_TAGS = ["Object", "Error", "Number", "Boolean", "String"]
+
 export function toJson(value: unknown): string {
   const text = JSON.stringify(value)
   const lost = text?.includes("{}") && findLost(value)
@@ -23,7 +26,14 @@ function findLost(original: unknown): object | undefined {
     const lost = findLost(member)
     if (lost) return lost
   }
-  if (members.length > 0 || tagOf(value) === "Object") return undefined
+  if (members.length > 0 || KEPT_TAGS.includes(tagOf(value))) return undefined
+  return value instanceof Error || isEmptyCollection(value) ? undefined : value
+}
+
+function isEmptyCollection(value: object): boolean {
   const { size, byteLength } = value as { size?: number; byteLength?: number }
-  return size || byteLength || tagOf(value) === "Promise" ? value : undefined
+  if ((size ?? byteLength) === 0) return true
+  // Looking into an iterator would take its first item.
+  if ("next" in value || !(Symbol.iterator in value)) return false
+  return (value as Iterable<unknown>)[Symbol.iterator]().next().done === true
 }

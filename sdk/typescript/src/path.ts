@@ -16,12 +16,12 @@ export interface StreamPath {
 }
 
 /** Refuses a value such as `undefined`, whose text would be one name for all such callers. */
-export function textOfName(name: unknown): string {
+export function textOfName(name: unknown, meaning = "a name"): string {
   if (typeof name === "string") return name
   const text = String(name)
   const isNumber = Number.isFinite(name) || typeof name === "bigint"
   if (isNumber || (typeof name === "object" && name && !text.startsWith("[object "))) return text
-  throw new TypeError(`a name must be a string, not ${text}`)
+  throw new TypeError(`${meaning} must be a string, not ${text}`)
 }
 
 /** Refuses names that would make a URL address another resource. */

@@ -4,7 +4,7 @@ import { ignore } from "./errors.js"
 import { STREAM_CLOSED_HEADER } from "./headers.js"
 import type { CallOptions, Request } from "./http/connection.js"
 import { LINK_SECONDS } from "./link.js"
-import { encodeSegment, parsePath } from "./path.js"
+import { encodeSegment, parsePath, textOfName } from "./path.js"
 import { incarnationOf, Pin } from "./pin.js"
 import { live } from "./read/live.js"
 import { type Batch, batches, type FollowOptions, type ReadOptions, read } from "./read/reader.js"
@@ -89,12 +89,16 @@ export interface Link {
   expiresAtMs: number | null
 }
 
+const encodeOffset = (offset: string) => encodeSegment(textOfName(offset, "an offset"))
+
 /** A stream with messages of type `T`. Received messages are not validated against `T`. */
 export class Stream<T = unknown> {
   /** The URL of the stream, without a credential. */
   readonly url: string
   readonly #path: string
   readonly #endpoint: Endpoint<T>
+  /** `withIncarnation` has got an argument, which may have had no value. */
+  #expectsIncarnation = false
 
   /** @internal */
   constructor(
@@ -127,9 +131,13 @@ export class Stream<T = unknown> {
    * A handle whose requests throw `STREAM_REPLACED` once another stream has the name.
    * Without an `incarnation`, it keeps this handle's, or takes that of its first response.
    */
-  withIncarnation(incarnation?: string | null): Stream<T> {
-    const { connection, codec, pin } = pinned(this.#endpoint)
-    return new Stream(connection, this.#path, codec, incarnation ? new Pin(incarnation) : pin)
+  withIncarnation(...given: [incarnation?: string | null]): Stream<T> {
+    const [incarnation] = given
+    const { connection, codec, pin: inherited } = pinned(this.#endpoint)
+    const pin = incarnation ? new Pin(incarnation) : inherited
+    const stream = new Stream<T>(connection, this.#path, codec, pin)
+    stream.#expectsIncarnation = this.#expectsIncarnation || given.length > 0
+    return stream
   }
 
   /**
@@ -296,12 +304,12 @@ export class Stream<T = unknown> {
     { signal }: CallOptions = {},
   ): Promise<void> {
     const request = snapshotBody(state)
-    await this.#send("PUT", `/snapshot/${encodeSegment(offset)}`, { ...request, signal })
+    await this.#send("PUT", `/snapshot/${encodeOffset(offset)}`, { ...request, signal })
   }
 
   /** Discards the messages before `offset`. A snapshot has to cover them. */
   async retain(offset: string, { signal }: CallOptions = {}): Promise<void> {
-    await this.#send("PUT", `/retention/${encodeSegment(offset)}`, { signal })
+    await this.#send("PUT", `/retention/${encodeOffset(offset)}`, { signal })
   }
 
   /** Sets a rule such as `max-age=7d`. `none` removes it. */
@@ -337,7 +345,8 @@ export class Stream<T = unknown> {
    * With `expectOffset`, it throws `Conflict` and deletes nothing if the stream ends at another
    * offset. A re-created stream of equal length matches too, unless this handle has an
    * incarnation. It then throws `STREAM_REPLACED`, which is not a `Conflict`.
-   * An `expectOffset` without a value is a `TypeError`.
+   * An `expectOffset` without a value is a `TypeError`. So is a call whose only condition is
+   * `withIncarnation(undefined)`.
    *
    * @example
    * ```ts
@@ -349,6 +358,11 @@ export class Stream<T = unknown> {
     const { expectOffset, signal } = options
     if ("expectOffset" in options && !expectOffset) {
       throw new TypeError("expectOffset has no value: omit it to delete the stream in any case")
+    }
+    if (this.#expectsIncarnation && !this.incarnation && !expectOffset) {
+      throw new TypeError(
+        "the incarnation has no value: omit withIncarnation to delete in any case",
+      )
     }
     const request = { headers: { "stream-expected-offset": expectOffset }, signal }
     await this.#send("DELETE", "", request).catch(ignore("STREAM_NOT_FOUND", "STREAM_DELETED"))

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict"
 import { test } from "node:test"
 import { setTimeout } from "node:timers/promises"
-import { Conflict, finishInterrupted, stopAnswer, writeAnswer } from "headwater-client"
+import { Conflict, finishInterrupted, Headwater, stopAnswer, writeAnswer } from "headwater-client"
 import { messagesOf, newPath, range, setUp } from "./support.mjs"
 
 const { server, client } = await setUp()
@@ -24,6 +24,18 @@ test("an answer is complete through kill -9, and has one writer", async () => {
   assert.equal(await writeAnswer(stream, model), "complete")
   await stopAnswer(stream)
   assert.equal(await shown(stream), "start,a,b,complete")
+})
+
+test("an answer outlasts a token function that fails at its first call", async () => {
+  const path = newPath()
+  const stream = await create(path)
+  let calls = 0
+  function token() {
+    if (calls++ === 0) throw new Error("the token endpoint has failed")
+    return "token"
+  }
+  assert.equal(await writeAnswer(new Headwater(server.url, token).stream(path), ["a"]), "complete")
+  assert.equal(await shown(stream), "start,a,complete")
 })
 
 test("a reader stops the answer and the model", async () => {

@@ -99,12 +99,15 @@ test("options that would be ignored are refused", () => {
   assert.throws(() => new Headwater(server.url, null, { strictWrites: false }), /remove the option/)
 })
 
-test("a delete whose expectOffset has no value deletes nothing", async () => {
+test("a delete whose condition has no value deletes nothing", async () => {
   const stream = await newClient().stream(newPath()).create()
   for (const expectOffset of [undefined, null]) {
     await assert.rejects(stream.delete({ expectOffset }), TypeError)
+    await assert.rejects(stream.withIncarnation(expectOffset).delete(), TypeError)
+    await assert.rejects(stream.retain(expectOffset), /an offset must be a string/)
   }
-  await stream.delete({ expectOffset: (await stream.head()).offset })
+  await stream.withIncarnation(undefined).delete({ expectOffset: (await stream.head()).offset })
+  await (await stream.create()).withIncarnation().delete()
   await assert.rejects(stream.head(), { status: 404 })
 })
 
@@ -112,7 +115,17 @@ test("a value whose content JSON drops is refused, unless it is an error or empt
   const stream = await newClient().stream(newPath()).create()
   const set = new Set([1])
   const lost = { name: "TypeError", message: /JSON drops the content/ }
-  for (const value of [set, new Map([[1, 2]]), new Blob(["a"]), { toJSON: () => [set] }]) {
+  const form = new FormData()
+  form.set("a", "1")
+  const collections = [set, new Map([[1, 2]]), new Headers({ a: "1" }), form, new Blob(["a"])]
+  const others = [
+    set.values(),
+    (function* () {})(),
+    /a/,
+    new Response("a"),
+    { toJSON: () => [set] },
+  ]
+  for (const value of [...collections, ...others]) {
     const message = { items: [value] }
     await assert.rejects(stream.append([message]), lost)
     await assert.rejects(stream.setAttrs(message), lost)
@@ -120,6 +133,9 @@ test("a value whose content JSON drops is refused, unless it is an error or empt
     assert.throws(() => stream.writer().append(message), lost)
   }
   const kept = [{}, new Map(), new Error("no"), Object.assign(new Set([1]), { toJSON: () => 1 })]
-  await stream.append([kept])
-  assert.deepEqual(await messagesOf(stream.read()), [[{}, {}, {}, 1]])
+  await stream.append([kept, [[], new Headers(), new DOMException("no"), Object(2)]])
+  assert.deepEqual(await messagesOf(stream.read()), [
+    [{}, {}, {}, 1],
+    [[], {}, {}, 2],
+  ])
 })

@@ -148,6 +148,16 @@ test("a change renews the TTL of the answer, which has the messages", async () =
   assert.ok(requests.includes(`GET ${new URL(answer.url).pathname}`))
 })
 
+test("authorize may read the body of a PATCH", async () => {
+  const reading = async (request) => Array.isArray(await request.json())
+  const chats = new ChatStore(client.bucket("demo"), { authorize: reading })
+  const id = randomUUID()
+  const body = JSON.stringify([{ type: "insert", id: QUESTION.id, message: QUESTION }])
+  const request = new Request(`http://127.0.0.1/?id=${id}`, { method: "PATCH", body })
+  assert.equal((await chats.handle(request)).status, 204)
+  assert.deepEqual(idsOf(await chats.load(id)), [QUESTION.id])
+})
+
 test("the announcement of a second tab does not let stale tool results undo a removal", async () => {
   const bucket = client.bucket(randomUUID())
   await bucket.create()

@@ -4,7 +4,7 @@ import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Headwater, HeadwaterError } from "headwater-client"
 import { answerWith, hideHeader, loseNextAnswer, openStream, SUM } from "./state-support.mjs"
-import { messagesOf, newPath, range, SURFACES, setUp } from "./support.mjs"
+import { messagesOf, newPath, range, SURFACES, setUp, until } from "./support.mjs"
 
 const ROOT_KEY = "a root key that is long enough for the server".replaceAll(" ", "-")
 const MISSING = { code: "STREAM_NOT_FOUND" }
@@ -87,6 +87,46 @@ test("if a proxy lets neither lookup through, a refused command fails", async ()
       request === "GET producers" ? new Response("", { status }) : hiding(request, send)
     await assert.rejects(repeat(), { status, message: /may be a duplicate/ })
   }
+})
+
+test("a stored key is a duplicate although the protecting snapshot is refused", async () => {
+  const root = new Headwater(guarded.url, ROOT_KEY)
+  const { token } = await root.keys.create({ scopes: ["demo:read,append"] })
+  const path = newPath()
+  const stream = await root.stream(path).create({ retentionRule: "max-messages=9" })
+  await stream.append([5], { key: "first" })
+  const handle = new Headwater(guarded.url, token).stream(path).state(SUM)
+  const { duplicate, events } = await handle.update(deposit, { key: "first" })
+  assert.deepEqual([duplicate, events], [true, [5]])
+  await assert.rejects(handle.update(deposit, { key: "second" }), /allow the action publish/)
+})
+
+test("an asynchronous fold or migration is refused", async () => {
+  const stream = await client.stream(newPath()).create()
+  const update = stream.state({ ...SUM, fold: async (sum) => sum }).update(deposit)
+  await assert.rejects(update, { name: "TypeError", message: /fold has returned a promise/ })
+  assert.deepEqual(await messagesOf(stream.read()), [])
+  await stream.publishSnapshot(await stream.append([1]), 1)
+  const load = stream.state({ ...SUM, migrate: { 0: async (sum) => sum } }).load()
+  await assert.rejects(load, { name: "TypeError", message: /migrate has returned a promise/ })
+})
+
+test("an empty snapshot never becomes a state", async () => {
+  const stream = await client.stream(newPath()).create()
+  const load = () => stream.state({ ...SUM, migrate: { 0: (json) => json } }).load()
+  const offset = await stream.append([100])
+  await stream.publishSnapshot(offset, new Uint8Array())
+  assert.equal((await load()).state, 100)
+  await stream.retain(offset)
+  await assert.rejects(load(), { code: "OFFSET_TRIMMED", message: /snapshot is empty/ })
+})
+
+test("at a gap, a bootstrap names skipGaps, and a state handle does not", async () => {
+  const stream = await client.stream(newPath()).create({ retentionRule: "max-messages=1" })
+  await stream.append([1, 2, 3])
+  await until(async () => Number((await stream.head()).retainedOffset) > 0)
+  await assert.rejects(stream.bootstrap().next(), /OFFSET_TRIMMED.*skipGaps: true/)
+  await assert.rejects(stream.state(SUM).load(), /OFFSET_TRIMMED.*covers them$/)
 })
 
 test("in an outage, waiting updates fail together with the first", async () => {

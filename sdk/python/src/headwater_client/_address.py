@@ -60,6 +60,6 @@ def checked_text(meaning: str, value: object) -> str:
 
 
 def checked_offset(offset: str) -> str:
-    if not offset.isdecimal():
+    if not checked_text("an offset", offset).isdecimal():
         raise ValueError(f"{offset!r} is not an offset that the server has returned")
     return offset

@@ -86,14 +86,14 @@ def without_offset(status: int) -> HeadwaterError:
     return HeadwaterError(f"the answer has no Stream-Next-Offset: {cause}", status)
 
 
-def replaced() -> HeadwaterError:
-    return HeadwaterError("another stream has this name now", 409, "STREAM_REPLACED")
+def replaced(detail: str = "another stream has this name now") -> HeadwaterError:
+    return HeadwaterError(detail, 409, "STREAM_REPLACED")
 
 
-def history_lost(offset: str) -> HeadwaterError:
+def history_lost(offset: str, may_skip: bool = True) -> HeadwaterError:
     detail = f"retention has discarded the messages before {offset}, and no snapshot covers them"
     advice = "a read that needs only the remaining messages takes skip_gaps=True"
-    return HeadwaterError(f"{detail}: {advice}", 410, "OFFSET_TRIMMED")
+    return HeadwaterError(f"{detail}: {advice}" if may_skip else detail, 410, "OFFSET_TRIMMED")
 
 
 @contextmanager

@@ -19,7 +19,7 @@ class Pin:
     def check_response(self, headers: Mapping[str, str]) -> None:
         """Without an incarnation, an offset beyond the end counts as that of an earlier stream."""
         if not self.incarnation and "Stream-Beyond-Tail" in headers:
-            raise replaced()
+            raise replaced("the offset is beyond the end of the stream")
         self.check(headers.get(INCARNATION))
 
     def check(self, received: str | None) -> None:

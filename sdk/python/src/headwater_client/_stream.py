@@ -40,14 +40,18 @@ class AsyncStream:
         self._content_type = content_type
         self._address = parse_address(path)
         self._pin: Pin | None = None
+        # `with_incarnation` has got an argument, which may have had no value.
+        self._expects_incarnation = False
 
-    def with_incarnation(self, incarnation: str | None = None) -> "AsyncStream":
+    def with_incarnation(self, incarnation: str | None = UNSET) -> "AsyncStream":
         """A handle whose requests raise `STREAM_REPLACED` once another stream has the name.
 
         Without an `incarnation`, it keeps this handle's, or takes that of its first response.
         """
         pinned = copy(self)
-        pinned._pin = Pin(incarnation) if incarnation else self._operation_pin()
+        is_given = incarnation is not UNSET
+        pinned._pin = Pin(incarnation) if is_given and incarnation else self._operation_pin()
+        pinned._expects_incarnation |= is_given
         return pinned
 
     async def create(
@@ -336,6 +340,8 @@ class AsyncStream:
         headers = {}
         if expect_offset is not UNSET:
             headers["Stream-Expected-Offset"] = checked_text("expect_offset", expect_offset)
+        elif self._expects_incarnation and not self._endpoint.incarnation:
+            raise TypeError("the incarnation is None: omit with_incarnation to delete in any case")
         with ignoring("STREAM_NOT_FOUND", "STREAM_DELETED"):
             await self._request("DELETE", headers=headers)
 

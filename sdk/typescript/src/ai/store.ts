@@ -168,6 +168,8 @@ export class ChatStore {
     }
     const keys = [announce, first, pending]
     if (keys.some((key) => key && key.length > MAX_KEY_LENGTH)) return badRequest()
+    // `authorize` may read the body.
+    const unread = request.method === "PATCH" && !request.bodyUsed ? request.clone() : request
     if ((await authorize(request, id)) !== true) {
       return new Response("You may not use this chat.", { status: 403 })
     }
@@ -180,7 +182,7 @@ export class ChatStore {
       return json(address)
     }
     if (request.method === "PATCH") {
-      return this.#save(id, await request.json().catch(() => null)).catch(tooLarge)
+      return this.#save(id, await unread.json().catch(() => null)).catch(tooLarge)
     }
     if (request.method !== "DELETE") return new Response(null, { status: 405 })
     if (answer === undefined) await this.stop(id)

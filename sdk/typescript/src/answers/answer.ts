@@ -2,6 +2,7 @@
 
 import { ignore } from "../errors.js"
 import type { Stream } from "../stream.js"
+import { append } from "../write/append.js"
 import { drainable } from "./drain.js"
 import { EmojiJoiner } from "./emojis.js"
 import { Heartbeat } from "./heartbeat.js"
@@ -39,7 +40,9 @@ export function writeAnswer(
   const emojis = new EmojiJoiner()
   return drainable(stream, signal, (stop) =>
     withGrace(stop, stream.retryForMs, async (abandon) => {
-      await answer.append([{ type: "start" }], { expectOffset: "-1", signal: abandon })
+      const { endpoint } = answer
+      const request = { expectOffset: "-1", signal: abandon, isLongLived: true }
+      await append(endpoint, [endpoint.codec.encode({ type: "start" })], request)
       return relay(answer, {
         source: typeof tokens === "function" ? tokens : () => tokens,
         lacksSignal: typeof tokens !== "function",

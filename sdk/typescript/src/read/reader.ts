@@ -109,7 +109,7 @@ async function* storedBatches<T>(endpoint: Endpoint<T>, options: FollowOptions, 
           ? bootstrapAndPages(endpoint, { ...options, offset, opened }, request)
           : pages(endpoint, isBehind ? { offset: "oldest" } : start, offset, request, options)
       for await (const batch of source) {
-        if (batch.gap && !skipGaps) throw historyLost(batch.gap)
+        if (batch.gap && !skipGaps) throw historyLost(batch.gap, options.skipGaps === undefined)
         offset = batch.offset
         isBehind = mayBeMissing = false
         yield batch

@@ -26,9 +26,11 @@ export function gapBetween(wanted: string | undefined, start: number): Gap | und
 export const retainedOffset = (headers: Headers) => Number(headers.get("stream-retained-offset"))
 export const hasPlaceholder = (headers: Headers) => headers.has("stream-snapshot-placeholder")
 
-export function historyLost({ to }: Gap): HeadwaterError {
+/** `maySkip` is false if the caller has decided that it needs all messages. */
+export function historyLost({ to }: Gap, maySkip: boolean): HeadwaterError {
   const detail = `retention has discarded the messages before ${to}, and no snapshot covers them`
-  return new HeadwaterError(410, "OFFSET_TRIMMED", detail)
+  const advice = "a read that needs only the remaining messages takes skipGaps: true"
+  return new HeadwaterError(410, "OFFSET_TRIMMED", maySkip ? `${detail}: ${advice}` : detail)
 }
 
 export const discardsMessages = (rule?: string | null): boolean =>

@@ -6,6 +6,7 @@ import { relay, withGrace } from "../answers/relay.js"
 import { iteratorOf, type Source } from "../answers/source.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import type { Stream } from "../stream.js"
+import { append } from "../write/append.js"
 
 /** Leaves a second of the two in which a stop has to reach a silent tool. */
 const STOP_CHECK_MS = 500
@@ -48,7 +49,9 @@ export async function writeRun<E>(run: Stream, events: RunSource<E>): Promise<vo
     )
   } catch (error) {
     // The run is still open if the server has refused an event, for example for its size.
-    const refusal = await run.close({ type: "end", reason: "error" }).catch((cause) => cause)
+    const end = run.endpoint.codec.encode({ type: "end", reason: "error" })
+    const request = { close: true, isLongLived: true }
+    const refusal = await append(run.endpoint, [end], request).catch((cause) => cause)
     if (!hasCode(refusal, ...STREAM_ENDED)) throw error
   }
 }

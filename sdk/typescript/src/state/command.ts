@@ -1,6 +1,6 @@
 /** One update of one or several streams: decide, append on a condition, repeat after a conflict. */
 
-import { addNote, Conflict, HeadwaterError, hasCode } from "../errors.js"
+import { addNote, Conflict, HeadwaterError, hasCode, hasStatus } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import { appendAtomically } from "../write/atomic.js"
 import { keyed, keyOf } from "../write/producer.js"
@@ -123,9 +123,13 @@ export class Command<T, S> {
     const onRetry = () => {
       wasRetried = true
     }
-    let results: Appended[]
     try {
       await allInOrder(this.#participants.map((participant) => participant.protectFromRule()))
+    } catch (error) {
+      return hasStatus(error, 403) ? this.#refuse({ error }) : this.#afterFailure(error, false)
+    }
+    let results: Appended[]
+    try {
       results = await appendAtomically(appends, { onRetry, ...this.#request }, producer)
     } catch (error) {
       return this.#afterFailure(error, wasRetried)

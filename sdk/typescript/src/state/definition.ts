@@ -69,6 +69,11 @@ export type AnyStateDefinition<T, S> = StateDefinition<T, S, S | (() => S)>
 
 const same = <S>(state: S): S => state
 
+function refusePromise<S>(state: S, source: string): S {
+  if (typeof (state as PromiseLike<unknown> | undefined)?.then !== "function") return state
+  throw new TypeError(`${source} has returned a promise: it cannot be asynchronous`)
+}
+
 const copierOf = ({ immutable }: { immutable?: boolean }): typeof same =>
   immutable === true ? same : clone
 
@@ -92,10 +97,10 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
   const detach = isFactory || copy === same ? same : detacherOf(initial as S)
   return {
     // A function can return a constant too.
-    initial: () => copy(initialState()),
+    initial: () => copy(refusePromise(initialState(), "initial")),
     fold(state, event) {
       const next = definition.fold(detach(state), event)
-      if (next !== undefined || state === undefined) return next
+      if (next !== undefined || state === undefined) return refusePromise(next, "fold")
       throw new TypeError("fold has returned nothing: return the state for each event")
     },
     copy,
@@ -103,17 +108,23 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
       const type = headers.get(SNAPSHOT_TYPE_HEADER)
       if (!type) return undefined
       const found = parseLabel(type)
+      if (found.version === 0 && snapshot.length === 0) {
+        if (isHistoryDiscarded) throw historyDiscarded("the snapshot is empty")
+        return undefined
+      }
       // One without a name can belong to another state, so the events come first.
       const isClaimed = found.version === 0 && definition.migrate?.[0] !== undefined
       const isOwn = found.name ? found.name === label.name : isHistoryDiscarded || isClaimed
       return isOwn ? decodeSnapshot(definition, snapshot, found.version) : undefined
     },
     unusableSnapshot(headers) {
-      const reason = explainMismatch(label, headers.get(SNAPSHOT_TYPE_HEADER))
-      return new HeadwaterError(410, "OFFSET_TRIMMED", `history is discarded, and ${reason}`)
+      return historyDiscarded(explainMismatch(label, headers.get(SNAPSHOT_TYPE_HEADER)))
     },
   }
 }
+
+const historyDiscarded = (reason: string) =>
+  new HeadwaterError(410, "OFFSET_TRIMMED", `history is discarded, and ${reason}`)
 
 /** Throws unless a reader of the snapshot would get an equal state. */
 export function encodeSnapshot<T, S>(definition: AnyStateDefinition<T, S>, state: S): Bytes {
@@ -125,7 +136,7 @@ export function encodeSnapshot<T, S>(definition: AnyStateDefinition<T, S>, state
 }
 
 function decode<T, S>(definition: AnyStateDefinition<T, S>, json: Json): S {
-  return definition.decode ? definition.decode(json) : json
+  return definition.decode ? refusePromise(definition.decode(json), "decode") : json
 }
 
 function decodeSnapshot<T, S>(
@@ -136,8 +147,9 @@ function decodeSnapshot<T, S>(
   try {
     if (version === definition.version) return decode(definition, parseJson(snapshot))
     const parse = version === 0 ? jsonOrBytes : parseJson
+    const migrated = refusePromise(definition.migrate?.[version]?.(parse(snapshot)), "migrate")
     // A migration can return parts of `initial`.
-    return copierOf(definition)(definition.migrate?.[version]?.(parse(snapshot)))
+    return copierOf(definition)(migrated)
   } catch (cause) {
     const advice = "to ignore it, use a higher version without a migration"
     const message = `the snapshot of version ${version} cannot be read (${cause}): ${advice}`

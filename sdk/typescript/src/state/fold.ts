@@ -130,6 +130,7 @@ async function* foldFrom<T, S>(
   const options = {
     offset: from?.offset,
     bootstrap: true,
+    skipGaps: false,
     sharesLoad: !endpoint.connection.credentialVaries,
     onBootstrap,
   }

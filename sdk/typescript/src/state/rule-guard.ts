@@ -6,6 +6,11 @@ import type { Request } from "../http/connection.js"
 import { readJson } from "../http/incoming.js"
 import { discardsMessages, publishEmptySnapshot } from "../read/retention.js"
 
+interface Info {
+  retention_rule?: string | null
+  snapshot?: object | null
+}
+
 export class RuleGuard<T> {
   readonly #endpoint: Endpoint<T>
   /** Set while a rule may discard events. `rule` is null if the bootstrap has not named it. */
@@ -26,26 +31,34 @@ export class RuleGuard<T> {
     this.#exposed = isExposed ? { rule } : undefined
   }
 
-  /** Publishes an empty snapshot if the stream needs one, and returns whether it did. */
+  /** Publishes an empty snapshot if the stream needs one. Returns whether it needed one. */
   async protect(request: Request): Promise<boolean> {
     const exposed = this.#exposed
     if (!exposed) return false
-    exposed.rule ??= await this.#fetchRule(request)
+    exposed.rule ??= (await this.#fetchInfo(request))?.retention_rule ?? "none"
     const needsSnapshot = discardsMessages(exposed.rule)
-    if (needsSnapshot) await publishEmptySnapshot(this.#endpoint, request)
+    if (needsSnapshot) await this.#publish(request)
     if (this.#exposed === exposed) this.#exposed = undefined
     return needsSnapshot
   }
 
-  /** A proxy or another server may show the rule in neither way. */
-  async #fetchRule(request: Request): Promise<string> {
-    const { connection, path } = this.#endpoint
-    const consume = readJson<{ retention_rule?: string }>
+  async #publish(request: Request): Promise<void> {
     try {
-      const info = await connection.open(`${path.resources}/info`, request, consume)
-      return info.retention_rule ?? "none"
+      await publishEmptySnapshot(this.#endpoint, request)
     } catch (error) {
-      if (error instanceof ForeignResponse || hasStatus(error, 400, 403, 404, 405)) return "none"
+      // Since the bootstrap, somebody else may have published a snapshot, or removed the rule.
+      const info = hasStatus(error, 403) && (await this.#fetchInfo(request))
+      if (!info || (!info.snapshot && discardsMessages(info.retention_rule))) throw error
+    }
+  }
+
+  /** Undefined if a proxy or another server lacks this route. */
+  async #fetchInfo(request: Request): Promise<Info | undefined> {
+    const { connection, path } = this.#endpoint
+    try {
+      return await connection.open(`${path.resources}/info`, request, readJson<Info>)
+    } catch (error) {
+      if (error instanceof ForeignResponse || hasStatus(error, 400, 403, 404, 405)) return undefined
       throw error
     }
   }

@@ -30,7 +30,8 @@ interface Producers {
 }
 
 /**
- * Undefined if the key is not stored. Throws if neither request can tell.
+ * Undefined if the key is not stored, or if the caller may not append.
+ * Throws if neither request can tell.
  * Each round asks `/producers`, and after a failure a bootstrap.
  */
 export async function findKey<T>(
@@ -51,7 +52,7 @@ export async function findKey<T>(
       if (isTemporary(second) || !isFailedLookup(second)) throw second
       failure = second
     }
-    if (isStored === false) return undefined
+    if (isStored === false || (!isStored && hasCode(error, "FORBIDDEN"))) return undefined
     if (isTemporary(error)) {
       const maxRounds = isStored && !isTimeout(error) ? MAX_ROUNDS_IF_STORED : MAX_ROUNDS
       if (hasServerCode(error) || ++rounds < maxRounds) throw error

@@ -8,15 +8,34 @@ export class HandlerSignal {
   hasSeenStop = false
   /** Detaches it from the worker's signal. */
   readonly release: () => void
+  /** The handler's listeners for `abort`. */
+  readonly #listeners = new Set<unknown>()
 
   constructor(parent: AbortSignal) {
     const controller = standardController()
     // Not a proxy, since `fetch` takes only a real signal.
     this.signal = controller.signal
+    // The package's own listener outlasts its calls, so it is added first, and does not count.
+    onAbort(this.signal, () => {})
+    this.#trackListeners()
     this.release = onAbort(parent, () => {
+      this.hasSeenStop = this.#listeners.size > 0 || Boolean(this.signal.onabort)
       this.#watch(parent.reason)
       controller.abort(parent.reason)
     })
+  }
+
+  #trackListeners(): void {
+    const target: EventTarget = this.signal
+    const { addEventListener, removeEventListener } = target
+    target.addEventListener = (type, listener, options) => {
+      if (type === "abort") this.#listeners.add(listener)
+      addEventListener.call(target, type, listener, options)
+    }
+    target.removeEventListener = (type, listener, options) => {
+      if (type === "abort") this.#listeners.delete(listener)
+      removeEventListener.call(target, type, listener, options)
+    }
   }
 
   #watch(reason: unknown): void {

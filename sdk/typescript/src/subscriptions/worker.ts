@@ -10,7 +10,7 @@ import { parsePath } from "../path.js"
 import { Pin } from "../pin.js"
 import { type Batch, batches, read } from "../read/reader.js"
 import type { Session } from "../session.js"
-import { childController, sleep, unlessAborted } from "../signals.js"
+import { childController, sleep, unlessAborted, withDeadline } from "../signals.js"
 import { randomId } from "../write/producer.js"
 import { HandlerSignal } from "./handler-signal.js"
 import { sharedAcks } from "./shared-acks.js"
@@ -19,12 +19,15 @@ import { type Cursor, toWake, type Wake, type WireWake } from "./wake.js"
 /** A worker claims even without a wake event, which it may have missed or may not read. */
 const CLAIM_INTERVAL_MS = 5000
 const DEFAULT_LEASE_MS = 30_000
+/** How long a stopped worker waits for the response to its last acknowledgement. */
+const RELEASE_MS = 1000
 const NOTHING_TO_CLAIM = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"]
 const WAKE_ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID"]
 
 /**
  * Processes a batch of stream `id`. `signal` aborts if the worker stops or loses its lease meanwhile.
- * If the handler then reads the signal's `aborted` or `reason`, its batch is not acknowledged.
+ * If the handler then reads the signal's `aborted` or `reason`, or is listening for `abort`, its
+ * batch is not acknowledged.
  */
 export type Handler<T> = (batch: Batch<T> & { id: string }, signal: AbortSignal) => unknown
 
@@ -172,9 +175,13 @@ export class Worker {
         // When the last handler has ended, another worker can go on behind these batches.
         const once = { signal: undefined, retryForMs: 0 }
         const release = (acks: Ack[][]) => send({ acks: acks.flat(), done: true }, once)
-        Promise.all(handled.values())
-          .then(release)
-          .catch(() => {})
+        const ended = Promise.all(handled.values())
+        const released = ended.then(release).catch(() => {})
+        // The process may exit next. A handler that still runs does not delay the stop.
+        if (await Promise.race([ended, sleep(0)])) {
+          const wait = (deadline: AbortSignal) => unlessAborted(released, deadline)
+          await withDeadline(RELEASE_MS, undefined, wait).catch(() => {})
+        }
       } else {
         await ack([], true).catch(() => {})
       }

@@ -14,6 +14,7 @@ import type { Appended } from "./shared-append.js"
 const BATCH_MESSAGES = 4096
 const BATCH_BYTES = 1 << 20
 const QUEUE_BYTES = 32 << 20
+const FAILURE_FORMAT = "headwater: messages for %s were not stored, or not acknowledged:"
 export const CLOSE_TIMEOUT_MS = 10_000
 
 /** The options of `Stream.writer`. */
@@ -303,8 +304,9 @@ export class Writer<T> {
 
   #report(error: unknown) {
     try {
-      const { onError = console.error } = this.#options
-      onError(error)
+      const { onError } = this.#options
+      if (onError) onError(error)
+      else console.error(FAILURE_FORMAT, this.#endpoint.path.name, error)
     } catch (thrown) {
       console.error(thrown)
     }
@@ -319,7 +321,8 @@ function explainFullQueue(messageBytes: number, limit: number): string {
 
 function reusedEpoch(): HeadwaterError {
   const cause = "an earlier writer has used this producer id and epoch"
-  const detail = `${cause}, so the server drops these messages as duplicates: use a higher epoch`
+  const effect = "the server has dropped messages as duplicates, and may have stored later ones"
+  const detail = `${cause}, so ${effect}: use a higher epoch`
   return new HeadwaterError(403, "PRODUCER_FENCED", detail)
 }
 

@@ -15,6 +15,7 @@ from .._runtime import stop_copying
 from .._scheduler import GRACE_SECONDS, Signal
 from .._session import Session
 from .._stream import AsyncStream
+from .._write.shared_appends import store
 from .heartbeat import Heartbeat
 
 Tokens = AsyncIterable[str] | Iterable[str]
@@ -92,6 +93,8 @@ class Answer:
         self._scheduler = stream._session.scheduler
         self._tokens = tokens
         self._outbox = self._stream._outbox(LIVE)
+        # For a request outside the outbox. It has a limit, but outlasts a failing token function.
+        self._retries = self._session.single._replace(is_background=True)
         self._changed = Signal()
         self._heartbeat = self._heartbeat_type(self._stream, lambda: self._outbox._stored)
         self._stop_reason: str | None = None
@@ -132,7 +135,9 @@ class Answer:
         return outcome
 
     async def _begin(self) -> None:
-        await self._stream.append({"type": "start"}, expect_offset="-1")
+        start = self._stream._new_append([{"type": "start"}])
+        start.expect_offset = "-1"
+        await store(self._session, start, self._retries)
         self._heartbeat.start(not isinstance(self._tokens, AsyncIterable | Collection))
 
     async def _copy_tokens(self) -> tuple[bool, BaseException | None]:

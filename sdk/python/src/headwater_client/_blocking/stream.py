@@ -23,7 +23,7 @@ class Stream:
         """@private"""
         self._stream = stream
 
-    def with_incarnation(self, incarnation: str | None = None) -> "Stream":
+    def with_incarnation(self, incarnation: str | None = UNSET) -> "Stream":
         """A handle whose requests raise `STREAM_REPLACED` once another stream has the name.
 
         Without an `incarnation`, it keeps this handle's, or takes that of its first response.
@@ -344,7 +344,7 @@ class Stream:
 
         Raises:
             Conflict: The stream ends at another offset, and was not deleted.
-            TypeError: `expect_offset` is `None`.
+            TypeError: `expect_offset` is `None`, or the only condition is `with_incarnation(None)`.
         """
         run(self._stream.delete(expect_offset=expect_offset))
 

@@ -129,12 +129,25 @@ class Reader:
                 request.query["cursor"] = self._cursor
         response = await self._session.send(request, self._pin)
         offset = start.get("offset", "")
-        batch = parse_page(response, offset, self._times)
+        try:
+            batch = parse_page(response, offset, self._times)
+        except ValueError:
+            if not (self._times and (record := response.headers.get("Stream-Record-Start"))):
+                raise
+            batch = await self._readable_records(record)
         if offset == OLDEST:
             wanted = self._position.get("offset", "")
             batch = replace(batch, gap=gap_before(wanted, response.headers, self._skip_gaps))
         self._cursor = response.headers.get("Stream-Cursor")
         return batch
+
+    async def _readable_records(self, record: str) -> Batch:
+        """The page up to a message that Python cannot hold. Only frames show where that one is."""
+        start = {"record": record}
+        response = await self._session.send(page_request(self._address, start, False), self._pin)
+        start["max_records"] = str(len(parse_page(response, "", False).messages))
+        response = await self._session.send(page_request(self._address, start, True), self._pin)
+        return parse_page(response, "", True)
 
 
 def page_request(address: Address, start: dict[str, str], times: bool) -> Request:

@@ -84,7 +84,7 @@ class _Worker(Answer):
     async def _end_with_error(self) -> bool:
         """The run is still open if the server has refused an event. Returns whether it exists."""
         try:
-            await self._stream.close({"type": "end", "reason": "error"})
+            await self._stream._close_with([{"type": "end", "reason": "error"}], self._retries)
         except HeadwaterError as error:
             return error.code not in STREAM_ENDED
         return True

@@ -1,8 +1,9 @@
 """Calls the `initial` and the `fold` of a definition."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
 from inspect import iscoroutinefunction
+from types import CoroutineType
 from typing import Any, Generic
 
 from .definition import State, StateDefinition
@@ -60,6 +61,8 @@ class Reducer(Generic[State]):
             had_state = state is not None
             try:
                 state = self._fold(state, event)
+                if isinstance(state, CoroutineType):
+                    raise _asynchronous(state, "fold")
             except Exception as error:
                 raise FoldFailure(error, index) from None
             if state is None and had_state:
@@ -69,6 +72,8 @@ class Reducer(Generic[State]):
     def restored(self, convert: Callable[[Any], State], snapshot: object) -> Folded[State]:
         """`convert` is `decode`, or a function of `migrate`."""
         state = convert(snapshot)
+        if isinstance(state, CoroutineType):
+            raise _asynchronous(state, "decode or migrate")
         if state is None and snapshot is not None and self._initial_value() is not None:
             raise NoResult("decode or migrate has returned nothing: return the snapshot's state")
         return Folded(state)
@@ -77,3 +82,8 @@ class Reducer(Generic[State]):
         initial = self.definition.initial
         state: State = initial() if self._has_factory else initial
         return state
+
+
+def _asynchronous(result: Coroutine[Any, Any, Any], source: str) -> TypeError:
+    result.close()
+    return TypeError(f"{source} has returned a coroutine: it cannot be asynchronous")

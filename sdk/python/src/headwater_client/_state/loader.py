@@ -8,7 +8,7 @@ from typing import Any, Generic
 
 from .._address import BEGINNING
 from .._endpoint import Endpoint
-from .._errors import HeadwaterError, ignoring
+from .._errors import HeadwaterError, history_lost, ignoring
 from .._http.retries import Retries
 from .._read.bootstrap import OpenBootstrap
 from .._read.reader import Reader
@@ -134,7 +134,9 @@ class Loader(Generic[State]):
     async def _bootstrap(self) -> bool:
         """One attempt. False if the snapshot is declined."""
         source = self.endpoint.session, self.endpoint.address, self.endpoint.operation_pin()
-        with closing(await OpenBootstrap.open(*source, skip_gaps=False)) as start:
+        with closing(await OpenBootstrap.open(*source, skip_gaps=True)) as start:
+            if start.gap:
+                raise history_lost(start.gap.to_offset, may_skip=False)
             if not await self._begin(start):
                 return False
             self.offset = start.position
@@ -154,9 +156,13 @@ class Loader(Generic[State]):
         # Even at offset 0: a snapshot from `/ds` can hold a template that no event has.
         has_history = "Stream-Retained-Offset" not in start.headers
         found = visible.label
+        is_empty = start.snapshot == b"" and not (found and found.version)
         if start.snapshot is None:
             await self._reset()
-        elif found and (convert := self._conversion_of(found, has_history)):
+        elif is_empty and not has_history:
+            detail = "history is discarded, and the snapshot is empty"
+            raise HeadwaterError(detail, 410, "OFFSET_TRIMMED")
+        elif found and not is_empty and (convert := self._conversion_of(found, has_history)):
             value = _parse(start.snapshot, found)
             self.folded = await self._call(self._reducer.restored, convert, value)
         elif has_history:

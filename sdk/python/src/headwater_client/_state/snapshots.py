@@ -217,15 +217,27 @@ async def _protect(endpoint: Endpoint, rule: str | None, retries: Retries) -> Vi
     if rule is None:
         # A proxy has dropped that header.
         info = await _info_of(endpoint, retries)
-        if info["snapshot"] or not DISCARDING_RULE.search(info.get("retention_rule") or ""):
+        if not _is_exposed(info):
             return _snapshot_in(info)
     # Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
     resources = re.sub("^/ds/", "/", endpoint.address.resources)
     request = Request("PUT", f"{resources}/snapshot/{BEGINNING}")
-    with ignoring(*LOST_RACE):
+    try:
         response = await endpoint.session.request(request, retries, endpoint.pin)
-        return Visible(digest=response.headers.get(DIGEST))
-    return _snapshot_in(await _info_of(endpoint, retries))
+    except HeadwaterError as error:
+        if error.code in LOST_RACE:
+            return _snapshot_in(await _info_of(endpoint, retries))
+        if error.status == 403:
+            # Since the bootstrap, somebody else may have published a snapshot, or removed the rule.
+            with suppress(HeadwaterError):
+                if not _is_exposed(info := await _info_of(endpoint, retries)):
+                    return _snapshot_in(info)
+        raise
+    return Visible(digest=response.headers.get(DIGEST))
+
+
+def _is_exposed(info: dict[str, Any]) -> bool:
+    return not info["snapshot"] and bool(DISCARDING_RULE.search(info.get("retention_rule") or ""))
 
 
 async def _info_of(endpoint: Endpoint, retries: Retries = SHORT_RETRIES) -> dict[str, Any]:

@@ -25,8 +25,8 @@ from .shared_appends import store
 MAX_QUEUED_MESSAGES = 4096
 MAX_QUEUED_BYTES = 1 << 20
 EPOCH_IN_USE = (
-    "an earlier writer has used this producer id and epoch, so the server drops these messages as "
-    "duplicates: use a higher epoch"
+    "an earlier writer has used this producer id and epoch, so the server has dropped messages as "
+    "duplicates, and may have stored later ones: use a higher epoch"
 )
 
 _forks = 0
