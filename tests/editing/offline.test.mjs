@@ -57,6 +57,7 @@ async function setUp(t) {
       await server.kill()
       rmSync(data, { recursive: true })
       await headwater("restore", backup, data)
+      await headwater("go-live", data)
       server = await start(binary, SERVE, home, new URL(server.url).host)
     },
   }

@@ -239,6 +239,7 @@ fn explaining_follow(mut error: clap::Error, arguments: &[OsString]) -> clap::Er
 }
 
 /// clap quotes the argument that it refuses, and its help shows the values of variables.
+#[expect(clippy::exit, reason = "like `clap::Error::exit`, with another text")]
 fn exit_without_secrets(error: &clap::Error) -> ! {
     let text = error.to_string();
     let shown = without_secrets(&text);

@@ -111,7 +111,7 @@ test("an asynchronous fold or migration is refused", async () => {
   await assert.rejects(load, { name: "TypeError", message: /migrate has returned a promise/ })
 })
 
-test("an empty snapshot never becomes a state", async () => {
+test("an empty snapshot becomes a state only if migrate decodes it, without history", async () => {
   const stream = await client.stream(newPath()).create()
   const load = () => stream.state({ ...SUM, migrate: { 0: (json) => json } }).load()
   const offset = await stream.append([100])
@@ -119,6 +119,8 @@ test("an empty snapshot never becomes a state", async () => {
   assert.equal((await load()).state, 100)
   await stream.retain(offset)
   await assert.rejects(load(), { code: "OFFSET_TRIMMED", message: /snapshot is empty/ })
+  const decoding = stream.state({ ...SUM, migrate: { 0: (bytes) => bytes.length } })
+  assert.equal((await decoding.load()).state, 0)
 })
 
 test("at a gap, a bootstrap names skipGaps, and a state handle does not", async () => {

@@ -17,7 +17,7 @@ const RULES: [(&str, Rule); 5] = [
         jwt.has_templates().then(|| "none".to_owned())
     }),
     ("allowed-hosts", |config| {
-        Some(Vec::from_iter(config.default_hosts()?.names().iter().cloned()).join(","))
+        Some(config.default_hosts()?.names().iter().cloned().collect::<Vec<_>>().join(","))
     }),
     ("forward-moved", |config| config.store.durable_in.as_ref().map(|_| "true".to_owned())),
     ("store-delete-after", delete_after),

@@ -9,11 +9,11 @@ use walkdir::WalkDir;
 use crate::support::{DEMO, Directory, Server, run};
 
 fn set_mode(path: &Path, mode: u32) {
-    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+    fs::set_permissions(path, Permissions::from_mode(mode)).expect("the mode is set");
 }
 
 fn mode_of(path: &Path) -> u32 {
-    path.metadata().unwrap().mode() & 0o777
+    path.metadata().expect("it exists").mode() & 0o777
 }
 
 fn made_by_mkdir() -> Directory {
@@ -24,7 +24,7 @@ fn made_by_mkdir() -> Directory {
 
 fn content_of(directory: &Directory) -> Vec<PathBuf> {
     let entries = WalkDir::new(directory.path()).min_depth(1).into_iter();
-    let paths: Vec<_> = entries.map(|entry| entry.unwrap().into_path()).collect();
+    let paths: Vec<_> = entries.map(|entry| entry.expect("it is readable").into_path()).collect();
     assert_ne!(paths.len(), 0);
     paths
 }

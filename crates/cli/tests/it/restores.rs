@@ -19,6 +19,7 @@ fn backup(directory: &Directory) -> Directory {
 /// Starts a server on a restore of `saved` into `directory`.
 fn restored(saved: &Directory, directory: &Directory) -> Server {
     run(&["restore", saved.text(), directory.text()]).ok();
+    run(&["go-live", directory.text()]).ok();
     Server::start(directory, &[])
 }
 

@@ -23,7 +23,7 @@ fn assert_refused(file: &str, variables: Variables<'_>, reason: &str) {
         let said = run_in(&directory, args, variables).fails_with(2);
         assert!(said.contains(reason), "{args:?}: {said}");
     }
-    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(directory.path()).expect("it is readable").count(), 1);
 }
 
 #[test]

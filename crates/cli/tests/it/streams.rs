@@ -598,7 +598,7 @@ fn flags_of_the_connection_can_stand_before_the_command() {
     let server = Server::spawn(&directory, &["dev", "--listen", "localhost:0"]);
     assert!(server.url.starts_with("http://127.0.0.1:"), "{}", server.url);
     let (url, joined) = (server.url.as_str(), format!("--url={}", server.url));
-    run(&["--url", url, "create", "demo/a", "--data", "--url"]).ok();
+    run(&["--url", url, "create", "demo/a", "--data=--url"]).ok();
     run(&["--color", "never", &joined, "--timeout", "1m", "append", "demo/a", "--", "--ca"]).ok();
     assert_eq!(server.run(&["read", "demo/a"]).ok(), "--url--ca");
     for args in [["--url", url, "bucket", "ls"], ["bucket", "--url", url, "ls"]] {

@@ -31,8 +31,8 @@ pub(super) fn check_is_own(
     if !is_old && appended.producer_seq.is_none_or(|highest| highest < next_seq) {
         return Ok(());
     }
-    let detail = "an earlier writer has used this producer id and epoch, so the server drops these \
-                  messages as duplicates: use a higher epoch";
+    let detail = "an earlier writer has used this producer id and epoch, so the server has dropped \
+                  messages as duplicates, and may have stored later ones: use a higher epoch";
     Err(HeadwaterError::refused(403, FENCED_CODE, detail.to_owned()))
 }
 

@@ -44,10 +44,11 @@ fn continue_state(stream: &Stream) -> Result<()> {
 fn states_of(index: &Value) -> Vec<String> {
     let mut paths = Vec::new();
     for answer in index["answers"].as_object().expect("an object").values() {
-        let listing: Value = serde_json::from_str(answer["body"].as_str().unwrap()).unwrap();
-        let bucket = listing["bucket_id"].as_str().unwrap();
-        let streams = listing["streams"].as_array().unwrap().iter();
-        let ids = streams.map(|stream| stream["stream_id"].as_str().unwrap());
+        let listing: Value =
+            serde_json::from_str(answer["body"].as_str().expect("a body")).expect("JSON");
+        let bucket = listing["bucket_id"].as_str().expect("a name");
+        let streams = listing["streams"].as_array().expect("a list").iter();
+        let ids = streams.map(|stream| stream["stream_id"].as_str().expect("a name"));
         paths.extend(ids.filter(|id| id.starts_with("state-")).map(|id| format!("{bucket}/{id}")));
     }
     paths

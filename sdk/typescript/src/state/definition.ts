@@ -109,8 +109,11 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
       if (!type) return undefined
       const found = parseLabel(type)
       if (found.version === 0 && snapshot.length === 0) {
-        if (isHistoryDiscarded) throw historyDiscarded("the snapshot is empty")
-        return undefined
+        if (!isHistoryDiscarded) return undefined
+        // In a format such as Protobuf, no bytes can be a state, which `migrate` then decodes.
+        const state = decodeSnapshot(definition, snapshot, 0)
+        if (state !== undefined && !(state instanceof Uint8Array)) return state
+        throw historyDiscarded("the snapshot is empty")
       }
       // One without a name can belong to another state, so the events come first.
       const isClaimed = found.version === 0 && definition.migrate?.[0] !== undefined

@@ -49,6 +49,7 @@ fn a_snapshot_without_a_file_is_verified_backed_up_and_restored() {
     server.restart_from_checkpoint();
     server.restart_after(|| assert_eq!(offline::verify(&data).unwrap().worst(), None));
     offline::restore(&backup, &restored, true).unwrap();
+    offline::go_live(&restored).unwrap();
     std::fs::remove_dir_all(backup).unwrap();
 
     let server = Headwater::at_with(clock.clone(), |config| config.data_dir = restored);
