@@ -1,6 +1,5 @@
 """When ownership moves. The simulator checks the waits; these tests check the server's events."""
 
-import http.client
 
 from tests.cluster.nodes import is_ready, metric, paused, readiness, wait_for_log, wait_until
 from tests.cluster.relay import RecordingRelay
@@ -28,7 +27,7 @@ class Failover(ClusterTest):
 
         wait_until("the standby is not ready", is_unready)
         wait_for_log(standby, "does not respond to this standby")
-        self.assertRaises(http.client.IncompleteRead, list, proxied)
+        self.assertEqual(list(proxied), [])
         self.assertEqual(readiness(standby)["epoch"], 1)
         self.assertEqual(list(reader), [])
         # Health checks do not keep the owner.

@@ -115,6 +115,7 @@ class RandomMoments(StoreTest):
             at_ms = self.random.choice([before, after])
             output = self.headwater("restore", self.url, name, "--at", rfc3339(at_ms))
         self.assertEqual(output.returncode, 0, output.stderr)
+        self.tool("go-live", name)
         node = self.serve(name, *AUTH, "--log-file-size", "64KiB")
         for writer in self.writers:
             state, possible = writer.read(node), writer.possible_at(at_ms)
@@ -173,6 +174,7 @@ class RandomMoments(StoreTest):
             if fault is move:
                 node.data = str(self.folder / f"moved-{no}")
                 self.tool("restore", self.url, node.data)
+                self.tool("go-live", node.data)
             if not node.is_running():
                 node.start()
             catch_up(node)

@@ -446,17 +446,20 @@ class Identity(StandbyTest):
         self.assertEqual(peer.bodies, [])
 
         peer.is_owner = True
-        for code, effect, size, status, attempts in [
-            ("UNAVAILABLE", "not-applied", 0, 204, 2),
-            ("UNAVAILABLE", "not-applied", MIB, 204, 2),
-            ("UNAVAILABLE", "not-applied", 5 * MIB, 503, 1),
-            ("UNAVAILABLE", "unknown", 1, 503, 1),
-            ("OVERLOADED", "not-applied", 1, 503, 1),
+        without_files = self.node("e", *LONG_HOLD, "--forward-moved=false")
+        for node, code, effect, size, status, attempts in [
+            (standby, "UNAVAILABLE", "not-applied", 0, 204, 2),
+            (standby, "UNAVAILABLE", "not-applied", 5 * MIB, 204, 2),
+            (without_files, "UNAVAILABLE", "not-applied", MIB, 204, 2),
+            (without_files, "UNAVAILABLE", "not-applied", 5 * MIB, 503, 1),
+            (standby, "UNAVAILABLE", "unknown", 1, 503, 1),
+            (standby, "OVERLOADED", "not-applied", 1, 503, 1),
         ]:
             peer.script = [(503, {"code": code, "effect": effect, "title": ""}), (204,)]
             peer.bodies, body = [], os.urandom(size)
-            self.assertEqual(standby.ask("POST", STREAM, body).status, status)
+            self.assertEqual(node.ask("POST", STREAM, body).status, status, (code, effect, size))
             self.assertTrue(peer.bodies == [body] * attempts, (code, effect, size))
+        without_files.kill()
 
         declined = (503, {"code": "UNAVAILABLE", "effect": "not-applied", "title": ""})
         peer.script, peer.bodies = [declined, declined, (204,)] * 2, []
