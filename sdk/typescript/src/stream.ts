@@ -356,7 +356,7 @@ export class Stream<T = unknown> {
    */
   async delete(options: Pick<AppendOptions, "expectOffset" | "signal"> = {}): Promise<void> {
     const { expectOffset, signal } = options
-    if ("expectOffset" in options && !expectOffset) {
+    if ("expectOffset" in options && typeof expectOffset !== "string") {
       throw new TypeError("expectOffset has no value: omit it to delete the stream in any case")
     }
     if (this.#expectsIncarnation && !this.incarnation && !expectOffset) {

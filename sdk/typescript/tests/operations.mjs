@@ -164,7 +164,7 @@ function operations(request, signal, emit) {
     fork: async () => void (await stream.fork(request.to, { offset: request.offset })),
     close: () => stream.close(),
     delete: () =>
-      stream.delete(request.expect_offset ? { expectOffset: request.expect_offset } : {}),
+      stream.delete("expect_offset" in request ? { expectOffset: request.expect_offset } : {}),
     head: async () => (await stream.head()).offset,
     link: async () => (await stream.link()).url,
     async bootstrap() {
