@@ -3,6 +3,8 @@
 from tests.cluster.nodes import USAGE
 from tests.split.clusters import CONFLICT, HISTORY, SplitTest
 
+WEAKER = "--allow-weaker-access"
+
 
 class Refusals(SplitTest):
     def writes_to_target(self, method, path):
@@ -13,8 +15,8 @@ class Refusals(SplitTest):
         old = self.old_node("old", HISTORY, gateway=gateway)
         self.create(old, "/acme", "/globex", "/acme/orders")
 
-        def refused(target, bucket, says):
-            split = ["cluster", "split", target, f"--bucket={bucket}"]
+        def refused(target, bucket, says, flags=(WEAKER,)):
+            split = ["cluster", "split", target, f"--bucket={bucket}", *flags]
             self.command(old, *split, code=CONFLICT, says=says)
 
         refused(self.target, "acme", "--split-from")
@@ -23,12 +25,13 @@ class Refusals(SplitTest):
         refused("s3://elsewhere/b", "acme", "only in the prefix")
         refused(f"{self.url}/log", "acme", "among the objects")
         refused(self.target, "acne", "acne")
+        refused(self.target, "acme", "--anonymous differs", flags=())
         gateway.fault = lambda *request: 501 if self.writes_to_target(*request) else None
         refused(self.target, "acme", "cannot copy objects")
         gateway.fail_with(None)
         shared = self.create_key(old, "acme:read", "globex:read")["key_id"]
         refused(self.target, "acme", "--duplicate-keys")
-        self.split(old, "--bucket=acme", "--dry-run", says=shared)
+        self.split(old, "--bucket=acme", "--dry-run", WEAKER, says=shared)
         wrong = ["--durable-in", f"{self.url}-c", "--split-from", f"{self.url}-typo"]
         self.tool("serve", "--listen=127.0.0.1:0", *wrong, code=USAGE, says="-typo")
 
@@ -38,11 +41,12 @@ class Refusals(SplitTest):
         self.assertEqual(self.get(old, "/acme/orders"), [1])
 
         self.assertNotIn("split", self.tool("backup", self.url, "of-old").stderr)
-        self.check_that_a_public_bucket_is_no_mistake(old, new)
+        self.check_that_a_public_bucket_can_be_allowed(old, new)
         self.check_that_neither_cluster_replaces_the_backup_of_the_other_one(old, new)
 
-    def check_that_a_public_bucket_is_no_mistake(self, old, new):
-        done = self.split(old, "--bucket=acme", "--duplicate-keys", says=f"back up {self.target}")
+    def check_that_a_public_bucket_can_be_allowed(self, old, new):
+        flags = ("--bucket=acme", "--duplicate-keys", WEAKER)
+        done = self.split(old, *flags, says=f"back up {self.target}")
         self.assertRegex(done.stderr, f"warning: .*--anonymous differs at {new.url}")
         self.assertEqual(self.get(new, "/acme/orders", key=None), [1])
         self.expect(401, new, "GET", "/-/audit-log", key=None)
