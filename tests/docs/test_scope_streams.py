@@ -79,16 +79,16 @@ class ScopeStreams(Terminal):
         self.leave_open(serve, "listening on")
         self.assertEqual(self.statuses(NEW, *tokens), [200, 403, 403])
 
-    def test_restoring_a_bucket_revives_only_deleted_lists(self):
+    def test_restoring_a_bucket_revives_no_list_unless_it_is_named(self):
         tokens = self.back_up_and_remove_two_members()
         self.type("headwater restore-stream backup team --as before")
         self.assertEqual(self.statuses(OLD, *tokens), [200, 403, 403])
         restore = self.popen("headwater restore-stream backup team")
         _, notes = restore.communicate(timeout=PATIENCE_SECONDS)
-        self.assertIn("skipped team/scopes.bob", notes)
-        self.assertEqual(self.statuses(OLD, *tokens), [200, 403, 200])
-        self.rewrite_lists(OLD)
+        self.assertIn("team/scopes.eve: skipped", notes)
         self.assertEqual(self.statuses(OLD, *tokens), [200, 403, 403])
+        self.type("headwater restore-stream backup team/scopes.eve")
+        self.assertEqual(self.statuses(OLD, *tokens), [200, 403, 200])
 
     def test_a_move_keeps_only_jwts_that_are_newer_than_the_first_import(self):
         users = ("ada", "bob", "eve")
