@@ -14,8 +14,10 @@ const DASHES: [char; 3] = ['-', '\u{2013}', '\u{2014}'];
 /// `--data=TEXT`. `to_mark` says which of these the command takes. The name of a file can be a
 /// message, so it only causes a warning, unless the command `splits` its input.
 pub(crate) fn check_argument(data: Option<&str>, splits: bool, to_mark: &str) -> Outcome {
-    let mut unmarked = std::env::args_os().take_while(|argument| argument != "--");
-    let Some(data) = data.filter(|data| *data != "-" && unmarked.any(|word| word == *data)) else {
+    let words: Vec<_> = std::env::args_os().take_while(|argument| argument != "--").collect();
+    let has = |text: &str| words.iter().any(|word| word == text);
+    let is_unmarked = |data: &&str| *data != "-" && has(data) && !has(&format!("--data={data}"));
+    let Some(data) = data.filter(is_unmarked) else {
         return Ok(());
     };
     let (shown, hint) = (printable(data), format!("to store it as text, write {to_mark}"));

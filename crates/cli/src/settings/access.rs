@@ -231,8 +231,8 @@ fn condition(text: &str) -> Result<ClaimCondition, String> {
         || value.starts_with(['"', '\''])
         || value.split_whitespace().skip(1).any(begins_more)
     {
-        let rule = "!= takes one value, without quotes or a comment; for several conditions, repeat \
-                    the flag, or use an array in the configuration file";
+        let rule = "!= takes one value, without quotes or a comment; for several conditions, \
+                    repeat the flag, or use an array in the configuration file";
         return Err(rule.to_owned());
     }
     Ok(condition)

@@ -101,7 +101,8 @@ fn each_change_has_one_record_which_survives_restarts() {
     let of_stream = records(&server, "bucket=shop&stream=ada");
     assert_eq!(of_stream, [6, 7, 8, 11, 12, 13, 15].map(|at| all[at].clone()));
     assert_eq!(records(&server, "bucket=shop"), all[1..all.len() - 2]);
-    let text = json!(all).to_string();
+    // A random id can begin with the letters of the name.
+    let text = json!(all).to_string().replace(r#""request_id":""#, "").replace(r#""key_id":""#, "");
     assert!(!text.contains("\"ada") && !text.contains("content"), "{text}");
     server.restart_with(|config| config.auth = None);
     for restart in RESTARTS {
