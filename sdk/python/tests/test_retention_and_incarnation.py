@@ -53,14 +53,13 @@ def test_after_a_trim_readers_report_a_gap_and_updates_fail(stream):
         next(stream.read(seen))
 
 
-def test_an_empty_snapshot_of_the_application_holds_no_state(stream):
+def test_an_empty_snapshot_of_the_application_is_restored_unless_at_offset_0(stream):
     stream.publish_snapshot(ZERO, b"")
     assert stream.state(LENGTH).load().state == 5
     offset = stream.append(1, -1).offset
     stream.publish_snapshot(offset, b"")
     stream.retain(offset)
-    with refused("OFFSET_TRIMMED"):
-        stream.state(LENGTH).update(lambda _: [2])
+    assert stream.state(LENGTH).update(lambda _: [2]).state == 2
 
 
 def test_create_without_the_inherited_rule_accepts_an_existing_stream(server, client):

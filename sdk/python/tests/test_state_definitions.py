@@ -273,19 +273,6 @@ def test_a_coroutine_never_becomes_a_state(stream):
         stream.state(replace(SUM, migrate={0: lambda total: later(total)})).load()
 
 
-def test_migrate_gets_an_empty_snapshot_only_without_history(client, name):
-    stream = client.stream(f"demo/{name}")
-    stream.create()
-    definition = replace(SUM, migrate={0: len})
-    offset = stream.append(100).offset
-    stream.publish_snapshot(offset, b"")
-    assert stream.state(definition).load().state == 100
-    stream.retain(offset)
-    assert stream.state(definition).load().state == 0
-    with pytest.raises(HeadwaterError, match="OFFSET_TRIMMED"):
-        stream.state(SUM).load()
-
-
 async def test_at_a_gap_a_state_handle_does_not_advise_to_skip_it(client, name):
     stream = client.stream(f"demo/{name}")
     stream.create(retention_rule="max-messages=1")

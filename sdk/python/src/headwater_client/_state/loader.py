@@ -156,12 +156,9 @@ class Loader(Generic[State]):
         # Even at offset 0: a snapshot from `/ds` can hold a template that no event has.
         has_history = "Stream-Retained-Offset" not in start.headers
         found = visible.label
-        # An empty snapshot usually only protects the events. Without them, it is all there is: in a
-        # format such as Protobuf, no bytes can be a state.
-        is_marker = has_history and start.snapshot == b"" and not (found and found.version)
         if start.snapshot is None:
             await self._reset()
-        elif found and not is_marker and (convert := self._conversion_of(found, has_history)):
+        elif found and (convert := self._conversion_of(found, has_history)):
             value = _parse(start.snapshot, found)
             self.folded = await self._call(self._reducer.restored, convert, value)
         elif has_history:
