@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use derive_more::Display;
 use serde::{Deserialize, Serialize};
-use time::{Date, Month, PrimitiveDateTime, Time};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
 use crate::ids::WallTime;
 use crate::invalid::{Invalid, code, shown};
@@ -121,54 +122,15 @@ impl Hash for ExpiresAt {
 
 /// Parses `YYYY-MM-DDTHH:MM:SS[.digits](Z|±HH:MM)` (RFC 3339).
 pub fn parse_rfc3339(text: &str) -> Option<WallTime> {
-    const DATE_TIME: &str = "dddd-dd-ddTdd:dd:dd";
     const NANOS_PER_MILLI: u128 = 1_000_000;
-    let upper = text.to_ascii_uppercase();
-    let (date_time, rest) = upper.split_at_checked(DATE_TIME.len())?;
-    let (fraction, zone) = match rest.strip_prefix('.') {
-        Some(rest) => rest.split_at(rest.find(|c: char| !c.is_ascii_digit())?),
-        None => ("0", rest),
-    };
-    if !has_shape(date_time, DATE_TIME) || fraction.is_empty() {
-        return None;
-    }
-    let number = |at: usize| date_time[at..at + 2].parse::<u8>().ok();
-    let date = Date::from_calendar_date(
-        date_time[..4].parse().ok()?,
-        Month::try_from(number(5)?).ok()?,
-        number(8)?,
-    );
-    // A leap second counts as the second before it.
-    let second = number(17)?;
-    let second = if second == 60 { 59 } else { second };
-    let time = Time::from_hms(number(11)?, number(14)?, second).ok()?;
-    let local = PrimitiveDateTime::new(date.ok()?, time).assume_utc().unix_timestamp();
-    let seconds = local - zone_minutes(zone)? * 60;
-    // Digits after the nanoseconds are ignored.
-    let nanos: u128 = format!("{fraction:0<9.9}").parse().ok()?;
-    let nanos = u128::try_from(seconds).map_or(0, |seconds| seconds * 1_000_000_000 + nanos);
+    // `time` takes any separator, and a leap second only at the end of a month. Here the separator
+    // is `T`, and a leap second in any minute counts as the second before it.
+    text.get(10..11).filter(|separator| separator.eq_ignore_ascii_case("T"))?;
+    let (minute, rest) = text.split_at_checked("YYYY-MM-DDTHH:MM".len())?;
+    let leap = rest.strip_prefix(":60").map(|rest| format!("{minute}:59{rest}"));
+    let time = OffsetDateTime::parse(leap.as_deref().unwrap_or(text), &Rfc3339).ok()?;
+    let nanos = u128::try_from(time.unix_timestamp_nanos()).unwrap_or(0);
     u64::try_from(nanos.div_ceil(NANOS_PER_MILLI)).ok().map(WallTime)
-}
-
-/// The offset of a time zone from UTC, in minutes.
-fn zone_minutes(zone: &str) -> Option<i64> {
-    if zone == "Z" {
-        return Some(0);
-    }
-    if !has_shape(&zone.replacen('-', "+", 1), "+dd:dd") {
-        return None;
-    }
-    let (hours, minutes): (i64, i64) = (zone[1..3].parse().ok()?, zone[4..].parse().ok()?);
-    let sign = if zone.starts_with('-') { -1 } else { 1 };
-    (hours <= 23 && minutes <= 59).then_some(sign * (hours * 60 + minutes))
-}
-
-/// Whether `text` matches `shape`, in which `d` stands for a decimal digit.
-fn has_shape(text: &str, shape: &str) -> bool {
-    let fits = |(byte, shape): (u8, u8)| {
-        if shape == b'd' { byte.is_ascii_digit() } else { byte == shape }
-    };
-    text.len() == shape.len() && text.bytes().zip(shape.bytes()).all(fits)
 }
 
 /// A time in RFC 3339 format, in UTC and with milliseconds. The latest is the end of the year 9999.
@@ -244,6 +206,14 @@ mod tests {
     }
 
     #[test]
+    fn a_leap_second_in_any_minute_counts_as_the_second_before_it() {
+        for leap in ["2016-12-31T23:59:60Z", "2030-01-15T12:00:60.25+02:00"] {
+            let before = ExpiresAt::parse(&leap.replace(":60", ":59")).unwrap();
+            assert_eq!(ExpiresAt::parse(leap).expect(leap), before);
+        }
+    }
+
+    #[test]
     fn an_expiry_time_that_is_not_rfc_3339_is_refused() {
         for bad in [
             "",
@@ -252,6 +222,7 @@ mod tests {
             "2030-01-01T12:00:00",
             "2030-01-01T12:00Z",
             "2030-01-01 12:00:00Z",
+            "2030-01-01_12:00:00Z",
             "20300101T120000Z",
             "2030-01-01T12:00:00.Z",
             "2030-01-01T12:00:00,5Z",
