@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use headwater_core::json::RawJson;
-use headwater_server::text_file;
+pub(crate) use headwater_core::json::without_mark;
 use serde::de::IgnoredAny;
 
 /// Whether `content_type` is `application/json`, with or without parameters.
@@ -16,11 +16,6 @@ pub(crate) fn is_json(content_type: &str) -> bool {
 /// `content_type` without its parameters.
 pub(crate) fn media_type(content_type: &str) -> &str {
     content_type.split(';').next().unwrap_or_default().trim()
-}
-
-/// Removes a byte order mark, which some editors write.
-pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
-    text.strip_prefix(text_file::BYTE_ORDER_MARK).unwrap_or(text)
 }
 
 /// Whether the JSON value `text` is an array.

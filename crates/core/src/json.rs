@@ -184,6 +184,11 @@ pub fn join(texts: &[&[u8]]) -> Result<Messages, JsonError> {
     Ok(messages.finish())
 }
 
+/// Removes the UTF-8 byte order mark that some editors put before a text.
+pub fn without_mark(text: &[u8]) -> &[u8] {
+    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
+}
+
 /// Whether `text` begins like UTF-16: with its byte order mark, or with two Latin characters.
 pub fn is_utf16(text: &[u8]) -> bool {
     matches!(

@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use headwater_server::text_file;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -65,7 +64,7 @@ impl File {
         let places = named.map_or(PLACES.map(Path::new).to_vec(), |path| vec![path]);
         for path in places {
             match read(path) {
-                Ok(bytes) => return Self::decode(path, bytes).map(Some),
+                Ok(bytes) => return Self::decode(path, &bytes).map(Some),
                 Err(error) if named.is_none() && is_absent(path, &error) => {}
                 Err(error) => return Err(Failure::of_file(Exit::Usage, "read", path)(error)),
             }
@@ -73,16 +72,20 @@ impl File {
         Ok(None)
     }
 
-    fn decode(path: &Path, bytes: Vec<u8>) -> Result<Self, Failure> {
+    fn decode(path: &Path, bytes: &[u8]) -> Result<Self, Failure> {
         if bytes.len() as u64 > FILE_BYTES_MAX {
             let what = format!("{} has more than {FILE_BYTES_MAX} bytes", path.display());
             return Err(Failure::new(Exit::Usage, what));
         }
-        let text = String::from_utf8(text_file::plain(bytes)).map_err(|error| {
-            let line = line_of(error.as_bytes(), error.utf8_error().valid_up_to());
-            Failure::new(Exit::Usage, format!("{}:{line}: not UTF-8", path.display()))
-        })?;
-        Ok(Self { path: path.to_owned(), text })
+        // A byte order mark takes precedence over UTF-8.
+        let (text, encoding, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+        if is_malformed {
+            let position = text.find(char::REPLACEMENT_CHARACTER).unwrap_or_default();
+            let line = line_of(text.as_bytes(), position);
+            let what = format!("{}:{line}: not {}", path.display(), encoding.name());
+            return Err(Failure::new(Exit::Usage, what));
+        }
+        Ok(Self { path: path.to_owned(), text: text.into_owned() })
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -239,12 +239,7 @@ pub(crate) fn for_no_response(error: &io::Error) -> String {
 
 /// Quotes `word` for a shell.
 pub(crate) fn shell(word: &str) -> String {
-    let plain = |b: u8| b.is_ascii_alphanumeric() || b"-_./:@%+=,".contains(&b);
-    if !word.is_empty() && word.bytes().all(plain) {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
-    }
+    shell_escape::unix::escape(word.into()).into_owned()
 }
 
 #[cfg(test)]

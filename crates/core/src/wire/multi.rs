@@ -17,7 +17,7 @@ pub use self::append::{parse_append, parse_framed_append};
 pub use self::read::{StreamRead, live, parse_read, shares};
 use crate::ids::{BucketId, StreamName};
 use crate::invalid::{Invalid, code, shown};
-use crate::json::bounded;
+use crate::json::{bounded, without_mark};
 use crate::wire::problem::Problem;
 
 /// The most appends, or streams to read, in one request.
@@ -103,10 +103,11 @@ impl<'de, K: Deserialize<'de>, V: Deserialize<'de>> Deserialize<'de> for Members
 
 /// Parses the JSON object of a request.
 fn request<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Box<Problem>> {
-    let text = std::str::from_utf8(body).map_err(|error| {
-        invalid(format!("the body must be UTF-8, but byte {} is not", error.valid_up_to()))
+    let text = without_mark(body);
+    let text = std::str::from_utf8(text).map_err(|error| {
+        let position = body.len() - text.len() + error.valid_up_to();
+        invalid(format!("the body must be UTF-8, but byte {position} is not"))
     })?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     if !text.trim_ascii_start().starts_with('{') {
         return Err(invalid("the body must be a JSON object"));
     }

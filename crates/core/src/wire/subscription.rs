@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::glob::Glob;
 use crate::ids::{BucketId, Offset, StreamName};
 use crate::invalid::{Invalid, code, shown};
-use crate::json::bounded;
+use crate::json::{bounded, without_mark};
 use crate::position::OffsetToken;
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::subscription::{Ack, Fence, Update};
@@ -68,7 +68,7 @@ impl Unapplied {
 impl SubscriptionBody {
     /// Checks that `body` is a JSON object.
     pub fn parse(bucket: &BucketId, body: &[u8]) -> Result<Self, Invalid> {
-        match bounded::from_slice(body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body)) {
+        match bounded::from_slice(without_mark(body)) {
             Ok(object @ Value::Object(_)) => Ok(Self { bucket: bucket.clone(), object }),
             Ok(_) => Err(invalid("the body must be a JSON object")),
             Err(error) => Err(invalid(format!("the body must be a JSON object: {error}"))),

@@ -4,33 +4,20 @@
 use std::path::Path;
 use std::{fs, io};
 
-/// The byte order mark in UTF-8.
-pub const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
 /// Reads a file.
 ///
 /// # Errors
 ///
 /// The error of the operating system.
 pub fn read(file: &Path) -> io::Result<Vec<u8>> {
-    fs::read(file).map(plain)
+    fs::read(file).map(|bytes| plain(&bytes))
 }
 
-/// Converts the text in `bytes` to UTF-8 without a byte order mark.
-#[must_use]
-pub fn plain(bytes: Vec<u8>) -> Vec<u8> {
-    let units = |unit: fn([u8; 2]) -> u16| {
-        let (units, _half) = bytes[2..].as_chunks();
-        String::from_utf16_lossy(&units.iter().map(|pair| unit(*pair)).collect::<Vec<_>>())
-    };
-    match &bytes[..] {
-        [0xff, 0xfe, ..] => units(u16::from_le_bytes).into(),
-        [0xfe, 0xff, ..] => units(u16::from_be_bytes).into(),
-        text => match text.strip_prefix(BYTE_ORDER_MARK) {
-            Some(text) => text.to_vec(),
-            None => bytes,
-        },
-    }
+/// Converts the text in `bytes` to UTF-8 without a byte order mark. A malformed character, such as
+/// one of Latin-1 in the comment of a certificate, becomes U+FFFD.
+pub(crate) fn plain(bytes: &[u8]) -> Vec<u8> {
+    let (text, ..) = encoding_rs::UTF_8.decode(bytes);
+    text.into_owned().into_bytes()
 }
 
 #[cfg(test)]
@@ -43,15 +30,17 @@ mod tests {
             "\u{feff}key: ü\n".encode_utf16().flat_map(unit).collect::<Vec<u8>>()
         };
         for saved in [
-            "key: ü\n".into(),
+            Vec::from("key: ü\n"),
             "\u{feff}key: ü\n".into(),
             utf16(u16::to_le_bytes),
             utf16(u16::to_be_bytes),
         ] {
-            assert_eq!(plain(saved), "key: ü\n".as_bytes());
+            assert_eq!(plain(&saved), "key: ü\n".as_bytes());
         }
-        for short in [&b""[..], b"\xff", b"\xef\xbb"] {
-            assert_eq!(plain(short.to_vec()), short);
-        }
+    }
+
+    #[test]
+    fn a_malformed_character_leaves_the_rest_readable() {
+        assert_eq!(plain(b"\xef\xbb\xbfM\xfcller\nkey"), "M\u{fffd}ller\nkey".as_bytes());
     }
 }

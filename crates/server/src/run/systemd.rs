@@ -1,4 +1,6 @@
 //! Tells systemd how far the server is, for a unit with `Type=notify` (`sd_notify(3)`).
+//!
+//! The crate `sd-notify` would lack abstract addresses, and a limit on the wait for the queue.
 
 use std::ffi::OsString;
 use std::os::unix::net::{SocketAddr, UnixDatagram};

@@ -126,7 +126,9 @@ fn read_sections(path: Option<&PathBuf>) -> Result<HashMap<String, Settings>> {
     if read.map_err(|error| invalid(&error))? as u64 > FILE_BYTES_MAX {
         return Err(invalid(&format!("the file is longer than {FILE_BYTES_MAX} bytes")));
     }
-    if bytes.contains(&0) {
+    // A byte order mark takes precedence over UTF-8. Without one, UTF-16 has NUL characters.
+    let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+    if text.contains('\0') {
         return Err(invalid(&"save the file as UTF-8"));
     }
     let mut ini = Ini::new_cs();
@@ -134,8 +136,7 @@ fn read_sections(path: Option<&PathBuf>) -> Result<HashMap<String, Settings>> {
     ini.set_multiline(true);
     // A secret may contain `#` and `;`.
     ini.set_inline_comment_symbols(Some(&[]));
-    let text = String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned();
-    let sections = ini.read(text).map_err(|error| invalid(&error))?;
+    let sections = ini.read(text.into_owned()).map_err(|error| invalid(&error))?;
     Ok(sections.into_iter().map(|(name, values)| (section_name(&name), flatten(values))).collect())
 }
 

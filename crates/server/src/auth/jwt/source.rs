@@ -49,7 +49,7 @@ pub(super) struct ListedKey {
 }
 
 impl KeySet {
-    fn parse(bytes: Vec<u8>) -> io::Result<Self> {
+    fn parse(bytes: &[u8]) -> io::Result<Self> {
         serde_json::from_slice(&text_file::plain(bytes)).map_err(|error| {
             io::Error::other(format!(
                 "it is no JWK set ({error}); --jwt-keys takes the jwks_uri of the provider's \
@@ -101,7 +101,8 @@ impl Source {
             Self::File(path) => fs::File::open(path).and_then(limited),
             Self::Url(url) => fetch(url, ca),
         };
-        bytes.and_then(KeySet::parse).map_err(|cause| BadKeys { origin: self.clone(), cause })
+        let keys = bytes.and_then(|bytes| KeySet::parse(&bytes));
+        keys.map_err(|cause| BadKeys { origin: self.clone(), cause })
     }
 
     /// When the file was last modified.

@@ -1,4 +1,6 @@
 //! Reads the few fields of an X.509 certificate (RFC 5280 §4.1) that renewal needs.
+//!
+//! `rcgen` needs `yasna` anyway. A crate for all of X.509 would add about 4 % to the first build.
 
 use std::time::{Duration, SystemTime};
 
