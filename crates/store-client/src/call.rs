@@ -11,7 +11,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::unconstrained;
 
 use crate::deadline::Deadline;
-use crate::failure::{Failure, refused, root_cause, transient};
+use crate::failure::{Failure, refused, transient};
 use crate::request::Request;
 use crate::store::{Deletion, Error};
 

@@ -1,31 +1,20 @@
 //! The connection pool, with its TCP, TLS and proxy settings.
 
-mod proxy;
-mod socket;
 mod trust;
-mod tunnel;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::header::PROXY_AUTHORIZATION;
-use http::uri::Scheme;
+use headwater_connector::{Connector, Proxies};
 use http::{Request, Response, StatusCode};
 use hyper::body::Incoming;
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture_connection};
+use hyper_util::client::legacy::connect::capture_connection;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use tokio_rustls::rustls::ClientConfig;
 
-use self::proxy::Proxies;
-pub use self::proxy::parse_proxy;
-use self::socket::Sockets;
 pub(crate) use self::trust::Bundle;
 pub use self::trust::{crypto_provider, tls_config};
-use self::tunnel::ProxyConnector;
 use crate::failure::refused;
-use crate::platform;
 use crate::store::Result;
 use crate::upload::Upload;
 use crate::variables::Variables;
@@ -38,9 +27,8 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Pool {
-    client: Client<HttpsConnector<ProxyConnector>, Upload>,
-    tls: Arc<ClientConfig>,
-    proxies: Arc<Proxies>,
+    client: Client<Connector, Upload>,
+    connector: Connector,
 }
 
 impl Pool {
@@ -50,39 +38,33 @@ impl Pool {
         endpoint: &str,
         bundle: Option<Bundle>,
     ) -> Result<Self> {
-        let proxies = Proxies::new(variables)?;
+        let proxies = Proxies::from_variables(|name| variables.text(name))?;
         // A proxy that is unusable is an error of the settings, not of a request.
-        proxies.for_url(&endpoint.parse().map_err(refused)?)?;
-        Ok(Self::with(Arc::new(trust::config(variables, bundle)?), Arc::new(proxies)))
+        proxies.for_url(&endpoint.parse().map_err(refused)?).map_err(refused)?;
+        let tls = Arc::new(trust::config(variables, bundle)?);
+        let connector = Connector::new(proxies, SOCKET_TIMEOUT, move || Ok(Arc::clone(&tls)));
+        Ok(Self::with(connector.with_dead_peer_timeout(SOCKET_TIMEOUT)))
     }
 
     /// For metadata services. They are local, and a proxy would see their credentials.
     pub(crate) fn without_proxy(&self) -> Self {
-        Self::with(self.tls.clone(), Arc::default())
+        Self::with(self.connector.clone().without_proxies())
     }
 
-    fn with(tls: Arc<ClientConfig>, proxies: Arc<Proxies>) -> Self {
-        let tcp = Sockets { tcp: tcp(), is_forwarded: false };
-        let connector = ProxyConnector { tcp, tls: tls.clone(), proxies: proxies.clone() };
+    fn with(connector: Connector) -> Self {
         let client = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new())
-            .build((connector, tls.clone()).into());
-        Self { client, tls, proxies }
+            .build(connector.clone());
+        Self { client, connector }
     }
 
     pub(crate) async fn request(
         &self,
         mut request: Request<Upload>,
     ) -> std::result::Result<Response<Incoming>, legacy::Error> {
-        // With HTTPS, only the CONNECT request has the credentials: this one reaches the store.
-        if request.uri().scheme() == Some(&Scheme::HTTP)
-            && let Ok(Some(proxy)) = self.proxies.for_url(request.uri())
-            && let Some(credentials) = proxy.basic_auth()
-        {
-            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
-        }
+        self.connector.authorize(&mut request);
         let connection = capture_connection(&mut request);
         let response = self.client.request(request).await?;
         // MinIO closes the connection after a 412, without `Connection: close`.
@@ -93,14 +75,4 @@ impl Pool {
         }
         Ok(response)
     }
-}
-
-fn tcp() -> TcpConnector {
-    let mut tcp = TcpConnector::new();
-    tcp.enforce_http(false);
-    tcp.set_nodelay(true);
-    tcp.set_connect_timeout(Some(SOCKET_TIMEOUT));
-    tcp.set_keepalive(Some(SOCKET_TIMEOUT));
-    platform::set_user_timeout(&mut tcp, SOCKET_TIMEOUT);
-    tcp
 }

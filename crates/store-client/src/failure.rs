@@ -304,8 +304,3 @@ pub(crate) fn refused(message: impl Display) -> Error {
 pub(crate) fn transient(message: impl Display) -> Error {
     error(ErrorKind::Transient, message)
 }
-
-/// The innermost error. The outer ones contain URLs, which can contain tokens.
-pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
-}

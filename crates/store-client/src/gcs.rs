@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use headwater_connector::root_cause;
 use object_store::gcp::{
     GcpCredential, GcpCredentialProvider, GoogleCloudStorage, GoogleCloudStorageBuilder,
     GoogleConfigKey as Key,
@@ -17,7 +18,7 @@ use object_store::{ObjectStoreExt, StaticCredentialProvider};
 use self::metadata::MetadataServer;
 use crate::backend::{Backend, Objects};
 use crate::connector::Pool;
-use crate::failure::{refused, root_cause};
+use crate::failure::refused;
 use crate::refresh;
 use crate::store::Result;
 use crate::transport::{Transport, no_retries};

@@ -11,7 +11,6 @@ mod deadline;
 mod failure;
 mod gcs;
 mod memory;
-mod platform;
 mod probe;
 mod refresh;
 mod request;
@@ -24,9 +23,8 @@ mod url;
 mod variables;
 
 pub use client::{connect, connect_with};
-pub use connector::{crypto_provider, parse_proxy, tls_config};
+pub use connector::{crypto_provider, tls_config};
 pub use memory::MemoryStore;
-pub use platform::force_portable;
 pub use probe::{probe, probe_copy, probe_deletion, probe_recovery_reads, probe_requests};
 pub use store::{
     Copied, Created, Deletion, Error, ErrorKind, Hedged, Listed, ObjectStore, PAGE_OBJECTS_MAX,

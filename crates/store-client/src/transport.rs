@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use headwater_connector::root_cause;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE};
 use http::response::Parts;
 use http::{HeaderValue, StatusCode};
@@ -16,7 +17,7 @@ use object_store::{ClientOptions, RetryConfig};
 use crate::call::{CALL, Outcome};
 use crate::connector::Pool;
 use crate::deadline::Deadline;
-use crate::failure::{Failure, refused, root_cause, transient};
+use crate::failure::{Failure, refused, transient};
 use crate::request::{Request, SMALL_RESPONSE_BYTES_MAX};
 use crate::response::Response;
 use crate::store::Error;

@@ -14,7 +14,7 @@ pub struct WebhookProxy {
 impl WebhookProxy {
     /// Parses a URL in the form that `HTTPS_PROXY` has for object stores.
     pub fn parse(text: &str) -> Result<Self, &'static str> {
-        let proxy = headwater_store_client::parse_proxy(text)
+        let proxy = headwater_connector::parse_proxy(text)
             .ok_or("expected http[s]://[USER:PASSWORD@]HOST[:PORT]")?;
         let url = WebhookUrl::parse(&proxy.uri().to_string())?;
         Ok(Self { url, credentials: proxy.basic_auth().cloned() })

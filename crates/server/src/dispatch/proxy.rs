@@ -3,7 +3,6 @@
 
 pub(super) mod client_address;
 pub(super) mod connection;
-mod early_response;
 pub(super) mod events;
 pub(super) mod headers;
 pub(super) mod hold;

@@ -13,7 +13,7 @@ pub fn claim() {
     IS_CLAIMED.store(true, Ordering::Relaxed);
     if variable("HEADWATER_TEST_PORTABLE").is_some_and(|value| value == "1") {
         headwater_format::disk::force_portable();
-        headwater_store_client::force_portable();
+        headwater_connector::force_portable();
     }
 }
 

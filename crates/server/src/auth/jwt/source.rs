@@ -5,16 +5,19 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{fmt, fs};
 
+use bytes::Bytes;
+use http::Request;
 use jsonwebtoken::jwk::Jwk;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use crate::common::{http_client, text_file};
+use crate::common::http_client::{HttpClient, Limits, REDIRECTS_MAX};
+use crate::common::text_file;
 
 /// The largest JWK set, in bytes.
-const SET_BYTES_MAX: u64 = 1024 * 1024;
+const SET_BYTES_MAX: usize = 1024 * 1024;
 /// The timeout of a fetch.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -116,22 +119,35 @@ impl Source {
 
 fn fetch(url: &str, ca: Option<&Path>) -> io::Result<Vec<u8>> {
     let roots = ca.map(trusted_roots).transpose()?;
-    let config = http_client::builder(Some(FETCH_TIMEOUT), roots.as_deref());
-    let answer = config.build().new_agent().get(url).call().map_err(|error| {
-        // The TLS error is wrapped in different ways, so only its text identifies it.
-        let text = error.to_string();
-        if text.contains("UnknownIssuer") {
-            io::Error::other("its certificate is of an unknown CA; name that CA with --jwt-ca")
-        } else if text.contains("CaUsedAsEndEntity") {
-            io::Error::other(
-                "its certificate is marked as a CA; issue one with basicConstraints=CA:FALSE, and \
-                 name it or its CA with --jwt-ca",
-            )
-        } else {
-            error.into_io()
-        }
-    })?;
-    limited(answer.into_body().into_reader())
+    let limits = Limits {
+        timeout: Some(FETCH_TIMEOUT),
+        redirects_max: REDIRECTS_MAX,
+        response_bytes_max: SET_BYTES_MAX,
+    };
+    let request = Request::get(url).body(Bytes::new()).map_err(io::Error::other)?;
+    let response = HttpClient::start(limits, roots)?.send(request).map_err(explain)?;
+    if !response.status().is_success() {
+        return Err(io::Error::other(format!("http status: {}", response.status().as_u16())));
+    }
+    Ok(response.into_body().into())
+}
+
+/// Says what to do about a failed fetch.
+fn explain(error: io::Error) -> io::Error {
+    // The TLS error is wrapped in different ways, so only its text identifies it.
+    let text = error.to_string();
+    if text.contains("UnknownIssuer") {
+        io::Error::other("its certificate is of an unknown CA; name that CA with --jwt-ca")
+    } else if text.contains("CaUsedAsEndEntity") {
+        io::Error::other(
+            "its certificate is marked as a CA; issue one with basicConstraints=CA:FALSE, and \
+             name it or its CA with --jwt-ca",
+        )
+    } else if error.kind() == io::ErrorKind::FileTooLarge {
+        too_large()
+    } else {
+        error
+    }
 }
 
 /// The certificates in a PEM file, up to the first damaged one. Each fetch reads the file again, so
@@ -148,9 +164,13 @@ pub(super) fn trusted_roots(file: &Path) -> io::Result<Vec<CertificateDer<'stati
 
 fn limited(source: impl io::Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    source.take(SET_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > SET_BYTES_MAX {
-        return Err(io::Error::other("it is larger than 1 MiB"));
+    source.take(SET_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > SET_BYTES_MAX {
+        return Err(too_large());
     }
     Ok(bytes)
+}
+
+fn too_large() -> io::Error {
+    io::Error::other("it is larger than 1 MiB")
 }

@@ -137,8 +137,9 @@ impl Renewer {
         let folder = file.parent().unwrap_or(Path::new("."));
         file_store::make_folder(folder)
             .map_err(|error| bad(folder, format!("cannot be created: {error}")))?;
-        let http = http::AcmeHttp::new(acme.directory_ca.as_deref())?;
+        let trusted = acme.directory_ca.as_deref().map(super::certificates).transpose()?;
         let refused = |error: std::io::Error| bad(file, format!("cannot be renewed: {error}"));
+        let http = http::AcmeHttp::new(trusted).map_err(refused)?;
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let runtime = runtime.map_err(refused)?;
         let (ask, asked) = mpsc::channel();

@@ -7,6 +7,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use headwater_connector::KeepsResponse;
 use headwater_uplink::trust::Transport;
 use http::{Response, request};
 use http_body::Body as _;
@@ -20,7 +21,6 @@ use tokio::task::AbortHandle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use super::early_response::KeepsResponse;
 use super::upload::{self, Upload};
 use crate::common::certificates::{Current, to_owner};
 use crate::common::socket_options;
@@ -91,7 +91,7 @@ impl Connection {
         claim: Claim,
         descriptor: Arc<OwnedSemaphorePermit>,
     ) -> io::Result<Self> {
-        let (mut http1, socket) = (Builder::new(), KeepsResponse(socket));
+        let (mut http1, socket) = (Builder::new(), KeepsResponse::new(socket));
         let handshake = http1.max_buf_size(BUFFER_BYTES_MAX).handshake(TokioIo::new(socket));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         let weak = Arc::downgrade(&descriptor);

@@ -1,42 +1,39 @@
 //! The HTTP client for ACME.
 
 use std::io;
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headwater_engine::clock;
-use http::{HeaderMap, Request, Response, header};
+use http::{HeaderMap, Request, header};
 use http_body_util::{BodyExt as _, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use parking_lot::Mutex;
+use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use crate::common::certificates::{BadCertificate, certificates};
-use crate::common::http_client;
+use crate::common::http_client::{self, Limits, REDIRECTS_MAX};
 
-/// The timeout of a request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The longest response, in bytes.
-const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
+const LIMITS: Limits = Limits {
+    timeout: Some(Duration::from_secs(30)),
+    redirects_max: REDIRECTS_MAX,
+    response_bytes_max: 1024 * 1024,
+};
 
 /// Sends one request at a time and blocks its thread, which has no other work.
 #[derive(Clone)]
 pub(super) struct AcmeHttp {
-    agent: ureq::Agent,
+    client: Arc<http_client::HttpClient>,
     /// The newest `Retry-After` of the CA that was not read yet.
     refused_for: Arc<Mutex<Option<Duration>>>,
 }
 
 impl AcmeHttp {
-    /// Trusts the CA certificates in `trusted` or, without it, those that browsers trust.
-    pub(super) fn new(trusted: Option<&Path>) -> Result<Self, BadCertificate> {
-        let roots = trusted.map(certificates).transpose()?;
-        let config = http_client::builder(Some(REQUEST_TIMEOUT), roots.as_deref())
-            .http_status_as_error(false);
-        Ok(Self { agent: config.build().new_agent(), refused_for: Arc::default() })
+    /// Trusts the CA certificates in `trusted` or, without them, those that browsers trust.
+    pub(super) fn new(trusted: Option<Vec<CertificateDer<'static>>>) -> io::Result<Self> {
+        let client = Arc::new(http_client::HttpClient::start(LIMITS, trusted)?);
+        Ok(Self { client, refused_for: Arc::default() })
     }
 
     /// The newest `Retry-After` of the CA since the last call, if it sent one.
@@ -44,18 +41,12 @@ impl AcmeHttp {
         self.refused_for.lock().take()
     }
 
-    fn ask(&self, request: Request<Bytes>) -> Result<BytesResponse, ureq::Error> {
-        let answer = if request.body().is_empty() {
-            self.agent.run(request.map(|_nothing| ()))?
-        } else {
-            self.agent.run(request.map(Vec::from))?
-        };
+    fn ask(&self, request: Request<Bytes>) -> io::Result<BytesResponse> {
+        let answer = self.client.send(request)?;
         if let Some(wait) = retry_after(answer.headers()) {
             *self.refused_for.lock() = Some(wait);
         }
-        let (head, body) = answer.into_parts();
-        let body = body.into_with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
-        Ok(Response::from_parts(head, Full::new(Bytes::from(body))).into())
+        Ok(answer.map(Full::new).into())
     }
 }
 

@@ -21,7 +21,7 @@ use opentelemetry_sdk::trace::{
 };
 
 use crate::common::certificates::certificates;
-use crate::common::http_client;
+use crate::common::http_client::{self, Limits};
 
 /// How long the end of the server waits for the last export.
 const FINISH: Duration = Duration::from_secs(2);
@@ -43,7 +43,7 @@ const SHUTDOWN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const SPANS_MAX: usize = 2048;
 
 /// The longest response of the collector that is read, in bytes.
-const ANSWER_BYTES_MAX: u64 = 64 * 1024;
+const ANSWER_BYTES_MAX: usize = 64 * 1024;
 
 /// An environment variable; `None` if it is unset or empty.
 pub(super) fn setting(name: &str) -> Option<String> {
@@ -97,7 +97,7 @@ impl Collector {
         let load = Arc::new(QueueLength { spans: 0.into(), spans_max, lost: 0.into() });
         let is_ending = Arc::<AtomicBool>::default();
         let client = ExportClient {
-            agent: agent()?,
+            client: start_client()?,
             is_down: false.into(),
             is_ending: Arc::clone(&is_ending),
         };
@@ -183,7 +183,7 @@ impl SpanExporter for QueueCounter {
 /// The HTTP client for exports.
 #[derive(Debug)]
 struct ExportClient {
-    agent: ureq::Agent,
+    client: http_client::HttpClient,
     /// Whether the last export failed. The log has one line when that changes, not one for each
     /// failure.
     is_down: AtomicBool,
@@ -191,15 +191,16 @@ struct ExportClient {
     is_ending: Arc<AtomicBool>,
 }
 
-fn agent() -> Result<ureq::Agent, String> {
+fn start_client() -> Result<http_client::HttpClient, String> {
     let timeout = otlp("TIMEOUT").and_then(|ms| ms.parse().ok()).unwrap_or(TIMEOUT_MS);
     // 0 means no timeout.
     let timeout = (timeout > 0).then(|| Duration::from_millis(timeout));
     let roots = otlp("CERTIFICATE").map(|file| certificates(Path::new(&file))).transpose();
     let roots =
         roots.map_err(|error| format!("cannot read the collector's certificate: {error}"))?;
-    let config = http_client::builder(timeout, roots.as_deref());
-    Ok(config.http_status_as_error(false).max_redirects(0).build().new_agent())
+    let limits = Limits { timeout, redirects_max: 0, response_bytes_max: ANSWER_BYTES_MAX };
+    http_client::HttpClient::start(limits, roots)
+        .map_err(|error| format!("traces cannot be exported: {error}"))
 }
 
 #[async_trait]
@@ -251,10 +252,6 @@ impl ExportClient {
     }
 
     fn send(&self, request: &Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let mut sent = Request::post(request.uri()).body(&request.body()[..])?;
-        sent.headers_mut().clone_from(request.headers());
-        let (head, body) = self.agent.run(sent)?.into_parts();
-        let body = body.into_with_config().limit(ANSWER_BYTES_MAX).read_to_vec()?;
-        Ok(Response::from_parts(head, body.into()))
+        Ok(self.client.send(request.clone())?)
     }
 }
