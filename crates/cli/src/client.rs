@@ -21,6 +21,7 @@ pub(crate) mod snapshot;
 pub(crate) mod snapshot_body;
 mod socket;
 mod spool;
+pub(crate) mod typed;
 pub(crate) mod upload;
 
 use std::fmt::Display;

@@ -58,6 +58,10 @@ impl fmt::Display for DurationArg {
 }
 
 impl DurationArg {
+    pub(crate) fn millis(self) -> u64 {
+        u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX)
+    }
+
     /// With its unit spelled out, since `12m` can be mistaken for months.
     pub(crate) fn in_words(self) -> String {
         let text = self.to_string();

@@ -4,27 +4,21 @@ use std::time::Duration;
 
 use headwater_core::ids::WallTime;
 use headwater_format::error::{Kind, Result};
-use serde::Serialize;
 
 use crate::failover::Standbys;
-use crate::layout::{Load, Member, NodeSettings};
+use crate::layout::{Member, NodeSettings};
 use crate::{Client, Status, parallel};
 
 /// The most members that are read.
 const MEMBERS_MAX: usize = 1000;
 
 /// A node as operators see it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeStatus<'a> {
-    url: &'a str,
+    /// Its last report.
+    pub member: &'a Member,
     /// `owner`, `standby`, or `unresponsive`.
-    role: &'static str,
-    version: &'a str,
-    commit: &'a str,
-    uplinks: u64,
-    #[serde(flatten)]
-    load: Load,
-    reported_at_ms: u64,
+    pub role: &'static str,
 }
 
 impl Client {
@@ -98,7 +92,7 @@ impl Status {
     /// The nodes in the order of their URLs. `now_ms` is compared with their wall clocks.
     pub fn nodes(&self, now_ms: u64) -> Vec<NodeStatus<'_>> {
         let nodes = self.members.iter().map(|member| NodeStatus {
-            url: &member.url,
+            member,
             role: match member.epoch {
                 _ if !member.is_responsive(WallTime(now_ms)) => "unresponsive",
                 0 => "standby",
@@ -106,14 +100,9 @@ impl Status {
                 // It has not noticed its successor.
                 _ => "unresponsive",
             },
-            version: &member.version,
-            commit: &member.commit,
-            uplinks: member.uplinks,
-            load: member.load,
-            reported_at_ms: member.wall.0,
         });
         let mut nodes: Vec<_> = nodes.collect();
-        nodes.sort_by_key(|node| node.url);
+        nodes.sort_by_key(|node| &node.member.url);
         nodes
     }
 }

@@ -28,6 +28,7 @@ mod node;
 mod pipeline;
 mod run;
 
+pub use api::handlers::store::describe_nodes;
 pub use common::certificates::{BadCertificate, acme, beside, check_certificate, self_signed};
 pub use common::{limits, text_file};
 pub use config::memory::MemoryPlan;

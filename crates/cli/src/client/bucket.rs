@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use headwater_client::escape;
+use headwater_contract::Bucket;
 use http::Method;
 use serde_json::Value;
 
@@ -47,6 +48,11 @@ fn serves_streams(client: &Client, bucket: &str) -> bool {
 
 pub(crate) fn get(client: &Client, bucket: &str) -> Result<Value, Failure> {
     call(client, Method::GET, bucket, "show").send()?.json()
+}
+
+/// The retention rule that new streams of a bucket get.
+pub(crate) fn default_rule(client: &Client, bucket: &str) -> Result<Option<String>, Failure> {
+    Ok(call(client, Method::GET, bucket, "show").send()?.parse::<Bucket>()?.retention_rule)
 }
 
 pub(crate) fn remove(client: &Client, bucket: &str) -> Outcome {

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use derive_more::Display;
 use headwater_client::escape;
+use headwater_contract::member;
 use http::Method;
 use serde_json::Value;
 
@@ -125,7 +126,7 @@ impl Selection {
         let last = self
             .listing(client)
             .pages_while(|page| each(&self.streams_of(page)?).map(|()| true))?;
-        if last["has_more"] == true {
+        if last[member!(Page.has_more)] == true {
             return Err(self.bad_listing("it ends before its last page"));
         }
         Ok(())
@@ -133,7 +134,7 @@ impl Selection {
 
     /// The streams in a page of the listing.
     pub(crate) fn streams_of(&self, page: &Value) -> Result<Vec<StreamAddress>, Failure> {
-        let entries = page["streams"].as_array();
+        let entries = page[member!(StreamListing.streams)].as_array();
         let entries = entries.ok_or_else(|| self.bad_listing("the response is not a listing"))?;
         let names = entries.iter().map(|entry| entry[self.columns()[0].member].as_str());
         names.map(|name| self.namespace.stream(name.unwrap_or_default())).collect()
@@ -151,22 +152,22 @@ pub(crate) fn prefix_needs_bucket() -> Failure {
 }
 
 /// The columns of a bucket's streams.
-pub(crate) const STREAMS: &[Column] = &stream_columns("stream_id");
-const BASE_STREAMS: &[Column] = &stream_columns("path");
+pub(crate) const STREAMS: &[Column] = &stream_columns(member!(StreamEntry.stream_id));
+const BASE_STREAMS: &[Column] = &stream_columns(member!(StreamEntry.path));
 
 const fn stream_columns(name: &'static str) -> [Column; 12] {
     [
         Column::new(name, Kind::Text),
-        Column::new("status", Kind::Status),
-        Column::new("content_type", Kind::Text).optional(3),
-        Column::new("tail_offset", Kind::Number),
-        Column::new("snapshot_offset", Kind::Number).optional(5),
-        Column::new("retained_offset", Kind::Number).optional(6),
-        Column::new("created_at_ms", Kind::Time).optional(7),
-        Column::new("last_write_at_ms", Kind::Time).optional(2),
-        Column::new("next_record", Kind::Number).optional(4),
-        Column::new("retention_rule", Kind::Text).optional(1),
-        Column::new("retention_waits_for", Kind::Text).optional(1),
-        Column::new("incarnation", Kind::JsonOnly),
+        Column::new(member!(StreamEntry.status), Kind::Status),
+        Column::new(member!(StreamEntry.content_type), Kind::Text).optional(3),
+        Column::new(member!(StreamEntry.tail_offset), Kind::Number),
+        Column::new(member!(StreamEntry.snapshot_offset), Kind::Number).optional(5),
+        Column::new(member!(StreamEntry.retained_offset), Kind::Number).optional(6),
+        Column::new(member!(StreamEntry.created_at_ms), Kind::Time).optional(7),
+        Column::new(member!(StreamEntry.last_write_at_ms), Kind::Time).optional(2),
+        Column::new(member!(StreamEntry.next_record), Kind::Number).optional(4),
+        Column::new(member!(StreamEntry.retention_rule), Kind::Text).optional(1),
+        Column::new(member!(StreamEntry.retention_waits_for), Kind::Text).optional(1),
+        Column::new(member!(StreamEntry.incarnation), Kind::JsonOnly),
     ]
 }

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
+use headwater_contract::{AuditCredential, AuditRecord, Page, member};
 use headwater_offline_commands::WallTime;
 use headwater_server::escape_controls;
 use http::Method;
@@ -10,10 +11,10 @@ use serde_json::{Value, json};
 
 use crate::address::{StreamAddress, bucket_name};
 use crate::client::server_args::TableArgs;
-use crate::client::{Client, retry};
+use crate::client::{Client, retry, typed};
 use crate::failure::{Failure, Outcome};
 use crate::interrupt;
-use crate::output::screen::{Screen, cell, print};
+use crate::output::screen::{Screen, print, printable};
 use crate::output::table::{Column, Kind, Table};
 use crate::source::point_in_time::time;
 
@@ -77,15 +78,17 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         interrupt::exit_on_closed_stdout();
     }
     loop {
-        let records = page["records"].as_array().map_or(&[][..], Vec::as_slice);
+        let records = page[member!(AuditLog.records)].as_array().map_or(&[][..], Vec::as_slice);
         if args.common.json {
             let lines = records.iter().map(|record| escape_controls(&record.to_string()) + "\n");
             print(lines.collect::<String>().as_bytes())?;
         } else {
-            table.print(&records.iter().map(row).collect::<Vec<_>>())?;
+            let rows = records.iter().map(|record| typed::parse(record).map(row));
+            table.print(&rows.collect::<Result<Vec<_>, _>>()?)?;
         }
-        let next = || read_page(&client, args, page["next_cursor"].as_str());
-        page = match (page["has_more"] == true, args.follow) {
+        let Page { has_more, next_cursor } = typed::parse(&page)?;
+        let next = || read_page(&client, args, next_cursor.as_deref());
+        page = match (has_more, args.follow) {
             (false, false) => return Ok(()),
             (true, false) => retry::repeatable(next)?,
             (has_more, true) => {
@@ -109,28 +112,29 @@ fn read_page(client: &Client, args: &Args, after: Option<&str>) -> Result<Value,
 }
 
 /// The cells of a record in the table.
-fn row(record: &Value) -> Value {
-    let joined = |values: &[&Value]| {
-        let words = values.iter().filter(|value| !value.is_null() && **value != "");
-        Some(words.map(|value| cell(value)).collect::<Vec<_>>().join(" "))
+fn row(record: AuditRecord) -> Value {
+    let joined = |words: &[Option<String>]| {
+        let words = words.iter().flatten().filter(|word| !word.is_empty());
+        Some(words.map(|word| printable(word)).collect::<Vec<_>>().join(" "))
             .filter(|it| !it.is_empty())
     };
-    let (credential, details) = (&record["credential"], &record["details"]);
-    let place = match record["stream_digest"].as_str() {
-        Some(digest) => {
-            let bucket = record["bucket_id"].as_str().unwrap_or("/v1/stream");
-            format!("{bucket}/#{digest:.8}").into()
+    let place = match (record.bucket_id, record.stream_digest) {
+        (bucket, Some(digest)) => {
+            Some(format!("{}/#{digest:.8}", bucket.as_deref().unwrap_or("/v1/stream")))
         }
-        None => record["bucket_id"].clone(),
+        (bucket, None) => bucket,
     };
+    let changed_key =
+        record.details.as_ref().and_then(|it| Some(it.get("key_id")?.as_str()?.into()));
+    let AuditCredential { r#type, key_id, label, subject } = record.credential;
     json!({
-        "time": record["time"],
-        "action": record["action"],
-        "outcome": joined(&[&record["outcome"], &record["code"]]),
-        "target": joined(&[&place, &record["subscription_id"], &details["key_id"]]),
-        "credential": joined(&["type", "key_id", "label", "subject"].map(|name| &credential[name])),
-        "address": record["address"],
-        "request_id": record["request_id"],
-        "details": details.as_object().map(|_| escape_controls(&details.to_string())),
+        "time": record.time,
+        "action": record.action,
+        "outcome": joined(&[Some(record.outcome), record.code]),
+        "target": joined(&[place, record.subscription_id, changed_key]),
+        "credential": joined(&[Some(r#type), key_id, label, subject]),
+        "address": record.address,
+        "request_id": record.request_id,
+        "details": record.details.map(|it| escape_controls(&Value::Object(it).to_string())),
     })
 }

@@ -1,5 +1,6 @@
 //! `headwater boundary`: where a read can begin near an offset.
 
+use headwater_contract::Boundary;
 use http::Method;
 
 use crate::address::StreamAddress;
@@ -30,8 +31,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let (client, stream) = (args.stream.client(&args.common.server)?, &args.stream);
     let what = format!("look at {stream}");
     let call = client.stream_call(Method::GET, stream, Some("boundary"), what);
-    let found = call.query("offset", args.offset).send()?.json()?;
-    let offset = found["offset"].as_u64().map(|offset| format!("{offset:020}"));
-    let fields = [("offset", offset.into()), ("record", found["record"].clone())];
+    let Boundary { offset, record } = call.query("offset", args.offset).send()?.parse()?;
+    let fields = [("offset", format!("{offset:020}").into()), ("record", record.into())];
     screen.record(&fields, args.common.json)
 }

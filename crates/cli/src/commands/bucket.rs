@@ -1,11 +1,12 @@
 //! `headwater bucket`: create, list, show and remove buckets.
 
+use headwater_contract::{member, members};
 use serde_json::Value;
 
 use crate::address::bucket_name;
 use crate::client::selection::{Namespace, Selection};
 use crate::client::server_args::{RecordArgs, ServerArgs, TableArgs};
-use crate::client::{Client, bucket, delete, retry};
+use crate::client::{Client, bucket, delete, retry, typed};
 use crate::commands::ls;
 use crate::confirm;
 use crate::failure::Outcome;
@@ -89,9 +90,9 @@ Examples:
   headwater bucket ls";
 
 const SIZES: &[Column] = &[
-    Column::new("bucket_id", Kind::Text),
-    Column::new("streams", Kind::Number),
-    Column::new("bytes", Kind::Number),
+    Column::new(member!(Bucket.bucket_id), Kind::Text),
+    Column::new(member!(Bucket.streams), Kind::Number),
+    Column::new(member!(Bucket.bytes), Kind::Number),
 ];
 
 pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
@@ -111,7 +112,10 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
             ls::buckets(&client)
                 .query_if("bytes", args.bytes.then_some("true"))
                 .query_if("prefix", args.prefix)
-                .print_pages("buckets", Table::new(columns, screen, args.common.json))
+                .print_pages(
+                    member!(BucketListing.buckets),
+                    Table::new(columns, screen, args.common.json),
+                )
         }
         Verb::Rm(args) => remove(args),
     }
@@ -142,6 +146,6 @@ fn remove(args: Remove) -> Outcome {
 }
 
 fn print(bucket: &Value, screen: Screen, args: &RecordArgs) -> Outcome {
-    let names = ["bucket_id", "streams", "created_at_ms", "retention_rule"];
-    screen.record(&names.map(|name| (name, bucket[name].clone())), args.json)
+    let names = members!(Bucket { bucket_id, streams, created_at_ms, retention_rule });
+    screen.record(&typed::select(bucket, names), args.json)
 }

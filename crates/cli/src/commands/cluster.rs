@@ -4,8 +4,10 @@ mod split;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use headwater_contract::member;
 use headwater_offline_commands::{self as offline, Heartbeat, Mode, Status, rfc3339};
 use headwater_server::config::{ObjectStore, StoreUrl};
+use headwater_server::describe_nodes;
 use serde_json::{Value, json};
 
 use crate::failure::Outcome;
@@ -63,7 +65,7 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
 fn status(args: &StatusArgs, screen: Screen) -> Outcome {
     let status = offline::status(&args.store.address(args.store_url.clone()))?;
     let now = u64::try_from(now().as_millis()).unwrap_or(u64::MAX);
-    let nodes: Vec<Value> = status.nodes(now).iter().map(|node| json!(node)).collect();
+    let nodes: Vec<Value> = describe_nodes(&status, now).iter().map(|node| json!(node)).collect();
     let split = split_fields(&status, &args.store_url);
     let mut fields = Vec::from(fields(status, args.takeover_after.0));
     // A terminal shows them only during a split.
@@ -83,14 +85,14 @@ fn status(args: &StatusArgs, screen: Screen) -> Outcome {
 }
 
 const NODES: &[Column] = &[
-    Column::new("url", Kind::Text),
-    Column::new("role", Kind::Text),
-    Column::new("version", Kind::Text),
-    Column::new("uplinks", Kind::Number).optional(2),
-    Column::new("connections", Kind::Number).optional(3),
-    Column::new("live_readers", Kind::Number).optional(4),
-    Column::new("requests_per_second", Kind::Number).optional(1),
-    Column::new("cpu_percent", Kind::Number),
+    Column::new(member!(Node.url), Kind::Text),
+    Column::new(member!(Node.role), Kind::Text),
+    Column::new(member!(Node.version), Kind::Text),
+    Column::new(member!(Node.uplinks), Kind::Number).optional(2),
+    Column::new(member!(Node.connections), Kind::Number).optional(3),
+    Column::new(member!(Node.live_readers), Kind::Number).optional(4),
+    Column::new(member!(Node.requests_per_second), Kind::Number).optional(1),
+    Column::new(member!(Node.cpu_percent), Kind::Number),
 ];
 
 fn fields(status: Status, takeover_after: Duration) -> [Field; 14] {

@@ -1,5 +1,6 @@
 //! `headwater forks`: the forks of a stream.
 
+use headwater_contract::member;
 use http::Method;
 
 use crate::address::StreamAddress;
@@ -33,11 +34,11 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     args.stream
         .client(&args.common.server)?
         .stream_call(Method::GET, &args.stream, Some("forks"), what)
-        .print_pages("forks", Table::new(COLUMNS, screen, args.common.json))
+        .print_pages(member!(ForkListing.forks), Table::new(COLUMNS, screen, args.common.json))
 }
 
 const COLUMNS: &[Column] = &[
-    Column::new("path", Kind::Text),
-    Column::new("offset", Kind::Number),
-    Column::new("incarnation", Kind::Text),
+    Column::new(member!(Fork.path), Kind::Text),
+    Column::new(member!(Fork.offset), Kind::Number),
+    Column::new(member!(Fork.incarnation), Kind::Text),
 ];

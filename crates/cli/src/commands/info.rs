@@ -1,5 +1,6 @@
 //! `headwater info`: live readers, source and times of a stream.
 
+use headwater_contract::member;
 use http::Method;
 
 use crate::address::StreamAddress;
@@ -30,16 +31,17 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let call = client.stream_call(Method::GET, stream, Some("info"), what);
     let info = call.send()?.json()?;
     let field = |name| (name, info[name].clone());
+    let source = &info[member!(StreamInfo.source)];
     let fields = [
         ("stream", stream.to_string().into()),
-        field("incarnation"),
-        field("created_at_ms"),
-        field("last_write_at_ms"),
-        field("live_readers"),
-        field("producers"),
-        field("has_forks"),
-        ("source_path", info["source"]["path"].clone()),
-        ("source_offset", info["source"]["offset"].clone()),
+        field(member!(StreamEntry.incarnation)),
+        field(member!(StreamEntry.created_at_ms)),
+        field(member!(StreamEntry.last_write_at_ms)),
+        field(member!(StreamInfo.live_readers)),
+        field(member!(StreamInfo.producers)),
+        field(member!(StreamInfo.has_forks)),
+        ("source_path", source[member!(ForkSource.path)].clone()),
+        ("source_offset", source[member!(ForkSource.offset)].clone()),
     ];
     screen.record(&fields, args.common.json)
 }

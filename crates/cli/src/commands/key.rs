@@ -4,17 +4,18 @@ use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use headwater_client::escape;
+use headwater_contract::{self as contract, NewKey, member};
 use headwater_offline_commands::{self as offline, CreatedKey, Key};
 use headwater_server::auth::{Scope, Scopes};
 use headwater_server::config::check_new_data_dir;
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::address::StreamAddress;
 use crate::client::Client;
 use crate::client::server_args::{RecordArgs, ServerArgs, TableArgs};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Screen, cell, print, printable, say};
+use crate::output::screen::{Screen, print, printable, say};
 use crate::output::table::{Column, Kind, Table};
 use crate::units::DurationArg;
 use crate::{confirm, input};
@@ -95,7 +96,7 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
         Verb::Create(args) => create(args, screen),
         Verb::Ls(args) => Client::new(&args.server)?
             .call(Method::GET, "/-/keys", "list the keys")
-            .print_pages("keys", Table::new(COLUMNS, screen, args.json)),
+            .print_pages(member!(KeyListing.keys), Table::new(COLUMNS, screen, args.json)),
         Verb::Revoke(args) => {
             confirm::ask(&format!("revoke key {}?", args.id), args.yes)?;
             let path = format!("/-/keys/{}", escape(&args.id));
@@ -118,29 +119,37 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
 
 fn create(args: Create, screen: Screen) -> Outcome {
     let scopes: Vec<String> = args.scope.iter().map(ToString::to_string).collect();
-    let key = if let Some(dir) = &args.data_dir {
+    let (key_id, token) = if let Some(dir) = &args.data_dir {
         check_new_data_dir(dir).map_err(|why| Failure::new(Exit::Usage, why))?;
         let scopes = Scopes::new(args.scope)
             .map_err(|error| Failure::because(Exit::Usage, "cannot create the key", &error))?;
         let lives = args.expires.map(|span| span.0);
         let CreatedKey { token, earlier } = offline::create_key(dir, &args.label, &scopes, lives)?;
         warn_of_earlier(&earlier);
-        json!({ "key_id": token.id.to_string(), "token": token.reveal() })
+        (token.id.to_string(), token.reveal().to_owned())
     } else {
-        let mut body = json!({
-            "label": args.label,
-            "scopes": scopes,
-            "expires_in_seconds": args.expires.map(|span| span.0.as_secs().max(1)),
-        });
-        if args.token_stdin {
-            body["token"] = String::from_utf8_lossy(&input::whole(None)?).trim().into();
-        }
+        let token = args.token_stdin.then(|| input::whole(None)).transpose()?;
+        let key = NewKey {
+            label: args.label,
+            scopes: scopes.clone(),
+            expires_in_seconds: args.expires.map(|span| span.0.as_secs().max(1)),
+            token: token.map(|bytes| String::from_utf8_lossy(&bytes).trim().to_owned()),
+        };
         let client = Client::new(&args.common.server)?;
         let call = client.call(Method::POST, "/-/keys", "create a key");
-        call.send_bytes(body.to_string().as_bytes())?.json()?
+        let created: contract::CreatedKey =
+            call.send_bytes(json!(key).to_string().as_bytes())?.parse()?;
+        warn_of_other_clusters(&created.other_clusters, args.token_stdin);
+        (created.key.key_id, created.token)
     };
-    for store in key["other_clusters"].as_array().into_iter().flatten().map(cell) {
-        if args.token_stdin {
+    let fields =
+        [("key_id", key_id.into()), ("scopes", scopes.join(" ").into()), ("token", token.into())];
+    screen.record(&fields, args.common.json)
+}
+
+fn warn_of_other_clusters(stores: &[String], is_copy: bool) {
+    for store in stores.iter().map(|store| printable(store)) {
+        if is_copy {
             say(format_args!("note: the cluster of {store} needs the key too, unless it has it"));
         } else {
             say(format_args!(
@@ -149,9 +158,6 @@ fn create(args: Create, screen: Screen) -> Outcome {
             ));
         }
     }
-    let field = |name: &'static str| (name, key.get(name).cloned().unwrap_or(Value::Null));
-    let fields = [field("key_id"), ("scopes", scopes.join(" ").into()), field("token")];
-    screen.record(&fields, args.common.json)
 }
 
 /// A server without `--auth` creates keys for anybody, and they stay valid with it.
@@ -173,11 +179,11 @@ fn warn_of_earlier(keys: &[Key]) {
 const EARLIER_KEYS_SHOWN: usize = 100;
 
 const COLUMNS: &[Column] = &[
-    Column::new("key_id", Kind::Text),
-    Column::new("label", Kind::Text),
-    Column::new("scopes", Kind::Texts),
-    Column::new("created_at_ms", Kind::Time),
-    Column::new("expires_at_ms", Kind::Time),
+    Column::new(member!(Key.key_id), Kind::Text),
+    Column::new(member!(Key.label), Kind::Text),
+    Column::new(member!(Key.scopes), Kind::Texts),
+    Column::new(member!(Key.created_at_ms), Kind::Time),
+    Column::new(member!(Key.expires_at_ms), Kind::Time),
 ];
 
 fn scope(text: &str) -> Result<Scope, String> {

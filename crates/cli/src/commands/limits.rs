@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use clap::ArgGroup;
+use headwater_contract::members;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -114,14 +115,14 @@ Examples:
   headwater limits set demo --max-streams default";
 
 /// The limits, in the order of the fields of [`Set`].
-const NAMES: [&str; 6] = [
-    "max_streams",
-    "max_bytes",
-    "max_request_rate",
-    "max_request_burst",
-    "max_live_readers",
-    "max_subscriptions",
-];
+const NAMES: [&str; 6] = members!(LimitValues {
+    max_streams,
+    max_bytes,
+    max_request_rate,
+    max_request_burst,
+    max_live_readers,
+    max_subscriptions,
+});
 
 const COLUMNS: &[Column] = &[
     Column::new("limit", Kind::Text),
@@ -171,12 +172,13 @@ impl Set {
 impl Show {
     fn print(&self, mut response: Response, screen: Screen) -> Outcome {
         let limits = response.json()?;
+        let [bucket_id, defaults] = members!(Limits { bucket_id, defaults });
         if self.json {
-            let names = ["bucket_id"].into_iter().chain(NAMES).chain(["defaults"]);
+            let names = [bucket_id].into_iter().chain(NAMES).chain([defaults]);
             let fields: Vec<_> = names.map(|name| (name, limits[name].clone())).collect();
             return screen.record(&fields, true);
         }
-        let defaults = &limits["defaults"];
+        let defaults = &limits[defaults];
         let row = |name| json!({ "limit": name, "value": limits[name], "default": defaults[name] });
         Table::new(COLUMNS, screen, false).print(&NAMES.map(row))
     }

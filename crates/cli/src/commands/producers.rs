@@ -1,5 +1,6 @@
 //! `headwater producers`: the producers of a stream.
 
+use headwater_contract::member;
 use http::Method;
 
 use crate::address::StreamAddress;
@@ -32,12 +33,15 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let what = format!("list the producers of {}", args.stream);
     Client::new(&args.common.server)?
         .stream_call(Method::GET, &args.stream, Some("producers"), what)
-        .print_pages("producers", Table::new(COLUMNS, screen, args.common.json))
+        .print_pages(
+            member!(ProducerListing.producers),
+            Table::new(COLUMNS, screen, args.common.json),
+        )
 }
 
 const COLUMNS: &[Column] = &[
-    Column::new("producer_id", Kind::Text),
-    Column::new("epoch", Kind::Number),
-    Column::new("seq", Kind::Number),
-    Column::new("last_write_at_ms", Kind::Time),
+    Column::new(member!(Producer.producer_id), Kind::Text),
+    Column::new(member!(Producer.epoch), Kind::Number),
+    Column::new(member!(Producer.seq), Kind::Number),
+    Column::new(member!(Producer.last_write_at_ms), Kind::Time),
 ];

@@ -3,14 +3,14 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use headwater_contract::{ForkHold, ForkHolds, PurgeStatus};
 use http::Method;
 use indicatif::{HumanBytes, HumanDuration};
-use serde_json::Value;
 
 use crate::client::server_args::RecordArgs;
-use crate::client::{Client, retry};
+use crate::client::{Client, Response, retry};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Screen, cell, say};
+use crate::output::screen::{Screen, printable, say};
 
 /// The pause between two requests for the status. It doubles while the phase stays the same.
 const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(25), Duration::from_secs(1)];
@@ -61,41 +61,52 @@ Examples:
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.common.server)?;
-    let status =
-        if args.status { send(&client, Method::GET, "/-/purge")? } else { purge(&client)? };
-    for store in status["other_clusters"].as_array().into_iter().flatten() {
+    let status = if args.status {
+        send(&client, Method::GET, "/-/purge")?.parse()?
+    } else {
+        purge(&client)?
+    };
+    for store in &status.other_clusters {
         say(format_args!(
             "warning: this does not cover the cluster of {}, which has other buckets since a \
              split: run the command there too",
-            cell(store)
+            printable(store)
         ));
     }
-    let forks = send(&client, Method::GET, &format!("/-/purge/forks?limit={FORKS_SHOWN}"))?;
-    for stream in forks["streams"].as_array().into_iter().flatten() {
-        let what = match (stream["deleted"] == true, stream["snapshot"] == true) {
-            (true, true) => "the name, a snapshot and ",
-            (true, false) => "the name and ",
-            (false, true) => "a snapshot and ",
-            (false, false) => "",
-        };
-        let (bytes, path) = (HumanBytes(number(&stream["bytes"])), cell(&stream["path"]));
-        let names: Vec<_> = stream["forks"].as_array().into_iter().flatten().map(cell).collect();
-        let colon = if names.is_empty() { "" } else { ": " };
-        let more = if stream["has_more_forks"] == true { " and more" } else { "" };
-        say(format_args!("forks keep {what}{bytes} of {path}{colon}{}{more}", names.join(", ")));
-    }
-    let names =
-        ["oldest_deletion_age_ms", "deadline_ms", "phase", "store_keeps_ms", "failed_files"];
-    let mut fields = Vec::from(names.map(|name| (name, status[name].clone())));
-    fields.push(("kept_by_forks", forks["count"].clone()));
-    fields.push(("kept_by_store", status["kept_by_store"].clone()));
+    let path = format!("/-/purge/forks?limit={FORKS_SHOWN}");
+    let forks: ForkHolds = send(&client, Method::GET, &path)?.parse()?;
+    forks.streams.iter().for_each(report_hold);
+    let fields = [
+        ("oldest_deletion_age_ms", status.oldest_deletion_age_ms.into()),
+        ("deadline_ms", status.deadline_ms.into()),
+        ("phase", status.phase.clone().into()),
+        ("store_keeps_ms", status.store_keeps_ms.into()),
+        ("failed_files", status.failed_files.clone().into()),
+        ("kept_by_forks", forks.count.into()),
+        ("kept_by_store", status.kept_by_store.clone().into()),
+    ];
     screen.record(&fields, args.common.json)?;
     if args.status { Ok(()) } else { check_store(&status) }
 }
 
+fn report_hold(hold: &ForkHold) {
+    let what = match (hold.deleted, hold.snapshot) {
+        (true, true) => "the name, a snapshot and ",
+        (true, false) => "the name and ",
+        (false, true) => "a snapshot and ",
+        (false, false) => "",
+    };
+    let shown = |path: &Option<String>| printable(path.as_deref().unwrap_or("-"));
+    let (bytes, path) = (HumanBytes(hold.bytes), shown(&hold.path));
+    let names: Vec<_> = hold.forks.iter().map(shown).collect();
+    let colon = if names.is_empty() { "" } else { ": " };
+    let more = if hold.has_more_forks { " and more" } else { "" };
+    say(format_args!("forks keep {what}{bytes} of {path}{colon}{}{more}", names.join(", ")));
+}
+
 /// Fails if the object store still has the objects that a purge has deleted, or may have them.
-fn check_store(status: &Value) -> Outcome {
-    let (what, hint) = match status["kept_by_store"].as_str() {
+fn check_store(status: &PurgeStatus) -> Outcome {
+    let (what, hint) = match status.kept_by_store.as_deref() {
         None | Some(SOFT_BY_DEFAULT) => return Ok(()),
         Some("versions") => (
             "the object store keeps deleted objects as noncurrent versions",
@@ -118,10 +129,10 @@ fn check_store(status: &Value) -> Outcome {
 }
 
 /// The last line of a purge, unless the store keeps the data.
-fn verdict(status: &Value) -> Option<String> {
+fn verdict(status: &PurgeStatus) -> Option<String> {
     check_store(status).ok()?;
-    let place = if status["other_clusters"].is_null() { "" } else { " in this cluster only" };
-    let condition = if status["kept_by_store"] == SOFT_BY_DEFAULT {
+    let place = if status.other_clusters.is_empty() { "" } else { " in this cluster only" };
+    let condition = if status.kept_by_store.as_deref() == Some(SOFT_BY_DEFAULT) {
         ", unless the bucket has soft delete, which Google Cloud Storage turns on by default: it \
          then keeps deleted objects until its retention period ends"
     } else {
@@ -131,25 +142,25 @@ fn verdict(status: &Value) -> Option<String> {
 }
 
 /// Starts a purge, and returns the status after its end.
-fn purge(client: &Client) -> Result<Value, Failure> {
+fn purge(client: &Client) -> Result<PurgeStatus, Failure> {
     let ask = |method: Method| {
-        retry::while_unavailable(Some(RETRIES_MAX), || send(client, method.clone(), "/-/purge"))
+        retry::while_unavailable(Some(RETRIES_MAX), || {
+            send(client, method.clone(), "/-/purge")?.parse()
+        })
     };
-    let mut status = send(client, Method::POST, "/-/purge")?;
-    let requested_at = number(&status["requested_at_ms"]);
+    let mut status: PurgeStatus = send(client, Method::POST, "/-/purge")?.parse()?;
+    let requested_at = status.requested_at_ms.unwrap_or(0);
     // The wait for the store takes hours, so the operator hears of this first too.
     if let Err(failure) = check_store(&status) {
         say(format_args!("warning: {}", failure.reason()));
     }
     let (mut progress, mut pause) = (Progress::default(), POLL_INTERVALS[0]);
-    while number(&status["erased_before_ms"]) <= requested_at {
-        let is_in_files = number(&status["files_erased_before_ms"]) <= requested_at;
-        let is_running = !matches!(status["phase"].as_str(), None | Some("store"));
-        let is_idle = is_in_files && !is_running && status["requested"] == false;
-        if let Some(files) =
-            status["failed_files"].as_array().filter(|it| is_idle && !it.is_empty())
-        {
-            return Err(incomplete(files));
+    while status.erased_before_ms <= requested_at {
+        let is_in_files = status.files_erased_before_ms <= requested_at;
+        let is_running = !matches!(status.phase.as_deref(), None | Some("store"));
+        let is_idle = is_in_files && !is_running && !status.requested;
+        if is_idle && !status.failed_files.is_empty() {
+            return Err(incomplete(&status.failed_files));
         }
         let is_new = (is_running || !is_in_files) && progress.report(&status, is_in_files);
         pause = if is_new { POLL_INTERVALS[0] } else { POLL_INTERVALS[1].min(pause * 2) };
@@ -169,9 +180,9 @@ struct Progress(Option<(String, Instant)>);
 
 impl Progress {
     /// Prints the phase if it is new, or was printed a while ago. Returns whether it is new.
-    fn report(&mut self, status: &Value, is_in_files: bool) -> bool {
-        let phase = match (is_in_files, number(&status["store_keeps_ms"])) {
-            (true, _) => status["phase"].as_str().unwrap_or(""),
+    fn report(&mut self, status: &PurgeStatus, is_in_files: bool) -> bool {
+        let phase = match (is_in_files, status.store_keeps_ms.unwrap_or(0)) {
+            (true, _) => status.phase.as_deref().unwrap_or(""),
             (false, 0) => "delete",
             (false, _) => "store",
         };
@@ -185,13 +196,17 @@ impl Progress {
     }
 }
 
-fn describe(phase: &str, status: &Value) -> String {
-    let bytes = |name: &str| HumanBytes(number(&status[name]));
+fn describe(phase: &str, status: &PurgeStatus) -> String {
+    let bytes = |count: Option<u64>| HumanBytes(count.unwrap_or(0));
     match phase {
         "log" => "beginning a new log file".to_owned(),
         "checkpoint" => "writing a checkpoint".to_owned(),
         "rewrite" => {
-            format!("rewriting files: {} of {}", bytes("done_bytes"), bytes("total_bytes"))
+            format!(
+                "rewriting files: {} of {}",
+                bytes(status.done_bytes),
+                bytes(status.total_bytes)
+            )
         }
         "delete" => "deleting the replaced objects in the store; if the store refuses that, the \
                      owner's log has the reason"
@@ -199,40 +214,36 @@ fn describe(phase: &str, status: &Value) -> String {
         "store" => format!(
             "the object store keeps the replaced objects for restores to a point in time \
              (--store-delete-after): about {} left",
-            HumanDuration(Duration::from_millis(number(&status["store_keeps_ms"])))
+            HumanDuration(Duration::from_millis(status.store_keeps_ms.unwrap_or(0)))
         ),
         _ => "removing the replaced files".to_owned(),
     }
 }
 
-fn incomplete(files: &[Value]) -> Failure {
+fn incomplete(files: &[String]) -> Failure {
     let hint = "see the server's log, and `headwater verify`; all other files are purged";
     Failure::new(Exit::Corrupt, "cannot erase all deleted data")
-        .causes(files.iter().map(|file| format!("cannot read or remove {}", cell(file))))
+        .causes(files.iter().map(|file| format!("cannot read or remove {}", printable(file))))
         .hint(hint)
 }
 
-fn send(client: &Client, method: Method, path: &str) -> Result<Value, Failure> {
-    client.call(method, path, "purge").send()?.json()
-}
-
-fn number(value: &Value) -> u64 {
-    value.as_u64().unwrap_or(0)
+fn send(client: &Client, method: Method, path: &str) -> Result<Response, Failure> {
+    client.call(method, path, "purge").send()
 }
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]
     fn erased_is_printed_only_with_all_that_may_keep_the_data() {
-        assert_eq!(verdict(&json!({})).unwrap(), "erased");
-        let of_google = verdict(&json!({ "kept_by_store": SOFT_BY_DEFAULT })).unwrap();
+        let kept_by =
+            |how: &str| PurgeStatus { kept_by_store: Some(how.into()), ..PurgeStatus::default() };
+        assert_eq!(verdict(&PurgeStatus::default()).unwrap(), "erased");
+        let of_google = verdict(&kept_by(SOFT_BY_DEFAULT)).unwrap();
         assert!(of_google.contains("unless the bucket has soft delete"), "{of_google}");
         for kept in ["versions", "soft-delete", "replica", "unknown"] {
-            let status = json!({ "kept_by_store": kept });
+            let status = kept_by(kept);
             assert!(verdict(&status).is_none() && check_store(&status).is_err(), "{kept}");
         }
     }

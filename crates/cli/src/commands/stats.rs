@@ -1,5 +1,6 @@
 //! `headwater stats`: rates and latencies of the last minutes.
 
+use headwater_contract::member;
 use http::Method;
 
 use crate::client::Client;
@@ -34,17 +35,17 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     Client::new(&args.common.server)?
         .call(Method::GET, "/-/stats", "list the rates")
         .query("limit", args.limit)
-        .print_pages("samples", Table::new(COLUMNS, screen, args.common.json))
+        .print_pages(member!(Stats.samples), Table::new(COLUMNS, screen, args.common.json))
 }
 
 const COLUMNS: &[Column] = &[
-    Column::new("at_ms", Kind::Time),
-    Column::new("appends_per_second", Kind::Number),
-    Column::new("messages_per_second", Kind::Number).optional(1),
-    Column::new("bytes_per_second", Kind::Number),
-    Column::new("live_readers", Kind::Number).optional(2),
-    Column::new("ack_p50_ms", Kind::Number),
-    Column::new("ack_p99_ms", Kind::Number),
-    Column::new("refused", Kind::Number),
-    Column::new("failed", Kind::Number),
+    Column::new(member!(Sample.at_ms), Kind::Time),
+    Column::new(member!(Sample.appends_per_second), Kind::Number),
+    Column::new(member!(Sample.messages_per_second), Kind::Number).optional(1),
+    Column::new(member!(Sample.bytes_per_second), Kind::Number),
+    Column::new(member!(Sample.live_readers), Kind::Number).optional(2),
+    Column::new(member!(Sample.ack_p50_ms), Kind::Number),
+    Column::new(member!(Sample.ack_p99_ms), Kind::Number),
+    Column::new(member!(Sample.refused), Kind::Number),
+    Column::new(member!(Sample.failed), Kind::Number),
 ];

@@ -8,6 +8,7 @@ mod update;
 mod wake;
 
 use headwater_client::escape;
+use headwater_contract::{NewLinks, SubscriptionUpdate, member};
 use http::Method;
 use serde_json::json;
 
@@ -86,14 +87,16 @@ Examples:
   headwater subscription ack demo/mail wake.json";
 
 pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
+    let paused = |paused| SubscriptionUpdate { paused: Some(paused), ..Default::default() };
+    let retry = SubscriptionUpdate { retry_now: Some(true), ..Default::default() };
     match verb {
         Verb::Create(args) => create::run(&args, screen),
         Verb::Ls(args) => show::list(&args, screen),
         Verb::Show(args) => show::show(&args, screen),
         Verb::Update(args) => update::run(&args, screen),
-        Verb::Pause(patch) => patch.send(json!({ "paused": true }), "pause", screen),
-        Verb::Resume(patch) => patch.send(json!({ "paused": false }), "resume", screen),
-        Verb::Retry(patch) => patch.send(json!({ "retry_now": true }), "retry", screen),
+        Verb::Pause(patch) => patch.send(&paused(true), "pause", screen),
+        Verb::Resume(patch) => patch.send(&paused(false), "resume", screen),
+        Verb::Retry(patch) => patch.send(&retry, "retry", screen),
         Verb::Seek(args) => seek::run(&args, screen),
         Verb::Rm(args) => remove(&args),
         Verb::Link(args) => link(&args),
@@ -119,12 +122,8 @@ fn remove(Remove { yes, target }: &Remove) -> Outcome {
 }
 
 fn link(Links { target, streams }: &Links) -> Outcome {
-    target.send(
-        Method::POST,
-        "/streams",
-        Some(json!({ "streams": streams })),
-        "link streams to",
-    )?;
+    let links = json!(NewLinks { streams: streams.clone() });
+    target.send(Method::POST, "/streams", Some(links), "link streams to")?;
     say(format_args!("linked {} to {target}", streams.join(", ")));
     Ok(())
 }
@@ -139,9 +138,10 @@ fn unlink(Links { target, streams }: &Links) -> Outcome {
 }
 
 fn rotate_key(args: &TableArgs, screen: Screen) -> Outcome {
-    const KEYS: &[Column] = &[Column::new("kid", Kind::Text)];
+    const KEYS: &[Column] = &[Column::new(member!(Jwk.kid), Kind::Text)];
     let client = Client::new(&args.server)?;
     let set =
         client.call(Method::POST, "/-/webhook-keys", "rotate the signing key").send()?.json()?;
-    Table::new(KEYS, screen, args.json).print(set["keys"].as_array().map_or(&[], Vec::as_slice))
+    Table::new(KEYS, screen, args.json)
+        .print(set[member!(JwkSet.keys)].as_array().map_or(&[], Vec::as_slice))
 }

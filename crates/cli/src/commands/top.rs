@@ -1,6 +1,7 @@
 //! `headwater top`: busiest streams and buckets.
 
 use derive_more::Display;
+use headwater_contract::member;
 use http::Method;
 
 use crate::client::Client;
@@ -52,7 +53,11 @@ Examples:
   watch headwater top";
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
-    let (member, columns) = if args.buckets { ("buckets", BUCKETS) } else { ("streams", STREAMS) };
+    let (member, columns) = if args.buckets {
+        (member!(Top.buckets), BUCKETS)
+    } else {
+        (member!(Top.streams), STREAMS)
+    };
     Client::new(&args.common.server)?
         .call(Method::GET, "/-/top", "list the traffic")
         .query("by", args.by)
@@ -60,14 +65,14 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         .print_pages(member, Table::new(columns, screen, args.common.json))
 }
 
-const STREAMS: &[Column] = &columns("stream");
-const BUCKETS: &[Column] = &columns("bucket_id");
+const STREAMS: &[Column] = &columns(member!(BusyStream.stream));
+const BUCKETS: &[Column] = &columns(member!(BusyBucket.bucket_id));
 
 const fn columns(name: &'static str) -> [Column; 4] {
     [
         Column::new(name, Kind::Text),
-        Column::new("requests", Kind::Number),
-        Column::new("received_bytes", Kind::Number),
-        Column::new("sent_bytes", Kind::Number),
+        Column::new(member!(Traffic.requests), Kind::Number),
+        Column::new(member!(Traffic.received_bytes), Kind::Number),
+        Column::new(member!(Traffic.sent_bytes), Kind::Number),
     ]
 }

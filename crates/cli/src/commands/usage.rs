@@ -1,10 +1,11 @@
 //! `headwater usage`: what a bucket has used.
 
+use headwater_contract::members;
 use http::Method;
 
 use crate::address::bucket_name;
-use crate::client::Client;
 use crate::client::server_args::RecordArgs;
+use crate::client::{Client, typed};
 use crate::failure::Outcome;
 use crate::output::screen::Screen;
 
@@ -28,20 +29,20 @@ Examples:
   headwater usage demo
   headwater usage demo --json | jq .appended_bytes";
 
-const MEMBERS: [&str; 9] = [
-    "bucket_id",
-    "created_at_ms",
-    "streams",
-    "stored_bytes",
-    "appended_bytes",
-    "read_bytes",
-    "live_readers",
-    "subscriptions",
-    "incarnation",
-];
+const MEMBERS: [&str; 9] = members!(Usage {
+    bucket_id,
+    created_at_ms,
+    streams,
+    stored_bytes,
+    appended_bytes,
+    read_bytes,
+    live_readers,
+    subscriptions,
+    incarnation,
+});
 
 pub(crate) fn run(Args { bucket, common }: &Args, screen: Screen) -> Outcome {
     let (client, what) = (Client::new(&common.server)?, format!("show the usage of {bucket}"));
     let usage = client.bucket_call(Method::GET, "/-/usage", bucket, what).send()?.json()?;
-    screen.record(&MEMBERS.map(|name| (name, usage[name].clone())), common.json)
+    screen.record(&typed::select(&usage, MEMBERS), common.json)
 }

@@ -1,9 +1,10 @@
 //! `headwater whoami`: what the credential may do.
 
+use headwater_contract::members;
 use http::Method;
 
-use crate::client::Client;
 use crate::client::server_args::RecordArgs;
+use crate::client::{Client, typed};
 use crate::failure::Outcome;
 use crate::output::screen::Screen;
 
@@ -23,6 +24,6 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.common.server)?;
     let call = client.call(Method::GET, "/-/me", "check the credential");
     let me = call.send()?.json()?;
-    let names = ["auth", "credential", "key_id", "label", "expires_at_ms", "scopes"];
-    screen.record(&names.map(|name| (name, me[name].clone())), args.common.json)
+    let names = members!(Me { auth, credential, key_id, label, expires_at_ms, scopes });
+    screen.record(&typed::select(&me, names), args.common.json)
 }

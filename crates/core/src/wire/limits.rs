@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 use crate::invalid::{Invalid, code, shown};
 use crate::json::bounded;
-use crate::limits::{BucketLimits, Limit, LimitChanges};
+use crate::limits::{Limit, LimitChanges};
 
 /// The members of a response that are not limits. They are ignored in a request, so that a client
 /// can send a response back.
@@ -17,11 +17,6 @@ pub fn parse(body: &[u8]) -> Result<LimitChanges, Invalid> {
     })?;
     let limits = members.iter().filter(|(name, _)| !READ_ONLY.contains(&name.as_str()));
     limits.map(|(name, value)| change(name, value)).collect()
-}
-
-/// A member for each limit, which is `null` without a value.
-pub fn to_json(limits: &BucketLimits) -> Value {
-    Limit::ALL.into_iter().map(|limit| (limit.name(), limits.get(limit))).collect()
 }
 
 fn change(name: &str, value: &Value) -> Result<(Limit, Option<u64>), Invalid> {

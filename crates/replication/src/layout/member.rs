@@ -14,7 +14,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use headwater_core::ids::WallTime;
 use headwater_format::error::Result;
-use serde::Serialize;
 
 use super::record::{self, Writer};
 
@@ -42,7 +41,7 @@ pub struct Member {
 }
 
 /// The load of a node. Rates are those since its last report.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Load {
     /// Open connections.
     pub connections: u64,

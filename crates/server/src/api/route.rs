@@ -4,8 +4,6 @@ pub(super) mod docs;
 mod name;
 pub(super) mod request_headers;
 pub(super) mod row;
-pub(super) mod schema;
-pub(crate) mod schemas;
 mod unused;
 
 use std::future::ready;

@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use super::Routing;
 use crate::api::App;
 use crate::api::handlers::{openapi, subscription};
-use crate::api::route::schemas::PROBLEM;
 use crate::api::table::{self, RouteNo};
 use crate::common::metrics::LatencyClass;
 use crate::common::metrics::busiest::Traffic;
@@ -140,7 +139,7 @@ impl App {
             subscription::add_error_member(&mut problem);
         }
         let reply = respond::write(&problem, headers);
-        debug_assert_eq!(openapi::compare(Some(&PROBLEM), &reply), Ok(()), "OpenAPI");
+        debug_assert_eq!(openapi::compare(Some(openapi::PROBLEM), &reply), Ok(()), "OpenAPI");
         reply
     }
 

@@ -3,14 +3,15 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use headwater_contract::{NewSplit, SplitPhase, SplitPlan, SplitStatus};
 use headwater_server::config::StoreUrl;
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::client::server_args::RecordArgs;
 use crate::client::{Client, retry};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Screen, cell, say};
+use crate::output::screen::{Screen, printable, say};
 
 const PATH: &str = "/-/split";
 
@@ -87,72 +88,79 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
         let fields = [("target", json!(target)), ("cancelled", json!(cancelled))];
         return screen.record(&fields, args.common.json);
     }
-    let body = json!({
-        "target": target,
-        "buckets": args.bucket,
-        "duplicate_keys": args.duplicate_keys,
-        "allow_weaker_access": args.allow_weaker_access,
+    let body = json!(NewSplit {
+        target: target.clone(),
+        buckets: args.bucket.clone(),
+        duplicate_keys: args.duplicate_keys,
+        allow_weaker_access: args.allow_weaker_access,
     });
-    let post =
-        |path| client.call(Method::POST, path, "split").send_json(Some(body.clone()))?.json();
+    let post = |path| client.call(Method::POST, path, "split").send_json(Some(body.clone()));
     if args.dry_run {
-        let plan = post("/-/split/plan")?;
-        print_notes(&plan);
-        if plan["shared_keys"] != json!([]) && !args.duplicate_keys {
+        let plan: SplitPlan = post("/-/split/plan")?.parse()?;
+        print_notes(&plan.notes, plan.warning.as_deref());
+        if !plan.shared_keys.is_empty() && !args.duplicate_keys {
             say("the shared keys stop the split: replace them, or use --duplicate-keys");
         }
-        let names = ["objects", "bytes", "streams", "shared_keys", "forks"];
-        return screen.record(&names.map(|name| (name, plan[name].clone())), args.common.json);
+        let fields = [
+            ("objects", plan.objects.into()),
+            ("bytes", plan.bytes.into()),
+            ("streams", plan.streams.into()),
+            ("shared_keys", plan.shared_keys.into()),
+            ("forks", plan.forks.into()),
+        ];
+        return screen.record(&fields, args.common.json);
     }
-    let before = client.call(Method::GET, PATH, "split").send()?.json()?;
+    let is_own = |status: &SplitStatus| status.target.as_ref() == Some(&target);
+    let before = client.call(Method::GET, PATH, "split").send()?.parse()?;
     // These phases of an earlier split end by themselves.
-    watch(&client, before, |it| {
-        it["phase"] == "cancel" || (is_decided(it) && it["target"] != target.as_str())
+    watch(&client, before, |it| match it.phase {
+        Some(SplitPhase::Cancel) => true,
+        Some(SplitPhase::Audit | SplitPhase::Drop) => !is_own(it),
+        _ => false,
     })?;
-    let begun = post(PATH)?;
-    print_notes(&begun);
-    let source = begun["store"].clone();
-    let end = watch(&client, begun, |it| it["target"] == target.as_str())?;
-    // A node that has passed the requests on to the source belongs to the target by now.
-    if end["store"] != target.as_str() && !has_moved_to(&end, &target) {
+    let begun: SplitStatus = post(PATH)?.parse()?;
+    print_notes(&begun.notes, begun.warning.as_deref());
+    let source = begun.store.clone();
+    if !has_moved_to(&watch(&client, begun, is_own)?, &target) {
         return Err(Failure::new(Exit::Conflict, "the split was cancelled"));
     }
     say(format_args!(
         "hint: back up {target} to a directory of its own now, and continue the backups of {} in a \
          new directory",
-        cell(&source)
+        printable(source.as_deref().unwrap_or("-"))
     ));
-    let fields = [("source", source), ("target", json!(target)), ("buckets", json!(args.bucket))];
+    let fields =
+        [("source", json!(source)), ("target", json!(target)), ("buckets", json!(args.bucket))];
     screen.record(&fields, args.common.json)
 }
 
-fn print_notes(response: &Value) {
-    for note in response["notes"].as_array().into_iter().flatten() {
-        say(format_args!("note: {}", cell(note)));
+fn print_notes(notes: &[String], warning: Option<&str>) {
+    for note in notes {
+        say(format_args!("note: {}", printable(note)));
     }
-    if let Some(warning) = response.get("warning") {
-        say(format_args!("warning: {}", cell(warning)));
+    if let Some(warning) = warning {
+        say(format_args!("warning: {}", printable(warning)));
     }
 }
 
 /// Returns false if no split is open.
 fn cancel(client: &Client, target: &str) -> Result<bool, Failure> {
-    let status = client.call(Method::GET, PATH, "cancel the split").send()?.json()?;
+    let status = client.call(Method::GET, PATH, "cancel the split").send()?.parse()?;
     // A fence ends within seconds. Only if it is lifted can the split still be cancelled.
-    let status = watch(client, status, |it| it["phase"] == "fence")?;
-    if status["target"] == target {
-        let status = client.call(Method::DELETE, PATH, "cancel the split").send()?.json()?;
-        let end = watch(client, status, |it| it["phase"] == "cancel")?;
-        if !end["error"].is_null() {
+    let status = watch(client, status, |it| it.phase == Some(SplitPhase::Fence))?;
+    if status.target.as_deref() == Some(target) {
+        let status = client.call(Method::DELETE, PATH, "cancel the split").send()?.parse()?;
+        let end = watch(client, status, |it| it.phase == Some(SplitPhase::Cancel))?;
+        if let Some(error) = end.error {
             return Err(Failure::new(Exit::Unavailable, "cannot delete the copies of the split")
-                .causes([cell(&end["error"])])
+                .causes([printable(&error)])
                 .hint(format!("the split is cancelled: stop the new nodes, and delete {target}")));
         }
         Ok(true)
-    } else if has_moved_to(&status, target) || status["store"] == target {
+    } else if has_moved_to(&status, target) {
         let what = format!("cannot cancel the split: the buckets have moved to {target}");
         Err(Failure::new(Exit::Conflict, what))
-    } else if let Some(other) = status["target"].as_str() {
+    } else if let Some(other) = status.target {
         let what = format!("cannot cancel the split: the open one is to {other}, not to {target}");
         Err(Failure::new(Exit::Conflict, what))
     } else {
@@ -161,56 +169,60 @@ fn cancel(client: &Client, target: &str) -> Result<bool, Failure> {
     }
 }
 
-fn is_decided(status: &Value) -> bool {
-    status["phase"] == "audit" || status["phase"] == "drop"
-}
-
-fn has_moved_to(status: &Value, target: &str) -> bool {
-    status["moved"].as_array().into_iter().flatten().any(|it| it["store"] == target)
+/// A node that has passed the requests on to the source can belong to the target by now.
+fn has_moved_to(status: &SplitStatus, target: &str) -> bool {
+    status.store.as_deref() == Some(target) || status.moved.iter().any(|it| it.store == target)
 }
 
 /// Prints the progress while the status `goes_on`. Returns the first other status.
 fn watch(
     client: &Client,
-    mut status: Value,
-    goes_on: impl Fn(&Value) -> bool,
-) -> Result<Value, Failure> {
-    let (mut phase, mut printed, mut printed_at) = (Value::Null, String::new(), Instant::now());
+    mut status: SplitStatus,
+    goes_on: impl Fn(&SplitStatus) -> bool,
+) -> Result<SplitStatus, Failure> {
+    let (mut phase, mut printed, mut printed_at) = (None, String::new(), Instant::now());
     let (mut pause, mut succeeded_at) = (POLL_INTERVALS[0], Instant::now());
     while goes_on(&status) {
-        let (line, is_new) = (describe(&status), phase != status["phase"]);
+        let (line, is_new) = (describe(&status), phase != status.phase);
         if is_new || (line != printed && printed_at.elapsed() >= REPORT_INTERVAL) {
             say(&line);
-            (phase, printed, printed_at) = (status["phase"].clone(), line, Instant::now());
+            (phase, printed, printed_at) = (status.phase, line, Instant::now());
         }
-        if status["error"].is_null() {
-            succeeded_at = Instant::now();
-        } else if succeeded_at.elapsed() >= FAILURE_TIME_MAX {
-            let or_cancel = if status["phase"] == "copy" { ", or use --cancel" } else { "" };
-            return Err(Failure::new(Exit::Unavailable, "the split makes no progress")
-                .causes([cell(&status["error"])])
-                .hint(format!("the server keeps trying: repeat the command to wait{or_cancel}")));
+        match &status.error {
+            None => succeeded_at = Instant::now(),
+            Some(error) if succeeded_at.elapsed() >= FAILURE_TIME_MAX => {
+                let is_copying = status.phase == Some(SplitPhase::Copy);
+                let or_cancel = if is_copying { ", or use --cancel" } else { "" };
+                let hint =
+                    format!("the server keeps trying: repeat the command to wait{or_cancel}");
+                let failure = Failure::new(Exit::Unavailable, "the split makes no progress");
+                return Err(failure.causes([printable(error)]).hint(hint));
+            }
+            Some(_) => {}
         }
         pause = if is_new { POLL_INTERVALS[0] } else { POLL_INTERVALS[1].min(pause * 2) };
         thread::sleep(pause);
-        let get = || client.call(Method::GET, PATH, "split").send()?.json();
+        let get = || client.call(Method::GET, PATH, "split").send()?.parse();
         status = retry::while_unavailable(Some(RETRIES_MAX), get)?;
     }
     Ok(status)
 }
 
-fn describe(status: &Value) -> String {
-    let (done, total, target) = (&status["done"], &status["total"], cell(&status["target"]));
-    let line = match status["phase"].as_str() {
-        Some("copy") if total == 0 => "copy".to_owned(),
-        Some("copy") => format!("copy: {done} of {total} objects"),
-        Some("fence") => "fence: the clients of the buckets wait".to_owned(),
-        Some("audit") => format!("audit: waiting until a node of {target} has checked its objects"),
-        Some("drop") => format!("drop: {done} of {total} streams"),
+fn describe(status: &SplitStatus) -> String {
+    let SplitStatus { done, total, .. } = *status;
+    let target = printable(status.target.as_deref().unwrap_or("-"));
+    let line = match status.phase {
+        Some(SplitPhase::Copy) if total == 0 => "copy".to_owned(),
+        Some(SplitPhase::Copy) => format!("copy: {done} of {total} objects"),
+        Some(SplitPhase::Fence) => "fence: the clients of the buckets wait".to_owned(),
+        Some(SplitPhase::Audit) => {
+            format!("audit: waiting until a node of {target} has checked its objects")
+        }
+        Some(SplitPhase::Drop) => format!("drop: {done} of {total} streams"),
         _ => format!("cancel: deleting the copies in {target}"),
     };
-    match &status["error"] {
-        Value::Null => line,
-        error => format!("{line}; trying again: {}", cell(error)),
+    match &status.error {
+        None => line,
+        Some(error) => format!("{line}; trying again: {}", printable(error)),
     }
 }

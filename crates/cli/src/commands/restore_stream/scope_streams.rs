@@ -1,6 +1,7 @@
 //! Recognises the scope streams of the target server. With its content from a backup, such a stream
 //! would readmit members who were removed since.
 
+use headwater_contract::member;
 use headwater_core::access::{ScopeList, ScopeStreamTemplate};
 use headwater_core::ids::StreamName;
 use headwater_offline_commands::{Archive, StreamMetadata};
@@ -25,7 +26,7 @@ impl<'a> ScopeStreams<'a> {
             me => me.unwrap_or_default(),
         };
         let parse = |text: &Value| ScopeStreamTemplate::parse(text.as_str()?).ok();
-        let templates = me["scope_streams"].as_array();
+        let templates = me[member!(Me.scope_streams)].as_array();
         Ok(Self { client, templates: templates.and_then(|all| all.iter().map(parse).collect()) })
     }
 

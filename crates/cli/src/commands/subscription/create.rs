@@ -1,6 +1,9 @@
 //! `headwater subscription create`.
 
 use clap::ArgGroup;
+use headwater_contract::{
+    NewSubscription, SubscriptionSettings, SubscriptionType, WebhookDestination,
+};
 use http::{Method, StatusCode};
 use serde_json::json;
 
@@ -57,18 +60,17 @@ Examples:
   headwater subscription create /v1/stream/mail --pattern 'orders/**' --wake-stream wakes/mail";
 
 pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
-    let mut body = json!({
-        "type": if args.webhook.is_some() { "webhook" } else { "pull-wake" },
-        "pattern": args.pattern,
-        "streams": args.stream,
-        "webhook": args.webhook.as_ref().map(|url| json!({ "url": url })),
-        "wake_stream": args.wake_stream,
-        "description": args.description,
-    });
-    // The default in the result would contradict a null, and cause a warning.
-    if let Some(lease) = args.lease {
-        body["lease_ttl_ms"] = json!(lease.0.as_millis());
-    }
+    let r#type =
+        if args.webhook.is_some() { SubscriptionType::Webhook } else { SubscriptionType::PullWake };
+    let settings = SubscriptionSettings {
+        pattern: args.pattern.clone(),
+        streams: Some(args.stream.clone()),
+        webhook: args.webhook.clone().map(|url| WebhookDestination { url }),
+        wake_stream: args.wake_stream.clone(),
+        lease_ttl_ms: args.lease.map(DurationArg::millis),
+        description: args.description.clone(),
+    };
+    let body = json!(NewSubscription { r#type, settings });
     let mut response = args.target.send(Method::PUT, "", Some(body), "create")?;
     if response.status() == StatusCode::CREATED {
         say(format_args!("created {}", args.target));

@@ -1,11 +1,12 @@
 //! `headwater subscription seek`.
 
 use clap::ArgGroup;
+use headwater_contract::{Cursor, LinkedStream, Seek};
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::target::Target;
-use crate::client::retry;
+use crate::client::{retry, typed};
 use crate::confirm;
 use crate::failure::{Failure, Outcome};
 use crate::output::screen::{Screen, say};
@@ -55,12 +56,13 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
     let which = if args.all { "all streams".to_owned() } else { args.stream.join(", ") };
     confirm::ask(&format!("move {target} to {offset} on {which}?"), args.yes)?;
     let streams = if args.all { existing_streams(target)? } else { args.stream.clone() };
-    let cursors: Vec<Value> =
-        streams.iter().map(|stream| json!({ "stream": stream, "offset": offset })).collect();
-    let longest = cursors.iter().map(|cursor| cursor.to_string().len() + 1).max().unwrap_or(1);
+    let cursor = |stream| Cursor { stream, offset: offset.clone(), incarnation: None };
+    let cursors: Vec<_> = streams.into_iter().map(cursor).collect();
+    let longest =
+        cursors.iter().map(|cursor| json!(cursor).to_string().len() + 1).max().unwrap_or(1);
     let mut moved = 0;
     for part in cursors.chunks((CURSORS_BYTES_MAX / longest).clamp(1, CURSORS_MAX)) {
-        let body = || Some(json!({ "cursors": part }));
+        let body = || Some(json!(Seek { cursors: part.to_vec() }));
         let send = || target.send(Method::POST, "/seek", body(), "move the cursors of");
         retry::while_rate_limited(send).map_err(|failure| {
             say(format_args!("{moved} of {} cursors were moved", cursors.len()));
@@ -74,9 +76,10 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
 fn existing_streams(target: &Target) -> Result<Vec<String>, Failure> {
     let mut streams = Vec::new();
     target.each_page_of_links(|links| {
-        let exists = |link: &&Value| link["incarnation"].is_string();
-        let names = links.iter().filter(exists).filter_map(|link| link["path"].as_str());
-        streams.extend(names.map(str::to_owned));
+        for link in links {
+            let LinkedStream { path, incarnation, .. } = typed::parse(link)?;
+            streams.extend(incarnation.is_some().then_some(path));
+        }
         Ok(())
     })?;
     Ok(streams)

@@ -1,14 +1,15 @@
 //! `headwater subscription ls` and `show`.
 
+use headwater_contract::{DiscardedRange, LinkedStream, SubscriptionQuotas, member};
 use http::Method;
 use serde_json::Value;
 
 use super::target::Target;
-use crate::client::Client;
 use crate::client::selection::Namespace;
 use crate::client::server_args::TableArgs;
+use crate::client::{Client, typed};
 use crate::failure::Outcome;
-use crate::output::screen::{Field, Screen, cell, say};
+use crate::output::screen::{Field, Screen, printable, say};
 use crate::output::table::{Column, Kind, Table};
 
 /// List the subscriptions of a bucket.
@@ -44,24 +45,24 @@ pub(crate) struct Show {
 }
 
 const SUBSCRIPTIONS: &[Column] = &[
-    Column::new("subscription_id", Kind::Text),
-    Column::new("type", Kind::Text),
-    Column::new("status", Kind::Text),
-    Column::new("pending_streams", Kind::Number),
-    Column::new("pattern", Kind::Text).optional(1),
-    Column::new("holder", Kind::Text).optional(2),
-    Column::new("last_error", Kind::Text).optional(3),
-    Column::new("paused", Kind::JsonOnly),
+    Column::new(member!(SubscriptionEntry.subscription_id), Kind::Text),
+    Column::new(member!(SubscriptionEntry.r#type), Kind::Text),
+    Column::new(member!(SubscriptionEntry.status), Kind::Text),
+    Column::new(member!(SubscriptionEntry.pending_streams), Kind::Number),
+    Column::new(member!(SubscriptionEntry.pattern), Kind::Text).optional(1),
+    Column::new(member!(SubscriptionEntry.holder), Kind::Text).optional(2),
+    Column::new(member!(SubscriptionEntry.last_error), Kind::Text).optional(3),
+    Column::new(member!(SubscriptionEntry.paused), Kind::JsonOnly),
 ];
 
 const LINKS: &[Column] = &[
-    Column::new("path", Kind::Text),
-    Column::new("link_type", Kind::Text).optional(2),
-    Column::new("acked_offset", Kind::Number),
-    Column::new("tail_offset", Kind::Number),
-    Column::new("has_pending", Kind::Text).optional(1),
-    Column::new("discarded", Kind::JsonOnly),
-    Column::new("incarnation", Kind::JsonOnly),
+    Column::new(member!(LinkedStream.path), Kind::Text),
+    Column::new(member!(LinkedStream.link_type), Kind::Text).optional(2),
+    Column::new(member!(LinkedStream.acked_offset), Kind::Number),
+    Column::new(member!(LinkedStream.tail_offset), Kind::Number),
+    Column::new(member!(LinkedStream.has_pending), Kind::Text).optional(1),
+    Column::new(member!(LinkedStream.discarded), Kind::JsonOnly),
+    Column::new(member!(LinkedStream.incarnation), Kind::JsonOnly),
 ];
 
 fn with_optional_slash(text: &str) -> Result<Namespace, &'static str> {
@@ -72,10 +73,14 @@ pub(super) fn list(args: &List, screen: Screen) -> Outcome {
     let client = Client::new(&args.common.server)?;
     let mut table = Table::new(SUBSCRIPTIONS, screen, args.common.json);
     let listing = args.namespace.subscriptions(&client).query_if("prefix", args.prefix.as_deref());
-    let limits = &listing.each_page("subscriptions", |entries| table.print(entries))?["limits"];
-    if limits.is_object() {
-        let usage = |name| format!("{} of {} {name}", limits[name]["used"], limits[name]["max"]);
-        say(format_args!("in use: {}, {}", usage("subscriptions"), usage("links")));
+    let member = member!(SubscriptionListing.subscriptions);
+    let last = listing.each_page(member, |entries| table.print(entries))?;
+    if let Some(SubscriptionQuotas { subscriptions, links }) =
+        typed::parse(&last[member!(SubscriptionListing.limits)])?
+    {
+        let [subscriptions, links] =
+            [subscriptions, links].map(|it| format!("{} of {}", it.used, Value::from(it.max)));
+        say(format_args!("in use: {subscriptions} subscriptions, {links} links"));
     }
     Ok(())
 }
@@ -95,34 +100,35 @@ pub(super) fn show(Show { streams, json, target }: &Show, screen: Screen) -> Out
 
 /// Prints a note on stderr if retention has passed the cursor of `link`.
 pub(super) fn report_discarded(link: &Value) {
-    let range = &link["discarded"];
-    if range.is_object() {
-        let [path, from, to] =
-            [&link["path"], &range["from_offset"], &range["to_offset"]].map(cell);
+    if let Ok(LinkedStream { path, discarded: Some(range), .. }) = typed::parse(link) {
+        let DiscardedRange { from_offset, to_offset } = range;
+        let [path, from, to] = [path, from_offset, to_offset].map(|text| printable(&text));
         say(format_args!("{path}: unacknowledged messages from {from} to {to} were discarded"));
     }
 }
 
 pub(super) fn fields(subscription: &Value) -> [Field; 18] {
     let field = |name| (name, subscription[name].clone());
+    let webhook = &subscription[member!(SubscriptionEntry.webhook)];
+    let signing = &webhook[member!(Webhook.signing)];
     [
-        field("subscription_id"),
-        field("type"),
-        field("pattern"),
-        ("webhook_url", subscription["webhook"]["url"].clone()),
-        ("jwks_url", subscription["webhook"]["signing"]["jwks_url"].clone()),
-        field("wake_stream"),
-        field("lease_ttl_ms"),
-        field("description"),
-        field("created_at"),
-        field("status"),
-        field("pending_streams"),
-        field("generation"),
-        field("holder"),
-        field("next_attempt_at"),
-        field("last_error"),
-        field("paused"),
-        field("pending_since"),
-        field("last_response"),
+        field(member!(SubscriptionEntry.subscription_id)),
+        field(member!(SubscriptionEntry.r#type)),
+        field(member!(SubscriptionEntry.pattern)),
+        ("webhook_url", webhook[member!(Webhook.url)].clone()),
+        ("jwks_url", signing[member!(WebhookSigning.jwks_url)].clone()),
+        field(member!(SubscriptionEntry.wake_stream)),
+        field(member!(SubscriptionEntry.lease_ttl_ms)),
+        field(member!(SubscriptionEntry.description)),
+        field(member!(SubscriptionEntry.created_at)),
+        field(member!(SubscriptionEntry.status)),
+        field(member!(SubscriptionEntry.pending_streams)),
+        field(member!(SubscriptionEntry.generation)),
+        field(member!(SubscriptionEntry.holder)),
+        field(member!(SubscriptionEntry.next_attempt_at)),
+        field(member!(SubscriptionEntry.last_error)),
+        field(member!(SubscriptionEntry.paused)),
+        field(member!(SubscriptionEntry.pending_since)),
+        field(member!(SubscriptionEntry.last_response)),
     ]
 }

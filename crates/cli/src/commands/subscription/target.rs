@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use derive_more::Display;
 use headwater_client::escape;
+use headwater_contract::member;
 use http::Method;
 use serde_json::Value;
 
@@ -53,7 +54,9 @@ impl Target {
     pub(super) fn each_page_of_links(&self, each: impl FnMut(&[Value]) -> Outcome) -> Outcome {
         let client = Client::new(&self.server)?;
         let call = client.call(Method::GET, &self.path(), format!("list the streams of {self}"));
-        call.about(self.address.namespace.subject()).each_page("streams", each).map(drop)
+        call.about(self.address.namespace.subject())
+            .each_page(member!(Subscription.streams), each)
+            .map(drop)
     }
 }
 

@@ -1,8 +1,9 @@
 //! `headwater subscription update`, `pause`, `resume` and `retry`.
 
 use clap::ArgGroup;
+use headwater_contract::{SubscriptionSettings, SubscriptionUpdate, WebhookDestination};
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::show;
 use super::target::Target;
@@ -47,18 +48,18 @@ Example:
   headwater subscription update demo/index --webhook https://new.example.com/hook";
 
 pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
-    let members = [
-        ("webhook", args.webhook.as_ref().map(|url| json!({ "url": url }))),
-        ("lease_ttl_ms", args.lease.map(|lease| json!(lease.0.as_millis()))),
-        ("description", args.description.as_deref().map(Value::from)),
-    ];
-    let body = members.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
-    args.patch.send(body, "update", screen)
+    let settings = SubscriptionSettings {
+        webhook: args.webhook.clone().map(|url| WebhookDestination { url }),
+        lease_ttl_ms: args.lease.map(DurationArg::millis),
+        description: args.description.clone(),
+        ..SubscriptionSettings::default()
+    };
+    args.patch.send(&SubscriptionUpdate { settings, ..Default::default() }, "update", screen)
 }
 
 impl Patch {
-    pub(super) fn send(&self, body: Value, verb: &str, screen: Screen) -> Outcome {
-        let mut response = self.target.send(Method::PATCH, "", Some(body), verb)?;
+    pub(super) fn send(&self, update: &SubscriptionUpdate, verb: &str, screen: Screen) -> Outcome {
+        let mut response = self.target.send(Method::PATCH, "", Some(json!(update)), verb)?;
         screen.record(&show::fields(&response.json()?), self.json)
     }
 }

@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::io::{self, BufReader, Read};
 
+use headwater_contract::{self as contract, AckResult, Cursor, LinkedStream, Release, member};
 use http::Method;
 use serde::Deserialize;
 use serde_json::json;
@@ -13,7 +14,7 @@ use serde_json::json;
 use super::show::report_discarded;
 use super::target::Target;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::screen::{Screen, cell, print, say};
+use crate::output::screen::{Screen, print, printable, say};
 
 /// Claim the pending streams of a pull-wake subscription.
 ///
@@ -84,20 +85,13 @@ struct Wake {
     token: String,
     /// Only webhooks have it.
     callback_url: Option<String>,
-    streams: Vec<Link>,
-}
-
-#[derive(Deserialize)]
-struct Link {
-    path: String,
-    tail_offset: String,
-    has_pending: bool,
+    streams: Vec<LinkedStream>,
 }
 
 pub(super) fn claim(args: &Claim, screen: Screen) -> Outcome {
-    let body = json!({ "worker": args.worker });
+    let body = json!(contract::Claim { worker: args.worker.clone() });
     let wake = args.target.send(Method::POST, "/claim", Some(body), "claim")?.json()?;
-    wake["streams"].as_array().into_iter().flatten().for_each(report_discarded);
+    wake[member!(Lease.streams)].as_array().into_iter().flatten().for_each(report_discarded);
     if screen.stdout_is_terminal() && !args.json {
         return print(format!("{wake:#}\n").as_bytes());
     }
@@ -109,25 +103,29 @@ pub(super) fn ack(mut args: Ack, screen: Screen) -> Outcome {
     let mut offsets = args.offset;
     if offsets.is_empty() && !args.extend {
         let pending = wake.streams.into_iter().filter(|link| link.has_pending);
-        offsets.extend(pending.map(|link| Cursor { stream: link.path, offset: link.tail_offset }));
+        offsets.extend(pending.map(|link| Cursor {
+            stream: link.path,
+            offset: link.tail_offset,
+            incarnation: None,
+        }));
     }
-    let body = json!({
-        "wake_id": wake.id,
-        "generation": wake.generation,
-        "acks": offsets,
-        "done": !args.extend,
+    let count = offsets.len();
+    let body = json!(contract::Ack {
+        wake_id: wake.id,
+        generation: wake.generation,
+        acks: Some(offsets),
+        done: Some(!args.extend),
     });
     let resource = if wake.callback_url.is_some() { "/callback" } else { "/ack" };
     let mut response =
         target.send(Method::POST, resource, Some(body), "acknowledge the wake of")?;
-    let result = response.json()?;
-    let skipped = result["skipped"].as_array().cloned().unwrap_or_default();
+    let AckResult { next_wake, skipped, .. } = response.parse()?;
     for stream in &skipped {
-        say(format_args!("skipped {}: it was deleted, replaced or unlinked", cell(stream)));
+        say(format_args!("skipped {}: it was deleted, replaced or unlinked", printable(stream)));
     }
     let fields = [
-        ("acks", offsets.len().saturating_sub(skipped.len()).into()),
-        ("next_wake", result["next_wake"].clone()),
+        ("acks", count.saturating_sub(skipped.len()).into()),
+        ("next_wake", next_wake.into()),
         ("skipped", skipped.into()),
     ];
     screen.record(&fields, args.json)
@@ -135,7 +133,7 @@ pub(super) fn ack(mut args: Ack, screen: Screen) -> Outcome {
 
 pub(super) fn release(mut args: Saved) -> Outcome {
     let (wake, target) = (args.load()?, &args.target);
-    let body = json!({ "wake_id": wake.id, "generation": wake.generation });
+    let body = json!(Release { wake_id: wake.id, generation: wake.generation });
     target.send(Method::POST, "/release", Some(body), "release")?;
     say(format_args!("released {target}"));
     Ok(())
@@ -159,13 +157,7 @@ fn read(file: &str) -> io::Result<Wake> {
     Ok(serde_json::from_reader(BufReader::new(input.take(WAKE_BYTES_MAX)))?)
 }
 
-#[derive(Debug, Clone, serde::Serialize)]
-struct Cursor {
-    stream: String,
-    offset: String,
-}
-
 fn stream_and_offset(text: &str) -> Result<Cursor, &'static str> {
     let (stream, offset) = text.rsplit_once('=').ok_or("expected NAME=OFFSET")?;
-    Ok(Cursor { stream: stream.to_owned(), offset: offset.to_owned() })
+    Ok(Cursor { stream: stream.to_owned(), offset: offset.to_owned(), incarnation: None })
 }

@@ -1,6 +1,7 @@
 //! `POST {stream}/append-batch` (`protocol.md` §19): many small appends in one request, each of
 //! them decided separately.
 
+use headwater_contract::FrameResult;
 use headwater_core::command::AppendReceipt;
 use headwater_core::ids::{Offset, RecordRange};
 use headwater_core::refusal::Refusal;
@@ -9,7 +10,6 @@ use headwater_core::wire::batch::{BatchFields, frames};
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_engine::{Effect, EngineError, typed_receipt};
 use http::{HeaderValue, StatusCode};
-use serde::{Serialize, Serializer};
 use tokio::time::Instant;
 
 use super::append::read_body;
@@ -123,82 +123,40 @@ fn reply(outcomes: Vec<Decided>, asked: usize, tail: Offset, fields: Fields<'_>)
             .insert(h::PREFERENCE_APPLIED, HeaderValue::from_static("return=minimal"));
         return reply;
     }
-    let mut reports: Vec<Report> =
-        outcomes.into_iter().map(|outcome| Report::of(outcome, tail)).collect();
-    reports.resize_with(asked, || Report::no_room(tail));
-    respond::json(StatusCode::OK, &reports)
+    let mut results: Vec<_> = outcomes.into_iter().map(|outcome| result(outcome, tail)).collect();
+    let no_room = "The disk has no space for this frame. Earlier frames are appended.";
+    results.resize_with(asked, || refused(507, "DISK_FULL", no_room.to_owned(), tail));
+    respond::json_in_order(StatusCode::OK, &results)
 }
 
-/// The result of one frame.
-#[derive(Serialize)]
-struct Report {
-    status: u16,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    code: Option<&'static str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    error: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    limit_name: Option<&'static str>,
-    #[serde(serialize_with = "as_text")]
-    stream_next_offset: Offset,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stream_record_start: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    stream_record_next: Option<u64>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    stream_closed: bool,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives references")]
-fn as_text<S: Serializer>(offset: &Offset, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(offset)
-}
-
-impl Report {
-    /// The result of a frame. `tail` is the tail of the stream after the whole batch.
-    fn of(outcome: Decided, tail: Offset) -> Self {
-        match outcome {
-            Ok(receipt) => Self {
+/// The result of a frame. `tail` is the tail of the stream after the whole batch.
+fn result(outcome: Decided, tail: Offset) -> FrameResult {
+    let refusal = match outcome {
+        Ok(receipt) => {
+            return FrameResult {
                 status: 204,
-                code: None,
-                error: None,
-                limit_name: None,
-                stream_next_offset: receipt.next_offset,
+                stream_next_offset: receipt.next_offset.to_string(),
                 stream_record_start: receipt.records.map(|RecordRange { start, .. }| start.0),
                 stream_record_next: receipt.records.map(|RecordRange { next, .. }| next.0),
-                stream_closed: false,
-            },
-
-            Err(refusal) => {
-                let code = refusal.code();
-                let error = refusal.to_string();
-                let report = Self::refused(code.status.as_u16(), code.code, error, tail);
-                match refusal {
-                    Refusal::StreamClosed { tail } => {
-                        Self { stream_next_offset: tail, stream_closed: true, ..report }
-                    }
-                    _ => Self { limit_name: limit_name(&refusal), ..report },
-                }
-            }
+                ..FrameResult::default()
+            };
         }
+        Err(refusal) => refusal,
+    };
+    let code = refusal.code();
+    let at = |tail| refused(code.status.as_u16(), code.code, refusal.to_string(), tail);
+    match refusal {
+        Refusal::StreamClosed { tail } => FrameResult { stream_closed: true, ..at(tail) },
+        _ => FrameResult { limit_name: limit_name(&refusal).map(str::to_owned), ..at(tail) },
     }
+}
 
-    /// The disk has no space for the frame.
-    fn no_room(tail: Offset) -> Self {
-        let error = "The disk has no space for this frame. Earlier frames are appended.";
-        Self::refused(507, "DISK_FULL", error.to_owned(), tail)
-    }
-
-    fn refused(status: u16, code: &'static str, error: String, tail: Offset) -> Self {
-        Self {
-            status,
-            code: Some(code),
-            error: Some(error),
-            limit_name: None,
-            stream_next_offset: tail,
-            stream_record_start: None,
-            stream_record_next: None,
-            stream_closed: false,
-        }
+fn refused(status: u16, code: &str, error: String, tail: Offset) -> FrameResult {
+    FrameResult {
+        status,
+        code: Some(code.to_owned()),
+        error: Some(error),
+        stream_next_offset: tail.to_string(),
+        ..FrameResult::default()
     }
 }

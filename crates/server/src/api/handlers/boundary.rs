@@ -1,9 +1,9 @@
 //! `GET {stream}/boundary`: where a read can begin near an offset (`protocol.md` §27).
 
+use headwater_contract as contract;
 use headwater_core::ids::Boundary;
 use headwater_core::wire::query;
 use http::request::Parts;
-use serde_json::json;
 
 use crate::http::{Failure, HandlerResult, StreamRef};
 use crate::node::OwnerHandle;
@@ -16,7 +16,7 @@ pub(crate) async fn get(owner: &OwnerHandle, head: &Parts, stream_ref: StreamRef
         let found = owner.floor(&stream, near).await.map(Some);
         if let Some(Boundary { offset, record }) = owner.unless_outdated(&stream, found).await? {
             let record = stream.is_json().then_some(record.0);
-            let found = json!({ "offset": offset.0, "record": record });
+            let found = contract::Boundary { offset: offset.0, record };
             return Ok(owner.handle.json_about(stream.id, &found));
         }
     }

@@ -1,5 +1,6 @@
 //! Buckets, and their listing (`protocol.md` §15).
 
+use headwater_contract::{Bucket, BucketListing, HeldStream, Page};
 use headwater_core::command::TypedCommand;
 use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::invalid::{Invalid, code};
@@ -11,7 +12,7 @@ use headwater_core::wire::query::{self, ListingQuery};
 use headwater_engine::{BucketMetadata, wait_for_disk};
 use http::request::Parts;
 use http::{StatusCode, header};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::api::App;
 use crate::config::Config;
@@ -58,11 +59,11 @@ async fn add_bytes(
     owner: &OwnerHandle,
     head: &Parts,
     buckets: &[BucketId],
-    entries: &mut [Value],
+    entries: &mut [Bucket],
 ) -> Result<(), Failure> {
     if query::wants_bytes(head.uri.query())? {
         let sizes = owner.engine.stored_bytes(buckets).wait().await??;
-        entries.iter_mut().zip(sizes).for_each(|(entry, bytes)| entry["bytes"] = bytes.into());
+        entries.iter_mut().zip(sizes).for_each(|(entry, bytes)| entry.bytes = Some(bytes));
     }
     Ok(())
 }
@@ -118,7 +119,7 @@ async fn not_empty(
     for (name, holding) in &found.soft_deleted {
         let holding: Vec<String> = holding.iter().filter_map(path).collect();
         if let Some(name) = path(name) {
-            held.push(json!({ "stream": name, "forks": holding }));
+            held.push(HeldStream { stream: name, forks: holding.clone() });
         }
         forks.extend(holding);
     }
@@ -132,7 +133,7 @@ async fn not_empty(
         }
     }
     problem.extra.push(("listed_streams", streams.into()));
-    problem.extra.push(("held_streams", held.into()));
+    problem.extra.push(("held_streams", json!(held)));
     Ok(Failure::Problem(problem, headers))
 }
 
@@ -152,36 +153,27 @@ pub(crate) async fn list_buckets(
     found.truncate(limit);
     let next_cursor = found.last().filter(|_| has_more).map(|(id, _)| id.as_str().to_owned());
     let steps = owner.clock_steps().await?;
-    let rows = found.iter().map(|(id, metadata)| {
-        let mut row = entry(id, metadata, &steps);
-        if metadata.subscriptions > 0 {
-            row["subscriptions"] = metadata.subscriptions.into();
-        }
-        row
+    let rows = found.iter().map(|(id, metadata)| Bucket {
+        subscriptions: Some(metadata.subscriptions).filter(|count| *count > 0),
+        ..entry(id, metadata, &steps)
     });
-    let mut buckets: Vec<Value> = rows.collect();
+    let mut buckets: Vec<_> = rows.collect();
     let ids: Vec<BucketId> = found.into_iter().map(|(id, _)| id).collect();
     add_bytes(owner, head, &ids, &mut buckets).await?;
-    let page = json!({
-        "prefix": query.prefix,
-        "bucket_count": buckets.len(),
-        "buckets": buckets,
-        "next_cursor": next_cursor,
-        "has_more": has_more,
-    });
-    Ok(encode::whole_listing(encoders, head, page.to_string()))
+    let (prefix, page) = (query.prefix, Page::new(next_cursor));
+    let listing = BucketListing { prefix, bucket_count: buckets.len(), buckets, page };
+    Ok(encode::whole_listing(encoders, head, json!(listing).to_string()))
 }
 
-fn entry(bucket: &BucketId, metadata: &BucketMetadata, steps: &[ClockStep]) -> Value {
-    let mut entry = json!({
-        "bucket_id": bucket.as_str(),
-        "streams": metadata.streams,
-        "created_at_ms": wall_at(steps, metadata.created_at).0,
-    });
-    if let Some(rule) = metadata.default_rule.non_empty() {
-        entry["retention_rule"] = rule.to_string().into();
+fn entry(bucket: &BucketId, metadata: &BucketMetadata, steps: &[ClockStep]) -> Bucket {
+    Bucket {
+        bucket_id: bucket.as_str().to_owned(),
+        streams: metadata.streams,
+        created_at_ms: wall_at(steps, metadata.created_at).0,
+        retention_rule: metadata.default_rule.non_empty().map(|rule| rule.to_string()),
+        subscriptions: None,
+        bytes: None,
     }
-    entry
 }
 
 /// The stream id `streams` is reserved for the listing.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
+use headwater_contract::{DeletedStream, Either};
 use headwater_core::access::Action;
 use headwater_core::ids::BucketId;
 use headwater_core::invalid::{Invalid, code};
@@ -19,7 +20,6 @@ use headwater_core::wire::sse::RETRY;
 use headwater_engine::{FeedItem, FeedScan, FeedWatch};
 use http::request::Parts;
 use http::{Method, StatusCode};
-use serde_json::json;
 use tokio::time::Instant;
 
 use super::long_poll;
@@ -33,7 +33,7 @@ use crate::http::access::admission::principal;
 use crate::http::response::encoders::Candidate;
 use crate::http::response::signals::ConnectionSignals;
 use crate::http::response::{PIECE_BYTES_MAX, encode};
-use crate::http::{Body, Budgets, Failure, HandlerResult, Reply, Telemetry};
+use crate::http::{Body, Budgets, Failure, HandlerResult, Reply, Telemetry, respond};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::usage::BucketReader;
 
@@ -166,13 +166,14 @@ impl Changes {
                 }
                 let entry = match item {
                     FeedItem::Live(it) => {
-                        metadata::entry(owner, principal, &it, "stream_id", &steps)
+                        Either::Left(metadata::entry(owner, principal, &it, &steps))
                     }
-                    FeedItem::Deleted(name) => {
-                        json!({ "stream_id": name.local(), "status": "Deleted" })
-                    }
+                    FeedItem::Deleted(name) => Either::Right(DeletedStream {
+                        status: "Deleted",
+                        stream_id: name.local().to_owned(),
+                    }),
                 };
-                self.text += &entry.to_string();
+                self.text += &respond::json_text(&entry);
             }
             if !self.scan.is_finished() {
                 tokio::task::yield_now().await;

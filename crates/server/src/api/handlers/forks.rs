@@ -1,11 +1,11 @@
 //! `GET {stream}/forks`: the forks of a stream (`protocol.md` §27).
 
+use headwater_contract::{Fork, ForkListing, Page};
 use headwater_core::ids::StreamId;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::query::ListingQuery;
 use headwater_engine::Relative;
 use http::request::Parts;
-use serde_json::json;
 
 use crate::api::App;
 use crate::http::{Failure, HandlerResult, StreamRef};
@@ -36,15 +36,11 @@ pub(crate) async fn list(
     let entry = |fork: &Relative| {
         let path = paths.get(fork.name.as_ref()?)?;
         let incarnation = owner.handle.incarnation(fork.id).to_string();
-        Some(json!({ "path": path, "incarnation": incarnation, "offset": fork.offset.0 }))
+        Some(Fork { path: path.clone(), incarnation, offset: fork.offset.0 })
     };
     let entries: Vec<_> = forks.iter().filter_map(entry).collect();
-    let page = json!({
-        "fork_count": entries.len(),
-        "forks": entries,
-        "next_cursor": forks.last().filter(|_| has_more).map(|it| format!("f-{:x}", it.id.0)),
-        "has_more": has_more,
-    });
+    let next = forks.last().filter(|_| has_more).map(|it| format!("f-{:x}", it.id.0));
+    let page = ForkListing { fork_count: entries.len(), forks: entries, page: Page::new(next) };
     Ok(owner.handle.json_about(stream, &page))
 }
 

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use headwater_contract::{self as contract, Readiness, Version};
 use headwater_core::wire::query::{self, ReadyRole};
 use headwater_engine::Preparedness;
 use headwater_storage::Kind;
@@ -25,9 +26,8 @@ pub(crate) struct Health {
 
 /// `GET /` and `GET /-/version`.
 pub(crate) fn version(config: &Config) -> Reply {
-    let version = env!("CARGO_PKG_VERSION");
-    let value = json!({ "name": "headwater", "version": version, "commit": config.commit });
-    respond::json(StatusCode::OK, &value)
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), config.commit);
+    respond::json(StatusCode::OK, &Version { name: "headwater", version, commit })
 }
 
 /// `GET /-/healthz`: 200 while the process can answer.
@@ -38,7 +38,7 @@ pub(crate) fn alive() -> Reply {
 
 /// Status and body of `/-/healthz`.
 pub(crate) fn alive_state() -> Health {
-    Health { status: StatusCode::OK, body: json!({ "status": "ok" }) }
+    Health { status: StatusCode::OK, body: json!(contract::Health { status: "ok" }) }
 }
 
 /// `GET /-/readyz`: 200 if the disk accepts new data and the server is not draining. 503 names the
@@ -55,6 +55,16 @@ pub(crate) async fn ready_state(
     query: Option<&str>,
     has_certificate: bool,
 ) -> Result<Health, Failure> {
+    let (status, body) = readiness(node, app, query, has_certificate).await?;
+    Ok(Health { status, body: json!(body) })
+}
+
+pub(super) async fn readiness(
+    node: &Node,
+    app: &App,
+    query: Option<&str>,
+    has_certificate: bool,
+) -> Result<(StatusCode, Readiness), Failure> {
     let wanted = query::ready_role(query)?;
     let (cluster, refusal) = match node {
         Node::Standby(cluster) => (Some(&**cluster), None),
@@ -89,22 +99,25 @@ pub(crate) async fn ready_state(
     let is_full = is_ready && occupancy.should_leave(cluster::now(), wanted);
     let status = if is_full { "connections_full" } else { status };
     let code = if is_ready && !is_full { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let recovered = cluster.is_none();
-    let mut body =
-        json!({ "status": status, "recovered": recovered, "disk": disk, "draining": draining });
-    if wanted != ReadyRole::Owner && app.config.store.durable_in.is_some() {
-        body["room"] = (is_ready && occupancy.has_room()).into();
-    }
     if let Some(cluster) = cluster {
         cluster.was_ready.fetch_or(is_ready, Ordering::Relaxed);
-        let role = cluster.role();
-        body["epoch"] = role.epoch().into();
-        body["prepared"] = (*cluster.preparedness.borrow() == Preparedness::Prepared).into();
-        if let Role::Standby { owner: Some(owner), .. } = role {
-            body["owner"] = owner.to_string().into();
-        }
     }
-    Ok(Health { status: code, body })
+    let role = cluster.map(Cluster::role);
+    let is_balanced = wanted != ReadyRole::Owner && app.config.store.durable_in.is_some();
+    let readiness = Readiness {
+        status,
+        recovered: cluster.is_none(),
+        disk,
+        draining,
+        epoch: role.as_ref().map(Role::epoch),
+        owner: match role {
+            Some(Role::Standby { owner, .. }) => owner.map(|owner| owner.to_string()),
+            _ => None,
+        },
+        prepared: cluster.map(|it| *it.preparedness.borrow() == Preparedness::Prepared),
+        room: is_balanced.then(|| is_ready && occupancy.has_room()),
+    };
+    Ok((code, readiness))
 }
 
 /// Status and body for a health check that is refused.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use headwater_contract::{self as contract, CreatedKey, KeyListing, Page};
 use headwater_core::access::{Key, KeyId, LABEL_BYTES_MAX, Scopes, is_over};
 use headwater_core::command::Command;
 use headwater_core::ids::WallTime;
@@ -13,7 +14,7 @@ use headwater_core::wire::query::ListingQuery;
 use headwater_engine::Outcome;
 use http::request::Parts;
 use http::{StatusCode, header};
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use crate::auth::Token;
 use crate::http::bodies::SizeLimit;
@@ -34,24 +35,20 @@ pub(crate) async fn list(owner: &OwnerHandle, head: &Parts) -> HandlerResult {
     let mut rest = keys.iter();
     let page: Vec<&Key> = rest.by_ref().take(limit).collect();
     let next = page.last().filter(|_| rest.next().is_some()).map(|key| key.id.to_string());
-    let page = json!({
-        "key_count": page.len(),
-        "keys": page.iter().map(|key| row(key, wall, &steps)).collect::<Vec<_>>(),
-        "has_more": next.is_some(),
-        "next_cursor": next,
-    });
-    Ok(respond::json(StatusCode::OK, &page))
+    let keys: Vec<_> = page.iter().map(|key| row(key, wall, &steps)).collect();
+    let listing = KeyListing { key_count: keys.len(), keys, page: Page::new(next) };
+    Ok(respond::json(StatusCode::OK, &listing))
 }
 
-fn row(key: &Key, wall: WallTime, steps: &[ClockStep]) -> Value {
-    json!({
-        "key_id": key.id.to_string(),
-        "label": key.label,
-        "scopes": key.scopes.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "created_at_ms": wall_at(steps, key.created_at).0,
-        "expires_at_ms": key.expires_at.map(|at| at.0),
-        "expired": is_over(key.expires_at, wall),
-    })
+fn row(key: &Key, wall: WallTime, steps: &[ClockStep]) -> contract::Key {
+    contract::Key {
+        key_id: key.id.to_string(),
+        label: key.label.clone(),
+        scopes: key.scopes.iter().map(ToString::to_string).collect(),
+        created_at_ms: wall_at(steps, key.created_at).0,
+        expires_at_ms: key.expires_at.map(|at| at.0),
+        expired: is_over(key.expires_at, wall),
+    }
 }
 
 /// `POST /-/keys`: `{"label", "scopes": [...], "expires_in_seconds", "token"}`. Only `scopes` is
@@ -83,13 +80,13 @@ pub(crate) async fn create(
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
             Outcome::Accepted(_) => {
-                let mut row = row(&key, now.wall, &owner.clock_steps().await?);
-                row["token"] = token.reveal().into();
                 let others = placement.other_clusters_of(&key.scopes);
-                if !others.is_empty() {
-                    row["other_clusters"] = json!(others);
-                }
-                let mut reply = respond::json(StatusCode::CREATED, &row);
+                let created = CreatedKey {
+                    key: row(&key, now.wall, &owner.clock_steps().await?),
+                    token: token.reveal().to_owned(),
+                    other_clusters: others.into_iter().map(str::to_owned).collect(),
+                };
+                let mut reply = respond::json(StatusCode::CREATED, &created);
                 // Relative to the path of the request.
                 let location = format!("keys/{}", key.id);
                 respond::insert(reply.headers_mut(), header::LOCATION, location);

@@ -1,9 +1,10 @@
 //! `/-/limits/{bucket}`: shows and changes the limits of a bucket (`protocol.md` §29).
 
+use headwater_contract::{self as contract, LimitValues};
 use headwater_core::command::Command;
 use headwater_core::ids::BucketId;
 use headwater_core::limits::{BucketLimits, Limit, LimitChanges};
-use headwater_core::wire::limits::{parse, to_json};
+use headwater_core::wire::limits::parse;
 use http::StatusCode;
 use http::request::Parts;
 
@@ -19,10 +20,23 @@ const BODY_MAX: SizeLimit = SizeLimit::fixed(4096);
 
 /// `GET`.
 pub(crate) async fn show(owner: &OwnerHandle, config: &Config, bucket: BucketId) -> HandlerResult {
-    let mut shown = to_json(&owner.engine.bucket_limits(&bucket).wait().await??);
-    shown["bucket_id"] = bucket.as_str().into();
-    shown["defaults"] = to_json(&defaults(&config.limits));
+    let shown = contract::Limits {
+        bucket_id: bucket.as_str().to_owned(),
+        defaults: values(&defaults(&config.limits)),
+        own: values(&owner.engine.bucket_limits(&bucket).wait().await??),
+    };
     Ok(respond::json(StatusCode::OK, &shown))
+}
+
+fn values(limits: &BucketLimits) -> LimitValues {
+    LimitValues {
+        max_streams: limits.get(Limit::Streams),
+        max_bytes: limits.get(Limit::Bytes),
+        max_request_rate: limits.get(Limit::RequestRate),
+        max_request_burst: limits.get(Limit::RequestBurst),
+        max_live_readers: limits.get(Limit::LiveReaders),
+        max_subscriptions: limits.get(Limit::Subscriptions),
+    }
 }
 
 /// `PUT`: limits that the body does not name get their defaults.

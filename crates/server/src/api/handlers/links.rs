@@ -2,13 +2,12 @@
 //! themselves. Nothing is stored, not even an audit record: each chat that is opened signs a link,
 //! and would wait for a commit.
 
+use headwater_contract::{NewSignedLink, SignedLink};
 use headwater_core::access::{Action, Subject};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::json::bounded;
 use headwater_core::wire::path::{self, Resource, Target};
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::json;
 
 use crate::api::Call;
 use crate::auth::Denied;
@@ -20,20 +19,12 @@ use crate::node::OwnerHandle;
 
 const BODY_MAX: SizeLimit = SizeLimit::fixed(8 * 1024);
 
-/// How long a link is valid by default, and at most: ten years.
+/// How long a link is valid by default.
 const SECONDS_DEFAULT: u64 = 900;
-const SECONDS_MAX: u64 = 315_360_000;
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct LinkRequest {
-    path: String,
-    expires_in_seconds: Option<u64>,
-}
 
 pub(crate) async fn sign(owner: &OwnerHandle, Call { app, head, body }: Call<'_>) -> HandlerResult {
     let taken = app.bodies.take(body, BODY_MAX).await?;
-    let request: LinkRequest = bounded::from_slice(&taken.bytes).map_err(|_malformed| {
+    let request: NewSignedLink = bounded::from_slice(&taken.bytes).map_err(|_malformed| {
         invalid("the body must be a JSON object with path, and may have expires_in_seconds")
     })?;
     let Ok(Target::Stream { surface, name, resource: Resource::Stream }) =
@@ -42,7 +33,7 @@ pub(crate) async fn sign(owner: &OwnerHandle, Call { app, head, body }: Call<'_>
         return Err(invalid("path must be the percent-encoded path of a stream, like /demo/a"));
     };
     let seconds = request.expires_in_seconds.unwrap_or(SECONDS_DEFAULT);
-    if !(1..=SECONDS_MAX).contains(&seconds) {
+    if !(1..=NewSignedLink::SECONDS_MAX).contains(&seconds) {
         return Err(invalid("expires_in_seconds must be 1 to 315360000"));
     }
     owner.engine.check_bucket(|| Some(name.bucket_str()))?;
@@ -63,8 +54,7 @@ pub(crate) async fn sign(owner: &OwnerHandle, Call { app, head, body }: Call<'_>
         url = format!("{url}?{PARAMETER}={signed}");
         (token, expires_at_ms) = (Some(signed), Some(ends_at.0));
     }
-    let link = json!({ "url": url, "token": token, "expires_at_ms": expires_at_ms });
-    Ok(respond::json(StatusCode::OK, &link))
+    Ok(respond::json(StatusCode::OK, &SignedLink { url, token, expires_at_ms }))
 }
 
 fn invalid(detail: &str) -> Failure {

@@ -3,17 +3,18 @@
 mod pager;
 
 use bytes::Bytes;
+use headwater_contract::{self as contract, StreamEntry, StreamListing};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::query::{self, ListingQuery, StreamListingQuery};
 use headwater_engine::Ranked;
 use http::request::Parts;
-use serde_json::{Value, json};
+use serde_json::value::RawValue;
 
 use self::pager::{Page, Pager};
 use crate::api::stream::metadata;
 use crate::http::access::admission::principal;
 use crate::http::response::encode;
-use crate::http::{Encoders, HandlerResult};
+use crate::http::{Encoders, HandlerResult, respond};
 use crate::node::OwnerHandle;
 
 /// The most bytes of attributes on a page. A page with more ends early.
@@ -45,39 +46,26 @@ pub(crate) async fn list(
     }
 
     let steps = owner.clock_steps().await?;
-    let name = metadata::name_member(&bucket);
-    let entries = streams.iter().map(|Ranked { stream, .. }| {
-        let entry = metadata::entry(owner, principal(head), stream, name, &steps);
-        if !options.with_attributes {
-            return entry.to_string();
-        }
-        let attributes = stream.attributes.as_deref().unwrap_or(b"{}");
-        with_member(&entry, "attrs", &String::from_utf8_lossy(attributes))
+    let entries = streams.iter().map(|Ranked { stream, .. }| StreamEntry {
+        attrs: options.with_attributes.then(|| raw(stream.attributes.as_deref())).flatten(),
+        ..metadata::entry(owner, principal(head), stream, &steps)
     });
-    let entries = format!("[{}]", entries.collect::<Vec<_>>().join(","));
-    let mut page = json!({
-        "prefix": query.prefix,
-        "stream_count": count,
-        "has_more": next.is_some(),
-        "next_cursor": next.map(|position| pager.cursor(position)),
-    });
-    if !bucket.is_base() {
-        page["bucket_id"] = bucket.as_str().into();
-    }
-    // These members show a client that the parameters were applied.
-    for name in ["contains", "attr"] {
-        if let Some(value) = query::first(head.uri.query(), name) {
-            page[name] = value.into();
-        }
-    }
-    Ok(encode::whole_listing(encoders, head, with_member(&page, "streams", &entries)))
+    // These show a client that the parameters were applied.
+    let [attr, contains] =
+        ["attr", "contains"].map(|name| query::first(head.uri.query(), name).map(String::from));
+    let listing = StreamListing {
+        attr,
+        bucket_id: (!bucket.is_base()).then(|| bucket.as_str().to_owned()),
+        contains,
+        page: contract::Page::new(next.map(|position| pager.cursor(position))),
+        prefix: query.prefix.clone(),
+        stream_count: count,
+        streams: entries.collect(),
+    };
+    Ok(encode::whole_listing(encoders, head, respond::json_text(&listing)))
 }
 
-/// A non-empty JSON object with one more member, whose value is encoded already. Attributes thus
-/// stay as they were sent, also numbers of any length.
-fn with_member(object: &Value, name: &str, json: &str) -> String {
-    let mut text = object.to_string();
-    text.pop();
-    text.extend([",\"", name, "\":", json, "}"]);
-    text
+/// The attributes of a stream as they are stored.
+fn raw(attributes: Option<&[u8]>) -> Option<Box<RawValue>> {
+    RawValue::from_string(String::from_utf8_lossy(attributes.unwrap_or(b"{}")).into_owned()).ok()
 }

@@ -1,9 +1,9 @@
 //! `GET /-/me`: what the credential of the request may do.
 
+use headwater_contract::Me;
 use headwater_core::access::Action;
 use http::StatusCode;
 use http::request::Parts;
-use serde_json::json;
 
 use crate::api::App;
 use crate::auth::Principal;
@@ -20,14 +20,14 @@ pub(crate) async fn get(owner: &OwnerHandle, app: &App, head: &Parts) -> Handler
     // Only `admin` can change a scope stream, and a template can name the bucket of somebody else.
     let auth = app.access.auth().filter(|_| scopes.iter().any(|it| it.includes(Action::Admin)));
     let templates = auth.iter().flat_map(|auth| auth.scope_stream_templates());
-    let me = json!({
-        "auth": principal.is_some(),
-        "credential": principal.map_or("anonymous", Principal::kind_name),
-        "key_id": key.as_ref().map(|key| key.id.to_string()),
-        "label": key.as_ref().map(|key| &key.label),
-        "expires_at_ms": principal.and_then(Principal::ends_at).map(|at| at.0),
-        "scopes": scopes.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "scope_streams": templates.map(ToString::to_string).collect::<Vec<_>>(),
-    });
+    let me = Me {
+        auth: principal.is_some(),
+        credential: principal.map_or("anonymous", Principal::kind_name).to_owned(),
+        key_id: key.as_ref().map(|key| key.id.to_string()),
+        label: key.map(|key| key.label),
+        expires_at_ms: principal.and_then(Principal::ends_at).map(|at| at.0),
+        scopes: scopes.iter().map(ToString::to_string).collect(),
+        scope_streams: templates.map(ToString::to_string).collect(),
+    };
     Ok(respond::json(StatusCode::OK, &me))
 }

@@ -1,9 +1,11 @@
 //! `GET /-/openapi.json`: describes the interface in `OpenAPI` 3.1. The document is generated from
-//! the table of routes at the first request.
+//! the table of routes and the types of their bodies, at the first request.
 
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use headwater_contract::Problem;
+use headwater_contract::schema::{BodyType, Schemas};
 use headwater_core::access::Action;
 use headwater_core::wire::headers::{self, Described};
 use headwater_core::wire::path::Surface;
@@ -14,11 +16,11 @@ use serde_json::{Map, Value, json};
 
 use super::subscription::keys::JWK_SET;
 use crate::api::route::docs::{JSON, OCTET_STREAM};
-use crate::api::route::schema::Schema;
-use crate::api::route::schemas::PROBLEM;
 use crate::api::route::{Route, RouteName};
 use crate::http::access::permission::Permission;
 use crate::http::{Body, Reply, respond};
+
+pub(crate) const PROBLEM: BodyType = BodyType::of::<Problem>();
 
 static DOCUMENT: OnceLock<Bytes> = OnceLock::new();
 
@@ -43,11 +45,15 @@ impl Serialize for BytesFirst<'_> {
 }
 
 /// The schemas with names, to which operations refer.
-type Components = Map<String, Value>;
+struct Components {
+    requests: Schemas,
+    responses: Schemas,
+}
 
 fn document(routes: &[&Route]) -> Value {
     let mut paths = Map::new();
-    let mut schemas = Components::new();
+    let mut schemas =
+        Components { requests: Schemas::of_requests(), responses: Schemas::of_responses() };
     for route in routes {
         for template in templates(route) {
             let item = paths.entry(template.path.clone()).or_insert_with(|| json!({}));
@@ -59,6 +65,9 @@ fn document(routes: &[&Route]) -> Value {
             }
         }
     }
+    let Components { requests, responses } = schemas;
+    let schemas: Map<_, _> =
+        [requests, responses].into_iter().flat_map(Schemas::into_components).collect();
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -182,15 +191,15 @@ pub(crate) fn undescribed<'a>(route: Option<&Route>, headers: &'a HeaderMap) -> 
 /// Longer responses are not compared with their schema, which would slow tests down.
 const COMPARED_BYTES_MAX: usize = 8 << 10;
 
-/// Fails if the JSON of a response differs from `schema`. Debug builds check each response.
-pub(crate) fn compare(schema: Option<&Schema>, reply: &Reply) -> Result<(), String> {
-    let (Some(schema), Body::Full(body)) = (schema, reply.body()) else { return Ok(()) };
+/// Fails if the JSON of a response is not of the `expected` type. Debug builds check each response.
+pub(crate) fn compare(expected: Option<BodyType>, reply: &Reply) -> Result<(), String> {
+    let (Some(expected), Body::Full(body)) = (expected, reply.body()) else { return Ok(()) };
     let media = reply.headers().get(header::CONTENT_TYPE).and_then(|it| it.to_str().ok());
     if body.len() > COMPARED_BYTES_MAX || !media.is_some_and(is_json) {
         return Ok(());
     }
     // A `Value` cannot hold each message of users, such as a number of any length.
-    serde_json::from_slice(body).map_or(Ok(()), |value| schema.check(&value))
+    serde_json::from_slice(body).map_or(Ok(()), |value| expected.check(&value))
 }
 
 /// Whether a media type is JSON, or one of the two that the server derives from it.
@@ -232,7 +241,7 @@ fn parameters(route: &Route, template: &Template) -> Vec<Value> {
     parameters
 }
 
-fn responses(route: &Route, schemas: &mut Components) -> Map<String, Value> {
+fn responses(route: &Route, schemas: &mut Schemas) -> Map<String, Value> {
     let mut responses = Map::new();
     for &(status, media) in route.docs.success {
         let reason = StatusCode::from_u16(status).ok().and_then(|it| it.canonical_reason());
@@ -248,7 +257,7 @@ fn responses(route: &Route, schemas: &mut Components) -> Map<String, Value> {
     let problem = json!({
         "description": "Refused or failed; `code` says why.",
         "headers": response_headers(None),
-        "content": content(problem::MEDIA_TYPE, Some(&PROBLEM), schemas),
+        "content": content(problem::MEDIA_TYPE, Some(PROBLEM), schemas),
     });
     responses.insert("default".to_owned(), problem);
     responses
@@ -261,7 +270,7 @@ fn operation(route: &Route, template: &Template, schemas: &mut Components) -> Va
         "operationId": format!("{method}{}{}", docs.id, template.surface),
         "summary": docs.summary,
         "parameters": parameters(route, template),
-        "responses": responses(route, schemas),
+        "responses": responses(route, &mut schemas.responses),
     });
     if route.permission == Permission::Publish {
         operation["description"] = publishing(template.at).into();
@@ -269,7 +278,7 @@ fn operation(route: &Route, template: &Template, schemas: &mut Components) -> Va
     if let Some(media) = route.body {
         // A stream, its messages and its snapshot can be empty.
         let is_required = !media.contains("*/*");
-        let content = content(media, docs.accepts, schemas);
+        let content = content(media, docs.accepts, &mut schemas.requests);
         operation["requestBody"] = json!({ "required": is_required, "content": content });
     }
     if route.method == Method::HEAD {
@@ -296,10 +305,10 @@ fn publishing(surface: Surface) -> &'static str {
 }
 
 /// The `content` member for media types that are separated by commas.
-fn content(media: &str, json: Option<&Schema>, schemas: &mut Components) -> Value {
+fn content(media: &str, json: Option<BodyType>, schemas: &mut Schemas) -> Value {
     let described = media.split(", ").map(|media| {
         let schema = if is_json(media) {
-            json.map(|schema| schema.to_json(schemas))
+            json.map(|body| schemas.add(body))
         } else if media.starts_with("text/") {
             Some(json!({ "type": "string" }))
         } else {

@@ -1,10 +1,10 @@
 //! `GET {stream}/producers`: the idempotent producers that a stream remembers (`protocol.md` §27).
 //! Their ids can name users or events, so only writers get them.
 
+use headwater_contract::{Page, Producer, ProducerListing};
 use headwater_core::state::wall_at;
 use headwater_core::wire::query::ListingQuery;
 use http::request::Parts;
-use serde_json::json;
 
 use crate::http::{HandlerResult, StreamRef};
 use crate::node::OwnerHandle;
@@ -21,22 +21,19 @@ pub(crate) async fn list(
     let has_more = found.len() > limit;
     found.truncate(limit);
     let steps = owner.clock_steps().await?;
-    let entries = found.iter().map(|(id, state)| {
-        json!({
-            "producer_id": &**id,
-            "epoch": state.epoch,
-            "seq": state.seq,
-            "last_write_at_ms": wall_at(&steps, state.at).0,
-            "record_start": stream.is_json().then_some(state.last.start.0),
-            "record_next": stream.is_json().then_some(state.last.next.0),
-        })
+    let entries = found.iter().map(|(id, state)| Producer {
+        producer_id: id.to_string(),
+        epoch: state.epoch,
+        seq: state.seq,
+        last_write_at_ms: wall_at(&steps, state.at).0,
+        record_start: stream.is_json().then_some(state.last.start.0),
+        record_next: stream.is_json().then_some(state.last.next.0),
     });
-    let page = json!({
-        "prefix": prefix,
-        "producer_count": found.len(),
-        "producers": entries.collect::<Vec<_>>(),
-        "next_cursor": found.last().filter(|_| has_more).map(|(id, _)| &**id),
-        "has_more": has_more,
-    });
+    let page = ProducerListing {
+        prefix,
+        producer_count: found.len(),
+        producers: entries.collect(),
+        page: Page::new(found.last().filter(|_| has_more).map(|(id, _)| id.to_string())),
+    };
     Ok(owner.handle.json_about(stream.id, &page))
 }

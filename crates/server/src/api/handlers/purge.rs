@@ -1,13 +1,13 @@
 //! `/-/purge`: the erasure of deleted data, and what holds it back.
 
+use headwater_contract::{ForkHold, ForkHolds, PurgeStatus};
 use headwater_core::ids::NodeTime;
 use headwater_core::wire::query::ListingQuery;
-use headwater_engine::{ForkHold, PurgePhase, PurgeStatus};
+use headwater_engine::PurgePhase;
 use headwater_os::random;
 use headwater_store_client::{Deletion, probe_deletion};
 use http::StatusCode;
 use http::request::Parts;
-use serde_json::{Value, json};
 
 use crate::api::App;
 use crate::common::blocking;
@@ -31,8 +31,7 @@ pub(crate) async fn start(owner: &OwnerHandle, app: &App) -> HandlerResult {
             tracing::warn!(%error, "cannot find out whether the store keeps deleted objects");
         }
     }
-    let mut status = describe(owner, app);
-    status["requested_at_ms"] = requested_at.0.into();
+    let status = PurgeStatus { requested_at_ms: Some(requested_at.0), ..describe(owner, app) };
     Ok(respond::json(StatusCode::ACCEPTED, &status))
 }
 
@@ -43,39 +42,27 @@ pub(crate) async fn forks(owner: &OwnerHandle, app: &App, head: &Parts) -> Handl
     let names = holds.first.iter().flat_map(|hold| hold.forks.iter().chain([&hold.name]));
     let names: Vec<_> = names.collect();
     let paths = app.permissions(&owner.handle, head).paths(&names).await?;
-    let entry = |hold: &ForkHold| {
-        let path = paths.get(&hold.name);
-        let forks: Vec<_> = hold.forks.iter().map(|fork| paths.get(fork)).collect();
-        json!({
-            "path": path,
-            "deleted": hold.is_deleted,
-            "bytes": hold.bytes,
-            "snapshot": hold.keeps_snapshot,
-            "forks": forks,
-            "has_more_forks": hold.has_more_forks,
-        })
-    };
-    let streams: Vec<_> = holds.first.iter().map(entry).collect();
-    Ok(respond::json(StatusCode::OK, &json!({ "count": holds.count, "streams": streams })))
+    let streams = holds.first.iter().map(|hold| ForkHold {
+        path: paths.get(&hold.name).cloned(),
+        deleted: hold.is_deleted,
+        bytes: hold.bytes,
+        snapshot: hold.keeps_snapshot,
+        forks: hold.forks.iter().map(|fork| paths.get(fork).cloned()).collect(),
+        has_more_forks: hold.has_more_forks,
+    });
+    Ok(respond::json(StatusCode::OK, &ForkHolds { count: holds.count, streams: streams.collect() }))
 }
 
-fn describe(owner: &OwnerHandle, app: &App) -> Value {
-    let mut status = to_json(&owner.engine.purges.status());
-    let placement = owner.engine.placement().unwrap_or_default();
-    let others = placement.other_clusters();
-    if !others.is_empty() {
-        status["other_clusters"] = json!(others);
-    }
-    status["kept_by_store"] = json!(match deletion(owner) {
+fn kept_by_store(owner: &OwnerHandle, app: &App) -> Option<&'static str> {
+    Some(match deletion(owner) {
         // A restored directory leaves its replica alone until it is live.
         _ if app.config.store.replicate.is_some() && owner.engine.remote().is_none() => "replica",
-        Some(Deletion::Final) => return status,
+        Some(Deletion::Final) => return None,
         Some(Deletion::Versioned) => "versions",
         Some(Deletion::Soft) => "soft-delete",
         Some(Deletion::MaybeSoft) => "soft-delete-by-default",
         None => "unknown",
-    });
-    status
+    })
 }
 
 /// What the object store does with deleted objects. Without one, nothing keeps them.
@@ -83,7 +70,9 @@ fn deletion(owner: &OwnerHandle) -> Option<Deletion> {
     owner.engine.remote().map_or(Some(Deletion::Final), |it| it.client().objects().deletion())
 }
 
-fn to_json(status: &PurgeStatus) -> Value {
+fn describe(owner: &OwnerHandle, app: &App) -> PurgeStatus {
+    let status = owner.engine.purges.status();
+    let placement = owner.engine.placement().unwrap_or_default();
     let (phase, progress) = match status.phase {
         None => (None, None),
         Some(PurgePhase::Log) => (Some("log"), None),
@@ -94,16 +83,19 @@ fn to_json(status: &PurgeStatus) -> Value {
     };
     let (done, total) = progress.unzip();
     let before = |oldest: Option<NodeTime>| oldest.unwrap_or(status.now).0;
-    json!({
-        "oldest_deletion_age_ms": status.oldest_deletion.map(|_| status.age_ms()),
-        "deadline_ms": status.deadline_ms,
-        "erased_before_ms": before(status.oldest_deletion),
-        "files_erased_before_ms": before(status.oldest_in_files),
-        "requested": status.is_requested,
-        "phase": phase,
-        "done_bytes": done,
-        "total_bytes": total,
-        "store_keeps_ms": status.in_store_until.map(|until| until.0.saturating_sub(status.now.0)),
-        "failed_files": status.failed_files,
-    })
+    PurgeStatus {
+        oldest_deletion_age_ms: status.oldest_deletion.map(|_| status.age_ms()),
+        deadline_ms: status.deadline_ms,
+        erased_before_ms: before(status.oldest_deletion),
+        files_erased_before_ms: before(status.oldest_in_files),
+        requested: status.is_requested,
+        requested_at_ms: None,
+        phase: phase.map(str::to_owned),
+        done_bytes: done,
+        total_bytes: total,
+        store_keeps_ms: status.in_store_until.map(|until| until.0.saturating_sub(status.now.0)),
+        failed_files: status.failed_files,
+        other_clusters: placement.other_clusters().into_iter().map(str::to_owned).collect(),
+        kept_by_store: kept_by_store(owner, app).map(str::to_owned),
+    }
 }

@@ -1,18 +1,19 @@
 //! `GET /-/refusals`: the latest refused requests.
 
+use headwater_contract::Refusals;
 use headwater_core::wire::problem::Effect;
 use http::StatusCode;
 use http_body_util::{BodyExt as _, Limited};
 
 use crate::common::metrics::Metrics;
-use crate::common::metrics::refusals::Refusals;
+use crate::common::metrics::refusals::RefusalList;
 use crate::http::{Failure, HandlerResult, Reply, respond};
 
 /// The longest list that a standby takes from the owner.
 const LIST_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) fn show(metrics: &Metrics) -> Reply {
-    with_own(Refusals::default(), metrics)
+    with_own(Refusals { refusals: Vec::new() }, metrics)
 }
 
 /// Adds the refusals of a standby to the response of the owner. The owner does not learn of them
@@ -24,7 +25,8 @@ pub(crate) async fn add_to_those_of_owner(reply: Reply, metrics: &Metrics) -> Ha
     Ok(with_own(list.ok_or_else(incomplete)?, metrics))
 }
 
-fn with_own(mut list: Refusals, metrics: &Metrics) -> Reply {
+fn with_own(Refusals { refusals }: Refusals, metrics: &Metrics) -> Reply {
+    let mut list = RefusalList { refusals };
     metrics.each_worker(|worker| list.merge(&worker.latest_refusals.lock()));
-    respond::json(StatusCode::OK, &list)
+    respond::json_in_order(StatusCode::OK, &Refusals { refusals: list.refusals })
 }

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use headwater_contract::{self as contract, MovedBucket, NewSplit, SplitStatus};
 use headwater_core::ids::BucketId;
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::json::bounded;
@@ -14,8 +15,6 @@ use headwater_os::random;
 use headwater_replication::split::RunningNode;
 use headwater_store_client::{self as objects, StoreUrl};
 use http::StatusCode;
-use serde::Deserialize;
-use serde_json::{Value, json};
 
 use crate::api::Call;
 use crate::common::blocking;
@@ -27,17 +26,6 @@ use crate::node::OwnerHandle;
 use crate::node::owner_handle::audit_log::RecordedRequest;
 
 const BODY_MAX: SizeLimit = SizeLimit::fixed(1 << 20);
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SplitBody {
-    target: String,
-    buckets: Vec<String>,
-    #[serde(default)]
-    duplicate_keys: bool,
-    #[serde(default)]
-    allow_weaker_access: bool,
-}
 
 /// A valid request.
 struct Request {
@@ -62,44 +50,41 @@ struct Remarks {
     warning: Option<String>,
 }
 
-impl Remarks {
-    fn add_to(self, mut response: Value) -> Value {
-        if !self.notes.is_empty() {
-            response["notes"] = self.notes.into();
-        }
-        if let Some(warning) = self.warning {
-            response["warning"] = warning.into();
-        }
-        response
-    }
-}
-
 /// `GET /-/split`.
 pub(crate) async fn status(owner: &OwnerHandle, config: &Config) -> HandlerResult {
     Ok(respond::json(StatusCode::OK, &describe(owner, config).await?))
 }
 
-async fn describe(owner: &OwnerHandle, config: &Config) -> Result<Value, Failure> {
+async fn describe(owner: &OwnerHandle, config: &Config) -> Result<SplitStatus, Failure> {
     let (placement, progress) = (owner.engine.placement(), owner.engine.split_progress());
     let placement = placement.unwrap_or_default();
     owner.engine.log.after_whole_log(Ok(())).wait().await??;
     let (split, SplitProgress { done, total, error }) = (placement.open.as_ref(), progress);
-    let buckets = split.into_iter().flat_map(|it| &it.buckets).map(BucketId::as_str);
-    let moved = placement.moved.iter();
-    let moved = moved.map(|(id, store)| json!({ "bucket_id": id.as_str(), "store": &**store }));
-    let status = json!({
-        "store": config.store.durable_in.as_ref().map(ToString::to_string),
-        "phase": split.map(|it| it.phase.name()),
-        "source": split.map(|it| &*it.source.url),
-        "target": split.map(|it| &*it.target.url),
-        "buckets": buckets.collect::<Vec<_>>(),
-        "done": done,
-        "total": total,
-        "error": error,
-        "moved": moved.collect::<Vec<_>>(),
-        "other_buckets_in": placement.received.as_ref().map(|it| &*it.source),
+    let buckets = split.into_iter().flat_map(|it| &it.buckets);
+    let moved = placement.moved.iter().map(|(id, store)| MovedBucket {
+        bucket_id: id.as_str().to_owned(),
+        store: store.to_string(),
     });
-    Ok(status)
+    Ok(SplitStatus {
+        store: config.store.durable_in.as_ref().map(ToString::to_string),
+        phase: split.map(|it| match it.phase {
+            SplitPhase::Copy => contract::SplitPhase::Copy,
+            SplitPhase::Fence(_) => contract::SplitPhase::Fence,
+            SplitPhase::Audit => contract::SplitPhase::Audit,
+            SplitPhase::Drop => contract::SplitPhase::Drop,
+            SplitPhase::Cancel => contract::SplitPhase::Cancel,
+        }),
+        source: split.map(|it| it.source.url.to_string()),
+        target: split.map(|it| it.target.url.to_string()),
+        buckets: buckets.map(|id| id.as_str().to_owned()).collect(),
+        done,
+        total,
+        error,
+        moved: moved.collect(),
+        other_buckets_in: placement.received.as_ref().map(|it| it.source.to_string()),
+        notes: Vec::new(),
+        warning: None,
+    })
 }
 
 /// `POST /-/split`. A repetition changes nothing, except that it can allow weaker access.
@@ -142,16 +127,11 @@ pub(crate) async fn plan(owner: &OwnerHandle, mut call: Call<'_>) -> HandlerResu
     let Checked { split, remarks, .. } = checked.await??;
     let plan = owner.scan("", move |engine| engine.plan_split(&split)).await?;
     let SplitPlan { objects, bytes, streams, shared_keys, forks } = plan;
-    let plan = json!({
-        "objects": objects,
-        "bytes": bytes,
-        "streams": streams,
-        "shared_keys": shared_keys.iter().map(ToString::to_string).collect::<Vec<_>>(),
-        "forks": forks,
-        "notes": [],
-    });
+    let shared_keys = shared_keys.iter().map(ToString::to_string).collect();
+    let Remarks { notes, warning } = remarks;
+    let plan = contract::SplitPlan { objects, bytes, streams, shared_keys, forks, notes, warning };
     owner.engine.log.after_whole_log(Ok(())).wait().await??;
-    Ok(respond::json(StatusCode::OK, &remarks.add_to(plan)))
+    Ok(respond::json(StatusCode::OK, &plan))
 }
 
 /// `DELETE /-/split`.
@@ -163,13 +143,14 @@ pub(crate) async fn cancel(owner: &OwnerHandle, call: Call<'_>) -> HandlerResult
 /// The status, with 202 while a split is open.
 async fn accepted(owner: &OwnerHandle, config: &Config, remarks: Remarks) -> HandlerResult {
     let is_open = owner.engine.open_split().is_some();
-    let status = remarks.add_to(describe(owner, config).await?);
+    let Remarks { notes, warning } = remarks;
+    let status = SplitStatus { notes, warning, ..describe(owner, config).await? };
     Ok(respond::json(if is_open { StatusCode::ACCEPTED } else { StatusCode::OK }, &status))
 }
 
 async fn read(Call { app, body, .. }: &mut Call<'_>) -> Result<Request, Failure> {
     let taken = app.bodies.take(body, BODY_MAX).await?;
-    let body: SplitBody = bounded::from_slice(&taken.bytes).map_err(|_malformed| {
+    let body: NewSplit = bounded::from_slice(&taken.bytes).map_err(|_malformed| {
         invalid(
             "the body must be a JSON object with target and buckets, and may have duplicate_keys \
              and allow_weaker_access",

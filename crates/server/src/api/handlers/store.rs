@@ -1,9 +1,9 @@
 //! `GET /-/store`: the state of the object store, as `headwater cluster status` reads it.
 
+use headwater_contract::{Node, Store, StoreMode};
 use headwater_engine::Remote;
-use headwater_replication::Status;
+use headwater_replication::{NodeStatus, Status};
 use http::StatusCode;
-use serde_json::json;
 use tokio::time::Instant;
 
 use crate::common::blocking;
@@ -24,27 +24,44 @@ pub(crate) async fn get(owner: &OwnerHandle, config: &Config) -> HandlerResult {
         Remote::Owner(_) => None,
         Remote::Replicator(replicator) => Some(replicator.lag()),
     };
-    let store = json!({
-        "mode": mode(remote),
-        "url": url.to_string(),
-        "error": read.as_ref().err(),
-        "owner_url": status.map(|it| &it.version.url),
-        "epoch": status.map(|it| it.version.epoch),
-        "heartbeat_at_ms": status.and_then(|it| it.heartbeat).map(|it| it.wall.0),
-        "lag_ms": lag.map_or(0, |lag| lag.ms),
-        "lag_bytes": lag.map_or(0, |lag| lag.bytes),
-        "missing_objects": remote.health().missing_objects,
-        "restorable_from_ms": restorable.map(|range| range.start().0),
-        "restorable_to_ms": restorable.map(|range| range.end().0),
-        "nodes": status.map(|it| it.nodes(owner.engine.now().wall.0)),
-    });
+    let store = Store {
+        mode: mode(remote),
+        url: url.to_string(),
+        error: read.as_ref().err().cloned(),
+        owner_url: status.map(|it| it.version.url.clone()),
+        epoch: status.map(|it| it.version.epoch),
+        heartbeat_at_ms: status.and_then(|it| it.heartbeat).map(|it| it.wall.0),
+        lag_ms: lag.map_or(0, |lag| lag.ms),
+        lag_bytes: lag.map_or(0, |lag| lag.bytes),
+        missing_objects: remote.health().missing_objects,
+        restorable_from_ms: restorable.map(|range| range.start().0),
+        restorable_to_ms: restorable.map(|range| range.end().0),
+        nodes: status.map(|it| describe_nodes(it, owner.engine.now().wall.0)),
+    };
     Ok(respond::json(StatusCode::OK, &store))
 }
 
-pub(super) fn mode(remote: &Remote) -> &'static str {
+/// The nodes of a store, in the order of their URLs. `now_ms` is compared with their wall clocks.
+pub fn describe_nodes(status: &Status, now_ms: u64) -> Vec<Node> {
+    let nodes = status.nodes(now_ms).into_iter().map(|NodeStatus { member, role }| Node {
+        url: member.url.clone(),
+        role,
+        version: member.version.clone(),
+        commit: member.commit.clone(),
+        uplinks: member.uplinks,
+        connections: member.load.connections,
+        live_readers: member.load.live_readers,
+        requests_per_second: member.load.requests_per_second,
+        cpu_percent: member.load.cpu_percent,
+        reported_at_ms: member.wall.0,
+    });
+    nodes.collect()
+}
+
+pub(super) fn mode(remote: &Remote) -> StoreMode {
     match remote {
-        Remote::Owner(_) => "durable",
-        Remote::Replicator(_) => "replica",
+        Remote::Owner(_) => StoreMode::Durable,
+        Remote::Replicator(_) => StoreMode::Replica,
     }
 }
 

@@ -8,6 +8,10 @@ pub(crate) mod worker;
 
 use std::sync::Arc;
 
+use headwater_contract::{
+    self as contract, Page, Quota, SubscriptionEntry, SubscriptionListing, SubscriptionQuotas,
+    SubscriptionState, SubscriptionType, Webhook, WebhookSigning,
+};
 use headwater_core::access::{Action, Subject};
 use headwater_core::glob::Glob;
 use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
@@ -26,7 +30,7 @@ use headwater_engine::{DurableResult, SubscriptionStatus, Unlocated, wait_for_di
 use headwater_os::random;
 use http::request::Parts;
 use http::{StatusCode, header};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::access::{check_config, check_streams, may_see, visible_subscription};
 use self::permissions::SubscriberPermissions;
@@ -171,10 +175,11 @@ async fn with_links(
     links.truncate(limit);
     // Links may have been added since the check above.
     check_streams(permissions, links.iter().map(|link| &link.name))?;
-    let mut shown = Describer::new(owner, app, head, name.bucket()).await?.describe(&status);
-    shown["streams"] = json!(links_json(&links, owner.handle.salt()));
-    shown["next_cursor"] = links.last().filter(|_| has_more).map(|link| link.name.local()).into();
-    shown["has_more"] = has_more.into();
+    let shown = contract::Subscription {
+        entry: Describer::new(owner, app, head, name.bucket()).await?.describe(&status),
+        streams: links_json(&links, owner.handle.salt()),
+        page: Page::new(links.last().filter(|_| has_more).map(|it| it.name.local().to_owned())),
+    };
     Ok(owner.engine.log.after_whole_log(Ok(respond::json(StatusCode::OK, &shown))).wait().await??)
 }
 
@@ -205,15 +210,14 @@ pub(crate) async fn list(
     let describer = Describer::new(owner, app, head, &bucket).await?;
     let entries: Vec<_> = found.iter().map(|status| describer.describe(status)).collect();
     let quotas = owner.engine.subscriptions.quotas(&bucket);
-    let [subscriptions, links] = quotas.map(|it| json!({ "used": it.used, "max": it.limit }));
-    let page = json!({
-        "prefix": prefix,
-        "subscription_count": entries.len(),
-        "subscriptions": entries,
-        "next_cursor": found.last().filter(|_| has_more).map(|last| last.name.id()),
-        "has_more": has_more,
-        "limits": { "subscriptions": subscriptions, "links": links },
-    });
+    let [subscriptions, links] = quotas.map(|it| Quota { used: it.used, max: Some(it.limit) });
+    let page = SubscriptionListing {
+        prefix,
+        subscription_count: entries.len(),
+        subscriptions: entries,
+        limits: SubscriptionQuotas { subscriptions, links },
+        page: Page::new(found.last().filter(|_| has_more).map(|last| last.name.id().to_owned())),
+    };
     Ok(owner.engine.log.after_whole_log(Ok(respond::json(StatusCode::OK, &page))).wait().await??)
 }
 
@@ -337,8 +341,7 @@ async fn locate(
 /// Writes subscriptions as JSON.
 struct Describer {
     steps: Vec<ClockStep>,
-    /// The member `signing` of webhooks.
-    signing: Value,
+    signing: WebhookSigning,
     is_server_paused: bool,
     /// A receiver can be in a private network, so only the operator may read its responses.
     shows_responses: bool,
@@ -359,7 +362,7 @@ impl Describer {
         if owner.engine.placement().is_some() && !bucket.is_base() {
             url = format!("{url}?bucket={}", bucket.as_str());
         }
-        let signing = json!({ "alg": "ed25519", "kid": kid, "jwks_url": url });
+        let signing = WebhookSigning { alg: "ed25519", kid, jwks_url: url };
         Ok(Self {
             steps: owner.clock_steps().await?,
             signing,
@@ -368,48 +371,46 @@ impl Describer {
         })
     }
 
-    fn describe(&self, status: &SubscriptionStatus) -> Value {
+    fn describe(&self, status: &SubscriptionStatus) -> SubscriptionEntry {
         let SubscriptionStatus { name, definition, progress, pending_streams, last_error, .. } =
             status;
         let config = &definition.config;
         let (kind, webhook) = match &config.destination {
             Destination::Webhook(url) => {
-                ("webhook", json!({ "url": url.as_str(), "signing": self.signing }))
+                let (url, signing) = (url.as_str().to_owned(), self.signing.clone());
+                (SubscriptionType::Webhook, Some(Webhook { url, signing }))
             }
-            Destination::WakeStream(_) => ("pull-wake", Value::Null),
+            Destination::WakeStream(_) => (SubscriptionType::PullWake, None),
         };
         let is_paused = progress.is_paused || self.is_server_paused;
         let state = if is_paused {
-            "paused"
+            SubscriptionState::Paused
         } else if status.has_failed {
-            "failed"
+            SubscriptionState::Failed
         } else {
-            "active"
+            SubscriptionState::Active
         };
         let will_retry = !is_paused && *pending_streams > 0 && progress.problem().is_some();
         let time = |at| rfc3339(wall_at(&self.steps, at));
-        let mut shown = json!({
-            "id": name.id(),
-            "subscription_id": name.id(),
-            "type": kind,
-            "pattern": config.pattern.as_ref().map(Glob::as_str),
-            "webhook": webhook,
-            "wake_stream": config.wake_stream().map(StreamName::local),
-            "lease_ttl_ms": config.lease_ttl_ms,
-            "description": config.description,
-            "created_at": time(definition.created_at),
-            "status": state,
-            "paused": progress.is_paused,
-            "generation": progress.generation,
-            "holder": progress.wake.as_ref().and_then(|wake| wake.holder.as_ref()),
-            "pending_streams": pending_streams,
-            "pending_since": status.pending_since.map(time),
-            "next_attempt_at": progress.next_attempt().filter(|_| will_retry).map(time),
-            "last_error": last_error,
-        });
-        if let Some(response) = status.last_response.as_deref().filter(|_| self.shows_responses) {
-            shown["last_response"] = response.into();
+        SubscriptionEntry {
+            id: name.id().to_owned(),
+            subscription_id: name.id().to_owned(),
+            r#type: kind,
+            pattern: config.pattern.as_ref().map(|pattern| pattern.as_str().to_owned()),
+            webhook,
+            wake_stream: config.wake_stream().map(|stream| stream.local().to_owned()),
+            lease_ttl_ms: config.lease_ttl_ms,
+            description: config.description.clone(),
+            created_at: time(definition.created_at),
+            status: state,
+            paused: progress.is_paused,
+            generation: progress.generation,
+            holder: progress.wake.as_ref().and_then(|wake| wake.holder.clone()),
+            pending_streams: *pending_streams,
+            pending_since: status.pending_since.map(time),
+            next_attempt_at: progress.next_attempt().filter(|_| will_retry).map(time),
+            last_error: last_error.clone(),
+            last_response: status.last_response.clone().filter(|_| self.shows_responses),
         }
-        shown
     }
 }

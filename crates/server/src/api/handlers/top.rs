@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
+use headwater_contract::{BusyBucket, BusyStream, Top, Traffic};
 use headwater_core::wire::query;
 use http::StatusCode;
 use http::request::Parts;
-use serde_json::{Value, json};
 
 use crate::common::metrics::Metrics;
-use crate::common::metrics::busiest::{self, SPAN, Top};
+use crate::common::metrics::busiest::{self, SPAN};
 use crate::http::{HandlerResult, respond};
 
 pub(crate) fn show(metrics: &Metrics, head: &Parts) -> HandlerResult {
@@ -20,22 +20,17 @@ pub(crate) fn show(metrics: &Metrics, head: &Parts) -> HandlerResult {
         worker.busiest.add_parts_to(&mut parts, metrics.age());
     });
     let busiest::Tops { streams, buckets } = busiest::top(loads, parts, by, limit as usize);
-    let body = json!({
-        "seconds": SPAN.as_secs(),
-        "streams": entries("stream", streams),
-        "buckets": entries("bucket_id", buckets),
-    });
-    Ok(respond::json(StatusCode::OK, &body))
+    let streams = streams
+        .into_iter()
+        .map(|(name, it)| BusyStream { stream: name.into(), traffic: traffic(it) });
+    let buckets = buckets
+        .into_iter()
+        .map(|(id, it)| BusyBucket { bucket_id: id.into(), traffic: traffic(it) });
+    let top =
+        Top { seconds: SPAN.as_secs(), streams: streams.collect(), buckets: buckets.collect() };
+    Ok(respond::json(StatusCode::OK, &top))
 }
 
-fn entries(name: &str, loads: Top) -> Vec<Value> {
-    let entry = |(what, load): (Box<str>, busiest::Traffic)| {
-        json!({
-            name: what,
-            "requests": load.requests,
-            "received_bytes": load.received,
-            "sent_bytes": load.sent,
-        })
-    };
-    loads.into_iter().map(entry).collect()
+fn traffic(busiest::Traffic { requests, received, sent }: busiest::Traffic) -> Traffic {
+    Traffic { requests, received_bytes: received, sent_bytes: sent }
 }

@@ -1,6 +1,6 @@
 //! The descriptions of routes for `OpenAPI`, and the parts that several routes share.
 
-use super::schema::Schema;
+use headwater_contract::schema::BodyType;
 
 /// What `OpenAPI` says of a route besides its other fields. None of it changes a response.
 #[derive(Clone, Copy)]
@@ -10,10 +10,10 @@ pub(crate) struct Docs {
     pub(crate) summary: &'static str,
     /// Query parameters with their descriptions.
     pub(crate) query: &'static [(&'static str, &'static str)],
-    /// The schema of the request's body, if that is JSON.
-    pub(crate) accepts: Option<&'static Schema>,
-    /// The schema of a successful response's body, if that is JSON.
-    pub(crate) returns: Option<&'static Schema>,
+    /// The type of the request's body, if that is JSON.
+    pub(crate) accepts: Option<BodyType>,
+    /// The type of a successful response's body, if that is JSON.
+    pub(crate) returns: Option<BodyType>,
     /// The statuses of success, each with the media types of its body, separated by commas.
     pub(crate) success: &'static [(u16, Option<&'static str>)],
     /// Names of the headers of successful responses, separated by spaces.

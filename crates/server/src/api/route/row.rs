@@ -1,9 +1,9 @@
 //! Writes a row of the route table. There is no default for the node that serves it.
 
+use headwater_contract::schema::{BodyType, JsonSchema};
 use http::Method;
 
 use super::docs::{DEFAULT, Docs};
-use super::schema::Schema;
 use super::{Handler, Recorded, Route, RouteName, Serve};
 use crate::api::Node;
 use crate::http::access::permission::Permission;
@@ -77,12 +77,12 @@ impl Route {
         Self { docs: Docs { query, ..self.docs }, ..self }
     }
 
-    pub(crate) const fn accepts(self, schema: &'static Schema) -> Self {
-        Self { docs: Docs { accepts: Some(schema), ..self.docs }, ..self }
+    pub(crate) const fn accepts<T: JsonSchema>(self) -> Self {
+        Self { docs: Docs { accepts: Some(BodyType::of::<T>()), ..self.docs }, ..self }
     }
 
-    pub(crate) const fn returns(self, schema: &'static Schema) -> Self {
-        Self { docs: Docs { returns: Some(schema), ..self.docs }, ..self }
+    pub(crate) const fn returns<T: JsonSchema>(self) -> Self {
+        Self { docs: Docs { returns: Some(BodyType::of::<T>()), ..self.docs }, ..self }
     }
 
     pub(crate) const fn success(self, success: &'static [(u16, Option<&str>)]) -> Self {

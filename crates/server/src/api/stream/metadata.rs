@@ -1,14 +1,14 @@
 //! The metadata of a stream as clients get them: headers of HEAD and reads, and an entry of a
 //! listing.
 
-use headwater_core::ids::{BucketId, SubscriptionName};
+use headwater_contract::{StreamEntry, StreamStatus};
+use headwater_core::ids::SubscriptionName;
 use headwater_core::state::{ClockStep, Life, wall_at};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::path::encode_segment;
 use http::{HeaderMap, HeaderValue, header};
-use serde_json::{Value, json};
 
 use crate::auth::Principal;
 use crate::http::access::subscription::may_name;
@@ -71,38 +71,33 @@ pub(crate) fn stream_headers(headers: &mut HeaderMap, metadata: &StreamMetadata)
     }
 }
 
-/// The member of an [`entry`] that holds the name of a stream.
-pub(crate) fn name_member(bucket: &BucketId) -> &'static str {
-    if bucket.is_base() { "path" } else { "stream_id" }
-}
-
-/// An entry of a listing. `name` is the member that holds the stream's name.
+/// An entry of a listing, without the attributes.
 pub(crate) fn entry(
     owner: &OwnerHandle,
     principal: Option<&Principal>,
     metadata: &StreamMetadata,
-    name: &str,
     steps: &[ClockStep],
-) -> Value {
-    let mut entry = json!({
-        name: metadata.name.local(),
-        "incarnation": owner.handle.incarnation(metadata.id).to_string(),
-        "status": if metadata.closed { "Closed" } else { "Open" },
-        "content_type": metadata.content.as_str(),
-        "tail_offset": metadata.tail.0,
-        "next_record": metadata.is_json().then_some(metadata.next.0),
-        "created_at_ms": wall_at(steps, metadata.created_at).0,
-        "last_write_at_ms": wall_at(steps, metadata.written_at).0,
-        "snapshot_offset": metadata.snapshot.as_ref().map(|snapshot| snapshot.offset.0),
-        "retained_offset": metadata.retained.0,
-    });
-    if let Some((rule, waits_for)) = metadata.rule.as_deref() {
-        entry["retention_rule"] = rule.to_string().into();
-        let may_name = |name: &_| Ok(may_name(&owner.engine, principal, name));
-        entry["retention_waits_for"] =
-            waits_for.as_ref().and_then(|it| wait_text(it, may_name).ok()).into();
+) -> StreamEntry {
+    let (name, is_base) = (metadata.name.local(), metadata.name.bucket().is_base());
+    let rule = metadata.rule.as_deref();
+    let may_name = |name: &_| Ok(may_name(&owner.engine, principal, name));
+    StreamEntry {
+        stream_id: (!is_base).then(|| name.to_owned()),
+        path: is_base.then(|| name.to_owned()),
+        incarnation: owner.handle.incarnation(metadata.id).to_string(),
+        status: if metadata.closed { StreamStatus::Closed } else { StreamStatus::Open },
+        content_type: metadata.content.as_str().to_owned(),
+        tail_offset: metadata.tail.0,
+        next_record: metadata.is_json().then_some(metadata.next.0),
+        created_at_ms: wall_at(steps, metadata.created_at).0,
+        last_write_at_ms: wall_at(steps, metadata.written_at).0,
+        snapshot_offset: metadata.snapshot.as_ref().map(|snapshot| snapshot.offset.0),
+        retained_offset: metadata.retained.0,
+        retention_rule: rule.map(|(rule, _)| rule.to_string()),
+        retention_waits_for: rule
+            .map(|(_, waits_for)| wait_text(waits_for.as_ref()?, may_name).ok()),
+        attrs: None,
     }
-    entry
 }
 
 fn wait_text(

@@ -1,5 +1,6 @@
 //! The routes of buckets and their listings.
 
+use headwater_contract as contract;
 use headwater_core::access::Action;
 use headwater_core::ids::BucketId;
 
@@ -10,7 +11,6 @@ use crate::api::route::docs::{
     AFTER, BYTES, JSON, LAST_EVENT_ID, LIMIT, LISTINGS, NO_CONTENT, PREFIX, TIMEOUT,
 };
 use crate::api::route::row::{delete, get, put};
-use crate::api::route::schemas::{buckets, streams};
 use crate::api::route::{Recorded, Route, RouteName};
 use crate::http::access::permission::Permission;
 
@@ -18,7 +18,7 @@ pub(super) const ROUTES: &[Route] = &[
     get("/-/changes/{bucket}", RouteName::Changes, Permission::Changes)
         .owner(Bucket(|owner, call, _, id| Box::pin(changes::get(owner, call.app, call.head, id))))
         .docs("Changes", "The streams of a bucket that have changed since a token")
-        .returns(&streams::CHANGES)
+        .returns::<contract::Changes>()
         .query(&[
             ("after", "next of the previous response, or now. Default: the whole listing."),
             PREFIX,
@@ -43,12 +43,12 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(listing::list(owner, &call.app.encoders, call.head, id))
         }))
         .docs("Listing", "List the streams of a bucket")
-        .returns(&streams::LISTING)
+        .returns::<contract::StreamListing>()
         .query(LISTINGS),
     get("{bucket}", RouteName::ShowBucket, Permission::Bucket(Action::Read))
         .owner(Bucket(|owner, call, _, id| Box::pin(bucket::show(owner, call.head, id))))
         .docs("Bucket", "Show a bucket")
-        .returns(&buckets::BUCKET)
+        .returns::<contract::Bucket>()
         .query(&[BYTES]),
     put("{bucket}", RouteName::CreateBucket, Permission::Bucket(Action::Admin))
         .owner(Bucket(|owner, Call { app, head, .. }, surface, id| {
@@ -56,7 +56,7 @@ pub(super) const ROUTES: &[Route] = &[
         }))
         .audit_log(Recorded::As("create_bucket"))
         .docs("Bucket", "Create a bucket")
-        .returns(&buckets::BUCKET)
+        .returns::<contract::Bucket>()
         .request_headers(&["stream-retention"])
         .success(&[(201, Some(JSON))])
         .response_headers("location"),
@@ -72,13 +72,13 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(bucket::list_buckets(owner, &call.app.encoders, call.head))
         }))
         .docs("Buckets", "List the buckets")
-        .returns(&buckets::LISTING)
+        .returns::<contract::BucketListing>()
         .query(&[PREFIX, AFTER, LIMIT, BYTES]),
     get("/-/streams", RouteName::ListBase, Permission::Listing)
         .owner(Server(|owner, call| {
             Box::pin(listing::list(owner, &call.app.encoders, call.head, BucketId::base()))
         }))
         .docs("BaseStreams", "List the streams of the base surface")
-        .returns(&streams::LISTING)
+        .returns::<contract::StreamListing>()
         .query(LISTINGS),
 ];

@@ -1,12 +1,12 @@
 //! The routes on many streams of a bucket, or of the base surface.
 
+use headwater_contract as contract;
 use headwater_core::access::Action;
 
 use crate::api::handlers::{multi_append, multi_read};
 use crate::api::route::Handler::Bucket;
 use crate::api::route::docs::{JSON, TIMEOUT};
 use crate::api::route::row::post;
-use crate::api::route::schemas::multi;
 use crate::api::route::{Route, RouteName};
 use crate::http::access::permission::Permission;
 
@@ -22,8 +22,8 @@ const fn append(path: &'static str, id: &'static str) -> Route {
         .any_node(Bucket(|engine, call, _, id| Box::pin(multi_append::append(engine, call, id))))
         .docs(id, "Append to many streams, separately or atomically")
         .body("application/json, application/vnd.headwater.frames")
-        .accepts(&multi::APPENDS)
-        .returns(&multi::APPEND_RESULTS)
+        .accepts::<contract::MultiAppend>()
+        .returns::<contract::MultiAppendResults>()
 }
 
 const fn read(path: &'static str, id: &'static str) -> Route {
@@ -33,8 +33,8 @@ const fn read(path: &'static str, id: &'static str) -> Route {
         .query(&[("live", "long-poll or sse: wait for new messages."), TIMEOUT])
         .request_headers(&["prefer"])
         .body(JSON)
-        .accepts(&multi::READS)
-        .returns(&multi::READ_RESULTS)
+        .accepts::<contract::MultiRead>()
+        .returns::<contract::MultiReadResults>()
         .success(&[(200, Some("application/json, text/event-stream"))])
         .response_headers("preference-applied")
 }

@@ -1,5 +1,6 @@
 //! The routes by which the operator restores a stream, whatever the limits of its bucket are.
 
+use headwater_contract as contract;
 use headwater_core::access::Action;
 use headwater_core::stream::usage::Metering;
 
@@ -10,7 +11,6 @@ use crate::api::route::Handler::Stream;
 use crate::api::route::docs::{JSON_OR_ANY, NO_CONTENT};
 use crate::api::route::request_headers::{CONDITIONS, CREATES, PUBLISHES};
 use crate::api::route::row::{post, put};
-use crate::api::route::schemas::streams;
 use crate::api::route::{Recorded, Route, RouteName};
 use crate::http::access::permission::Permission;
 
@@ -32,7 +32,7 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Restore", "Restore one message, or frames of messages, without counting them")
         .request_headers(CONDITIONS)
         .body(JSON_OR_ANY)
-        .accepts(&streams::CONTENT)
+        .accepts::<contract::JsonContent>()
         .success(NO_CONTENT)
         .response_headers("stream-next-offset"),
     put("{stream}/restore/snapshot/{offset}", RouteName::RestoreSnapshot, OPERATOR)
@@ -45,7 +45,7 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("RestoreSnapshot", "Restore a snapshot")
         .request_headers(PUBLISHES)
         .body(JSON_OR_ANY)
-        .accepts(&streams::CONTENT)
+        .accepts::<contract::JsonContent>()
         .success(NO_CONTENT)
         .response_headers(
             "stream-next-offset stream-retained-offset stream-snapshot-digest \

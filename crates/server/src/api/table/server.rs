@@ -2,6 +2,7 @@
 
 use std::future::ready;
 
+use headwater_contract as contract;
 use headwater_core::access::Action;
 
 use crate::api::handlers::{
@@ -11,7 +12,6 @@ use crate::api::handlers::{
 use crate::api::route::Handler::Server;
 use crate::api::route::docs::{AFTER, ANY, JSON, LIMIT, METRICS, NO_CONTENT};
 use crate::api::route::row::{delete, get, post};
-use crate::api::route::schemas::server;
 use crate::api::route::{Recorded, Route, RouteName};
 use crate::http::access::permission::Permission;
 
@@ -21,23 +21,23 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(ready(Ok(console::root(&call.app.config, &call.app.encoders, call.head))))
         }))
         .docs("Root", VERSION)
-        .returns(&server::VERSION)
+        .returns::<contract::Version>()
         .success(&[(200, Some(JSON)), (307, None)])
         .response_headers("location"),
     get("/-/version", RouteName::Version, Permission::Nothing)
         .owner(Server(|_, call| Box::pin(ready(Ok(health::version(&call.app.config))))))
         .docs("Version", VERSION)
-        .returns(&server::VERSION),
+        .returns::<contract::Version>(),
     get("/-/healthz", RouteName::Alive, Permission::Nothing)
         .this_node(Server(|_, _| Box::pin(ready(Ok(health::alive())))))
         .docs("Health", "Whether the process answers")
-        .returns(&server::HEALTH),
+        .returns::<contract::Health>(),
     get("/-/readyz", RouteName::Ready, Permission::Nothing)
         .this_node(Server(|node, call| {
             Box::pin(health::ready(node, call.app, call.head.uri.query()))
         }))
         .docs("Ready", "Whether the server takes requests")
-        .returns(&server::READINESS)
+        .returns::<contract::Readiness>()
         .query(&[(
             "role",
             "any: a standby that reaches the owner is ready too. standby: only that.",
@@ -46,7 +46,7 @@ pub(super) const ROUTES: &[Route] = &[
     get("/-/openapi.json", RouteName::Openapi, Permission::Nothing)
         .owner(Server(|_, _| Box::pin(ready(Ok(openapi::get(super::ROUTES))))))
         .docs("OpenApi", "This document")
-        .returns(&server::OPENAPI),
+        .returns::<contract::JsonObject>(),
     get("/-/metrics", RouteName::Metrics, Permission::Metrics)
         .this_node(Server(|node, call| Box::pin(metrics::scrape(node, call.app, call.head))))
         .docs("Metrics", "Metrics for Prometheus")
@@ -54,37 +54,37 @@ pub(super) const ROUTES: &[Route] = &[
     get("/-/stats", RouteName::Stats, Permission::Metrics)
         .owner(Server(|owner, call| Box::pin(stats::get(owner, call.app, call.head))))
         .docs("Stats", "Rates, latencies and errors of the last 15 minutes, and what is in use")
-        .returns(&server::STATS)
+        .returns::<contract::Stats>()
         .query(&[("limit", "Only this many of the newest samples.")]),
     get("/-/store", RouteName::Store, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| Box::pin(store::get(owner, &call.app.config))))
         .docs("Store", "The owner of the object store, its lag, and the times that can be restored")
-        .returns(&server::STORE),
+        .returns::<contract::Store>(),
     get("/-/purge", RouteName::PurgeStatus, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| Box::pin(purge::status(owner, call.app))))
         .docs("Purge", "The oldest deletion that is not erased, and the progress of a purge")
-        .returns(&server::PURGE),
+        .returns::<contract::PurgeStatus>(),
     post("/-/purge", RouteName::Purge, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| Box::pin(purge::start(owner, call.app))))
         .audit_log(Recorded::As("purge"))
         .docs("Purge", "Begin to erase all deleted data now")
-        .returns(&server::PURGE)
+        .returns::<contract::PurgeStatus>()
         .success(&[(202, Some(JSON))]),
     get("/-/purge/forks", RouteName::PurgeForks, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| Box::pin(purge::forks(owner, call.app, call.head))))
         .docs("PurgeForks", "The streams whose forks keep deleted data")
-        .returns(&server::FORK_HOLDS)
+        .returns::<contract::ForkHolds>()
         .query(&[("limit", "Maximum number of streams, 1 to 1000.")]),
     get("/-/me", RouteName::Me, Permission::AnyCredential)
         .owner(Server(|owner, call| Box::pin(me::get(owner, call.app, call.head))))
         .docs("Me", "What the credential of the request may do")
-        .returns(&server::ME),
+        .returns::<contract::Me>(),
     get("/-/top", RouteName::Top, Permission::Node(Action::Admin))
         .owner(Server(|_, call| {
             Box::pin(ready(top::show(call.app.telemetry.metrics(), call.head)))
         }))
         .docs("Top", "The busiest streams and buckets of the last minute")
-        .returns(&server::TOP)
+        .returns::<contract::Top>()
         .query(&[
             ("by", "Order: requests (default), received or sent bytes."),
             ("limit", "Maximum number of entries, 1 to 1000. Default: 20."),
@@ -92,11 +92,11 @@ pub(super) const ROUTES: &[Route] = &[
     get("/-/refusals", RouteName::Refusals, Permission::Node(Action::Admin))
         .owner(Server(|_, call| Box::pin(ready(Ok(refusals::show(call.app.telemetry.metrics()))))))
         .docs("Refusals", "The latest refused requests, the newest first")
-        .returns(&server::REFUSALS),
+        .returns::<contract::Refusals>(),
     get("/-/audit-log", RouteName::AuditLog, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| Box::pin(audit_log::get(owner, call.head))))
         .docs("AuditLog", "Who has changed or deleted what, and who was refused")
-        .returns(&server::AUDIT_LOG)
+        .returns::<contract::AuditLog>()
         .query(&[
             ("bucket", "Only records of this bucket."),
             ("stream", "Only records of this stream of bucket, or else of the base surface."),
@@ -109,12 +109,12 @@ pub(super) const ROUTES: &[Route] = &[
         .owner(Server(|owner, call| Box::pin(links::sign(owner, call))))
         .docs("SignedLink", "Sign a link that reads one stream: path, expires_in_seconds")
         .body(JSON)
-        .accepts(&server::NEW_LINK)
-        .returns(&server::LINK),
+        .accepts::<contract::NewSignedLink>()
+        .returns::<contract::SignedLink>(),
     get("/-/keys", RouteName::ListKeys, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| Box::pin(keys::list(owner, call.head))))
         .docs("Keys", "List the API keys")
-        .returns(&server::KEYS)
+        .returns::<contract::KeyListing>()
         .query(&[AFTER, LIMIT]),
     post("/-/keys", RouteName::CreateKey, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| {
@@ -125,8 +125,8 @@ pub(super) const ROUTES: &[Route] = &[
         .audit_log(Recorded::As("create_key"))
         .docs("Keys", "Create an API key; only this response has its secret")
         .body(JSON)
-        .accepts(&server::NEW_KEY)
-        .returns(&server::CREATED_KEY)
+        .accepts::<contract::NewKey>()
+        .returns::<contract::CreatedKey>()
         .success(&[(201, Some(JSON))])
         .response_headers("location"),
     delete("/-/keys/{key_id}", RouteName::RevokeKey, Permission::Node(Action::Admin))

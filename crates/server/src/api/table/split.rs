@@ -1,12 +1,12 @@
 //! The routes by which the operator splits a cluster.
 
+use headwater_contract as contract;
 use headwater_core::access::Action;
 
 use crate::api::handlers::split;
 use crate::api::route::Handler::Server;
 use crate::api::route::docs::JSON;
 use crate::api::route::row::{delete, get, post};
-use crate::api::route::schemas::split::{NEW_SPLIT, PLAN, STATUS};
 use crate::api::route::{Recorded, Route, RouteName};
 use crate::http::access::permission::Permission;
 
@@ -19,25 +19,25 @@ pub(super) const ROUTES: &[Route] = &[
     get("/-/split", RouteName::SplitStatus, OPERATOR)
         .owner(Server(|owner, call| Box::pin(split::status(owner, &call.app.config))))
         .docs("Split", "The open split, and the buckets that have moved")
-        .returns(&STATUS),
+        .returns::<contract::SplitStatus>(),
     post("/-/split", RouteName::Split, OPERATOR)
         .owner(Server(|owner, call| Box::pin(split::begin(owner, call))))
         .audit_log(Recorded::As("split"))
         .docs("Split", "Begin to move buckets to a new cluster")
         .body(JSON)
-        .accepts(&NEW_SPLIT)
-        .returns(&STATUS)
+        .accepts::<contract::NewSplit>()
+        .returns::<contract::SplitStatus>()
         .success(OPEN_OR_ENDED),
     delete("/-/split", RouteName::CancelSplit, OPERATOR)
         .owner(Server(|owner, call| Box::pin(split::cancel(owner, call))))
         .audit_log(Recorded::As("cancel_split"))
         .docs("Split", "Cancel a split while it copies")
-        .returns(&STATUS)
+        .returns::<contract::SplitStatus>()
         .success(OPEN_OR_ENDED),
     post("/-/split/plan", RouteName::PlanSplit, OPERATOR)
         .owner(Server(|owner, call| Box::pin(split::plan(owner, call))))
         .docs("SplitPlan", "Check a split, and count what it would copy")
         .body(JSON)
-        .accepts(&NEW_SPLIT)
-        .returns(&PLAN),
+        .accepts::<contract::NewSplit>()
+        .returns::<contract::SplitPlan>(),
 ];

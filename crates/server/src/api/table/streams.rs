@@ -1,5 +1,6 @@
 //! The routes of a stream. A `PUT` that forks also needs the permission to read the source.
 
+use headwater_contract as contract;
 use headwater_core::access::Action;
 use headwater_core::stream::usage::Metering;
 
@@ -15,7 +16,6 @@ use crate::api::route::docs::{
 };
 use crate::api::route::request_headers::{APPENDS, CONDITIONS, CREATES, PUBLISHES};
 use crate::api::route::row::{delete, get, head, post, put};
-use crate::api::route::schemas::streams;
 use crate::api::route::{Recorded, Route, RouteName};
 use crate::api::stream::metadata;
 use crate::http::access::permission::Permission;
@@ -29,7 +29,7 @@ pub(super) const ROUTES: &[Route] = &[
         .query(RETRY)
         .request_headers(APPENDS)
         .body(JSON_OR_ANY)
-        .accepts(&streams::CONTENT)
+        .accepts::<contract::JsonContent>()
         .success(&[(200, None), (204, None)])
         .response_headers(
             "producer-epoch producer-seq stream-closed stream-next-offset \
@@ -40,7 +40,7 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(read::read(engine, call.app, call.head, stream))
         }))
         .docs("Stream", "Read from an offset: a page, a long-poll, or server-sent events")
-        .returns(&streams::MESSAGES)
+        .returns::<contract::Messages>()
         .query(READS)
         .request_headers(&["if-none-match", "last-event-id", "prefer"])
         .success(&[(200, Some(JSON_OR_ANY)), (204, None), (304, None)])
@@ -59,7 +59,7 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Stream", "Create a stream, with first messages if there is a body, or fork one")
         .request_headers(CREATES)
         .body(JSON_OR_ANY)
-        .accepts(&streams::CONTENT)
+        .accepts::<contract::JsonContent>()
         .success(&[(200, None), (201, None)])
         .response_headers(
             "location producer-epoch producer-seq stream-closed \
@@ -74,7 +74,7 @@ pub(super) const ROUTES: &[Route] = &[
     post("{stream}/append-batch", RouteName::AppendBatch, Permission::Stream(Action::Append))
         .owner(Stream(|owner, call, stream, _| Box::pin(batch::append(owner, call, stream))))
         .docs("AppendBatch", "Append many messages, each behind its length (4 bytes, big-endian)")
-        .returns(&streams::BATCH_RESULTS)
+        .returns::<Vec<contract::FrameResult>>()
         .query(RETRY)
         .request_headers(&[
             "prefer",
@@ -92,7 +92,7 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(download::get(engine, app, head, stream))
         }))
         .docs("Download", "All retained messages up to the tail, as one attachment")
-        .returns(&streams::MESSAGES)
+        .returns::<contract::Messages>()
         .request_headers(&["if-none-match"])
         .success(&[(200, Some(JSON_OR_ANY)), (304, None)])
         .response_headers(
@@ -129,7 +129,7 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(with_file(app, head, get))
         }))
         .docs("SnapshotAt", "The visible snapshot")
-        .returns(&streams::CONTENT)
+        .returns::<contract::JsonContent>()
         .request_headers(&["range", "if-range", "if-match", "if-none-match"])
         .success(&[(200, Some(JSON_OR_ANY)), (206, Some(ANY)), (304, None)])
         .response_headers(
@@ -162,7 +162,7 @@ pub(super) const ROUTES: &[Route] = &[
     get("{stream}/attrs", RouteName::GetAttributes, Permission::Stream(Action::Read))
         .owner(Stream(|owner, _, stream, _| Box::pin(attributes::get(owner, stream))))
         .docs("Attributes", "The application's attributes")
-        .returns(&streams::ATTRIBUTES),
+        .returns::<contract::JsonObject>(),
     put("{stream}/attrs", RouteName::SetAttributes, Permission::Stream(Action::Create))
         .owner(Stream(|owner, call, stream, _| {
             Box::pin(attributes::put(owner, &call.app.bodies, call.head, call.body, stream))
@@ -170,30 +170,30 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Attributes", "Replace the application's attributes")
         .request_headers(CONDITIONS)
         .body(JSON)
-        .accepts(&streams::ATTRIBUTES)
+        .accepts::<contract::JsonObject>()
         .success(NO_CONTENT),
     get("{stream}/info", RouteName::Info, Permission::Stream(Action::Read))
         .owner(Stream(|owner, call, stream, _| {
             Box::pin(info::get(owner, call.app, call.head, stream))
         }))
         .docs("Info", "The metadata of a stream as JSON, with its source and live readers")
-        .returns(&streams::INFO),
+        .returns::<contract::StreamInfo>(),
     get("{stream}/forks", RouteName::Forks, Permission::Stream(Action::Read))
         .owner(Stream(|owner, call, stream, _| {
             Box::pin(forks::list(owner, call.app, call.head, stream))
         }))
         .docs("Forks", "List the forks of a stream")
-        .returns(&streams::FORKS)
+        .returns::<contract::ForkListing>()
         .query(&[AFTER, LIMIT]),
     get("{stream}/producers", RouteName::Producers, Permission::Stream(Action::Append))
         .owner(Stream(|owner, call, stream, _| Box::pin(producers::list(owner, call.head, stream))))
         .docs("Producers", "List the producers of a stream")
-        .returns(&streams::PRODUCERS)
+        .returns::<contract::ProducerListing>()
         .query(&[PREFIX, AFTER, LIMIT]),
     get("{stream}/boundary", RouteName::Boundary, Permission::Stream(Action::Read))
         .owner(Stream(|owner, call, stream, _| Box::pin(boundary::get(owner, call.head, stream))))
         .docs("Boundary", "The start of the message that has the byte at an offset")
-        .returns(&streams::BOUNDARY)
+        .returns::<contract::Boundary>()
         .query(&[("offset", "Any position in the stream. Required.")]),
 ];
 
@@ -213,7 +213,7 @@ const fn publish(path: &'static str, id: &'static str) -> Route {
         .query(RECORD)
         .request_headers(PUBLISHES)
         .body(JSON_OR_ANY)
-        .accepts(&streams::CONTENT)
+        .accepts::<contract::JsonContent>()
         .success(NO_CONTENT)
         .response_headers(
             "stream-next-offset stream-retained-offset stream-snapshot-digest \

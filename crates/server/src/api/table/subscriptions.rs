@@ -1,5 +1,6 @@
 //! The routes of subscriptions and their workers.
 
+use headwater_contract as contract;
 use headwater_core::access::Action;
 use headwater_core::wire::path;
 
@@ -8,7 +9,6 @@ use crate::api::handlers::subscription::{self, update, worker};
 use crate::api::route::Handler::{Bucket, Server, Subscription};
 use crate::api::route::docs::{AFTER, JSON, LIMIT, NO_CONTENT, PREFIX};
 use crate::api::route::row::{delete, get, patch, post, put};
-use crate::api::route::schemas::subscriptions;
 use crate::api::route::{Recorded, Route, RouteName};
 use crate::http::access::permission::Permission;
 
@@ -18,7 +18,7 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(subscription::list(owner, call.app, call.head, id))
         }))
         .docs("Subscriptions", "List the subscriptions")
-        .returns(&subscriptions::LISTING)
+        .returns::<contract::SubscriptionListing>()
         .query(&[PREFIX, AFTER, LIMIT]),
     put("{subscriptions}/{id}", RouteName::CreateSubscription, Permission::Subscribe)
         .owner(Subscription(|owner, call, name, _| {
@@ -30,28 +30,28 @@ pub(super) const ROUTES: &[Route] = &[
             "Create a subscription: type, pattern or streams, webhook or wake_stream",
         )
         .body(JSON)
-        .accepts(&subscriptions::NEW)
-        .returns(&subscriptions::SUBSCRIPTION)
+        .accepts::<contract::NewSubscription>()
+        .returns::<contract::Subscription>()
         .success(&[(200, Some(JSON)), (201, Some(JSON))])
         .response_headers("location"),
     get("{subscriptions}/{id}", RouteName::ShowSubscription, Permission::Subscribe)
         .owner(Subscription(|owner, call, name, _| Box::pin(subscription::show(owner, call, name))))
         .docs("Subscription", "Show a subscription with a page of its streams")
-        .returns(&subscriptions::SUBSCRIPTION)
+        .returns::<contract::Subscription>()
         .query(&[AFTER, LIMIT]),
     patch("{subscriptions}/{id}", RouteName::UpdateSubscription, Permission::Subscribe)
         .owner(Subscription(|owner, call, name, _| Box::pin(update::update(owner, call, name))))
         .audit_log(Recorded::As("update_subscription"))
         .docs("Subscription", "Change the URL, pause, resume, or retry now (retry_now)")
         .body(JSON)
-        .accepts(&subscriptions::UPDATE)
-        .returns(&subscriptions::SUBSCRIPTION),
+        .accepts::<contract::SubscriptionUpdate>()
+        .returns::<contract::Subscription>(),
     post("{subscriptions}/{id}/seek", RouteName::Seek, Permission::Subscribe)
         .owner(Subscription(|owner, call, name, _| Box::pin(update::seek(owner, call, name))))
         .audit_log(Recorded::As("seek_subscription"))
         .docs("Seek", "Set cursors")
         .body(JSON)
-        .accepts(&subscriptions::SEEK)
+        .accepts::<contract::Seek>()
         .success(NO_CONTENT),
     delete("{subscriptions}/{id}", RouteName::DeleteSubscription, Permission::Subscribe)
         .owner(Subscription(|owner, call, name, _| {
@@ -65,7 +65,7 @@ pub(super) const ROUTES: &[Route] = &[
         .audit_log(Recorded::As("link_streams"))
         .docs("Links", "Link streams")
         .body(JSON)
-        .accepts(&subscriptions::NEW_LINKS)
+        .accepts::<contract::NewLinks>()
         .success(NO_CONTENT),
     delete("{subscriptions}/{id}/streams/{path}", RouteName::Unlink, Permission::Subscribe)
         .owner(Subscription(|owner, call, name, stream| {
@@ -78,36 +78,36 @@ pub(super) const ROUTES: &[Route] = &[
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::claim(owner, call, name))))
         .docs("Claim", "Take the lease of a pull-wake")
         .body(JSON)
-        .accepts(&subscriptions::CLAIM)
-        .returns(&subscriptions::LEASE),
+        .accepts::<contract::Claim>()
+        .returns::<contract::Lease>(),
     post("{subscriptions}/{id}/ack", RouteName::Ack, Permission::ByHandler)
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::ack(owner, call, name))))
         .docs("Ack", "Acknowledge offsets of a claimed wake")
         .body(JSON)
-        .accepts(&subscriptions::ACK)
-        .returns(&subscriptions::ACK_RESULT),
+        .accepts::<contract::Ack>()
+        .returns::<contract::AckResult>(),
     post("{subscriptions}/{id}/callback", RouteName::Callback, Permission::ByHandler)
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::callback(owner, call, name))))
         .docs("Callback", "Acknowledge offsets of a webhook")
         .body(JSON)
-        .accepts(&subscriptions::ACK)
-        .returns(&subscriptions::ACK_RESULT),
+        .accepts::<contract::Ack>()
+        .returns::<contract::AckResult>(),
     post("{subscriptions}/{id}/release", RouteName::Release, Permission::ByHandler)
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::release(owner, call, name))))
         .docs("Release", "Give up a lease")
         .body(JSON)
-        .accepts(&subscriptions::RELEASE)
+        .accepts::<contract::Release>()
         .success(NO_CONTENT),
     get(path::JWKS, RouteName::Jwks, Permission::Public)
         .owner(Server(|owner, _| Box::pin(subscription::keys::get(owner))))
         .docs("Jwks", "The keys that verify webhooks")
-        .returns(&subscriptions::KEY_SET)
+        .returns::<contract::JwkSet>()
         .success(KEY_SET),
     post("/-/webhook-keys", RouteName::RotateWebhookKey, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| Box::pin(subscription::keys::rotate(owner, call.head))))
         .audit_log(Recorded::As("rotate_webhook_key"))
         .docs("WebhookKeys", "Sign webhooks with a new key")
-        .returns(&subscriptions::KEY_SET)
+        .returns::<contract::JwkSet>()
         .success(KEY_SET),
 ];
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use serde::Serialize;
+use headwater_contract::{Cause, ErrorCount, Sample};
 
 use super::count::Total;
 use super::worker::{LiveKind, Refused, WorkerMetrics};
@@ -18,7 +18,7 @@ const FAILURES: [&str; 3] = ["DATA_DAMAGED", "INTERNAL", "UNAVAILABLE"];
 /// The samples, the oldest one first.
 #[derive(Debug, Default)]
 pub(crate) struct History {
-    samples: VecDeque<Sample>,
+    intervals: VecDeque<Interval>,
     last: Option<Totals>,
 }
 
@@ -33,39 +33,11 @@ pub(super) struct Totals {
     refused: BTreeMap<&'static str, Refused>,
 }
 
-/// The interval that ends at `at_ms`.
-#[derive(Debug, Clone, Serialize)]
-pub(crate) struct Sample {
-    at_ms: u64,
-    appends_per_second: f64,
-    messages_per_second: f64,
-    bytes_per_second: f64,
-    live_readers: u64,
-    ack_p50_ms: Option<f64>,
-    ack_p99_ms: Option<f64>,
-    /// The number of error responses that are not failures.
-    refused: u64,
-    failed: u64,
-    #[serde(skip)]
-    errors: Vec<Errors>,
-}
-
-/// The responses with one error code, and the samples in which they began and ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub(crate) struct Errors {
-    code: &'static str,
-    cause: Cause,
-    count: u64,
-    first_at_ms: u64,
-    last_at_ms: u64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Cause {
-    Request,
-    Limit,
-    Server,
+/// What has happened between two readings.
+#[derive(Debug)]
+struct Interval {
+    sample: Sample,
+    errors: Vec<ErrorCount>,
 }
 
 impl Totals {
@@ -81,8 +53,8 @@ impl Totals {
         worker.add_refused(&mut self.refused);
     }
 
-    fn errors_since(&self, before: &Self) -> Vec<Errors> {
-        let errors = self.refused.iter().map(|(&code, now)| Errors {
+    fn errors_since(&self, before: &Self) -> Vec<ErrorCount> {
+        let errors = self.refused.iter().map(|(&code, now)| ErrorCount {
             code,
             cause: match code {
                 _ if FAILURES.contains(&code) => Cause::Server,
@@ -101,31 +73,32 @@ impl History {
     /// Adds the sample between the last reading and this one.
     pub(super) fn add(&mut self, now: Totals) {
         if let Some(before) = self.last.as_ref().filter(|before| before.at_ms < now.at_ms) {
-            self.samples.push_back(Sample::between(before, &now));
+            self.intervals.push_back(Interval::between(before, &now));
         }
-        let expired = self.samples.partition_point(|sample| sample.at_ms + KEPT_MS <= now.at_ms);
-        self.samples.drain(..expired);
+        let expired = self.intervals.partition_point(|it| it.sample.at_ms + KEPT_MS <= now.at_ms);
+        self.intervals.drain(..expired);
         self.last = Some(now);
     }
 
     /// The last `count` samples.
     pub(crate) fn newest(&self, count: usize) -> impl Iterator<Item = &Sample> {
-        self.samples.iter().skip(self.samples.len().saturating_sub(count))
+        self.intervals.iter().skip(self.intervals.len().saturating_sub(count)).map(|it| &it.sample)
     }
 
     /// The errors of all samples, by code.
-    pub(crate) fn errors(&self) -> Vec<Errors> {
+    pub(crate) fn errors(&self) -> Vec<ErrorCount> {
         let mut by_code = BTreeMap::new();
-        for new in self.samples.iter().flat_map(|sample| &sample.errors) {
-            let all = by_code.entry(new.code).or_insert(Errors { count: 0, ..*new });
-            *all = Errors { count: all.count + new.count, first_at_ms: all.first_at_ms, ..*new };
+        for new in self.intervals.iter().flat_map(|it| &it.errors) {
+            let all = by_code.entry(new.code).or_insert(ErrorCount { count: 0, ..*new });
+            *all =
+                ErrorCount { count: all.count + new.count, first_at_ms: all.first_at_ms, ..*new };
         }
         by_code.into_values().collect()
     }
 }
 
 #[expect(clippy::cast_precision_loss, reason = "rates and quantiles are approximate")]
-impl Sample {
+impl Interval {
     fn between(before: &Totals, now: &Totals) -> Self {
         let rate = |count: u64| rounded(count as f64 * 1e3 / (now.at_ms - before.at_ms) as f64);
         let earlier = before.ack.counts.iter().chain(std::iter::repeat(&0));
@@ -135,7 +108,7 @@ impl Sample {
             let errors = errors.iter().filter(|it| (it.cause == Cause::Server) == is_failure);
             errors.map(|it| it.count).sum()
         };
-        Self {
+        let sample = Sample {
             at_ms: now.at_ms,
             appends_per_second: rate(acks.iter().sum()),
             messages_per_second: rate(now.messages - before.messages),
@@ -145,8 +118,8 @@ impl Sample {
             ack_p99_ms: Self::quantile_ms(0.99, now.ack.bounds, &acks),
             refused: count(false),
             failed: count(true),
-            errors,
-        }
+        };
+        Self { sample, errors }
     }
 
     /// Interpolates within a bucket of the histogram, as Prometheus does.
@@ -217,7 +190,7 @@ mod tests {
         }
         assert_eq!(history.newest(usize::MAX).count(), 450);
         let (code, cause) = ("DISK_FULL", Cause::Limit);
-        let full = Errors { code, cause, count: 2, first_at_ms: 200_000, last_at_ms: 300_000 };
+        let full = ErrorCount { code, cause, count: 2, first_at_ms: 200_000, last_at_ms: 300_000 };
         assert_eq!(history.errors(), [full]);
     }
 }

@@ -1,6 +1,6 @@
 //! The latest refused requests, for `/-/refusals`. Each worker has a list of its own.
 
-use serde::{Deserialize, Serialize};
+use headwater_contract::RefusedRequest;
 
 /// The most entries of a list.
 const ENTRIES_MAX: usize = 100;
@@ -11,35 +11,19 @@ const ENTRIES_OF_CODE_MAX: usize = 20;
 /// How long an entry stays after its last request. Its path may name a deleted stream.
 const KEPT_MS: u64 = 15 * 60 * 1_000;
 
-/// The requests with one method and path that got the same error code. It has no credential.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct RefusedRequest {
-    pub(crate) method: String,
-    pub(crate) path: String,
-    pub(crate) status: u16,
-    pub(crate) code: String,
-    /// The detail of the last response.
-    pub(crate) detail: String,
-    pub(crate) count: u64,
-    pub(crate) last_at_ms: u64,
-}
-
-impl RefusedRequest {
-    fn is_repeated_by(&self, other: &Self) -> bool {
-        self.code == other.code && self.path == other.path && self.method == other.method
-    }
-}
-
 /// A list of refused requests, the newest first.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Refusals {
-    refusals: Vec<RefusedRequest>,
+#[derive(Debug, Default)]
+pub(crate) struct RefusalList {
+    pub(crate) refusals: Vec<RefusedRequest>,
 }
 
-impl Refusals {
+impl RefusalList {
     pub(crate) fn add(&mut self, mut new: RefusedRequest) {
         let list = &mut self.refusals;
-        if let Some(at) = list.iter().position(|old| old.is_repeated_by(&new)) {
+        let is_repeated = |old: &RefusedRequest| {
+            old.code == new.code && old.path == new.path && old.method == new.method
+        };
+        if let Some(at) = list.iter().position(is_repeated) {
             let old = list.remove(at);
             let count = old.count.saturating_add(new.count);
             new = if old.last_at_ms > new.last_at_ms { old } else { new };
@@ -80,13 +64,13 @@ mod tests {
         }
     }
 
-    fn summary(list: &Refusals) -> Vec<(&str, u64, &str)> {
+    fn summary(list: &RefusalList) -> Vec<(&str, u64, &str)> {
         list.refusals.iter().map(|it| (it.path.as_str(), it.count, it.detail.as_str())).collect()
     }
 
     #[test]
     fn merged_lists_count_a_repeated_request_in_its_newest_entry() {
-        let [mut first, mut second] = [Refusals::default(), Refusals::default()];
+        let [mut first, mut second] = [RefusalList::default(), RefusalList::default()];
         second.add(refused("A", "/a", 1));
         second.add(refused("A", "/b", 2));
         first.add(refused("A", "/a", 3));
@@ -98,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_frequent_code_displaces_only_its_own_entries_and_the_list_is_bounded() {
-        let mut list = Refusals::default();
+        let mut list = RefusalList::default();
         list.add(refused("RARE", "/rare", 0));
         (1..1000).for_each(|no| list.add(refused("FREQUENT", &format!("/{no}"), no)));
         assert_eq!(list.refusals.len(), ENTRIES_OF_CODE_MAX + 1);

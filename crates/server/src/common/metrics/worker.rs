@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::BucketMetrics;
 use super::busiest::Busiest;
 use super::count::{Count, Durations, Gauge};
-use super::refusals::Refusals;
+use super::refusals::RefusalList;
 
 /// The classes of status codes.
 pub(crate) const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
@@ -134,7 +134,7 @@ pub(crate) struct WorkerMetrics {
     denied: [Count; DENIALS.len()],
     /// The busiest streams of the worker.
     pub(crate) busiest: Busiest,
-    pub(crate) latest_refusals: Mutex<Refusals>,
+    pub(crate) latest_refusals: Mutex<RefusalList>,
     /// Refusals by error code. The lock costs little: a refusal has formatted a body already, and
     /// only scrapes contend for it.
     refused: Mutex<BTreeMap<&'static str, Refused>>,

@@ -25,10 +25,19 @@ pub(crate) fn status(status: StatusCode) -> Reply {
     reply
 }
 
-/// A JSON response that must not be cached.
+/// A response of JSON. The members of its objects are sorted by name.
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Reply {
-    let text = serde_json::to_vec(value).expect("all keys in responses are strings");
-    json_body(status, Body::Full(text.into()))
+    json_in_order(status, &serde_json::json!(value))
+}
+
+/// Like [`json`], with the members in the order of the fields.
+pub(crate) fn json_in_order(status: StatusCode, value: &impl Serialize) -> Reply {
+    json_body(status, Body::Full(json_text(value).into()))
+}
+
+/// JSON with the members in the order of the fields.
+pub(crate) fn json_text(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("all keys in responses are strings")
 }
 
 /// Like [`json`], with a body that is encoded already.

@@ -2,6 +2,7 @@
 //! query and headers. A client can also put a credential into the path by mistake, or into a value
 //! that the detail quotes, so both are redacted.
 
+use headwater_contract::RefusedRequest;
 use headwater_core::access::{KeyId, TOKEN_PREFIXES};
 use headwater_core::wire::problem::Problem;
 use http::header;
@@ -9,7 +10,6 @@ use http::request::Parts;
 
 use super::redaction;
 use crate::auth::link;
-use crate::common::metrics::refusals::RefusedRequest;
 use crate::config::Config;
 
 /// Longer texts are cut off.

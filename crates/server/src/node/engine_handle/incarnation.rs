@@ -11,7 +11,7 @@ use headwater_core::wire::path::{self, Resource, Target};
 use headwater_core::wire::{headers as h, query};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
-use serde_json::Value;
+use serde::Serialize;
 
 use super::{EngineHandle, Via};
 use crate::http::access::admission::with_access_of;
@@ -69,7 +69,7 @@ impl EngineHandle {
     }
 
     /// A JSON response about an incarnation.
-    pub(crate) fn json_about(&self, stream: StreamId, value: &Value) -> Reply {
+    pub(crate) fn json_about(&self, stream: StreamId, value: &impl Serialize) -> Reply {
         let mut reply = respond::json(StatusCode::OK, value);
         self.set_incarnation(reply.headers_mut(), stream);
         reply

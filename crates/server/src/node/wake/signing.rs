@@ -2,11 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use headwater_contract::Jwk;
 use headwater_core::ids::WallTime;
 use headwater_core::values::WebhookKey;
 use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair as _};
-use serde_json::{Value, json};
 
 pub(crate) struct SigningKey(Ed25519KeyPair);
 
@@ -22,9 +22,9 @@ impl SigningKey {
     }
 
     /// The public key as a JWK (RFC 8037).
-    pub(crate) fn jwk(&self) -> Value {
-        let (id, x) = (self.id(), self.public_key());
-        json!({ "kty": "OKP", "crv": "Ed25519", "alg": "EdDSA", "use": "sig", "kid": id, "x": x })
+    pub(crate) fn jwk(&self) -> Jwk {
+        let (kid, x) = (self.id(), self.public_key());
+        Jwk { kty: "OKP", crv: "Ed25519", alg: "EdDSA", r#use: "sig", kid, x }
     }
 
     /// The value of the header `Webhook-Signature`.
@@ -51,7 +51,7 @@ mod tests {
         let seed = URL_SAFE_NO_PAD.decode("nWGxne_9WmC6hEr0kuwsxERJxWl7MmkZcDusAxyuf2A").unwrap();
         let key = WebhookKey { seed: Secret(seed.try_into().unwrap()), created_at: NodeTime(0) };
         let jwk = SigningKey::new(&key).jwk();
-        assert_eq!(jwk["x"], "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo");
-        assert_eq!(jwk["kid"], "ds_kPrK_qmxVWaYVA9wwBF6Iuo3vVzz7TxHCTwXBygrS4k");
+        assert_eq!(jwk.x, "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo");
+        assert_eq!(jwk.kid, "ds_kPrK_qmxVWaYVA9wwBF6Iuo3vVzz7TxHCTwXBygrS4k");
     }
 }

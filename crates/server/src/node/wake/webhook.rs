@@ -4,6 +4,7 @@ use std::error::Error;
 use std::time::Duration;
 
 use bytes::Bytes;
+use headwater_contract::LinkedStream;
 use headwater_core::subscription::{Failure, WebhookResult};
 use headwater_core::wire::path;
 use headwater_engine::{Delivery, Engine};
@@ -18,7 +19,7 @@ use super::connector::Connector;
 use super::pool::{Connection, Pool};
 use super::response::{SuccessBody, excerpt, retry_after_ms};
 use super::signing::SigningKey;
-use super::{LinkJson, links_json, token};
+use super::{links_json, token};
 use crate::common::certificates::BadCertificate;
 use crate::common::limits::Tenant;
 use crate::config::Config;
@@ -31,7 +32,7 @@ struct Notification<'a> {
     bucket_id: &'a str,
     wake_id: &'a str,
     generation: u64,
-    streams: Vec<LinkJson<'a>>,
+    streams: Vec<LinkedStream>,
     callback_url: String,
     callback_token: String,
 }

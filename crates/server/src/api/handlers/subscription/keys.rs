@@ -1,10 +1,10 @@
 //! Publishes and rotates the keys that sign webhooks (`protocol.md` §25.7).
 
+use headwater_contract::JwkSet;
 use headwater_core::audit_log::{AuditRecord, Outcome};
 use headwater_engine::{Recording, wait_for_disk};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
-use serde_json::json;
 
 use crate::http::{Failure, HandlerResult, respond};
 use crate::node::OwnerHandle;
@@ -45,7 +45,7 @@ pub(super) async fn create_first(owner: &OwnerHandle) -> Result<(), Failure> {
 async fn key_set(owner: &OwnerHandle) -> HandlerResult {
     let keys = owner.engine.subscriptions.webhook_keys().wait().await??;
     let keys: Vec<_> = keys.iter().rev().map(|key| SigningKey::new(key).jwk()).collect();
-    let mut reply = respond::json(StatusCode::OK, &json!({ "keys": keys }));
+    let mut reply = respond::json(StatusCode::OK, &JwkSet { keys });
     reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(JWK_SET));
     Ok(reply)
 }

@@ -1,8 +1,9 @@
 //! The requests of workers (`protocol.md` §25.5, §25.6). A claim needs a credential. The others
 //! need only the token of their wake.
 
+use headwater_contract::{AckResult, Lease};
 use headwater_core::access::{Action, Subject};
-use headwater_core::ids::{StreamName, SubscriptionName};
+use headwater_core::ids::SubscriptionName;
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::subscription::{Ack, Fence};
@@ -10,7 +11,6 @@ use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::{SubscriptionStatus, wait_for_disk};
 use http::request::Parts;
 use http::{StatusCode, header};
-use serde_json::json;
 
 use super::access::{check_streams, visible_subscription};
 use super::permissions::SubscriberPermissions;
@@ -43,13 +43,13 @@ pub(crate) async fn claim(
     // Links may have been added since the check above.
     check_streams(permissions, lease.links.iter().map(|link| &link.name))?;
     let parent = principal(head).map(Principal::reference);
-    let claimed = json!({
-        "wake_id": lease.fence.wake_id,
-        "generation": lease.fence.generation,
-        "token": token::issue(&lease, parent.as_deref(), owner.engine.now().node),
-        "streams": links_json(&lease.links, owner.handle.salt()),
-        "lease_ttl_ms": lease.definition.config.lease_ttl_ms,
-    });
+    let claimed = Lease {
+        wake_id: lease.fence.wake_id.clone(),
+        generation: lease.fence.generation,
+        token: token::issue(&lease, parent.as_deref(), owner.engine.now().node),
+        streams: links_json(&lease.links, owner.handle.salt()),
+        lease_ttl_ms: lease.definition.config.lease_ttl_ms,
+    };
     Ok(respond::json(StatusCode::OK, &claimed))
 }
 
@@ -93,12 +93,9 @@ async fn acknowledge(
     let acknowledge = || owner.engine.subscriptions.acknowledge(name, ack.clone());
     let pending = wait_for_disk(acknowledge).await?;
     let acked = pending.wait().await??;
-    let mut answer = json!({ "ok": true, "next_wake": acked.next_wake });
     skipped.extend(acked.skipped);
-    if !skipped.is_empty() {
-        answer["skipped"] = skipped.iter().map(StreamName::local).collect();
-    }
-    Ok(respond::json(StatusCode::OK, &answer))
+    let skipped = skipped.iter().map(|stream| stream.local().to_owned()).collect();
+    Ok(respond::json(StatusCode::OK, &AckResult { ok: true, next_wake: acked.next_wake, skipped }))
 }
 
 /// `POST {subscriptions}/{id}/release`.
