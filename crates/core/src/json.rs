@@ -130,8 +130,18 @@ pub fn split(body: &[u8]) -> Result<Messages, JsonError> {
     let scan = begin(body)?;
     // Each message of an array is followed by a separator in the body, except for the last one.
     let mut messages = Builder::with_room_for(body.len() + 1);
-    split_into(scan, &mut messages)?;
+    each_message(scan, |at, text| messages.push(at, text))?;
     Ok(messages.finish())
+}
+
+/// Checks `body` like [`split`], but only counts its messages.
+pub fn count(body: &[u8]) -> Result<usize, JsonError> {
+    let mut count = 0;
+    each_message(begin(body)?, |at, _| {
+        count += 1;
+        if count > MESSAGES_MAX { Err(JsonError::TooMany { at }) } else { Ok(()) }
+    })?;
+    Ok(count)
 }
 
 /// Like [`split`], for many texts of one request. Their messages share one allocation.
@@ -144,7 +154,7 @@ impl Splitter {
     }
 
     pub(crate) fn split(&mut self, text: &str) -> Result<Messages, JsonError> {
-        let checked = split_into(Scan::of_text(text), &mut self.0);
+        let checked = each_message(Scan::of_text(text), |at, text| self.0.push(at, text));
         let Builder { bytes, lens } = &mut self.0;
         // Even after an error, so that the next text does not get these messages.
         let messages = Messages { bytes: bytes.split().freeze(), lens: std::mem::take(lens) };
@@ -152,14 +162,18 @@ impl Splitter {
     }
 }
 
-fn split_into(mut scan: Scan<'_>, messages: &mut Builder) -> Result<(), JsonError> {
+/// Calls `each` with the position and the text of each message.
+fn each_message(
+    mut scan: Scan<'_>,
+    mut each: impl FnMut(usize, &[u8]) -> Result<(), JsonError>,
+) -> Result<(), JsonError> {
     scan.white_space();
     if scan.open_array()? {
         scan.white_space();
         let mut more = !scan.eat(b']');
         while more {
             scan.white_space();
-            messages.push(scan.position(), scan.value()?)?;
+            each(scan.position(), scan.value()?)?;
             scan.white_space();
             more = scan.eat(b',');
             if !more && !scan.eat(b']') {
@@ -167,7 +181,7 @@ fn split_into(mut scan: Scan<'_>, messages: &mut Builder) -> Result<(), JsonErro
             }
         }
     } else {
-        messages.push(scan.position(), scan.value()?)?;
+        each(scan.position(), scan.value()?)?;
     }
     scan.end()
 }
@@ -304,9 +318,7 @@ pub fn without_separator(messages: &[u8]) -> &[u8] {
 fn write_on_one_line(out: &mut BytesMut, message: &[u8]) {
     let start = out.len();
     out.put_slice(message);
-    for byte in &mut out[start..] {
-        if matches!(byte, b'\r' | b'\n') {
-            *byte = b' ';
-        }
+    for at in memchr::memchr2_iter(b'\r', b'\n', message) {
+        out[start + at] = b' ';
     }
 }

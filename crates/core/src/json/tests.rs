@@ -6,6 +6,7 @@ use super::*;
 
 /// The messages of a body, as texts.
 fn messages(body: &[u8]) -> Result<Vec<String>, JsonError> {
+    assert_eq!(count(body), split(body).map(|messages| messages.lens.len()));
     let Messages { bytes, lens } = split(body)?;
     let mut rest = &bytes[..];
     let mut texts = Vec::new();

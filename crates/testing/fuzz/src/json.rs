@@ -8,6 +8,10 @@ use headwater_model::json::depth;
 /// Both parsers must accept the same bodies, with the same messages.
 pub(crate) fn run(data: &[u8]) {
     let ours = json::split(data);
+    assert_eq!(
+        json::count(data),
+        ours.as_ref().map(|ours| ours.lens.len()).map_err(|error| *error)
+    );
     let text = match (std::str::from_utf8(data), &ours) {
         (Ok(text), Err(JsonError::Encoding { .. })) => {
             return assert!(reference(text).is_none(), "it is JSON all the same");
