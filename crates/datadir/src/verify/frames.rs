@@ -24,10 +24,11 @@ pub(super) fn find_frame(window: &mut Window, log_id: u128, at: u64, end: u64) -
     while from < end {
         let bytes = window.rest(from)?;
         let len = usize::try_from(end - from).unwrap_or(usize::MAX).min(bytes.len());
-        if let Some(index) = bytes[..len].iter().rposition(|byte| *byte != 0) {
-            last = Some(from + index as u64);
+        let used_len = without_zeros(&bytes[..len]).len();
+        if used_len > 0 {
+            last = Some(from + used_len as u64 - 1);
         }
-        for index in memmem::find_iter(&bytes[..len], &frame::MAGIC) {
+        for index in memmem::find_iter(&bytes[..used_len], &frame::MAGIC) {
             let candidate = from + index as u64;
             if candidate > at && frame_at(window, log_id, candidate)?.is_some() {
                 return Ok(Gap { next_frame: Some(candidate), last_byte: last });
@@ -40,6 +41,17 @@ pub(super) fn find_frame(window: &mut Window, log_id: u128, at: u64, end: u64) -
         }
     }
     Ok(Gap { next_frame: None, last_byte: last })
+}
+
+/// `bytes` without the zeros at their end. Most of a log file can be zeros, so they are compared a
+/// block at a time.
+fn without_zeros(mut bytes: &[u8]) -> &[u8] {
+    for zeros in [&[0; 4096][..], &[0]] {
+        while let Some(rest) = bytes.strip_suffix(zeros) {
+            bytes = rest;
+        }
+    }
+    bytes
 }
 
 /// The bytes that a frame header of the log at `at` claims. They are not verified.
