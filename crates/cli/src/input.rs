@@ -8,6 +8,7 @@ mod read_ahead;
 use std::borrow::Cow;
 use std::fs::{File, FileType};
 use std::io::{self, Cursor, IsTerminal as _, Read, Seek as _, SeekFrom};
+use std::ops::Range;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::FileTypeExt as _;
 
@@ -23,8 +24,8 @@ use crate::output::screen::say;
 /// Maximum line, and maximum input of a single append. Far above the server's default limits; it
 /// keeps endless input from filling the memory.
 const INPUT_BYTES_MAX: usize = 256 << 20;
-/// Bytes per read. A batch has at most this many bytes, unless one line is longer.
-const CHUNK_BYTES: usize = 1 << 20;
+/// Bytes per read. A block has about this many, unless one line is longer.
+const CHUNK_BYTES: usize = 4 << 20;
 
 /// Returns `data`, or all of stdin if it is absent or `-`.
 pub(crate) fn whole(data: Option<&str>) -> Result<Vec<u8>, Failure> {
@@ -100,35 +101,50 @@ pub(crate) fn look_ahead(read: impl FnOnce(&mut Lines<File>) -> Outcome) -> Outc
 #[derive(Debug)]
 pub(crate) struct Lines<R> {
     input: R,
-    /// The beginning of an incomplete line.
-    rest: Vec<u8>,
+    buffer: Vec<u8>,
+    /// Where the buffer has the beginning of an incomplete line.
+    rest: Range<usize>,
 }
 
 impl<R: Read> Lines<R> {
     fn new(input: R) -> Self {
-        Self { input, rest: Vec::new() }
+        Self { input, buffer: vec![0; CHUNK_BYTES], rest: 0..0 }
     }
 
     /// Returns one or more complete lines with their line ends. The last line of the input may lack
     /// one. `None` at the end.
-    pub(crate) fn next_block(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+    pub(crate) fn next_block(&mut self) -> Result<Option<&[u8]>, Failure> {
+        let mut had = self.rest.len();
+        self.buffer.copy_within(std::mem::take(&mut self.rest), 0);
         loop {
-            let had = self.rest.len();
-            if read_more(&mut self.input, &mut self.rest, CHUNK_BYTES)
-                .map_err(|e| unreadable(&e))?
-                == 0
-            {
-                return Ok((had > 0).then(|| std::mem::take(&mut self.rest)));
+            if had == self.buffer.len() {
+                self.buffer.resize(had + CHUNK_BYTES, 0);
             }
-            if let Some(at) = memchr::memrchr(b'\n', &self.rest[had..]) {
-                let begun = self.rest.split_off(had + at + 1);
-                return Ok(Some(std::mem::replace(&mut self.rest, begun)));
+            let room = had..self.buffer.len().min(had + CHUNK_BYTES);
+            let end = match self.input.read(&mut self.buffer[room]) {
+                Ok(0) => return Ok((had > 0).then(|| &self.buffer[..had])),
+                Ok(len) => had + len,
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(unreadable(&error)),
+            };
+            if let Some(at) = memchr::memrchr(b'\n', &self.buffer[had..end]) {
+                self.rest = had + at + 1..end;
+                return Ok(Some(&self.buffer[..self.rest.start]));
             }
-            if self.rest.len() > INPUT_BYTES_MAX {
+            if end > INPUT_BYTES_MAX {
                 return Err(too_large("a line"));
             }
+            had = end;
         }
     }
+}
+
+/// The lines of `block`, with their line ends.
+pub(crate) fn split_lines(mut block: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let len = memchr::memchr(b'\n', block).map_or(block.len(), |at| at + 1);
+        block.split_off(..len).filter(|line| !line.is_empty())
+    })
 }
 
 impl Lines<ReadAhead> {
@@ -206,9 +222,8 @@ mod tests {
 
     fn blocks(pieces: &[&'static str]) -> Vec<String> {
         let mut lines = Lines::new(Pieces(pieces.to_vec()));
-        std::iter::from_fn(|| lines.next_block().expect("readable"))
-            .map(|block| String::from_utf8(block).expect("UTF-8"))
-            .collect()
+        let text = |block: &[u8]| str::from_utf8(block).expect("UTF-8").to_owned();
+        std::iter::from_fn(|| lines.next_block().expect("readable").map(text)).collect()
     }
 
     #[test]
@@ -226,7 +241,7 @@ mod tests {
         let mut lines = Lines::new(Cursor::new(format!("{long}\ny")));
         let first = lines.next_block().expect("readable").expect("a line");
         assert_eq!(first.len(), long.len() + 1);
-        assert_eq!(lines.next_block().expect("readable"), Some(b"y".to_vec()));
+        assert_eq!(lines.next_block().expect("readable"), Some(&b"y"[..]));
         assert_eq!(lines.next_block().expect("readable"), None);
     }
 }

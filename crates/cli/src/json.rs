@@ -23,6 +23,23 @@ pub(crate) fn is_array(text: &[u8]) -> bool {
     text.trim_ascii_start().starts_with(b"[")
 }
 
+/// The text between the brackets of an array.
+pub(crate) fn elements(array: &[u8]) -> Option<&[u8]> {
+    let array = array.trim_ascii();
+    Some(array.strip_prefix(b"[")?.strip_suffix(b"]")?.trim_ascii())
+}
+
+/// The body that appends the same messages as all `bodies`. Each is valid, and has a message.
+pub(crate) fn join(bodies: &[&[u8]]) -> Vec<u8> {
+    let mut array = Vec::with_capacity(bodies.iter().map(|body| body.len() + 1).sum::<usize>() + 1);
+    for body in bodies {
+        array.push(if array.is_empty() { b'[' } else { b',' });
+        array.extend_from_slice(elements(body).unwrap_or(body.trim_ascii()));
+    }
+    array.push(b']');
+    array
+}
+
 /// Whether `text` is only the beginning of an array or an object.
 pub(crate) fn is_cut(text: &[u8]) -> bool {
     match text.trim_ascii() {
@@ -143,6 +160,15 @@ mod tests {
             assert!((1..text.len()).all(|len| is_cut(&text.as_bytes()[..len])), "{text}");
             assert!(!is_cut(text.as_bytes()));
         }
+    }
+
+    #[test]
+    fn elements_strips_the_array_brackets_and_rejects_other_json() {
+        assert_eq!(elements(b"[1,[2]]"), Some(&b"1,[2]"[..]));
+        assert_eq!(elements(b" [ ]\n"), Some(&b""[..]));
+        assert_eq!(elements(b"{}"), None);
+        assert_eq!(elements(b"["), None);
+        assert_eq!(elements(b""), None);
     }
 
     #[test]

@@ -1,11 +1,13 @@
-//! Works on many streams at a time, so that their writes share the server's commits.
+//! Overlaps work: that on many streams, so that their writes share the server's commits, and the
+//! reading and the writing of one.
 
 use std::collections::BTreeMap;
+use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError, mpsc};
 use std::thread;
 
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 
 /// Runs `work` for `items` on up to `threads` threads, and calls `finish` with the results in the
 /// order of `items`. After its first failure no more work begins, and work that has begun is still
@@ -38,6 +40,20 @@ pub(crate) fn in_order<T: Sync, R: Send>(
             }
         }
         outcome
+    })
+}
+
+/// Runs `consume` on another thread for each item that `produce` passes on. Passing an item waits
+/// until the previous one is consumed. A failure of `consume` ends both, and takes precedence.
+pub(crate) fn pipeline<T: Send, R>(
+    produce: impl FnOnce(&dyn Fn(T) -> Outcome) -> Result<R, Failure>,
+    consume: impl FnMut(T) -> Outcome + Send,
+) -> Result<R, Failure> {
+    thread::scope(|scope| {
+        let (sender, items) = mpsc::sync_channel(0);
+        let consumer = scope.spawn(|| items.into_iter().try_for_each(consume));
+        let produced = produce(&move |item| sender.send(item).or(Err(Failure::BrokenPipe)));
+        consumer.join().unwrap_or_else(|panic| resume_unwind(panic)).and(produced)
     })
 }
 
@@ -77,7 +93,26 @@ mod tests {
     use std::sync::Barrier;
 
     use super::*;
-    use crate::failure::Failure;
+
+    #[test]
+    fn a_pipeline_ends_with_the_failure_of_either_side() {
+        let mut consumed = Vec::new();
+        let produce = |pass: &dyn Fn(u8) -> Outcome| (0..=u8::MAX).try_for_each(pass);
+        let outcome = pipeline(produce, |item| {
+            consumed.push(item);
+            if item == 2 { Err(Failure::Interrupted(1)) } else { Ok(()) }
+        });
+        assert!(matches!(outcome, Err(Failure::Interrupted(1))));
+        assert_eq!(consumed, [0, 1, 2]);
+
+        let produce = |pass: &dyn Fn(u8) -> Outcome| pass(3).and(Err(Failure::Interrupted(2)));
+        let outcome: Outcome = pipeline(produce, |item| {
+            consumed.push(item);
+            Ok(())
+        });
+        assert!(matches!(outcome, Err(Failure::Interrupted(2))));
+        assert_eq!(consumed, [0, 1, 2, 3]);
+    }
 
     #[test]
     fn all_threads_work_at_once_and_results_keep_their_order() {

@@ -34,7 +34,6 @@ pub use common::{limits, text_file};
 pub use config::memory::MemoryPlan;
 pub use headwater_core::access::redact_tokens;
 pub use headwater_core::audit_log::escape_controls;
-pub use headwater_core::json::split as json_messages;
 pub use headwater_core::units;
 pub use headwater_core::wire::path::decode as decode_path;
 pub use headwater_format::disk::is_portable_forced;

@@ -1,6 +1,6 @@
 //! Sends several appends to one stream as an atomic multi-stream append (`protocol.md` §28.1).
 
-use headwater_client::escape;
+use headwater_client::{escape, push_frame};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -41,7 +41,10 @@ impl<'a> AtomicAppend<'a> {
 
     /// Adds an append of `messages`. Returns its object, for more members.
     pub(crate) fn push(&mut self, messages: &[&[u8]]) -> &mut Value {
-        self.frames.extend(batch::frames(messages));
+        self.frames.reserve(messages.iter().map(|it| batch::PREFIX_BYTES + it.len()).sum());
+        for message in messages {
+            push_frame(&mut self.frames, message);
+        }
         let append = self.appends.push_mut(self.common.clone());
         append["frames"] = messages.len().into();
         append

@@ -7,7 +7,7 @@ use std::io::{self, BufRead, Read as _};
 use http::{Method, StatusCode};
 
 use super::incarnation::Pin;
-use super::{Client, EARLIEST, Response};
+use super::{Client, EARLIEST, Response, batch};
 use crate::address::StreamAddress;
 use crate::failure::{Exit, Failure, Outcome, hint};
 use crate::json::{self, media_type};
@@ -123,11 +123,12 @@ impl Pages<'_> {
 impl Page {
     /// The whole page as bytes, lines or an array. `is_json` is about the stream.
     pub(crate) fn receive(&mut self, is_json: bool) -> Result<Vec<u8>, Failure> {
-        // An array shows by itself whether it is whole.
-        if self.is_array() {
-            return self.response.json_text(PAGE_BYTES_MAX);
-        }
         let body = self.response.bytes(PAGE_BYTES_MAX)?;
+        if self.is_array() {
+            // The brackets replace the last separator. Any other length takes a look at the JSON.
+            let is_whole = matches!(self.length, Some(Length::Bytes(len)) if len > 0 && len + 1 == body.len() as u64);
+            return if is_whole { Ok(body) } else { self.response.whole_json(body) };
+        }
         if self.is_framed {
             return self.join_frames(&body, is_json);
         }
@@ -159,18 +160,18 @@ impl Page {
         self.response.header("content-type").is_some_and(json::is_json)
     }
 
-    fn join_frames(&self, mut frames: &[u8], is_json: bool) -> Result<Vec<u8>, Failure> {
+    fn join_frames(&self, frames: &[u8], is_json: bool) -> Result<Vec<u8>, Failure> {
         let lost = self.response.on_lost();
         let mut joined = Vec::with_capacity(frames.len());
-        let mut message = Vec::new();
         let mut received = Received::default();
         joined.extend(is_json.then_some(b'['));
-        while read_frame(&mut frames, &mut message).map_err(|error| lost(&error))? {
+        each_frame(frames, &lost, |message| {
             joined.extend((is_json && received.records > 0).then_some(b','));
-            joined.extend_from_slice(&message);
+            joined.extend_from_slice(message);
             received.bytes += message.len() as u64 + u64::from(is_json);
             received.records += 1;
-        }
+            Ok(())
+        })?;
         joined.extend(is_json.then_some(b']'));
         received.check(self.length).map_err(|error| lost(&error))?;
         Ok(joined)
@@ -235,8 +236,27 @@ pub(crate) fn reaches(offset: &str, tail: &str) -> bool {
     }
 }
 
+/// Calls `each` with the message of each frame. `lost` converts a read error.
+pub(crate) fn each_frame(
+    mut body: impl BufRead,
+    lost: impl Fn(&io::Error) -> Failure,
+    mut each: impl FnMut(&[u8]) -> Outcome,
+) -> Outcome {
+    let mut message = Vec::new();
+    // Only a frame that the reader does not have in one piece needs a copy.
+    while read_frame(&mut body, &mut message).map_err(|error| lost(&error))? {
+        each(&message)?;
+        let mut frames = body.fill_buf().map_err(|error| lost(&error))?;
+        let len = frames.len();
+        std::iter::from_fn(|| batch::take_frame(&mut frames)).try_for_each(&mut each)?;
+        let used_len = len - frames.len();
+        body.consume(used_len);
+    }
+    Ok(())
+}
+
 /// Reads the next frame into `message`. Returns `false` at the end of `body`.
-pub(crate) fn read_frame(body: &mut impl BufRead, message: &mut Vec<u8>) -> io::Result<bool> {
+fn read_frame(body: &mut impl BufRead, message: &mut Vec<u8>) -> io::Result<bool> {
     if body.fill_buf()?.is_empty() {
         return Ok(false);
     }

@@ -154,6 +154,11 @@ impl Response {
     /// Like [`Self::bytes`] for an array or an object, which shows whether a proxy has cut it.
     pub(crate) fn json_text(&mut self, bytes_max: u64) -> Result<Vec<u8>, Failure> {
         let text = self.bytes(bytes_max)?;
+        self.whole_json(text)
+    }
+
+    /// Fails if the body `text` is only the beginning of an array or an object.
+    pub(super) fn whole_json(&self, text: Vec<u8>) -> Result<Vec<u8>, Failure> {
         let may_be_empty =
             self.status() != StatusCode::OK || self.header("content-length").is_some();
         if json::is_cut(&text) || (text.is_empty() && !may_be_empty) {

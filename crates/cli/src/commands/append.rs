@@ -1,6 +1,7 @@
 //! `headwater append`: appends data as one message, line by line, in batches, or in chunks.
 
 mod chunks;
+mod joined;
 mod json_lines;
 mod producer;
 mod resume;
@@ -143,6 +144,9 @@ impl Pieces {
 const NOT_FENCED: [&str; 4] =
     ["PRODUCER_GAP", "PRODUCER_EPOCH_START", "PRODUCER_LIMIT", "STREAM_CLOSED"];
 
+/// The most bytes of a request in which each line is an append of its own.
+const SEPARATE_BYTES_MAX: usize = 1 << 20;
+
 const EXAMPLES: &str = "\
 Examples:
   headwater append demo/hello 'hello'
@@ -202,33 +206,28 @@ fn append_lines(appender: &mut Appender<'_>, job: Option<&Job>) -> Outcome {
     let mut block_start = 0;
     while let Some(block) = input.next_block()? {
         if block_start == 0 {
-            charset::check_beginning(&block, &appender.content_type, &what)?;
+            charset::check_beginning(block, &appender.content_type, &what)?;
         }
         if !block.ends_with(b"\n") {
             check_finished().inspect_err(|_| say("the unfinished last line is not stored"))?;
         }
         // Data from a pipe is sent up to the first invalid line.
         let Block { messages, wrong } = if is_json {
-            checked.messages(&block)
+            checked.messages(block)
         } else {
-            let messages = block.split_inclusive(|&byte| byte == b'\n').map(Cow::from).collect();
-            Block { messages, wrong: None }
+            Block { messages: input::split_lines(block).map(Cow::from).collect(), wrong: None }
         };
         let lines: Vec<&[u8]> = messages.iter().map(AsRef::as_ref).collect();
         if warns_of_arrays && lines.iter().copied().any(json::is_array) {
             say("each element of an array becomes a message; --keep-arrays stores lines unchanged");
             warns_of_arrays = false;
         }
-        let lines = earlier_run.skip(appender, &lines)?;
-        let requests: Vec<&[&[u8]]> = if args.pieces.batch {
-            batch::split(lines).collect()
-        } else {
-            lines.chunks(APPENDS_MAX).collect()
-        };
+        let mut unsent = earlier_run.skip(appender, &lines)?;
         let mut stored = block_start;
-        for lines in requests {
-            if args.pieces.batch { appender.batch(lines) } else { appender.each(lines) }?;
-            stored += lines.iter().map(|line| line.len()).sum::<usize>();
+        while !unsent.is_empty() {
+            let (sent, rest) = unsent.split_at(appender.first_of(unsent)?);
+            unsent = rest;
+            stored += sent.iter().map(|line| line.len()).sum::<usize>();
             set_stored(stored);
         }
         // This also counts the blank lines.
@@ -251,7 +250,7 @@ fn append_lines(appender: &mut Appender<'_>, job: Option<&Job>) -> Outcome {
 
 /// Whether `failure` is about a limit of one append, and no line of `data` exceeds that.
 fn each_line_fits(data: &[u8], failure: &Failure) -> bool {
-    let mut lines = data.split_inclusive(|&byte| byte == b'\n');
+    let mut lines = input::split_lines(data);
     match (failure.code(), failure.limit()) {
         (Some("BODY_TOO_LARGE"), Some(limit)) => lines.all(|line| line.len() as u64 <= limit),
         (Some("TOO_MANY_MESSAGES"), _) => !lines.any(json::is_array),
@@ -275,6 +274,8 @@ struct Appender<'a> {
     producer: Option<Producer>,
     /// Set when the server has refused a temporary producer. Requests are then not repeated.
     lacks_room_for_producer: bool,
+    /// The limit for joined lines. It falls if the server or a proxy has a lower one.
+    joined_bytes_max: usize,
     /// The input of --chunks. Requests are repeated for as long as its writer is running.
     buffer: Option<&'a Buffer>,
     /// Number of successful appends.
@@ -298,6 +299,7 @@ impl<'a> Appender<'a> {
             content_type: args.content_type.clone().unwrap_or_default(),
             producer: Producer::of(&args.producer),
             lacks_room_for_producer: false,
+            joined_bytes_max: batch::BYTES_MAX,
             buffer,
             sent: 0,
             skipped: 0,
@@ -341,6 +343,17 @@ impl<'a> Appender<'a> {
         }
         fields.push(("duplicate", duplicate.into()));
         self.appended(fields)
+    }
+
+    /// Appends as many of `lines` as one request takes, and returns their number.
+    fn first_of(&mut self, lines: &[&[u8]]) -> Result<usize, Failure> {
+        if let Some(count) = self.join(lines)? {
+            return Ok(count);
+        }
+        let is_batch = self.args.pieces.batch;
+        let count_max = if is_batch { batch::FRAMES_MAX } else { APPENDS_MAX };
+        let lines = batch::first(lines, count_max, SEPARATE_BYTES_MAX);
+        if is_batch { self.batch(lines) } else { self.each(lines) }.map(|()| lines.len())
     }
 
     /// Appends each line separately, up to the first one that is refused. Lines share a request if

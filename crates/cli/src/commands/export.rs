@@ -2,6 +2,7 @@
 
 mod files;
 
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use headwater_core::values::Properties;
@@ -213,34 +214,40 @@ impl Export<'_> {
         mut offsets: Option<&mut Output>,
         differences: &mut Differences,
     ) -> Result<Written, Failure> {
-        let bar = progress("exporting", self.stream, self.reader.len());
+        let mut bar = progress("exporting", self.stream, self.reader.len());
         let retained = self.reader.retained();
         let (mut count, mut position, mut line) = (0, 0, Vec::new());
         self.reader.each_message(None, |message| {
-            let bytes = if let Some(offsets) = &mut offsets {
+            if let Some(offsets) = &mut offsets {
                 let (offset, len) = (retained + position, message.len());
-                offsets.write(format!("{offset:020}\t{position}\t{len}\n").as_bytes())?;
-                message
-            } else {
+                line.clear();
+                writeln!(line, "{offset:020}\t{position}\t{len}").expect("memory takes any text");
+                offsets.write(&line)?;
+                data.write(message)?;
+            } else if memchr::memchr2(b'\n', b'\r', message).is_some() {
+                differences.add_if(true, Difference::LineBreaksReplaced);
                 line.clear();
                 push_line(message, &mut line);
-                differences.add_if(!line.starts_with(message), Difference::LineBreaksReplaced);
-                &line
-            };
-            (count, position) = (count + 1, position + bytes.len() as u64);
-            bar.set_position(position);
-            data.write(bytes)
+                data.write(&line)?;
+            } else {
+                data.write(message)?;
+                data.write(b"\n")?;
+            }
+            let len = self.reader.stored_len(message);
+            (count, position) = (count + 1, position + len);
+            bar.add(len);
+            Ok(())
         })?;
         Ok(Written { messages: count, bytes: position })
     }
 
     /// Writes one line for each message, with its record and its time.
     fn records(&self, data: &mut Output) -> Result<Written, Failure> {
-        let bar = progress("exporting", self.stream, None);
+        let mut bar = progress("exporting", self.stream, None);
         let mut messages = 0;
         let end = self.reader.each_record(&mut |record| {
             messages += 1;
-            bar.inc(record.len() as u64);
+            bar.add(record.len() as u64);
             data.write(record)?;
             data.write(b"\n")
         })?;

@@ -15,7 +15,7 @@ use crate::client::server_args::ServerArgs;
 use crate::client::{Client, EARLIEST, snapshot};
 use crate::failure::hint::shell;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::json::{is_json, media_type};
+use crate::json::{elements, is_json, media_type};
 use crate::output::screen::{print, say};
 use crate::source::point_in_time::time;
 
@@ -238,24 +238,4 @@ pub(crate) fn without_records(verb: &str, stream: &StreamAddress) -> String {
         "only JSON streams have records and times; `headwater {verb} {stream} --offset oldest` \
          starts at the beginning, and `headwater tail {stream} -n 10` at the last lines"
     )
-}
-
-/// The text between the brackets of an array.
-fn elements(array: &[u8]) -> Option<&[u8]> {
-    let array = array.trim_ascii();
-    Some(array.strip_prefix(b"[")?.strip_suffix(b"]")?.trim_ascii())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn elements_strips_the_array_brackets_and_rejects_other_json() {
-        assert_eq!(elements(b"[1,[2]]"), Some(&b"1,[2]"[..]));
-        assert_eq!(elements(b" [ ]\n"), Some(&b""[..]));
-        assert_eq!(elements(b"{}"), None);
-        assert_eq!(elements(b"["), None);
-        assert_eq!(elements(b""), None);
-    }
 }

@@ -45,6 +45,7 @@ pub(crate) struct StreamReader<'a> {
     pub(crate) pin: Pin,
     pub(crate) head: Response,
     pub(crate) content_type: String,
+    is_json: bool,
     pub(crate) properties: Properties,
     /// Where the retained messages begin, if readers cannot start at `-1`.
     start: Option<Marker>,
@@ -119,13 +120,15 @@ impl<'a> StreamReader<'a> {
         head.promised("stream-next-offset")?;
         let counts_bytes =
             matches!(location, Location::Headwater(_)) || Self::is_like_ursula(&head);
+        let is_json = json::is_json(&content_type);
         let mut reader = Self {
-            lengths: LengthCheck::new(counts_bytes, json::is_json(&content_type)),
+            lengths: LengthCheck::new(counts_bytes, is_json),
             client,
             location,
             pin,
             head,
             content_type,
+            is_json,
             properties: Properties::default(),
             start: None,
             snapshot: None,
@@ -237,7 +240,7 @@ impl<'a> StreamReader<'a> {
     }
 
     pub(crate) fn is_json(&self) -> bool {
-        json::is_json(&self.content_type)
+        self.is_json
     }
 
     /// How far `message` moves the offset. A JSON message has a separator behind it.

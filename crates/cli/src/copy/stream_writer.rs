@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use http::{Method, StatusCode};
 
 use crate::address::StreamAddress;
+use crate::client::batch::Batch;
 use crate::client::incarnation::Pin;
 use crate::client::multi_append::AtomicAppend;
 use crate::client::{Call, Client, NO_RETENTION_RULE, Response, batch, bucket, retry};
@@ -33,9 +34,7 @@ pub(crate) struct StreamWriter<'a> {
     cuts: Cuts,
     /// The end of the stream on the server.
     tail: u64,
-    unsent: Vec<Vec<u8>>,
-    /// How far the unsent messages move the end.
-    unsent_len: usize,
+    unsent: Batch,
 }
 
 /// The routes by which a copy is written.
@@ -65,9 +64,6 @@ pub(crate) const OFFSET_MISMATCH: &str = "OFFSET_MISMATCH";
 /// could not otherwise tell from one whose user has removed that rule.
 pub(crate) const PENDING_RULE: &str = "max-bytes=8191TiB";
 
-/// The most bytes that a request has besides its messages: their lengths, and the first frame.
-const FRAMING_BYTES: usize = 4 * batch::FRAMES_MAX + 8192;
-
 impl<'a> StreamWriter<'a> {
     fn new(client: &'a Client, address: &'a StreamAddress, content_type: &'a str) -> Self {
         Self {
@@ -80,8 +76,7 @@ impl<'a> StreamWriter<'a> {
             has_pushed: false,
             cuts: Cuts::Forbidden,
             tail: 0,
-            unsent: Vec::new(),
-            unsent_len: 0,
+            unsent: Batch::default(),
         }
     }
 
@@ -222,24 +217,24 @@ impl<'a> StreamWriter<'a> {
     /// Adds a message to the next batch. A JSON message has no separator.
     pub(crate) fn push(&mut self, message: &[u8]) -> Outcome {
         self.has_pushed = true;
-        if self.rule.as_deref() != Some(PENDING_RULE) {
-            self.set_rule(None)?;
-        }
-        let is_full = self.unsent_len + message.len() + FRAMING_BYTES > batch::BYTES_MAX;
-        if is_full || self.unsent.len() == batch::FRAMES_MAX {
-            self.flush()?;
-        }
-        let is_json = json::is_json(self.content_type);
-        self.unsent_len += message.len() + usize::from(is_json);
-        self.unsent.push(message.into());
-        Ok(())
+        self.unsent.push(message).map_or(Ok(()), |full| self.send_all(&full))
     }
 
     /// Sends the unsent messages.
     pub(crate) fn flush(&mut self) -> Outcome {
         let unsent = std::mem::take(&mut self.unsent);
-        self.unsent_len = 0;
-        self.send_within_limit(&unsent.iter().map(Vec::as_slice).collect::<Vec<_>>())
+        self.send_all(&unsent)
+    }
+
+    /// Appends the messages of `batch`.
+    pub(crate) fn send_all(&mut self, batch: &Batch) -> Outcome {
+        let messages = batch.messages();
+        if !messages.is_empty() && self.rule.as_deref() != Some(PENDING_RULE) {
+            self.set_rule(None)?;
+        }
+        let is_atomic = self.route == Route::Client && self.atomic().is_some();
+        let count_max = if is_atomic { usize::MAX } else { batch::FRAMES_MAX };
+        messages.chunks(count_max).try_for_each(|messages| self.send_within_limit(messages))
     }
 
     /// Sends `messages` in smaller requests if one request is too large for the server.
@@ -255,7 +250,7 @@ impl<'a> StreamWriter<'a> {
                 let pieces = cut::pieces(self.content_type, message, len_max);
                 pieces.into_iter().try_for_each(|piece| self.send_within_limit(&[piece]))
             }
-            [] | [_] => Err(refusal),
+            [_] => Err(refusal),
             _ => messages
                 .chunks(messages.len().div_ceil(2))
                 .try_for_each(|half| self.send_within_limit(half)),
@@ -272,7 +267,6 @@ impl<'a> StreamWriter<'a> {
 
     fn request_append(&self, messages: &[&[u8]]) -> Outcome {
         match messages {
-            [] => Ok(()),
             _ if self.route == Route::Restore => self.send_restored(messages),
             // Without a frame, since a message can be as long as the server's limit.
             [message] => self.append(None).send_bytes(&self.body(message)).map(drop),
@@ -362,13 +356,14 @@ impl<'a> StreamWriter<'a> {
 
     /// Sends `messages` as one append. Returns false if that route is not available.
     fn send_atomic(&self, messages: &[&[u8]]) -> Result<bool, Failure> {
-        let Self { client, address, content_type, pin, .. } = self;
-        let Some(mut request) = AtomicAppend::new(client, address, pin, content_type) else {
-            return Ok(false);
-        };
+        let Some(mut request) = self.atomic() else { return Ok(false) };
         let append = request.push(messages);
         append["expected_offset"] = format!("{:020}", self.tail).into();
-        Ok(request.send(&format!("append to {address}"))?.is_some())
+        Ok(request.send(&format!("append to {}", self.address))?.is_some())
+    }
+
+    fn atomic(&self) -> Option<AtomicAppend<'_>> {
+        AtomicAppend::new(self.client, self.address, &self.pin, self.content_type)
     }
 
     fn send_batch(&self, messages: &[&[u8]]) -> Outcome {

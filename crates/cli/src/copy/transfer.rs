@@ -15,6 +15,9 @@ use crate::text::escape_bidi;
 /// The progress bars of all streams that are being copied.
 static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
+/// A bar moves in steps of this size.
+const PROGRESS_STEP_BYTES: u64 = 16 << 10;
+
 /// Prints a row for each copied stream, and counts the skipped ones.
 pub(crate) struct Results {
     pub(crate) summary: Summary,
@@ -80,8 +83,24 @@ impl Results {
     }
 }
 
-/// A progress bar for `len` bytes on stderr, if that is a terminal. Dropping it removes it.
-pub(crate) fn progress(verb: &str, stream: &StreamAddress, len: Option<u64>) -> ProgressBar {
+/// A progress bar on stderr, if that is a terminal. Dropping it removes it.
+pub(crate) struct Progress {
+    bar: ProgressBar,
+    bytes: u64,
+}
+
+impl Progress {
+    /// Counts further bytes. The bar reads the clock, so it does not hear of each small message.
+    pub(crate) fn add(&mut self, bytes: u64) {
+        self.bytes += bytes;
+        if self.bytes % PROGRESS_STEP_BYTES < bytes {
+            self.bar.set_position(self.bytes);
+        }
+    }
+}
+
+/// The progress of `len` bytes.
+pub(crate) fn progress(verb: &str, stream: &StreamAddress, len: Option<u64>) -> Progress {
     let (bar, template) = match len {
         Some(len) => {
             (ProgressBar::new(len), "[{bar:20}] {bytes} of {total_bytes}, {eta} left: {wide_msg}")
@@ -89,8 +108,10 @@ pub(crate) fn progress(verb: &str, stream: &StreamAddress, len: Option<u64>) -> 
         None => (ProgressBar::no_length(), "{bytes}, {bytes_per_sec}: {wide_msg}"),
     };
     let style = ProgressStyle::with_template(template).expect("a template that is well formed");
-    BARS.add(bar)
+    let bar = BARS
+        .add(bar)
         .with_style(style.progress_chars("=> "))
         .with_message(format!("{verb} {}", escape_bidi(&stream.printable())))
-        .with_finish(ProgressFinish::AndClear)
+        .with_finish(ProgressFinish::AndClear);
+    Progress { bar, bytes: 0 }
 }

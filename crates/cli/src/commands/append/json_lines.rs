@@ -3,14 +3,16 @@
 use std::borrow::Cow;
 use std::fs::File;
 
+use headwater_core::json::count;
+
 use crate::failure::{Exit, Failure, Outcome};
-use crate::input::Lines;
+use crate::input::{Lines, split_lines};
 use crate::json;
 
 /// Checks that all `lines` are JSON.
 pub(super) fn check(lines: &mut Lines<File>, mut checked: Checked<'_>) -> Outcome {
     while let Some(block) = lines.next_block()? {
-        if let Some(wrong) = checked.messages(&block).wrong {
+        if let Some(wrong) = checked.messages(block).wrong {
             return Err(wrong);
         }
     }
@@ -39,13 +41,13 @@ impl<'a> Checked<'a> {
 
     pub(super) fn messages<'b>(&mut self, block: &'b [u8]) -> Block<'b> {
         let mut messages = Vec::new();
-        for line in block.split_inclusive(|&byte| byte == b'\n') {
+        for line in split_lines(block) {
             self.count += 1;
             let line = if self.count == 1 { json::without_mark(line) } else { line };
             if line.trim_ascii().is_empty() {
                 continue;
             }
-            let wrong = match headwater_server::json_messages(line) {
+            let wrong = match count(line) {
                 Err(error) => {
                     let wrong = Failure::because(Exit::Failed, self.at("is not JSON"), &error);
                     // jq begins an object or an array with a line of its own.
@@ -54,7 +56,7 @@ impl<'a> Checked<'a> {
                         _ => wrong,
                     }
                 }
-                Ok(none) if none.lens.is_empty() && !self.keep_arrays => {
+                Ok(0) if !self.keep_arrays => {
                     Failure::new(Exit::Failed, self.at("is an empty array, without a message"))
                 }
                 Ok(_) => {

@@ -25,6 +25,8 @@ pub(super) struct Index<'a> {
     output: Option<Output>,
 }
 
+/// The size of one write.
+const WRITE_BYTES: usize = 256 << 10;
 const INDEX: &str = "index.ndjson";
 const STREAMS: &str = "streams";
 const EXTENSIONS: [&str; 5] = ["ndjson", "bin", "offsets", "snapshot", "attrs"];
@@ -87,12 +89,12 @@ impl Output {
         let path = out.join(&name);
         let folder = DirBuilder::new().recursive(true).mode(0o700).create(out.join(STREAMS));
         let create = |()| File::options().create_new(true).append(true).mode(0o600).open(&path);
-        let file = folder.and_then(create);
-        Ok(Self { file: BufWriter::new(file.map_err(failed(&path))?), path, name })
+        let file = folder.and_then(create).map_err(failed(&path))?;
+        Ok(Self { file: BufWriter::with_capacity(WRITE_BYTES, file), path, name })
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) -> Outcome {
-        self.file.write_all(bytes).map_err(failed(&self.path))
+        self.file.write_all(bytes).map_err(|error| failed(&self.path)(error))
     }
 
     /// Writes all of `content`, and finishes the file. Removes it if it stays incomplete.

@@ -5,14 +5,16 @@
 
 use std::ops::Range;
 
-use blake3::Hasher;
+use blake3::{Hash, Hasher};
 
 use crate::address::StreamAddress;
+use crate::client::batch::Batch;
 use crate::copy::cut::within;
 use crate::copy::stream_reader::StreamReader;
 use crate::copy::stream_writer::StreamWriter;
 use crate::copy::transfer::progress;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::parallel::pipeline;
 
 /// A source and its copy.
 pub(super) struct Messages<'a> {
@@ -21,6 +23,16 @@ pub(super) struct Messages<'a> {
     pub(super) existing: Option<&'a StreamReader<'a>>,
     pub(super) target: &'a StreamAddress,
 }
+
+/// The hash of consecutive messages.
+struct Digest {
+    hasher: Hasher,
+    /// What is not hashed yet. BLAKE3 is several times as fast on long pieces.
+    pending: Vec<u8>,
+    is_json: bool,
+}
+
+const DIGEST_PIECE_BYTES: usize = 128 << 10;
 
 pub(super) const NOT_A_BOUNDARY: &str = "OFFSET_NOT_A_BOUNDARY";
 
@@ -34,12 +46,12 @@ impl Messages<'_> {
 
     pub(super) fn copy(&self, writer: &mut StreamWriter<'_>) -> Outcome {
         let before = writer.tail();
-        let appended = self.append_rest(writer).map_err(|failure| match failure.code() {
+        let copied = pipeline(|send| self.read_rest(before, send), |batch| writer.send_all(&batch));
+        let appended = copied.map_err(|failure| match failure.code() {
             Some(NOT_A_BOUNDARY) => conflict(self.target, DIFFERS),
             _ => failure,
         })?;
-        if appended.count() > 0
-            && self.hash_of(&writer.reader()?, before..u64::MAX)? != appended.finalize()
+        if writer.tail() > before && self.hash_of(&writer.reader()?, before..u64::MAX)? != appended
         {
             return Err(failure(
                 self.target,
@@ -56,13 +68,13 @@ impl Messages<'_> {
         let Self { source, target, .. } = *self;
         let start = source.retained().max(copy.retained());
         let end = copy.tail().unwrap_or(0);
-        let bar = progress("comparing", target, None);
-        let mut content = Hasher::new();
+        let mut bar = progress("comparing", target, None);
+        let mut content = Digest::of(source);
         let mut position = source.retained();
         let read_to = source.each_piece(None, |piece| {
-            self.hash(&mut content, within(piece, position, &(start..end)));
+            content.add(within(piece, position, &(start..end)));
             position += source.stored_len(piece);
-            bar.set_position(content.count());
+            bar.add(source.stored_len(piece));
             Ok(())
         })?;
         if position > end && !source.has_grown_by(position - end, &read_to)? {
@@ -75,33 +87,35 @@ impl Messages<'_> {
         Ok(())
     }
 
-    /// Compares the common part, and appends what follows. Returns the hash of the latter.
-    fn append_rest(&self, writer: &mut StreamWriter<'_>) -> Result<Hasher, Failure> {
+    /// Compares the part up to `end`, where the copy ends, and passes what follows to `send`.
+    /// Returns the hash of the latter.
+    fn read_rest(&self, end: u64, send: &dyn Fn(Batch) -> Outcome) -> Result<Hash, Failure> {
         let Self { source, target, .. } = *self;
-        let (start, end) = (self.common_start(), writer.tail());
+        let start = self.common_start();
         self.check_continues_at(end)?;
-        let bar = progress("copying", target, source.len());
+        let mut bar = progress("copying", target, source.len());
         let offset = source.is_headwater().then_some(start).filter(|start| *start > 0);
         let mut position = offset.unwrap_or(source.retained());
-        let mut common = Hasher::new();
-        let mut appended = Hasher::new();
+        bar.add(position - source.retained());
+        let (mut common, mut appended) = (Digest::of(source), Digest::of(source));
+        let mut unsent = Batch::default();
         source.each_message(offset, |message| {
             let old = within(message, position, &(start..end));
             let new = within(message, position, &(end..u64::MAX));
             let was_in_copy = position < end;
             position += source.stored_len(message);
-            bar.set_position(position - source.retained());
-            self.hash(&mut common, old);
+            bar.add(source.stored_len(message));
+            common.add(old);
             if was_in_copy && position >= end {
-                self.compare(&common, position == end)?;
+                self.compare(common.finalize(), position == end)?;
             }
-            self.hash(&mut appended, new);
-            if new.is_empty() { Ok(()) } else { writer.push(new) }
+            appended.add(new);
+            if new.is_empty() { Ok(()) } else { unsent.push(new).map_or(Ok(()), send) }
         })?;
         if position < end {
             return Err(conflict(target, DIFFERS));
         }
-        writer.flush().map(|()| appended)
+        send(unsent).map(|()| appended.finalize())
     }
 
     /// Fails unless the source can be read from `end`, where the copy ends.
@@ -121,10 +135,10 @@ impl Messages<'_> {
     }
 
     /// The copy is read after the source, whose rule can discard the common part at any moment.
-    fn compare(&self, common: &Hasher, ends_at_boundary: bool) -> Outcome {
+    fn compare(&self, common: Hash, ends_at_boundary: bool) -> Outcome {
         let Some(copy) = self.existing else { return Ok(()) };
         let is_equal = (ends_at_boundary || !self.keeps_boundaries())
-            && self.hash_of(copy, self.common_start()..u64::MAX)? == common.finalize();
+            && self.hash_of(copy, self.common_start()..u64::MAX)? == common;
         if is_equal { Ok(()) } else { Err(conflict(self.target, DIFFERS)) }
     }
 
@@ -133,15 +147,15 @@ impl Messages<'_> {
         self.source.is_headwater() || self.source.is_json()
     }
 
-    fn hash_of(&self, copy: &StreamReader<'_>, range: Range<u64>) -> Result<blake3::Hash, Failure> {
+    fn hash_of(&self, copy: &StreamReader<'_>, range: Range<u64>) -> Result<Hash, Failure> {
         let len = copy.tail().map(|tail| tail.saturating_sub(range.start));
-        let bar = progress("verifying", self.target, len);
-        let read_from = |mut position: u64| -> Result<blake3::Hash, Failure> {
-            let mut content = Hasher::new();
+        let read_from = |mut position: u64| -> Result<Hash, Failure> {
+            let mut bar = progress("verifying", self.target, len);
+            let mut content = Digest::of(self.source);
             copy.each_message(Some(position), |message| {
-                self.hash(&mut content, within(message, position, &range));
+                content.add(within(message, position, &range));
                 position += copy.stored_len(message);
-                bar.set_position(content.count());
+                bar.add(copy.stored_len(message));
                 Ok(())
             })?;
             Ok(content.finalize())
@@ -154,11 +168,27 @@ impl Messages<'_> {
             hash => hash,
         }
     }
+}
+
+impl Digest {
+    fn of(source: &StreamReader<'_>) -> Self {
+        Self { hasher: Hasher::new(), pending: Vec::new(), is_json: source.is_json() }
+    }
 
     /// Like an offset, the hash counts a separator behind each JSON message.
-    fn hash(&self, content: &mut Hasher, message: &[u8]) {
-        let has_separator = self.source.is_json() && !message.is_empty();
-        content.update(message).update(if has_separator { b"\0" } else { b"" });
+    fn add(&mut self, message: &[u8]) {
+        self.pending.extend_from_slice(message);
+        if self.is_json && !message.is_empty() {
+            self.pending.push(0);
+        }
+        if self.pending.len() >= DIGEST_PIECE_BYTES {
+            let len = self.pending.len() - self.pending.len() % DIGEST_PIECE_BYTES;
+            self.hasher.update(self.pending.drain(..len).as_slice());
+        }
+    }
+
+    fn finalize(&self) -> Hash {
+        self.hasher.clone().update(&self.pending).finalize()
     }
 }
 

@@ -4,13 +4,16 @@ use std::io::{BufRead as _, BufReader, Read};
 
 use headwater_core::json::RawJson;
 
-use crate::client::page::{FRAMES, read_frame};
+use crate::client::page::{FRAMES, each_frame};
 use crate::client::{Response, json_body};
 use crate::copy::cut::PIECE_BYTES_MAX;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::json::media_type;
 
 pub(super) type Each<'a> = &'a mut dyn FnMut(&[u8]) -> Outcome;
+
+/// The size of one read from a body.
+const READ_BYTES: usize = 64 << 10;
 
 /// The media types of pages that have one JSON message on each line.
 const LINES: [&str; 4] =
@@ -28,11 +31,7 @@ pub(crate) fn frames<R: Read>(
             .hint("let the proxy pass on the headers Accept and Content-Type"));
     }
     let lost = response.on_lost();
-    let (mut body, mut message) = (BufReader::new(into_body(response)), Vec::new());
-    while read_frame(&mut body, &mut message).map_err(|error| lost(&error))? {
-        each(&message)?;
-    }
-    Ok(())
+    each_frame(BufReader::with_capacity(READ_BYTES, into_body(response)), lost, each)
 }
 
 pub(super) fn array(response: Response, each: Each<'_>) -> Outcome {
