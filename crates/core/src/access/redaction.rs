@@ -25,10 +25,14 @@ const JWT_HEADER_BYTES_MAX: usize = 512;
 /// `text` without API keys, signed links, tokens of wakes and JWTs, even percent-encoded ones. Our
 /// own tokens keep their prefix, which tells their kind.
 pub fn redact_tokens(text: &str) -> Cow<'_, str> {
-    if !text.contains('%') && !TOKEN_PREFIXES.iter().any(|prefix| text.contains(prefix)) {
+    let bytes = text.as_bytes();
+    let ends_prefix = |at| TOKEN_PREFIXES.iter().any(|it| bytes[..=at].ends_with(it.as_bytes()));
+    // Most text has no escape, and none of the letters with which a prefix ends.
+    let mut suspects = memchr::memchr3_iter(b'%', b'_', b'J', bytes);
+    if !suspects.any(|at| bytes[at] == b'%' || ends_prefix(at)) {
         return text.into();
     }
-    let (decoded, places) = decode(text.as_bytes());
+    let (decoded, places) = decode(bytes);
     let (mut shown, mut done, mut at) = (String::new(), 0, 0);
     while at < decoded.len() {
         let Some(secret) = secret_at(&decoded[at..]) else {

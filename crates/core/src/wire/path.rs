@@ -239,8 +239,8 @@ pub fn parse(raw_path: &str) -> Result<Target<'_>, PathError> {
 
 /// The same path, with a literal slash for each encoded one under `/v1/stream`.
 pub fn with_plain_slashes(raw_path: &str) -> Cow<'_, str> {
-    let below = raw_path.strip_prefix('/').and_then(|path| below_encoded(path, BASE));
-    match below {
+    let escaped = raw_path.strip_prefix('/').filter(|path| has_escapes(path));
+    match escaped.and_then(|path| below_encoded(path, BASE)) {
         Some(below) if below.contains("%2F") || below.contains("%2f") => {
             let below = below.replace("%2F", "/").replace("%2f", "/");
             Cow::Owned(format!("/{BASE}/{below}"))

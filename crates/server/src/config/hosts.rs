@@ -67,8 +67,10 @@ impl Hosts {
 
     /// Whether the set contains `host`, which may have a port.
     pub(crate) fn contains(&self, host: &str) -> bool {
-        let name = name_of(host).to_ascii_lowercase();
-        self.0.contains(&name) || (self.0.contains(LOCALHOST) && is_this_machine(&name))
+        let name = name_of(host);
+        self.0.iter().any(|allowed| {
+            allowed.eq_ignore_ascii_case(name) || (allowed == LOCALHOST && is_this_machine(name))
+        })
     }
 
     /// Whether the set contains the host of `origin`, with any port.
@@ -85,9 +87,9 @@ pub(crate) fn authority(url: &str) -> Option<&str> {
 
 /// The host without its port.
 fn name_of(host: &str) -> &str {
-    match host.rsplit_once(':') {
-        // An IPv6 address contains colons too, but is in brackets.
-        Some((name, port)) if !port.contains(']') => name,
+    // An IPv6 address contains colons too, but is in brackets.
+    match host.bytes().enumerate().rfind(|(_, byte)| matches!(byte, b':' | b']')) {
+        Some((port_at, b':')) => &host[..port_at],
         _ => host,
     }
 }
@@ -123,9 +125,10 @@ fn is_port(digits: &[u8]) -> bool {
 
 /// Whether a name always refers to this machine (RFC 6761 §6.3).
 fn is_this_machine(name: &str) -> bool {
-    let bare = name.trim_start_matches('[').trim_end_matches(']');
-    let is_name = name.strip_suffix(LOCALHOST).is_some_and(|at| at.is_empty() || at.ends_with('.'));
-    is_name || bare.parse::<IpAddr>().is_ok_and(|address| address.to_canonical().is_loopback())
+    let is_name = || name.rsplit('.').next().is_some_and(|it| it.eq_ignore_ascii_case(LOCALHOST));
+    let address = || name.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
+    // Each request is checked, so the usual address is not parsed.
+    name == "127.0.0.1" || is_name() || address().is_ok_and(|it| it.to_canonical().is_loopback())
 }
 
 #[cfg(test)]

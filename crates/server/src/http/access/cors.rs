@@ -89,8 +89,8 @@ impl Access {
     ) -> Result<(), Failure> {
         let Some(hosts) = &self.config.allowed_hosts else { return Ok(()) };
         // Browsers always send `Host`, so a request without it comes from another program.
-        let host = head.headers.get(header::HOST).map(shown);
-        if let Some(host) = host.filter(|host| !hosts.contains(host)) {
+        let is_other = |host: &&HeaderValue| !host.to_str().is_ok_and(|it| hosts.contains(it));
+        if let Some(host) = head.headers.get(header::HOST).filter(is_other).map(shown) {
             self.refused_host.call_once(|| {
                 tracing::warn!(
                     "refused a request for the host {host:?}; if clients use this name, set \
