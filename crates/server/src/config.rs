@@ -190,8 +190,8 @@ pub struct BufferSizes {
     pub(crate) footer_cache_bytes: u64,
     /// Pages from an object store.
     pub(crate) download_cache_bytes: u64,
-    /// Snapshots for bootstraps, with those that have left the cache but are still being sent.
-    pub(crate) snapshot_cache_bytes: u64,
+    /// Snapshots and replays, with those that have left the cache but are still being sent.
+    pub(crate) read_cache_bytes: u64,
     /// Verified JWTs. 64 MiB hold about 150,000 with one scope each.
     pub(crate) token_cache_bytes: u64,
     /// The parsed messages of scope streams. A scope takes 8 bytes besides the name of its stream.
@@ -209,7 +209,7 @@ impl Default for BufferSizes {
             tail_cache_bytes: storage.tail_cache_bytes,
             footer_cache_bytes: storage.footer_cache_bytes,
             download_cache_bytes: store.memory_cache_bytes,
-            snapshot_cache_bytes: 64 << 20,
+            read_cache_bytes: 64 << 20,
             token_cache_bytes: 64 << 20,
             scope_list_cache_bytes: 64 << 20,
             transfers: store.concurrency,

@@ -11,7 +11,7 @@ pub(crate) mod engine_threads;
 pub(crate) mod held_batches;
 pub(crate) mod owner_handle;
 pub(crate) mod permissions;
-pub(crate) mod snapshot_cache;
+pub(crate) mod read_cache;
 pub(crate) mod wake;
 
 pub(crate) use engine_handle::EngineHandle;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::background_file::BackgroundFile;
 use crate::mirror::Mirror;
-use crate::open_blobs::{BlobCopy, OpenBlobs};
+use crate::open_blobs::{MemoryCopy, OpenBlobs};
 use crate::replay_backlog::ReplayBacklog;
 use crate::space::{Space, Use};
 
@@ -79,8 +79,13 @@ impl Blobs {
     }
 
     /// Tells purges of a copy of a blob in memory.
-    pub fn track_copy(&self, id: BlobId) -> BlobCopy {
-        self.open.lock().track_copy(id)
+    pub fn track_copy(&self, id: BlobId) -> MemoryCopy {
+        self.open.lock().track_copy(Some(id))
+    }
+
+    /// Tells purges of a copy of messages in memory.
+    pub fn track_messages(&self) -> MemoryCopy {
+        self.open.lock().track_copy(None)
     }
 
     /// Whether no reader is left of the blobs that were removed before the first call with `mark`.

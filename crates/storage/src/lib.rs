@@ -44,7 +44,7 @@ pub use log::capacity::Reservation;
 pub use log::timeout::{allocation_timeout, is_allocation_timeout};
 pub use log::writer::CommitTurn;
 pub use mirror::{Downloads, Mirror};
-pub use open_blobs::BlobCopy;
+pub use open_blobs::MemoryCopy;
 pub use read::{Chunk, Ends, Extent, FileRange, Reader};
 pub use recovery::{InvalidItem, PreparedLog, RecoveredItem, Recovery, Visitor};
 pub use space::{RESERVE_BYTES_MAX, Space, Use};

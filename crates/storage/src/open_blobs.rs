@@ -1,5 +1,6 @@
 //! Tracks the blobs that readers have open. A removed file keeps its bytes while it is open, so a
 //! purge waits for its readers, and closes it at the deadline. A copy in memory counts as a reader.
+//! Each purge also waits for all copies of messages, since it does not know which ones are deleted.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,23 +20,24 @@ pub(crate) struct OpenBlobs {
 
 /// A read-only file that a purge can close.
 struct OpenBlob {
-    id: BlobId,
+    /// `None` for a copy of messages.
+    id: Option<BlobId>,
     /// `None` for a copy, and after it was closed.
     file: Mutex<Option<Arc<dyn DiskFile>>>,
     is_awaited: AtomicBool,
     is_closed: AtomicBool,
 }
 
-/// Stands for a copy of a blob in memory. A purge of the blob waits until this is dropped.
-pub struct BlobCopy(Arc<OpenBlob>);
+/// Stands for a copy of stored data in memory. A purge of that data waits until this is dropped.
+pub struct MemoryCopy(Arc<OpenBlob>);
 
-impl BlobCopy {
-    /// Whether the blob is removed, and a purge waits for this copy.
+impl MemoryCopy {
+    /// Whether a purge waits for this copy.
     pub fn is_awaited(&self) -> bool {
         self.0.is_awaited.load(Ordering::Relaxed)
     }
 
-    /// Whether the purge has stopped waiting. Nothing more of the copy may be sent then.
+    /// Whether the purge has stopped waiting. Nothing more of deleted data may be sent then.
     pub fn is_closed(&self) -> bool {
         self.0.is_closed.load(Ordering::Relaxed)
     }
@@ -44,14 +46,14 @@ impl BlobCopy {
 impl OpenBlobs {
     /// Returns the file that a reader uses in place of `file`.
     pub(crate) fn track(&mut self, id: BlobId, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
-        self.add(id, Some(file))
+        self.add(Some(id), Some(file))
     }
 
-    pub(crate) fn track_copy(&mut self, id: BlobId) -> BlobCopy {
-        BlobCopy(self.add(id, None))
+    pub(crate) fn track_copy(&mut self, id: Option<BlobId>) -> MemoryCopy {
+        MemoryCopy(self.add(id, None))
     }
 
-    fn add(&mut self, id: BlobId, file: Option<Arc<dyn DiskFile>>) -> Arc<OpenBlob> {
+    fn add(&mut self, id: Option<BlobId>, file: Option<Arc<dyn DiskFile>>) -> Arc<OpenBlob> {
         if self.all.len() == self.all.capacity() {
             self.all.retain(is_open);
             self.all.reserve(self.all.len());
@@ -69,14 +71,15 @@ impl OpenBlobs {
     /// The files in use, unless [`Self::await_removed`] was called for the purge with `mark`.
     pub(crate) fn unchecked(&self, mark: u64) -> Option<Vec<BlobId>> {
         let is_checked = self.awaited.as_ref().is_some_and(|(checked, _)| *checked == mark);
-        let ids = self.all.iter().filter_map(Weak::upgrade).map(|open| open.id);
+        let ids = self.all.iter().filter_map(Weak::upgrade).filter_map(|open| open.id);
         (!is_checked).then(|| ids.collect())
     }
 
     /// Lets the purge with `mark` wait for the readers of `removed`, which is in ascending order.
     pub(crate) fn await_removed(&mut self, mark: u64, removed: &[BlobId]) {
         let is_removed = |open: &&Weak<OpenBlob>| {
-            open.upgrade().is_some_and(|open| removed.binary_search(&open.id).is_ok())
+            let id = open.upgrade().map(|open| open.id);
+            id.is_some_and(|id| id.is_none_or(|id| removed.binary_search(&id).is_ok()))
         };
         let awaited: Vec<_> = self.all.iter().filter(is_removed).cloned().collect();
         for open in awaited.iter().filter_map(Weak::upgrade) {

@@ -15,7 +15,7 @@ use crate::http::access::ClockAndBuckets;
 use crate::http::{Access, Bodies, Budgets, Encoders, Shutdown, Telemetry};
 use crate::node::cluster::Occupancy;
 use crate::node::permissions::scope_streams::ScopeStreamReader;
-use crate::node::snapshot_cache::SnapshotCache;
+use crate::node::read_cache::ReadCache;
 use crate::node::{EngineHandle, Permissions};
 
 pub(crate) struct App {
@@ -25,7 +25,7 @@ pub(crate) struct App {
     pub(crate) budgets: Arc<Budgets>,
     pub(crate) encoders: Encoders,
     pub(crate) scope_streams: ScopeStreamReader,
-    pub(crate) snapshots: Arc<SnapshotCache>,
+    pub(crate) read_cache: Arc<ReadCache>,
     pub(crate) telemetry: Telemetry,
     pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) events: Events,
@@ -50,7 +50,7 @@ impl App {
             scope_streams: ScopeStreamReader::new(config.buffers.scope_list_cache_bytes, &budgets),
             budgets,
             encoders: Encoders::new(config.encoders_max),
-            snapshots: SnapshotCache::new(config.buffers.snapshot_cache_bytes),
+            read_cache: ReadCache::new(config.buffers.read_cache_bytes),
             events: Events::default(),
             load: Arc::new(WorkerLoad::new(1)),
             occupancy: Arc::default(),
@@ -80,7 +80,7 @@ impl App {
             budgets: Arc::clone(&self.budgets),
             encoders: self.encoders.for_worker(),
             scope_streams: self.scope_streams.for_worker(),
-            snapshots: Arc::clone(&self.snapshots),
+            read_cache: Arc::clone(&self.read_cache),
             shutdown: Arc::clone(&self.shutdown),
             occupancy: Arc::clone(&self.occupancy),
             events: Events::default(),

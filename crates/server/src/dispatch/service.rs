@@ -298,7 +298,7 @@ impl Service {
         self.standby().inspect(|standby| standby.close_idle_connections());
         self.forwarding.as_ref().inspect(|it| it.free_unused(self.app.config.idle_timeout));
         self.app.events.forget();
-        self.app.snapshots.free_unused();
+        self.app.read_cache.free_unused();
         self.app.encoders.free_unused();
         self.app.scope_streams.free_unused();
     }

@@ -9,6 +9,7 @@ pub(crate) mod lookup;
 mod moved_key;
 pub(crate) mod page;
 mod placement;
+mod replay;
 mod snapshot;
 pub(crate) mod uplink;
 pub(crate) mod usage;

@@ -1,8 +1,9 @@
-//! The snapshots that bootstraps have sent lately, with their compressed form. All workers of a
-//! node share them, so a snapshot is read and compressed once for all its readers.
+//! What bootstraps and replays have sent lately: snapshots with their compressed form, and pages as
+//! they were sent. All workers of a node share them, so each is read and compressed once for all its
+//! readers.
 //!
-//! The key is the id of the blob, which each publish changes, so an entry is never stale. A request
-//! gets that id from the current metadata of its stream, after its permission was checked.
+//! A key names bytes that never change, so an entry is never stale. A request gets its key from the
+//! current metadata of its stream, after its permission was checked.
 
 mod entries;
 
@@ -14,8 +15,10 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::Shared;
 use hashlink::LinkedHashMap;
-use headwater_core::ids::BlobId;
-use headwater_storage::BlobCopy;
+use headwater_core::ids::{BlobId, Offset, StreamId};
+use headwater_core::wire::accept::Representation;
+use headwater_core::wire::coding::Coding;
+use headwater_storage::MemoryCopy;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -25,13 +28,13 @@ use crate::common::limits::{Budget, Permit, Tenant};
 use crate::http::Failure;
 use crate::http::response::gzip::Blocks;
 
-/// A snapshot is cached if it has at most the size of the cache divided by this number.
-const SNAPSHOT_DIVISOR: u64 = 4;
+/// A body is cached if it has at most the size of the cache divided by this number.
+const BODY_DIVISOR: u64 = 4;
 
 /// The most entries.
 const ENTRIES_MAX: u64 = 1024;
 
-/// The most snapshots of which the cache remembers only a first read.
+/// The most bodies of which the cache remembers only a first read.
 const FIRST_READS_MAX: usize = 4096;
 
 /// An entry is dropped this long after its last use, and a first read is forgotten.
@@ -40,7 +43,7 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 /// Compression must save the length of a snapshot divided by this number.
 const SAVING_DIVISOR: u64 = 8;
 
-pub(crate) struct SnapshotCache {
+pub(crate) struct ReadCache {
     budget: Arc<Budget>,
     entries: Mutex<Entries>,
     /// The oldest one is first.
@@ -59,49 +62,72 @@ type Pending<T> = Shared<oneshot::Receiver<Arc<T>>>;
 pub(crate) enum Key {
     Stored(BlobId),
     FromOwner(BlobId),
+    Replay(Replay),
+}
+
+/// The body of a page that ends at the tail of its stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(crate) struct Replay {
+    pub(crate) stream: StreamId,
+    pub(crate) from: Offset,
+    pub(crate) to: Offset,
+    pub(crate) representation: Representation,
+    pub(crate) coding: Coding,
 }
 
 struct Entry {
     used_at: Instant,
-    snapshot: Pending<CachedSnapshot>,
+    cached: Pending<CachedBody>,
 }
 
-/// The body of a snapshot, as it was read.
+/// A snapshot as it was read, or a replay as it was sent.
 pub(crate) struct Loaded {
-    pub(crate) blob: BlobId,
     pub(crate) pieces: Vec<Bytes>,
     /// Makes a purge wait for this copy. A standby has none.
-    pub(crate) copy: Option<BlobCopy>,
+    pub(crate) copy: Option<MemoryCopy>,
 }
 
-pub(crate) struct CachedSnapshot {
+pub(crate) struct CachedBody {
+    pub(crate) key: Key,
     pub(crate) body: Loaded,
     tenant: Tenant,
     len: u64,
     compressed: Mutex<Option<Pending<Blocks>>>,
 }
 
-/// The result of [`SnapshotCache::compressed`].
+/// The result of [`ReadCache::compressed`].
 pub(crate) enum Compressed {
     Blocks(Arc<Blocks>),
     DoesNotShrink,
     NoRoom,
 }
 
-impl Entry {
-    /// Whether it is loaded, and no response is sending it.
-    fn is_idle(&self) -> bool {
-        matches!(self.snapshot.peek(), Some(Ok(snapshot)) if Arc::strong_count(snapshot) == 1)
+impl Loaded {
+    fn len(&self) -> u64 {
+        self.pieces.iter().map(|piece| piece.len() as u64).sum()
     }
 }
 
-impl CachedSnapshot {
+impl Entry {
+    /// Whether it is loaded, and no response is sending it.
+    fn is_idle(&self) -> bool {
+        matches!(self.cached.peek(), Some(Ok(cached)) if Arc::strong_count(cached) == 1)
+    }
+}
+
+impl CachedBody {
+    fn new(key: Key, tenant: Tenant, loaded: Loaded, permit: Permit) -> Arc<Self> {
+        let len = loaded.len();
+        let body = Loaded { pieces: charged(loaded.pieces, permit), ..loaded };
+        Arc::new(Self { key, body, tenant, len, compressed: Mutex::default() })
+    }
+
     pub(crate) fn len(&self) -> u64 {
         self.len
     }
 }
 
-impl SnapshotCache {
+impl ReadCache {
     pub(crate) fn new(bytes_max: u64) -> Arc<Self> {
         Arc::new(Self {
             budget: Budget::new(bytes_max),
@@ -112,15 +138,15 @@ impl SnapshotCache {
         })
     }
 
-    /// The snapshot, if it is loaded already.
-    pub(crate) fn loaded(&self, key: Key) -> Option<Arc<CachedSnapshot>> {
+    /// The body, if it is loaded already.
+    pub(crate) fn loaded(&self, key: Key) -> Option<Arc<CachedBody>> {
         let mut entries = self.entries.lock();
         let entry = entries.touch(key)?;
         entry.used_at = Instant::now();
-        entry.snapshot.peek()?.as_ref().ok().cloned()
+        entry.cached.peek()?.as_ref().ok().cloned()
     }
 
-    /// Whether the snapshot has had a reader lately.
+    /// Whether the body has had a reader lately.
     pub(crate) fn was_read(&self, key: Key) -> bool {
         let has_entry = self.entries.lock().contains(key);
         has_entry || self.first_reads.lock().contains_key(&key)
@@ -143,26 +169,26 @@ impl SnapshotCache {
         tenant: Tenant,
         len: u64,
         load: impl FnOnce() -> Load,
-    ) -> Result<Option<Arc<CachedSnapshot>>, Failure>
+    ) -> Result<Option<Arc<CachedBody>>, Failure>
     where
         Load: Future<Output = Result<Option<Loaded>, Failure>> + Send + 'static,
     {
-        if len > self.budget.max() / SNAPSHOT_DIVISOR {
+        if len > self.budget.max() / BODY_DIVISOR {
             return Ok(None);
         }
         let (snapshot, loading) = {
             let mut entries = self.entries.lock();
             if let Some(entry) = entries.touch(key) {
                 entry.used_at = Instant::now();
-                (entry.snapshot.clone(), None)
+                (entry.cached.clone(), None)
             } else {
-                let charged_bytes = len.max(self.budget.max() / ENTRIES_MAX);
+                let charged_bytes = self.charge(len);
                 let Some(permit) = self.reserve(&mut entries, tenant, charged_bytes) else {
                     return Ok(None);
                 };
                 let (sender, receiver) = oneshot::channel();
                 let snapshot = receiver.shared();
-                let entry = Entry { used_at: Instant::now(), snapshot: snapshot.clone() };
+                let entry = Entry { used_at: Instant::now(), cached: snapshot.clone() };
                 entries.insert(key, tenant, charged_bytes, entry);
                 // A task, so that the load goes on if its first client leaves.
                 let fill = Arc::clone(self).fill(key, tenant, permit, load(), sender);
@@ -181,9 +207,9 @@ impl SnapshotCache {
         tenant: Tenant,
         permit: Permit,
         load: impl Future<Output = Result<Option<Loaded>, Failure>>,
-        sender: oneshot::Sender<Arc<CachedSnapshot>>,
+        sender: oneshot::Sender<Arc<CachedBody>>,
     ) -> Result<(), Failure> {
-        let Loaded { blob, pieces, copy } = match load.await {
+        let loaded = match load.await {
             Ok(Some(loaded)) => loaded,
             failed => {
                 self.entries.lock().remove(key);
@@ -191,16 +217,47 @@ impl SnapshotCache {
             }
         };
         self.loads.fetch_add(1, Ordering::Relaxed);
-        let len = pieces.iter().map(|piece| piece.len() as u64).sum();
-        let body = Loaded { blob, pieces: charged(pieces, permit), copy };
-        let snapshot = CachedSnapshot { body, tenant, len, compressed: Mutex::default() };
-        drop(sender.send(Arc::new(snapshot)));
+        drop(sender.send(CachedBody::new(key, tenant, loaded, permit)));
         Ok(())
+    }
+
+    /// The memory for a replay of at most `len` bytes, if it is free. A replay evicts nothing: it
+    /// saves less than a snapshot, and many replays in turn would only evict each other.
+    pub(crate) fn room_for_replay(&self, tenant: Tenant, len: u64) -> Option<Permit> {
+        let fits = len <= self.budget.max() / BODY_DIVISOR;
+        fits.then(|| self.budget.take(tenant, self.charge(len)))?
+    }
+
+    /// Adds a replay, in the place of one that a concurrent request has added.
+    pub(crate) fn keep_replay(
+        &self,
+        replay: Replay,
+        tenant: Tenant,
+        loaded: Loaded,
+        mut room: Permit,
+    ) -> Arc<CachedBody> {
+        let (key, charged_bytes) = (Key::Replay(replay), self.charge(loaded.len()));
+        room.resize(charged_bytes);
+        let body = CachedBody::new(key, tenant, loaded, room);
+        let (sender, receiver) = oneshot::channel();
+        drop(sender.send(Arc::clone(&body)));
+        let cached = receiver.shared();
+        // Until it is polled, it counts as loading.
+        drop(cached.clone().now_or_never());
+        let mut entries = self.entries.lock();
+        entries.remove(key);
+        entries.insert(key, tenant, charged_bytes, Entry { used_at: Instant::now(), cached });
+        body
+    }
+
+    /// What an entry of `len` bytes counts for.
+    fn charge(&self, len: u64) -> u64 {
+        len.max(self.budget.max() / ENTRIES_MAX)
     }
 
     /// The deflate blocks of a snapshot. The first request starts their compression, on a thread
     /// that serves no connections, and later ones wait for it.
-    pub(crate) async fn compressed(&self, snapshot: &CachedSnapshot) -> Compressed {
+    pub(crate) async fn compressed(&self, snapshot: &CachedBody) -> Compressed {
         let pending = {
             let mut compressed = snapshot.compressed.lock();
             if let Some(Ok(blocks)) = compressed.as_ref().and_then(Shared::peek) {
@@ -217,8 +274,8 @@ impl SnapshotCache {
         }
     }
 
-    fn begin_compression(&self, snapshot: &CachedSnapshot) -> Option<Pending<Blocks>> {
-        let CachedSnapshot { tenant, len, .. } = *snapshot;
+    fn begin_compression(&self, snapshot: &CachedBody) -> Option<Pending<Blocks>> {
+        let CachedBody { tenant, len, .. } = *snapshot;
         let mut permit = self.reserve(&mut self.entries.lock(), tenant, len)?;
         self.compressions.fetch_add(1, Ordering::Relaxed);
         let pieces = snapshot.body.pieces.clone();
@@ -248,10 +305,10 @@ impl SnapshotCache {
     pub(crate) fn free_unused(&self) {
         let now = Instant::now();
         self.first_reads.lock().retain(|_, read_at| now < *read_at + IDLE_MAX);
-        self.entries.lock().retain(|entry| match entry.snapshot.clone().now_or_never() {
+        self.entries.lock().retain(|entry| match entry.cached.clone().now_or_never() {
             None => true,
-            Some(Ok(snapshot)) => {
-                let is_awaited = snapshot.body.copy.as_ref().is_some_and(BlobCopy::is_awaited);
+            Some(Ok(cached)) => {
+                let is_awaited = cached.body.copy.as_ref().is_some_and(MemoryCopy::is_awaited);
                 now < entry.used_at + IDLE_MAX && !is_awaited
             }
             Some(Err(_panicked)) => false,
@@ -299,19 +356,14 @@ mod tests {
     /// The cache of the tests has room for 16 snapshots of this length.
     const LEN: u64 = 4096;
 
-    fn cache() -> Arc<SnapshotCache> {
-        SnapshotCache::new(16 * LEN)
+    fn cache() -> Arc<ReadCache> {
+        ReadCache::new(16 * LEN)
     }
 
-    async fn get(
-        cache: &Arc<SnapshotCache>,
-        tenant: Tenant,
-        blob: u128,
-    ) -> Option<Arc<CachedSnapshot>> {
+    async fn get(cache: &Arc<ReadCache>, tenant: Tenant, blob: u128) -> Option<Arc<CachedBody>> {
         let pieces = vec![vec![7; usize::try_from(LEN).unwrap()].into()];
-        let blob = BlobId(blob);
-        let load = || async move { Ok(Some(Loaded { blob, pieces, copy: None })) };
-        cache.get(Key::Stored(blob), tenant, LEN, load).await.unwrap()
+        let load = || async move { Ok(Some(Loaded { pieces, copy: None })) };
+        cache.get(Key::Stored(BlobId(blob)), tenant, LEN, load).await.unwrap()
     }
 
     #[tokio::test]
@@ -369,6 +421,26 @@ mod tests {
         cache.first_reads.lock()[&keys[1]] -= IDLE_MAX;
         cache.free_unused();
         assert_eq!([0, 1, 2].map(|n| cache.was_read(keys[n])), [false, false, true]);
+    }
+
+    fn replay(cache: &ReadCache, stream: u64) -> Option<Arc<CachedBody>> {
+        let room = cache.room_for_replay(Tenant::SOLE, LEN)?;
+        let (representation, coding) = (Representation::Array, Coding::Identity);
+        let (stream, from, to) = (StreamId(stream), Offset::ZERO, Offset(LEN));
+        let pieces = vec![vec![7; usize::try_from(LEN).unwrap()].into()];
+        let replay = Replay { stream, from, to, representation, coding };
+        Some(cache.keep_replay(replay, Tenant::SOLE, Loaded { pieces, copy: None }, room))
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_evicts_a_replay_but_a_replay_evicts_nothing() {
+        let cache = cache();
+        let kept: Vec<_> = (0..100).filter_map(|no| Some(replay(&cache, no)?.key)).collect();
+        assert!((1..=16).contains(&kept.len()));
+        assert!(kept.iter().all(|key| cache.loaded(*key).is_some()));
+        get(&cache, Tenant::SOLE, 1).await.unwrap();
+        assert!(cache.loaded(kept[0]).is_none());
+        assert!(replay(&cache, 100).is_none());
     }
 
     #[tokio::test]

@@ -58,6 +58,7 @@ mod rates;
 mod reconnects;
 mod records;
 mod refusals;
+mod replay_cache;
 mod requests;
 mod restore_routes;
 mod retention;

@@ -14,6 +14,7 @@ use headwater_core::access::Action;
 use headwater_core::ids::Boundary as Position;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
+use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::multipart::{Boundary, PART_TAIL};
 use headwater_core::wire::query::refuse_live;
@@ -39,7 +40,7 @@ use crate::http::{Body, Failure, HandlerResult, Reply, StreamRef, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 use crate::node::engine_handle::page::OpenUpdates;
-use crate::node::snapshot_cache::CachedSnapshot;
+use crate::node::read_cache::CachedBody;
 
 /// The content type of the first part when there is no snapshot.
 const NO_SNAPSHOT_TYPE: &str = "application/octet-stream";
@@ -106,7 +107,7 @@ async fn view(
     let Some(updates) = engine.open_updates(metadata, from)? else { return Ok(None) };
     let coding = app.encoders.coding(head, &candidate);
     let has_body = head.method == Method::GET;
-    let (cached, first_reader) = match engine.loaded_snapshot(&app.snapshots, metadata) {
+    let (cached, first_reader) = match engine.loaded_snapshot(&app.read_cache, metadata) {
         Some(cached) => (Some(cached), None),
         // Boxed, since most snapshots are cached.
         None => Box::pin(coding::load(engine, app, metadata, coding, has_body)).await?,
@@ -132,7 +133,7 @@ async fn view(
     match compression {
         Compression::None => {}
         Compression::Whole(compressor) => encode(&mut reply, compressor),
-        Compression::Cached(..) => set_coding(reply.headers_mut(), "gzip"),
+        Compression::Cached(..) => set_coding(reply.headers_mut(), Coding::Gzip),
     }
     Ok(Some(reply))
 }
@@ -268,7 +269,7 @@ impl Bootstrap<'_> {
     /// The body with a snapshot from the cache. It is in gzip for [`Compression::Cached`].
     async fn cached_body(
         self,
-        cached: Arc<CachedSnapshot>,
+        cached: Arc<CachedBody>,
         compression: &mut Compression,
     ) -> Result<Body, Failure> {
         let Self { engine, app, metadata, .. } = self;

@@ -2,7 +2,7 @@
 
 mod families;
 mod object_store;
-mod snapshot_cache;
+mod read_cache;
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub(crate) async fn scrape(node: &Node, app: &Arc<App>, head: &Parts) -> Handler
     // This takes locks, so it has a thread of its own and does not wait behind requests.
     let text = blocking::watch(move || {
         let mut all = families::gather(&node, &app, space, &files);
-        all.extend(snapshot_cache::families(&app.snapshots));
+        all.extend(read_cache::families(&app.read_cache));
         metrics::write(all, format)
     });
     Ok(respond::uncached(StatusCode::OK, format.media_type(), Body::Full(text.await?.into())))

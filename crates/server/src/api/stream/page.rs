@@ -1,5 +1,7 @@
 //! One page of a stream as a response: its headers, and its body in the requested format.
 
+use std::ops::RangeInclusive;
+
 use headwater_core::ids::{Boundary, Offset};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
@@ -14,17 +16,21 @@ use super::metadata::stream_headers;
 use super::official::has_state_offsets;
 use crate::api::App;
 use crate::http::request::head::passes_http_10;
-use crate::http::response::encode::encode;
+use crate::http::response::encode::{compressed, set_coding};
 use crate::http::response::encoders::{Candidate, Compressor};
 use crate::http::response::format::{Form, Page};
 use crate::http::response::whole_read::WholeRead;
 use crate::http::response::{sendfile, spare_headers};
-use crate::http::{Encoders, Failure, Reply, respond};
+use crate::http::{Body, Encoders, Failure, Reply, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::page::{BodyOptions, SMALL_PAGE_BYTES};
+use crate::node::read_cache::Replay;
 
 /// About how many headers a page has. Reserving them at once avoids repeated growth.
 const HEADERS_EXPECTED: usize = 20;
+
+/// The lengths of the replays that are cached. A shorter one costs little more than its request.
+const CACHED_REPLAY_BYTES: RangeInclusive<u64> = 8 << 10..=2 << 20;
 
 /// `Cache-Control` of a page that ends before the tail. Such a page never changes. Caches may keep
 /// it only briefly, since the stream may be deleted and its name used again.
@@ -175,35 +181,45 @@ async fn reply(
         ConditionalResult::Known => respond::status(StatusCode::NOT_MODIFIED),
         ConditionalResult::Coded(compressor) => {
             let mut len = form.len(page);
-            let is_measured = needs_length && matches!(form, Form::Lines { .. });
-            let with_times = form.needs_messages()
-                && representation == Representation::RecordNdjson
-                && wants_times(head.uri.query())?;
-            let allows_sendfile = compressor.is_none() && sendfile::allows_sendfile(head);
-            let options = BodyOptions { form, with_times, allows_sendfile };
-            let mut body = engine.page_body(&app.budgets, metadata, page, options).await?;
-            let bytes = page.to.offset.since(page.from.offset);
-            // A client that reads only the beginning of a huge stream must not pay for all of it.
-            if exceeds_page && body.is_long() {
-                engine.count_as_sent(&app.telemetry, metadata, &mut body, bytes);
+            let coding = compressor.as_ref().map_or(Coding::Identity, Compressor::coding);
+            let (stream, from, to) = (metadata.id, page.from.offset, page.to.offset);
+            let replay = Replay { stream, from, to, representation, coding };
+            let is_replay = to == metadata.tail && asked != ReadKind::LongPoll && !exceeds_page;
+            let replay_len = len.filter(|len| is_replay && CACHED_REPLAY_BYTES.contains(len));
+            let cached = replay_len.and_then(|_| engine.cached_replay(&app.read_cache, replay));
+            let body = if let Some(body) = cached {
+                engine.count_read(&app.telemetry, metadata, to.since(from));
+                body
             } else {
-                engine.count_read(&app.telemetry, metadata, bytes);
-            }
-            // A complete body has its length already.
-            if is_measured && body.is_long() {
-                let form = Form::new(metadata.is_json(), representation, page);
-                let options = BodyOptions { form, with_times, allows_sendfile: false };
-                len = Some(Box::pin(engine.body_len(metadata, page, options)).await?);
-            }
-            let mut reply = http::Response::new(body);
-            *reply.headers_mut() = spare_headers::take();
-            reply.headers_mut().reserve(HEADERS_EXPECTED);
-            if let Some(compressor) = compressor {
-                encode(&mut reply, compressor);
-            } else if let Some(len) = len {
-                reply.headers_mut().insert(header::CONTENT_LENGTH, len.into());
-            }
-            reply
+                let is_measured = needs_length && matches!(form, Form::Lines { .. });
+                let with_times = form.needs_messages()
+                    && representation == Representation::RecordNdjson
+                    && wants_times(head.uri.query())?;
+                let allows_sendfile = compressor.is_none() && sendfile::allows_sendfile(head);
+                let options = BodyOptions { form, with_times, allows_sendfile };
+                let mut body = engine.page_body(&app.budgets, metadata, page, options).await?;
+                // A client that reads only the beginning of a huge stream must not pay for all.
+                if exceeds_page && body.is_long() {
+                    engine.count_as_sent(&app.telemetry, metadata, &mut body, to.since(from));
+                } else {
+                    engine.count_read(&app.telemetry, metadata, to.since(from));
+                }
+                // A complete body has its length already.
+                if is_measured && body.is_long() {
+                    let form = Form::new(metadata.is_json(), representation, page);
+                    let options = BodyOptions { form, with_times, allows_sendfile: false };
+                    len = Some(Box::pin(engine.body_len(metadata, page, options)).await?);
+                }
+                if let Some(compressor) = compressor {
+                    body = compressed(body, compressor);
+                }
+                if let Some(len) = replay_len {
+                    let cache = &app.read_cache;
+                    body = Box::pin(engine.cache_replay(cache, metadata, replay, len, body)).await;
+                }
+                body
+            };
+            page_response(body, coding, len)
         }
     };
     let headers = reply.headers_mut();
@@ -219,6 +235,21 @@ async fn reply(
     }
     engine.renew(metadata).await?;
     Ok(reply)
+}
+
+/// A response whose `body` is in `coding`, and has `len` bytes without it.
+fn page_response(body: Body, coding: Coding, len: Option<u64>) -> Reply {
+    let mut reply = http::Response::new(body);
+    let headers = reply.headers_mut();
+    *headers = spare_headers::take();
+    headers.reserve(HEADERS_EXPECTED);
+    match len {
+        Some(len) if coding == Coding::Identity => {
+            headers.insert(header::CONTENT_LENGTH, len.into());
+        }
+        _ => set_coding(headers, coding),
+    }
+    reply
 }
 
 /// The `ETag` of a read response, which depends on the content coding, and whether the body is

@@ -5,6 +5,7 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, stream};
+use headwater_core::wire::coding::Coding;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
@@ -21,13 +22,18 @@ const OUTPUT_BYTES_MIN: usize = 1024;
 
 /// Compresses the body of a response and removes its `Content-Length`.
 pub(crate) fn encode(reply: &mut Reply, compressor: Compressor) {
-    let (coding, encoder) = match compressor {
-        Compressor::Gzip(permit) => ("gzip", Encoder::Gzip(GzipWriter::new(), permit)),
-        Compressor::Zstd(permit) => ("zstd", Encoder::Zstd(ZstdWriter::default(), permit)),
-    };
-    set_coding(reply.headers_mut(), coding);
+    set_coding(reply.headers_mut(), compressor.coding());
     let body = std::mem::replace(reply.body_mut(), Body::empty());
-    *reply.body_mut() = Body::pieces(encoded(body, encoder));
+    *reply.body_mut() = compressed(body, compressor);
+}
+
+/// `body` in the coding of `compressor`.
+pub(crate) fn compressed(body: Body, compressor: Compressor) -> Body {
+    let encoder = match compressor {
+        Compressor::Gzip(permit) => Encoder::Gzip(GzipWriter::new(), permit),
+        Compressor::Zstd(permit) => Encoder::Zstd(ZstdWriter::default(), permit),
+    };
+    Body::pieces(encoded(body, encoder))
 }
 
 /// The response with a listing in JSON, which has at least `bytes`. It is compressed as a page
@@ -51,9 +57,14 @@ pub(crate) fn whole_listing(encoders: &Encoders, head: &Parts, json: String) -> 
 }
 
 /// Sets `Content-Encoding` and removes `Content-Length`.
-pub(crate) fn set_coding(headers: &mut HeaderMap, coding: &'static str) {
+pub(crate) fn set_coding(headers: &mut HeaderMap, coding: Coding) {
+    let name = match coding {
+        Coding::Identity => return,
+        Coding::Gzip => "gzip",
+        Coding::Zstd => "zstd",
+    };
     headers.remove(header::CONTENT_LENGTH);
-    headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(coding));
+    headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(name));
 }
 
 /// The rest of the member that `writer` has begun. Without a permit, `body` is stored as it is.

@@ -63,6 +63,15 @@ pub(crate) enum Compressor {
     Zstd(EncoderPermit),
 }
 
+impl Compressor {
+    pub(crate) fn coding(&self) -> Coding {
+        match self {
+            Self::Gzip(_) => Coding::Gzip,
+            Self::Zstd(_) => Coding::Zstd,
+        }
+    }
+}
+
 impl Encoders {
     pub(crate) fn new(max: usize) -> Self {
         Self::within(max > 0, permits(max), permits(max.div_ceil(SPARE_DIVISOR)))

@@ -12,7 +12,7 @@ use headwater_core::ids::{BlobId, StreamId};
 use headwater_core::state::Snapshot;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_engine::Engine;
-use headwater_storage::{BlobCopy, BlobReader};
+use headwater_storage::{BlobReader, MemoryCopy};
 use headwater_uplink::Client;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ use crate::common::limits::Tenant;
 use crate::http::response::PIECE_BYTES_MAX;
 use crate::http::response::blocking::read;
 use crate::http::{Budgets, Failure};
-use crate::node::snapshot_cache::{CachedSnapshot, Key, Loaded, SnapshotCache};
+use crate::node::read_cache::{CachedBody, Key, Loaded, ReadCache};
 
 /// While a standby sends a cached snapshot, it asks the owner whether that is erased: after this
 /// time, and after this many bytes.
@@ -53,22 +53,23 @@ impl EngineHandle {
     /// The snapshot in `metadata`, if the cache has it already.
     pub(crate) fn loaded_snapshot(
         &self,
-        cache: &Arc<SnapshotCache>,
+        cache: &Arc<ReadCache>,
         metadata: &StreamMetadata,
-    ) -> Option<Arc<CachedSnapshot>> {
+    ) -> Option<Arc<CachedBody>> {
         cache.loaded(self.snapshot_key(metadata)?)
     }
 
     /// The snapshot in `metadata`, from the cache. `None` if it has to be read from its file.
     pub(crate) async fn cached_snapshot(
         &self,
-        cache: &Arc<SnapshotCache>,
+        cache: &Arc<ReadCache>,
         budgets: &Arc<Budgets>,
         metadata: &StreamMetadata,
-    ) -> Result<Option<Arc<CachedSnapshot>>, Failure> {
+    ) -> Result<Option<Arc<CachedBody>>, Failure> {
         let Some(snapshot) = &metadata.snapshot else { return Ok(None) };
-        let Some(key) = self.snapshot_key(metadata) else { return Ok(None) };
-        let (Key::Stored(blob) | Key::FromOwner(blob)) = key;
+        let (Some(key), Some(blob)) = (self.snapshot_key(metadata), snapshot.stored_blob()) else {
+            return Ok(None);
+        };
         let tenant = self.tenant(metadata.name.bucket_str());
         let load = || match &self.0 {
             Via::Local(local) => {
@@ -88,7 +89,7 @@ impl EngineHandle {
     /// erased the snapshot, as a response from its file does.
     pub(crate) fn until_erased(
         &self,
-        snapshot: Arc<CachedSnapshot>,
+        snapshot: Arc<CachedBody>,
         pieces: Vec<Bytes>,
     ) -> impl Stream<Item = io::Result<Bytes>> + Send + use<> {
         let owner = match &self.0 {
@@ -112,7 +113,7 @@ impl EngineHandle {
 
 /// Finds out whether a response may go on with a cached snapshot.
 struct ErasureCheck {
-    snapshot: Arc<CachedSnapshot>,
+    snapshot: Arc<CachedBody>,
     /// The uplink, on a standby.
     owner: Option<Arc<UplinkRequest>>,
     began: Instant,
@@ -123,8 +124,8 @@ struct ErasureCheck {
 
 impl ErasureCheck {
     async fn may_be_erased(&mut self) -> bool {
-        let Some(owner) = &self.owner else {
-            return self.snapshot.body.copy.as_ref().is_some_and(BlobCopy::is_closed);
+        let (Some(owner), Key::FromOwner(blob)) = (&self.owner, self.snapshot.key) else {
+            return self.snapshot.body.copy.as_ref().is_some_and(MemoryCopy::is_closed);
         };
         if self.asked_at.elapsed() < ERASURE_CHECK_INTERVAL
             && self.unchecked_bytes < ERASURE_CHECK_BYTES
@@ -133,7 +134,7 @@ impl ErasureCheck {
         }
         self.asked_at = Instant::now();
         self.unchecked_bytes = 0;
-        let asked = owner.client.is_erased(self.snapshot.body.blob, self.began.elapsed());
+        let asked = owner.client.is_erased(blob, self.began.elapsed());
         // An owner that stops answers no more. Its own responses go on for the drain time.
         Box::pin(asked).await.unwrap_or_else(|_| !owner.cluster.is_draining(owner.epoch()))
     }
@@ -173,7 +174,7 @@ async fn load_stored(
         starts.map(|start| reader.read(start, PIECE_BYTES_MAX)).collect()
     };
     let (pieces, _) = read(tenant, reader, read_all).await?;
-    Ok(Some(Loaded { blob, pieces, copy: Some(copy) }))
+    Ok(Some(Loaded { pieces, copy: Some(copy) }))
 }
 
 /// `None` after any fault. The request is then proxied, and the owner gives the reason.
@@ -184,5 +185,5 @@ async fn load_from_owner(
     len: u64,
 ) -> Result<Option<Loaded>, Failure> {
     let pieces = client.read_snapshot(stream, blob, len).await;
-    Ok(pieces.ok().map(|pieces| Loaded { blob, pieces, copy: None }))
+    Ok(pieces.ok().map(|pieces| Loaded { pieces, copy: None }))
 }

@@ -28,7 +28,7 @@ use crate::http::Failure;
 use crate::http::response::encoders::{Compressor, EncoderPermit, accepts_gzip};
 use crate::http::response::gzip::Blocks;
 use crate::node::EngineHandle;
-use crate::node::snapshot_cache::{CachedSnapshot, Compressed, Key};
+use crate::node::read_cache::{CachedBody, Compressed, Key};
 
 /// A snapshot decides the coding if it is this many times as long as its updates. With more
 /// updates, zstd for everything is faster than gzip for the updates.
@@ -56,13 +56,13 @@ pub(super) async fn load(
     metadata: &StreamMetadata,
     coding: Coding,
     has_body: bool,
-) -> Result<(Option<Arc<CachedSnapshot>>, Option<Compressor>), Failure> {
+) -> Result<(Option<Arc<CachedBody>>, Option<Compressor>), Failure> {
     let Some(key) = engine.snapshot_key(metadata) else { return Ok((None, None)) };
     // A slow first reader keeps a file open.
-    let is_first = !app.snapshots.was_read(key) && app.budgets.has_spare_files();
+    let is_first = !app.read_cache.was_read(key) && app.budgets.has_spare_files();
     let first_reader = is_first.then(|| app.encoders.compressor(coding)).flatten();
     if is_first && has_body {
-        app.snapshots.note_first_read(key);
+        app.read_cache.note_first_read(key);
     }
     let needs_cache = match first_reader {
         // A standby has no file.
@@ -71,7 +71,7 @@ pub(super) async fn load(
         None => has_body || coding != Coding::Identity,
     };
     let cached = if needs_cache {
-        engine.cached_snapshot(&app.snapshots, &app.budgets, metadata).await?
+        engine.cached_snapshot(&app.read_cache, &app.budgets, metadata).await?
     } else {
         None
     };
@@ -83,7 +83,7 @@ pub(super) async fn choose(
     app: &App,
     head: &Parts,
     coding: Coding,
-    snapshot: Option<&CachedSnapshot>,
+    snapshot: Option<&CachedBody>,
     updates_len: u64,
 ) -> Compression {
     let whole = || app.encoders.compressor(coding).map_or(Compression::None, Compression::Whole);
@@ -94,7 +94,7 @@ pub(super) async fn choose(
         return whole();
     }
     let accepts_identity = || Fields::of(&head.headers).accepted_codings().identity;
-    match app.snapshots.compressed(snapshot).await {
+    match app.read_cache.compressed(snapshot).await {
         Compressed::Blocks(blocks) if updates_len <= blocks.len() / STORED_UPDATES_FACTOR => {
             Compression::Cached(blocks, None)
         }
