@@ -115,15 +115,27 @@ export default {
     assert.ok(proxy.requests.length <= 2)
   },
 
-  async "20 changes take two requests"({ connectedClient, proxy, bucket, stream }) {
-    const call = await connectedClient()
-    const before = proxy.requests.length
-    const changes = call("changes", { bucket })
-    for (const name of range(20).map(String)) {
-      await stream(name)
-      await until(() => changes.items.flat().includes(name))
+  async "20 changes of a feed that streams take no request"(context) {
+    const { connectedClient, proxy, bucket, stream } = context
+    let changes
+    let created = 0
+    async function requestsFor(count) {
+      const before = proxy.requests.length
+      for (const _ of range(count)) {
+        const name = String(created++)
+        await stream(name)
+        await until(() => changes.items.flat().includes(name))
+      }
+      return proxy.requests.length - before
     }
-    assert.ok(proxy.requests.length - before <= 2)
+    // A busy client long-polls if its first event is late, and reconnects if two come at once.
+    await until(async () => {
+      await changes?.cancel()
+      changes = (await connectedClient())("changes", { bucket })
+      await requestsFor(3)
+      return (await requestsFor(2)) === 0
+    })
+    assert.equal(await requestsFor(20), 0)
   },
 
   async "50 streams share one connection, even if they join later"(context) {
