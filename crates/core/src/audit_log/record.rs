@@ -128,7 +128,7 @@ impl AuditRecord {
     }
 
     /// Adds what the path of a request names.
-    pub fn add_target(&mut self, target: Target<'_>) {
+    pub fn add_target(&mut self, target: Target) {
         match target {
             Target::Bucket { bucket, .. }
             | Target::Listing { bucket, .. }

@@ -54,11 +54,11 @@ impl Surface {
 
 /// The object that a path names. It may not exist, and may not support the method of the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Target<'a> {
+pub enum Target {
     /// `/`
     Root,
     /// Another path under `/-/`: its rest, not decoded and without a leading slash.
-    Operational(&'a str),
+    Operational(String),
     /// Another path under `/v1/stream/__ds/`: its rest, not decoded and without a leading slash.
     SubscriptionApi(String),
     /// A bucket.
@@ -102,7 +102,7 @@ pub enum Target<'a> {
     },
 }
 
-impl Target<'_> {
+impl Target {
     /// The id of the bucket that the path names, or names something in. Empty for the base surface.
     pub fn bucket(&self) -> Option<&str> {
         match self {
@@ -199,7 +199,7 @@ impl From<Invalid> for PathError {
 }
 
 /// Parses the path of a request, as in the request line and without the query.
-pub fn parse(raw_path: &str) -> Result<Target<'_>, PathError> {
+pub fn parse(raw_path: &str) -> Result<Target, PathError> {
     let Some(path) = raw_path.strip_prefix('/') else {
         let detail = format!("a path must begin with a slash, got {}", shown(raw_path));
         return Err(Invalid::new(code::INVALID_PATH, detail).into());
@@ -463,7 +463,7 @@ fn segment(raw: &str) -> Result<Cow<'_, str>, Invalid> {
 }
 
 /// Parses the part of a path after `/v1/stream`.
-fn on_base(below: &str) -> Result<Target<'static>, PathError> {
+fn on_base(below: &str) -> Result<Target, PathError> {
     let (path, of_stream) = match tilde(below) {
         Some(at) => (&below[..at], Some(&below[at..])),
         None => (below, None),
@@ -484,7 +484,7 @@ fn tilde(path: &str) -> Option<usize> {
     before.find(|at| path[*at..] == *b"/~" || path[*at..].starts_with(b"/~/"))
 }
 
-fn in_bucket(surface: Surface, segments: &[&str]) -> Result<Target<'static>, PathError> {
+fn in_bucket(surface: Surface, segments: &[&str]) -> Result<Target, PathError> {
     let (bucket, below) = match segments {
         [bucket, below @ ..] => (*bucket, below),
         [] => ("", segments),

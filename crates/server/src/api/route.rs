@@ -90,7 +90,7 @@ pub(crate) enum Recorded {
 impl Recorded {
     /// The action in the record of a request, if it gets one.
     #[inline]
-    pub(crate) fn action(self, target: &Target<'_>) -> Option<&'static str> {
+    pub(crate) fn action(self, target: &Target) -> Option<&'static str> {
         match self {
             Self::Never => None,
             Self::As(action) => Some(action),
@@ -103,7 +103,7 @@ impl Recorded {
 }
 
 impl Route {
-    pub(super) fn is_at(&self, target: &Target<'_>) -> bool {
+    pub(super) fn is_at(&self, target: &Target) -> bool {
         match target {
             Target::Stream { resource, .. } => {
                 self.path.strip_prefix("{stream}") == Some(resource.template())
@@ -212,12 +212,7 @@ impl<'a> Bound<'a> {
     }
 
     #[inline]
-    pub(crate) fn run(
-        self,
-        route: &'a Route,
-        call: Call<'a>,
-        target: Target<'a>,
-    ) -> HandlerFuture<'a> {
+    pub(crate) fn run(self, route: &'a Route, call: Call<'a>, target: Target) -> HandlerFuture<'a> {
         match self.engine() {
             Some(engine) if route.may_have_unused(call.head, call.body) => Box::pin(async move {
                 let mut call = call;
@@ -229,7 +224,7 @@ impl<'a> Bound<'a> {
     }
 
     #[inline]
-    fn run_handler(self, call: Call<'a>, target: Target<'a>) -> HandlerFuture<'a> {
+    fn run_handler(self, call: Call<'a>, target: Target) -> HandlerFuture<'a> {
         match self {
             Self::AnyNode(handler, engine) => handler.run(engine, self.engine(), call, target),
             Self::Owner(handler, owner) => handler.run(owner, self.engine(), call, target),
@@ -244,7 +239,7 @@ impl<T> Handler<T> {
         with: &'a T,
         engine: Option<&'a EngineHandle>,
         call: Call<'a>,
-        target: Target<'a>,
+        target: Target,
     ) -> HandlerFuture<'a> {
         match (self, target) {
             (Self::Stream(handle), Target::Stream { surface, name, resource }) => {

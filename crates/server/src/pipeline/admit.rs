@@ -23,7 +23,7 @@ use crate::node::EngineHandle;
 pub(super) struct Arrival<'app, 'request> {
     pub(super) app: &'app App,
     pub(super) head: &'request Parts,
-    pub(super) target: &'request Target<'request>,
+    pub(super) target: &'request Target,
     pub(super) route: &'request Route,
     /// `None` on a route that each node serves by itself.
     pub(super) engine: Option<&'request EngineHandle>,

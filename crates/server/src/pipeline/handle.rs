@@ -21,7 +21,7 @@ impl App {
         bound: Bound<'_>,
         head: &Parts,
         body: &mut RequestBody,
-        target: Target<'_>,
+        target: Target,
     ) -> HandlerResult {
         // After the admission, because with `--conceal` the refusal depends on the sender.
         self.access.check_write_origin(head, &target)?;

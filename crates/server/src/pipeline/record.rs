@@ -36,7 +36,7 @@ pub(super) struct OpenRecord<'a> {
 impl<'a> DueRecord<'a> {
     /// `None` if the route is not recorded. Only the owner serves those that are.
     #[inline]
-    pub(super) fn of(route: &Route, target: &Target<'_>, bound: Bound<'a>) -> Option<Self> {
+    pub(super) fn of(route: &Route, target: &Target, bound: Bound<'a>) -> Option<Self> {
         let action = route.audit_log.action(target)?;
         let Bound::Owner(_, owner) = bound else { return None };
         Some(Self { owner, action })

@@ -16,13 +16,13 @@ pub const JWKS: &str = "/v1/stream/__ds/jwks.json";
 const BASE_API: &str = "v1/stream/__ds";
 
 /// Parses a path without its leading slash. `None` if it is not under `/-/`.
-pub(super) fn operational(path: &str, is_encoded: bool) -> Result<Option<Target<'_>>, Invalid> {
+pub(super) fn operational(path: &str, is_encoded: bool) -> Result<Option<Target>, Invalid> {
     let Some(rest) = below(path, "-", is_encoded) else { return Ok(None) };
-    Ok(Some(of_bucket(rest)?.unwrap_or(Target::Operational(rest))))
+    Ok(Some(of_bucket(rest)?.unwrap_or_else(|| Target::Operational(rest.to_owned()))))
 }
 
 /// Parses a path without its leading slash. `None` if it is not under `/v1/stream/__ds/`.
-pub(super) fn base_api(path: &str, is_encoded: bool) -> Result<Option<Target<'static>>, Invalid> {
+pub(super) fn base_api(path: &str, is_encoded: bool) -> Result<Option<Target>, Invalid> {
     let Some(rest) = below(path, BASE_API, is_encoded) else { return Ok(None) };
     let target = match split_first(rest) {
         ("subscriptions", rest) => subscriptions(BucketId::base(), rest)?,
@@ -49,7 +49,7 @@ pub fn encode_subscription(name: &SubscriptionName) -> String {
 }
 
 /// Parses the part of a path after `/-/`, if it names a bucket or the base namespace.
-fn of_bucket(rest: &str) -> Result<Option<Target<'static>>, Invalid> {
+fn of_bucket(rest: &str) -> Result<Option<Target>, Invalid> {
     let id = |raw| bucket_id(&segment(raw)?);
     let of_base = |template| Target::BucketResource { template, bucket: BucketId::base() };
     let (template, bucket) = match *rest.splitn(3, '/').collect::<Segments<'_>>() {
@@ -70,7 +70,7 @@ fn of_bucket(rest: &str) -> Result<Option<Target<'static>>, Invalid> {
 }
 
 /// Parses the part of a path after the subscriptions of a bucket.
-fn subscriptions(bucket: BucketId, rest: Option<&str>) -> Result<Option<Target<'static>>, Invalid> {
+fn subscriptions(bucket: BucketId, rest: Option<&str>) -> Result<Option<Target>, Invalid> {
     let Some((id, resource)) = rest.map(split_first) else {
         return Ok(Some(Target::BucketResource { template: "{subscriptions}", bucket }));
     };

@@ -42,10 +42,10 @@ fn only_a_slash_in_a_stream_of_a_bucket_gets_advice_on_names() {
 fn root_operational_and_subscription_paths_are_parsed() {
     for (path, target) in [
         ("/", Target::Root),
-        ("/-", Target::Operational("")),
-        ("/-/", Target::Operational("")),
-        ("/-/healthz", Target::Operational("healthz")),
-        ("/%2D/console/%zz//x", Target::Operational("console/%zz//x")),
+        ("/-", Target::Operational(String::new())),
+        ("/-/", Target::Operational(String::new())),
+        ("/-/healthz", Target::Operational("healthz".into())),
+        ("/%2D/console/%zz//x", Target::Operational("console/%zz//x".into())),
         ("/v1/stream/__ds", Target::SubscriptionApi(String::new())),
         ("/v1/stream/__ds/jwks.json", Target::SubscriptionApi("jwks.json".into())),
         (

@@ -42,7 +42,7 @@ impl Route {
         &self,
         engine: &EngineHandle,
         call: &mut Call<'_>,
-        target: &Target<'_>,
+        target: &Target,
     ) -> Result<(), Failure> {
         let head = call.head;
         if let Target::Stream { surface, name, .. } = target
@@ -127,7 +127,7 @@ impl Route {
     }
 
     /// What the client may have meant, as the end of a sentence.
-    fn advice(&self, target: &Target<'_>) -> String {
+    fn advice(&self, target: &Target) -> String {
         match target {
             Target::Bucket { surface, bucket } if self.name == RouteName::CreateBucket => {
                 let (path, name) = (path::encode_bucket(*surface, bucket), bucket.as_str());

@@ -43,7 +43,7 @@ const METHODS: [Method; 6] =
     [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::PATCH, Method::DELETE];
 
 /// The route of a request. 404 if the path does not exist, 405 if it has other methods only.
-pub(crate) fn find(method: &Method, target: &Target<'_>) -> Result<RouteNo, Failure> {
+pub(crate) fn find(method: &Method, target: &Target) -> Result<RouteNo, Failure> {
     let exact = |wanted: &Method| {
         let found = ROUTES.iter().position(|row| row.method == wanted && row.is_at(target));
         found.and_then(|no| u8::try_from(no).ok()).map(RouteNo)
@@ -58,12 +58,12 @@ pub(crate) fn find(method: &Method, target: &Target<'_>) -> Result<RouteNo, Fail
 }
 
 /// The routes of a path.
-fn at(target: &Target<'_>) -> impl Iterator<Item = &'static Route> {
+fn at(target: &Target) -> impl Iterator<Item = &'static Route> {
     ROUTES.iter().copied().filter(|row| row.is_at(target))
 }
 
 /// The value of the `Allow` header for a path.
-fn allow(target: &Target<'_>) -> String {
+fn allow(target: &Target) -> String {
     let has = |method: &Method| at(target).any(|row| row.method == method);
     let mut names: Vec<&str> = METHODS
         .iter()
@@ -102,7 +102,7 @@ mod tests {
         path.replace("{bucket}", "demo").replace("{stream}", "a").replace(['{', '}'], "")
     }
 
-    fn fits<T>(handler: &Handler<T>, target: &Target<'_>) -> bool {
+    fn fits<T>(handler: &Handler<T>, target: &Target) -> bool {
         match handler {
             Handler::Stream(_) => matches!(target, Target::Stream { .. }),
             Handler::Bucket(_) => matches!(

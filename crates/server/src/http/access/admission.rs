@@ -50,7 +50,7 @@ impl Access {
     pub(crate) async fn authorize(
         &self,
         head: &Parts,
-        target: &Target<'_>,
+        target: &Target,
         permission: Permission,
         is_live: bool,
     ) -> Result<Admission<'_>, Failure> {
@@ -75,7 +75,7 @@ impl Access {
     fn admit(
         &self,
         head: &Parts,
-        target: &Target<'_>,
+        target: &Target,
         permission: Permission,
         is_live: bool,
         key_fetch: &mut KeyFetch,
@@ -93,7 +93,7 @@ impl Access {
     pub(crate) fn decide(
         &self,
         head: &Parts,
-        target: &Target<'_>,
+        target: &Target,
         permission: Permission,
         is_live: bool,
         sender: Arc<Principal>,
@@ -133,7 +133,7 @@ impl Access {
     fn take_permit(
         &self,
         head: &Parts,
-        target: &Target<'_>,
+        target: &Target,
         permission: Permission,
         is_live: bool,
         principal: Result<Option<Arc<Principal>>, Failure>,
@@ -171,7 +171,7 @@ impl Access {
     fn identify(
         &self,
         head: &Parts,
-        target: &Target<'_>,
+        target: &Target,
         permission: Permission,
         key_fetch: &mut KeyFetch,
         is_undecided: &Cell<bool>,
@@ -212,7 +212,7 @@ impl Access {
     pub(crate) fn permits_live_read(
         &self,
         head: &Parts,
-        target: &Target<'_>,
+        target: &Target,
         permission: Permission,
     ) -> bool {
         let Some(auth) = &self.auth else { return true };

@@ -85,7 +85,7 @@ impl Access {
     pub(crate) fn check_host_and_origin(
         &self,
         head: &Parts,
-        target: &Target<'_>,
+        target: &Target,
     ) -> Result<(), Failure> {
         let Some(hosts) = &self.config.allowed_hosts else { return Ok(()) };
         // Browsers always send `Host`, so a request without it comes from another program.
@@ -121,11 +121,7 @@ impl Access {
 
     /// Refuses a write by a page that `--cors` does not name. Browsers send some writes without a
     /// preflight, and only hide the response from the page.
-    pub(crate) fn check_write_origin(
-        &self,
-        head: &Parts,
-        target: &Target<'_>,
-    ) -> Result<(), Failure> {
+    pub(crate) fn check_write_origin(&self, head: &Parts, target: &Target) -> Result<(), Failure> {
         if self.config.cors.is_open() || is_read(&head.method, &head.uri) {
             return Ok(());
         }
@@ -191,14 +187,15 @@ fn refused(code: &'static str, title: &'static str, detail: String) -> Failure {
 }
 
 /// The bucket whose CORS rule applies. `None` for the server itself.
-fn bucket_of(target: &Target<'_>) -> Option<BucketId> {
+fn bucket_of(target: &Target) -> Option<BucketId> {
     match target {
         Target::Stream { name, .. } => Some(name.bucket()),
         Target::Bucket { bucket, .. }
         | Target::Listing { bucket, .. }
         | Target::BucketResource { bucket, .. } => Some(bucket.clone()),
         Target::Subscription { name, .. } => Some(name.bucket().clone()),
-        Target::SubscriptionApi(_) | Target::Operational("streams") => Some(BucketId::base()),
-        Target::Root | Target::Operational(_) => None,
+        Target::SubscriptionApi(_) => Some(BucketId::base()),
+        Target::Operational(rest) => (rest == "streams").then(BucketId::base),
+        Target::Root => None,
     }
 }

@@ -47,7 +47,7 @@ impl Permission {
     /// The bucket whose shares a permitted request uses. The operator's routes use none, so that a
     /// restore does not depend on the customer's load.
     #[inline]
-    pub(crate) fn charged_bucket<'a>(self, target: &'a Target<'_>) -> Option<&'a str> {
+    pub(crate) fn charged_bucket<'a>(self, target: &'a Target) -> Option<&'a str> {
         target.bucket().filter(|_| !matches!(self, Self::Node(_)))
     }
 
@@ -55,7 +55,7 @@ impl Permission {
     /// of the request: a listing needs the permission for what it lists.
     pub(crate) fn check<T>(
         self,
-        target: &Target<'_>,
+        target: &Target,
         query: Option<&str>,
         check: impl FnOnce(Action, Subject<'_>) -> Result<T, Failure>,
     ) -> Result<Option<T>, Failure> {
