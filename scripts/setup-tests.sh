@@ -8,8 +8,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 PARTS=(
-  azurite conformance deploy editing identity import injection lint minio node providers python
-  reference runtimes site stock
+  azurite conformance deploy editing identity import injection lint minio node openapi providers
+  python reference runtimes site stock
 )
 
 # vitest 4, which runs the conformance suite, needs it. Debian has it from release 13 on.
@@ -82,7 +82,9 @@ for part; do
   case $part in
     azurite) npm_packages tests/stores ;;
     deploy) conda_packages tests/deploy/conda-packages.txt .cache/deploy ;;
-    conformance | editing | identity | import | injection | runtimes) npm_packages "tests/$part" ;;
+    conformance | editing | identity | import | injection | openapi | runtimes)
+      npm_packages "tests/$part"
+      ;;
     engines) engines ;;
     lint | stock)
       npm_packages "tests/$part"

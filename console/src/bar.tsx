@@ -81,11 +81,16 @@ function Navigation({
 
 function Credential({ me }: { me: Me }) {
   if (me.credential === "anonymous") return <Link to="/-/sign-in">Sign in</Link>
-  const names = { api_key: `Key: ${me.label || me.key_id}`, root_key: "Root key", jwt: "Token" }
+  const names: Record<string, string> = {
+    api_key: `Key: ${me.label || me.key_id}`,
+    root_key: "Root key",
+    jwt: "Token",
+    link: "Signed link",
+  }
   return (
     <>
       <span class="credential">
-        <Name text={me.credential === "link" ? "Signed link" : names[me.credential]} />
+        <Name text={names[me.credential] ?? me.credential} />
       </span>
       <button type="button" class="plain" onClick={() => setCredential(null)}>
         Sign out

@@ -1,7 +1,7 @@
 // The steps of `./test`. To add one, add a row to a group. The help, the order, `./test changed`
 // and the jobs of the GitHub workflow follow from this table.
 
-import { clientsOf, documentTestsOf, exampleTestsOf, topicsOf } from "./narrow.mjs"
+import { clientsOf, topicsOf } from "./narrow.mjs"
 
 /**
  * @typedef {object} Row
@@ -13,14 +13,8 @@ import { clientsOf, documentTestsOf, exampleTestsOf, topicsOf } from "./narrow.m
  * @property {string[]} [needs] The steps that must pass first. `debug` gives the step any binary in
  *   `$HEADWATER_BINARY`, and `build` an optimised one.
  * @property {string[]} [programs] If one of them is missing, the step is skipped.
- * @property {Pattern[]} [paths] A change of these files selects the step. So does a change of a
- *   page whose path one of them has in quotes. Outside the group `release`, a step also has the
- *   paths of the steps that it needs.
- * @property {Pattern[]} [except] Paths of the needed steps that do not select this one. Name
- *   `PROGRAM` only for a slow step, and keep in `paths` the code that no other step runs.
- * @property {Pattern[]} [lints] These select the step too, but do not count as tested by it.
- * @property {(causes: Cause[]) => string[]} [narrow] The arguments `"$@"` of `run`, with which
- *   `./test changed` runs only a part of the step.
+ * @property {(files: string[]) => string[]} [narrow] Turns the changed files into the arguments
+ *   `"$@"` of `run`, with which `./test changed` and `./test quick` run only a part of the step.
  * @property {"spare" | "background" | "quiet" | "long" | "alone"} [load] A `background` step has a
  *   low priority, except in the group `default`. A `spare` one starts first, and gets only the time
  *   that all others leave. Only these run beside a `quiet` step, and none beside one that runs
@@ -28,24 +22,10 @@ import { clientsOf, documentTestsOf, exampleTestsOf, topicsOf } from "./narrow.m
  * @property {string[]} [writes] No other step reads or writes these folders at the same time.
  * @property {string[]} [reads]
  *
- * @typedef {string | RegExp} Pattern A string is the beginning of a path.
- * @typedef {{ path: string, reader?: string }} Cause A changed file, and the test that reads it.
  * @typedef {Row & { name: string, group: string }} Step
  */
 
 const MINIO = ".cache/stores/bin/minio"
-const RUST = /\.rs$|Cargo\.(toml|lock)$/
-const PAGE = /\.md$/
-const SERVER = "crates/server/src"
-/** The sources of the binary. */
-const PROGRAM = /^(crates\/(?!testing\/)[^/]+|sdk\/rust)\/(src\/|assets\/|build\.rs|Cargo\.toml)/
-/** The crates that `headwater serve` does not call. */
-const NOT_SERVER = /^(crates\/(linearizability|load-generator|plain-http|torture)|sdk\/rust)\//
-const CLUSTER_HELPERS = /^tests\/cluster\/(?!test_|conformance|upgrade)/
-/** A Rust test compares their versions with that of the binary. */
-const VERSIONED = /^(deploy\/.*\/Chart\.yaml|sdk\/\w+\/(pyproject\.toml|package\.json))$/
-const PACKAGE_FIXTURES = /^tests\/released\/data\/.*\/packages/
-const DRIVERS = /^sdk\/\w+\/tests\/(driver|json-lines|operations)/
 /** What a step reads if it calls Cargo. */
 const CARGO = ["target"]
 const UNOPTIMISED_TESTS = '[ -n "$RUSTC_WRAPPER" ] || export RUSTC_WRAPPER=$PWD/tests/unit/rustc'
@@ -73,7 +53,6 @@ const GROUPS = {
       purpose: "builds the release binary",
       seconds: 980,
       run: "cargo build --release --locked --bin headwater",
-      paths: [PROGRAM],
       writes: ["target"],
     },
     debug: {
@@ -81,7 +60,6 @@ const GROUPS = {
       seconds: 500,
       // With a test, so that the dependencies have the same features as in `compile`.
       run: "cargo build $WORKSPACE --bin headwater --test client",
-      paths: [PROGRAM],
       writes: ["target"],
     },
     trial_build: {
@@ -102,55 +80,46 @@ const GROUPS = {
       purpose: "installs the conformance suite",
       seconds: 5,
       run: "scripts/setup-tests.sh conformance",
-      paths: ["tests/conformance/package"],
     },
     python_libraries: {
       purpose: "installs the Python libraries of the tests",
       seconds: 17,
       run: "scripts/setup-tests.sh python",
-      paths: ["tests/python/requirements.txt"],
     },
     editors: {
       purpose: "installs Yjs, Loro and the official TypeScript client",
       seconds: 13,
       run: "scripts/setup-tests.sh editing",
-      paths: ["tests/editing/package"],
     },
     reference_server: {
       purpose: "installs the official Node server",
       seconds: 6,
       run: "scripts/setup-tests.sh import",
-      paths: ["tests/import/package"],
     },
     minio: {
       purpose: "installs MinIO and SeaweedFS",
       seconds: 3,
       run: "scripts/setup-tests.sh minio",
-      paths: [/^tests\/stores\/(?!test_|package)/],
     },
     azurite: {
       purpose: "installs Azurite",
       seconds: 30,
       run: "scripts/setup-tests.sh azurite",
-      paths: ["tests/stores/package"],
     },
     helm: {
       purpose: "installs Helm and Compose",
       seconds: 1,
       run: "scripts/setup-tests.sh deploy",
-      paths: ["tests/deploy/conda-packages.txt"],
     },
     linters: {
       purpose: "installs the linters",
       seconds: 8,
       run: "scripts/setup-tests.sh lint",
-      paths: [/^tests\/lint\/(conda-)?package/],
     },
     typescript_package: {
       purpose: "builds the TypeScript package",
       seconds: 13,
       run: "sdk/typescript/build",
-      paths: [/^sdk\/typescript\/(src\/|build|package|tsconfig)/],
       writes: ["sdk/typescript"],
     },
     console_libraries: {
@@ -158,14 +127,12 @@ const GROUPS = {
       seconds: 8,
       run: "console/install",
       needs: ["typescript_package"],
-      paths: [/^console\/(install|package)/],
       writes: ["sdk/typescript"],
     },
     python_package: {
       purpose: "installs the Python package",
       seconds: 20,
       run: "sdk/python/install",
-      paths: [/^sdk\/python\/(src\/|install|pyproject)/, "tests/python/requirements.txt"],
       writes: ["sdk/python"],
     },
     agent_frameworks: {
@@ -173,7 +140,6 @@ const GROUPS = {
       seconds: 4,
       run: "tests/agents/install",
       needs: ["python_package"],
-      paths: [/^tests\/agents\/(install|requirements)/, "tests/python/requirements.txt"],
     },
   },
 
@@ -211,8 +177,7 @@ const GROUPS = {
       seconds: 60,
       run: [UNOPTIMISED_TESTS, `${RUST_TESTS} --own -- "$@"`],
       needs: ["debug"],
-      paths: ["crates/", "examples/wallet/", "sdk/rust/"],
-      narrow: (causes) => causes.map(({ path }) => path),
+      narrow: (files) => files,
       writes: ["target"],
     },
     quick_conformance: {
@@ -220,8 +185,6 @@ const GROUPS = {
       seconds: 15,
       run: `${CONFORMANCE} --surface base`,
       needs: ["debug", "suite"],
-      paths: ["Cargo.lock", "Cargo.toml"],
-      except: [NOT_SERVER],
       load: "quiet",
     },
     quick_typescript: {
@@ -234,7 +197,6 @@ const GROUPS = {
         '[ -z "$tests" ] || node --test --test-force-exit --test-reporter=dot $tests',
       ],
       needs: ["debug", "typescript_package"],
-      except: [PROGRAM],
       narrow: topicsOf,
     },
     quick_python: {
@@ -248,7 +210,6 @@ const GROUPS = {
         '[ -z "$tests" ] || .venv/bin/pytest -q -p no:cacheprovider $tests',
       ],
       needs: ["debug", "python_package"],
-      except: [PROGRAM],
       narrow: topicsOf,
     },
   },
@@ -258,8 +219,6 @@ const GROUPS = {
       purpose: "the Rust code is formatted",
       seconds: 7,
       run: "cargo fmt --check",
-      paths: ["rustfmt.toml"],
-      lints: [RUST],
     },
     clippy: {
       purpose: "Clippy has no warning",
@@ -269,8 +228,6 @@ const GROUPS = {
         "cargo clippy --workspace --features headwater/otel --locked --all-targets \\",
         '  --target-dir "$TEST_TARGET/clippy" -- -D warnings',
       ],
-      paths: ["clippy.toml"],
-      lints: [RUST],
       load: "spare",
     },
     lint: {
@@ -279,8 +236,6 @@ const GROUPS = {
       run: ["tests/lint/run", "actionlint"],
       needs: ["linters", "python_libraries"],
       programs: ["shellcheck", "actionlint"],
-      paths: ["tests/lint/", ".github/", "biome.json", "ruff.toml", ".gitignore"],
-      lints: [/\.(py|sh|m?[jt]sx?)$/, /(^|\/)[^./]+$/],
       reads: ["sdk/python", "sdk/typescript"],
     },
     deny: {
@@ -289,26 +244,21 @@ const GROUPS = {
       run: "cargo deny --locked check bans licenses sources",
       needs: ["linters"],
       programs: ["cargo-deny"],
-      paths: ["deny.toml"],
-      lints: [/Cargo\.(toml|lock)$/],
     },
     runner: {
       purpose: "./test selects, schedules and ends its steps correctly",
       seconds: 3,
       run: "node --test --test-reporter=spec tests/runner/*.test.mjs",
-      paths: [/^test$/, "tests/runner/", "tests/unit/", ".github/"],
     },
     support: {
       purpose: "a test fails if its server has logged a panic",
       seconds: 1,
       run: "unittest tests/support",
-      paths: ["tests/support/test_"],
     },
     bench: {
       purpose: "the benchmark harness works; measures nothing",
       seconds: 1,
       run: "unittest bench/tests",
-      paths: [/^bench\/(?!README)/],
     },
   },
 
@@ -318,8 +268,6 @@ const GROUPS = {
       seconds: 50,
       run: [CONFORMANCE, `${CONFORMANCE} --settings`],
       needs: ["debug", "suite"],
-      paths: ["tests/conformance/"],
-      except: [NOT_SERVER],
       load: "quiet",
     },
     standbys: {
@@ -328,8 +276,6 @@ const GROUPS = {
       run: "tests/stores/run minio python3 -m unittest discover -v -s tests/cluster -p conformance.py",
       needs: ["build", "suite", "minio"],
       programs: [MINIO],
-      paths: ["tests/cluster/conformance.py", CLUSTER_HELPERS, "tests/conformance/"],
-      except: [NOT_SERVER],
       load: "quiet",
     },
     abuse: {
@@ -337,8 +283,6 @@ const GROUPS = {
       seconds: 26,
       run: "tests/abuse/run --minutes 0.35 --idle 1500 --slow 300 --never 60",
       needs: ["build"],
-      paths: ["tests/abuse/"],
-      except: [NOT_SERVER],
       load: "quiet",
     },
     cache: {
@@ -346,8 +290,6 @@ const GROUPS = {
       seconds: 2,
       run: "unittest tests/cache",
       needs: ["debug"],
-      paths: ["tests/cache/"],
-      except: [NOT_SERVER],
       load: "quiet",
     },
     browsers: {
@@ -356,8 +298,6 @@ const GROUPS = {
       run: "tests/support/run tests/browsers",
       needs: ["debug", "minio"],
       programs: [MINIO],
-      paths: [CLUSTER_HELPERS, "tests/browsers/"],
-      except: [NOT_SERVER],
       load: "quiet",
     },
     machine: {
@@ -365,8 +305,6 @@ const GROUPS = {
       seconds: 35,
       run: "tests/support/run tests/machine",
       needs: ["build"],
-      paths: ["tests/machine/"],
-      except: [NOT_SERVER],
       load: "quiet",
     },
     aged: {
@@ -375,16 +313,12 @@ const GROUPS = {
       run: "unittest tests/aged",
       needs: ["build", "minio"],
       programs: ["faketime", MINIO],
-      paths: ["tests/aged/", "bench/aged"],
-      except: [NOT_SERVER],
     },
     syscalls: {
       purpose: "a response follows its sync, even if system calls fail",
       seconds: 8,
       run: "unittest tests/syscalls",
       needs: ["debug"],
-      paths: ["tests/syscalls/"],
-      except: [NOT_SERVER],
       load: "quiet",
     },
     neighbours: {
@@ -392,8 +326,6 @@ const GROUPS = {
       seconds: 8,
       run: "unittest tests/machine -p neighbours.py",
       needs: ["build"],
-      paths: ["tests/machine/neighbours.py"],
-      except: [NOT_SERVER],
       load: "alone",
     },
   },
@@ -404,14 +336,6 @@ const GROUPS = {
       seconds: 240,
       run: "sdk/typescript/test",
       needs: ["debug", "typescript_package", "python_package"],
-      paths: [
-        "sdk/typescript/",
-        PACKAGE_FIXTURES,
-        "package.json",
-        "sdk/scenarios/tests/proxy.mjs",
-        /^docs\/(clients|users)\.md$/,
-      ],
-      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     mocks: {
@@ -422,7 +346,6 @@ const GROUPS = {
         '"$PACKAGE_NODE" --test tests/mocks/*.test.mjs',
       ],
       needs: ["typescript_package"],
-      paths: ["tests/mocks/", "sdk/typescript/src/"],
       reads: ["sdk/typescript"],
     },
     sdk_python: {
@@ -430,15 +353,6 @@ const GROUPS = {
       seconds: 66,
       run: "sdk/python/test -rs",
       needs: ["debug", "python_package"],
-      paths: [
-        "sdk/python/",
-        PACKAGE_FIXTURES,
-        "sdk/typescript/tests/chat-repairs.json",
-        "sdk/typescript/tests/chat-turns.json",
-        "examples/agent/",
-        "examples/orders/projection.py",
-      ],
-      except: [NOT_SERVER],
       writes: ["sdk/python/.cache"],
     },
   },
@@ -449,8 +363,6 @@ const GROUPS = {
       seconds: 10,
       run: "bench/event_sourcing/test",
       needs: ["debug", "typescript_package", "python_package"],
-      paths: ["bench/state", "bench/event_sourcing/", "sdk/python/bench/state.py"],
-      except: [NOT_SERVER],
       reads: ["sdk/python", "sdk/typescript"],
     },
     runtimes: {
@@ -458,14 +370,6 @@ const GROUPS = {
       seconds: 70,
       run: ["scripts/setup-tests.sh runtimes", "tests/runtimes/run"],
       needs: ["debug", "typescript_package"],
-      paths: [
-        "tests/runtimes/",
-        `${SERVER}/http/access/`,
-        `${SERVER}/pipeline`,
-        "sdk/scenarios/tests/proxy.mjs",
-        "sdk/typescript/tests/support.mjs",
-      ],
-      except: [PROGRAM],
       // Otherwise it would wait for all readers of the package, and then run alone.
       load: "long",
       writes: ["sdk/typescript"],
@@ -484,14 +388,6 @@ const GROUPS = {
         "node --test --test-force-exit tests/editing/official-yjs.test.mjs",
       ],
       needs: ["debug", "editors", "typescript_package"],
-      paths: [
-        "tests/editing/",
-        "tests/agents/guide.mjs",
-        "docs/guides/agent-runs.md",
-        "docs/guides/tanstack-ai.md",
-        "examples/ag-ui/",
-      ],
-      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     offline: {
@@ -503,13 +399,6 @@ const GROUPS = {
         "node --test tests/editing/migrating-yjs.test.mjs",
       ],
       needs: ["debug", "editors", "typescript_package", "python_libraries"],
-      paths: [
-        "tests/editing/",
-        "docs/guides/offline.md",
-        "docs/migrating.md",
-        "examples/yjs-python/",
-      ],
-      except: [NOT_SERVER],
       reads: ["sdk/typescript", "sdk/python"],
     },
     streamdb: {
@@ -517,8 +406,6 @@ const GROUPS = {
       seconds: 20,
       run: [HEADLESS_SHELL, "node --test tests/editing/streamdb*.test.mjs"],
       needs: ["debug", "editors", "typescript_package"],
-      paths: ["tests/editing/", "sdk/scenarios/tests/proxy.mjs"],
-      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     agents: {
@@ -526,8 +413,6 @@ const GROUPS = {
       seconds: 22,
       run: "node --test tests/agents/langgraph.test.mjs",
       needs: ["debug", "editors", "typescript_package", "agent_frameworks"],
-      paths: ["tests/agents/", "docs/guides/agent-runs.md", "examples/ag-ui/"],
-      except: [NOT_SERVER],
       reads: ["sdk/typescript", "sdk/python"],
     },
     editing: {
@@ -535,22 +420,14 @@ const GROUPS = {
       seconds: 97,
       run: 'node tests/editing/run.mjs --binary "$HEADWATER_BINARY"',
       needs: ["debug", "editors", "typescript_package"],
-      paths: ["tests/editing/", /^tests\/data\/.*\.gz$/],
-      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     examples: {
       purpose:
         "the examples build, and chats, logs, EventSource and closing pages work in Chromium",
       seconds: 110,
-      run: [
-        `[ $# -gt 0 ] || set -- $(cd examples && ls tests/*.test.mjs | grep -vE '${OTHER_EXAMPLES}')`,
-        'examples/test "$@"',
-      ],
+      run: `examples/test $(cd examples && ls tests/*.test.mjs | grep -vE '${OTHER_EXAMPLES}')`,
       needs: ["debug", "typescript_package", "python_package"],
-      paths: [/^examples\/(?!wallet)/, `${SERVER}/api/handlers/static_files`],
-      except: [PROGRAM],
-      narrow: exampleTestsOf,
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
     },
     guides: {
@@ -558,14 +435,6 @@ const GROUPS = {
       seconds: 3,
       run: "tests/support/run tests/docs test_guides.",
       needs: ["debug", "examples"],
-      paths: [
-        "tests/docs/terminal.py",
-        /^sdk\/(python|typescript)\/src\//,
-        "tests/docs/test_guides.py",
-        /^examples\/(?!tests)/,
-        /^docs\/guides\/(ai-|board|documents|events|logs|sharing)/,
-      ],
-      except: [PROGRAM],
       reads: ["examples"],
     },
     console: {
@@ -574,8 +443,6 @@ const GROUPS = {
       run: [HEADLESS_SHELL, "WITHOUT_AXE=1 console/test"],
       needs: ["debug", "typescript_package", "console_libraries", "minio"],
       programs: [MINIO],
-      paths: ["console/", "crates/server/console/"],
-      except: [NOT_SERVER],
       reads: ["sdk/typescript"],
     },
     scenarios: {
@@ -583,8 +450,6 @@ const GROUPS = {
       seconds: 330,
       run: [HEADLESS_SHELL, 'sdk/scenarios/test "$@"'],
       needs: ["debug", "compile", "typescript_package", "console_libraries", "python_package"],
-      paths: ["sdk/scenarios/", DRIVERS, "sdk/rust/src/", "crates/server/console/"],
-      except: [NOT_SERVER],
       narrow: clientsOf,
       reads: ["sdk/typescript"],
     },
@@ -593,8 +458,6 @@ const GROUPS = {
       seconds: 20,
       run: "node --test --test-reporter=spec tests/state/state.test.mjs",
       needs: ["debug", "compile", "typescript_package", "python_package"],
-      paths: ["tests/state/", "sdk/rust/tests/driver/state.rs", "sdk/rust/src/"],
-      except: [NOT_SERVER],
       reads: ["sdk/python", "sdk/typescript"],
     },
   },
@@ -612,7 +475,6 @@ const GROUPS = {
       ],
       needs: ["build", "minio", "helm", "python_libraries"],
       programs: [MINIO],
-      paths: ["crates/cli/tests/golden/", "tests/cluster/", "tests/deploy/rendering.py", "deploy/"],
     },
     split: {
       purpose: "a split keeps the state of its buckets on three stores, and clients lose nothing",
@@ -633,8 +495,6 @@ const GROUPS = {
         "python_package",
       ],
       programs: [MINIO, "haproxy"],
-      paths: ["tests/split/", CLUSTER_HELPERS, "deploy/clusters/", DRIVERS],
-      except: ["crates/load-generator/"],
       reads: ["sdk/typescript"],
     },
     stores: {
@@ -652,17 +512,6 @@ const GROUPS = {
       ],
       needs: ["debug", "compile", "minio", "azurite", "python_libraries"],
       programs: [MINIO],
-      paths: [
-        "crates/cli/tests/it/torture.rs",
-        "crates/torture/",
-        "crates/plain-http/",
-        "crates/testing/model/",
-        CLUSTER_HELPERS,
-        "tests/stores/",
-        "crates/store-client/",
-        "crates/replication/src/",
-      ],
-      except: [PROGRAM],
       reads: ["target"],
     },
   },
@@ -673,16 +522,7 @@ const GROUPS = {
       seconds: 770,
       run: `${RUST_TESTS} -- "$@"`,
       needs: ["compile"],
-      paths: [
-        "crates/",
-        "examples/wallet/",
-        "sdk/rust/",
-        "tests/unit/",
-        "tests/injection/cases",
-        PACKAGE_FIXTURES,
-        VERSIONED,
-      ],
-      narrow: (causes) => causes.map(({ path, reader }) => (reader ? `module:${reader}` : path)),
+      narrow: (files) => files,
       reads: CARGO,
     },
     programs: {
@@ -692,7 +532,6 @@ const GROUPS = {
       run: `${IGNORED_TESTS} --skip contract:: --skip torture:: --skip speed::`,
       needs: ["debug", "compile"],
       programs: ["nginx", "openssl", "prlimit", "redis-server", "script"],
-      paths: [/^crates\/[^/]+\/tests\//],
       reads: ["target"],
     },
     torture: {
@@ -700,7 +539,6 @@ const GROUPS = {
       seconds: 61,
       run: `${TORTURE} --rounds 60 --round-ms 200..900`,
       needs: ["debug"],
-      except: ["crates/load-generator/", "sdk/rust/"],
     },
   },
 
@@ -711,14 +549,12 @@ const GROUPS = {
       run: "tests/stores/run minio tests/support/run tests/released test_stored_data. test_freeze.",
       needs: ["debug", "minio", "typescript_package", "python_package"],
       programs: [MINIO],
-      paths: ["tests/released/", /^sdk\/\w+\/tests\/write.stored.data/, CLUSTER_HELPERS],
       reads: ["sdk/python", "sdk/typescript"],
     },
     begin_version: {
       purpose: "scripts/begin-version sets the next version in each file",
       seconds: 2,
       run: "unittest tests/released -p test_begin_version.py",
-      paths: ["scripts/begin-version", "tests/released/test_begin_version.py", VERSIONED],
     },
   },
 
@@ -728,23 +564,18 @@ const GROUPS = {
       seconds: 10,
       run: "unittest tests/deploy",
       needs: ["debug", "helm", "python_libraries"],
-      paths: ["tests/deploy/", "deploy/", ".dockerignore"],
     },
     python: {
       purpose: "the official Python client works",
       seconds: 11,
       run: ".venv/bin/python -m pytest -q -rs -p no:cacheprovider tests/python",
       needs: ["debug", "python_libraries"],
-      paths: [/^tests\/python\/.*\.py$/],
-      except: [NOT_SERVER],
     },
     https: {
       purpose: "the official TypeScript client works over TLS",
       seconds: 1,
       run: 'node tests/editing/https.mjs --binary "$HEADWATER_BINARY"',
       needs: ["debug", "editors"],
-      paths: [/^tests\/editing\/(https|credentials)/],
-      except: [NOT_SERVER],
     },
     webhooks: {
       purpose: "webhooks pass TLS and a proxy, and 1,000 recover through each package's receiver",
@@ -755,15 +586,6 @@ const GROUPS = {
       ],
       needs: ["debug", "compile", "minio", "typescript_package", "python_package"],
       programs: [MINIO],
-      paths: [
-        DRIVERS,
-        "sdk/rust/src/",
-        /^sdk\/scenarios\/tests\/(context|proxy)/,
-        "tests/support/proxy.py",
-        "tests/webhooks/",
-        /^(sdk|crates)\/.*\/src\/.*(wake|subscription|webhook)/,
-      ],
-      except: [NOT_SERVER],
       load: "long",
       reads: ["sdk/python", "sdk/typescript"],
     },
@@ -773,7 +595,6 @@ const GROUPS = {
       seconds: 14,
       run: ["node --test tests/import/*.test.mjs", "unittest tests/import"],
       needs: ["debug", "reference_server"],
-      paths: ["tests/import/", "tests/support/ursula_mock.py"],
     },
     injection: {
       purpose: "stored content forges no events or parts, and SSE libraries resume after a cut",
@@ -784,8 +605,6 @@ const GROUPS = {
         "node --test tests/injection/cut-events.test.mjs",
       ],
       needs: ["debug", "python_libraries"],
-      paths: ["tests/injection/"],
-      except: [NOT_SERVER],
     },
     identity: {
       purpose: "the tokens of identity providers are accepted",
@@ -796,24 +615,21 @@ const GROUPS = {
         "node --test tests/identity/sign-in.test.mjs",
       ],
       needs: ["debug"],
-      paths: ["tests/identity/"],
-      except: [NOT_SERVER],
     },
     tls: {
       purpose: "new certificates and stalled handshakes keep no client out",
       seconds: 5,
       run: `tests/support/run --skip ${TLS_SCAN} tests/tls`,
       needs: ["debug"],
-      paths: ["tests/tls/", `${SERVER}/common/certificates`, `${SERVER}/net`],
-      except: [PROGRAM],
     },
     openapi: {
-      purpose: "request bodies and a generated client match the OpenAPI document",
+      purpose: "request bodies, a generated client and the console's types match OpenAPI",
       seconds: 16,
-      run: ".venv/bin/python -m unittest discover -v -s tests/openapi",
+      run: [
+        "scripts/setup-tests.sh openapi",
+        ".venv/bin/python -m unittest discover -v -s tests/openapi",
+      ],
       needs: ["debug", "python_libraries"],
-      paths: ["tests/openapi/"],
-      except: [NOT_SERVER],
     },
   },
 
@@ -822,7 +638,6 @@ const GROUPS = {
       purpose: "the pages build into a site, whose links and search work",
       seconds: 4,
       run: ["scripts/setup-tests.sh site", "tests/support/run tests/docs test_site."],
-      paths: [PAGE, /^docs\/.*\.(png|svg)$/, "scripts/site", /^tests\/docs\/(test_site|search)/],
     },
     api_reference: {
       purpose: "each public member of a package has a comment, and its types can be imported",
@@ -832,7 +647,6 @@ const GROUPS = {
         "tests/support/run tests/reference test_reference.Packages",
       ],
       needs: ["typescript_package"],
-      paths: ["tests/reference/", "sdk/typescript/src/", "sdk/python/src/"],
       reads: ["sdk/typescript"],
     },
     docs: {
@@ -840,17 +654,9 @@ const GROUPS = {
       seconds: 63,
       run: [
         "tests/support/run --skip test_contributing. --skip test_guides. --skip test_site. \\",
-        '  tests/docs "$@"',
+        "  tests/docs",
       ],
       needs: ["debug", "suite", "minio", "python_libraries", "typescript_package"],
-      paths: [
-        "tests/browsers/browsers.py",
-        "tests/support/ursula_mock.py",
-        /^tests\/docs\/(?!test_contributing|test_guides|test_site|search)/,
-        /^(README|SECURITY|docs\/.*)\.md$/,
-        "deploy/clusters/",
-      ],
-      narrow: documentTestsOf,
     },
   },
 
@@ -860,7 +666,6 @@ const GROUPS = {
       purpose: "all Rust code type-checks for macOS",
       seconds: 290,
       run: "scripts/check-macos",
-      paths: ["scripts/check-macos", "crates/os/", "crates/cli/src/platform"],
       load: "background",
     },
     trial: {
@@ -868,7 +673,6 @@ const GROUPS = {
       seconds: 70,
       run: [TRIAL_BINARY, "unittest tests/docs -p trial.py", CONFORMANCE],
       needs: ["trial_build", "suite"],
-      paths: ["crates/cli/build.rs", "tests/docs/trial.py"],
       load: "quiet",
     },
     portable: {
@@ -880,7 +684,6 @@ const GROUPS = {
         `${TORTURE} --rounds 15 --round-ms 200..900`,
       ],
       needs: ["debug", "suite"],
-      paths: ["crates/os/", "crates/format/src/disk"],
       load: "quiet",
     },
     processor_time: {
@@ -893,12 +696,6 @@ const GROUPS = {
       ],
       needs: ["build", "compile", "typescript_package", "console_libraries"],
       programs: ["chromium"],
-      paths: [
-        /\/(processor_time\.rs|chat-load-time\.mjs|fast-tail\.mjs)$/,
-        `${SERVER}/net`,
-        "sdk/typescript/src/ai/",
-        "console/src/views/stream/",
-      ],
       load: "alone",
     },
     packages: {
@@ -919,17 +716,6 @@ const GROUPS = {
         "python_package",
       ],
       programs: [MINIO],
-      paths: [
-        "deploy/headwater",
-        /^deploy\/.*Dockerfile/,
-        "tests/docs/terminal.py",
-        "LICENSE",
-        "tests/packages/",
-        "scripts/package",
-        "deploy/debian/",
-        "deploy/npm/",
-        "docs/guides/testing.md",
-      ],
       reads: [...CARGO, "sdk/typescript", "sdk/python"],
     },
     engines: {
@@ -937,12 +723,6 @@ const GROUPS = {
       seconds: 450,
       run: ["need_history", "tests/engines/run"],
       needs: ["build"],
-      paths: [
-        "tests/engines/",
-        /^deploy\/(?!clusters|npm)/,
-        "scripts/package",
-        "tests/packages/production.py",
-      ],
       load: "quiet",
       reads: CARGO,
     },
@@ -951,10 +731,6 @@ const GROUPS = {
       seconds: 55,
       run: `examples/test $(cd examples && ls tests/*.test.mjs | grep -E '${OTHER_EXAMPLES}')`,
       needs: ["debug", "typescript_package", "python_package"],
-      paths: [
-        /^examples\/(?!agent|tests\/(channels|chat|event-source|logs|page-exit))/,
-        /^sdk\/typescript\/(src\/|package)/,
-      ],
       writes: ["sdk/typescript", "sdk/python/.cache", "examples"],
     },
     openai_agents: {
@@ -962,7 +738,6 @@ const GROUPS = {
       seconds: 12,
       run: "node --test tests/agents/openai.test.mjs",
       needs: ["debug", "editors", "typescript_package", "agent_frameworks"],
-      paths: ["tests/agents/", "docs/guides/agent-runs.md"],
       reads: ["sdk/typescript", "sdk/python"],
     },
     providers: {
@@ -970,12 +745,6 @@ const GROUPS = {
       seconds: 41,
       run: ["scripts/setup-tests.sh providers", "node --test tests/providers/prompts.test.mjs"],
       needs: ["debug", "typescript_package"],
-      paths: [
-        "tests/providers/",
-        /^sdk\/typescript\/src\/ai\/(repair|item-ids|chunks|async-tools)/,
-        "sdk/python/src/headwater_client/_ai/",
-        "docs/guides/pydantic-ai.md",
-      ],
       reads: ["sdk/typescript"],
     },
     api_site: {
@@ -983,7 +752,6 @@ const GROUPS = {
       seconds: 120,
       run: "tests/support/run --skip test_reference.Packages tests/reference",
       needs: ["site", "api_reference"],
-      paths: ["scripts/site", "tests/reference/"],
       reads: [...CARGO, "sdk/typescript"],
     },
     react_18: {
@@ -991,7 +759,6 @@ const GROUPS = {
       seconds: 20,
       run: "tests/react-18/run",
       needs: ["debug", "typescript_package"],
-      paths: ["tests/react-18/", /^sdk\/typescript\/(src\/(react|state\/)|tests\/hook-)/],
       writes: ["sdk/typescript"],
     },
     accessibility: {
@@ -1000,7 +767,6 @@ const GROUPS = {
       run: "console/test",
       needs: ["debug", "typescript_package", "console_libraries", "minio"],
       programs: [MINIO],
-      paths: ["console/"],
       reads: ["sdk/typescript"],
     },
     proxies: {
@@ -1008,15 +774,6 @@ const GROUPS = {
       seconds: 57,
       run: "unittest tests/proxies",
       needs: ["debug", "editors"],
-      paths: [
-        "tests/cache/test_cut_responses.py",
-        /^tests\/editing\/(backlog|restart|this-machine)\.mjs$/,
-        "tests/proxies/",
-        "tests/support/cut_reads.py",
-        "tests/support/proxy.py",
-        `${SERVER}/config/trusted_proxies`,
-        `${SERVER}/net`,
-      ],
       load: "quiet",
     },
     stock: {
@@ -1024,29 +781,18 @@ const GROUPS = {
       seconds: 39,
       run: ["scripts/setup-tests.sh stock", "unittest tests/stock"],
       needs: ["debug", "python_libraries"],
-      paths: [
-        "tests/stock/",
-        "tests/support/cut_reads.py",
-        "tests/support/proxy.py",
-        "tests/data/svelte",
-        `${SERVER}/http/response/`,
-        `${SERVER}/api/handlers/sse`,
-        `${SERVER}/api/handlers/bootstrap`,
-      ],
     },
     acme: {
       purpose: "certificates are issued and renewed",
       seconds: 26,
       run: "tests/support/run tests/acme",
       needs: ["debug"],
-      paths: ["tests/acme/", `${SERVER}/common/certificates`, `${SERVER}/net`],
     },
     npm_install: {
       purpose: "npm installs the TypeScript package from a path and from git, as its README says",
       seconds: 70,
       run: "node --test --test-force-exit --test-reporter=spec sdk/typescript/tests/readme.mjs",
       needs: ["debug", "typescript_package"],
-      paths: [/^sdk\/typescript\/(README|build|package|tsconfig|tests\/readme)/, "package.json"],
       reads: ["sdk/typescript"],
     },
     schemathesis: {
@@ -1054,42 +800,24 @@ const GROUPS = {
       seconds: 140,
       run: "tests/openapi/run",
       needs: ["debug", "python_libraries"],
-      paths: [
-        "tests/openapi/run",
-        `${SERVER}/api/handlers/openapi`,
-        `${SERVER}/api/route`,
-        `${SERVER}/api/table`,
-      ],
     },
     tls_scan: {
       purpose: "testssl.sh finds no weakness",
       seconds: 45,
       run: `tests/support/run tests/tls ${TLS_SCAN}`,
       needs: ["debug"],
-      paths: ["tests/tls/", `${SERVER}/common/certificates`, `${SERVER}/net`],
     },
     alerts: {
       purpose: "each alert rule fires when it should",
       seconds: 62,
       run: "unittest tests/alerts",
       needs: ["debug"],
-      paths: [
-        `${SERVER}/common/metrics`,
-        "tests/alerts/",
-        "crates/cli/assets/",
-        `${SERVER}/api/handlers/metrics`,
-      ],
     },
     contributing: {
       purpose: "the commands for contributors work",
       seconds: 26,
       run: "tests/support/run tests/docs test_contributing.",
       needs: ["debug", "compile", "python_libraries", "typescript_package"],
-      paths: [
-        "tests/docs/terminal.py",
-        "tests/docs/test_contributing.py",
-        /^bench\/(?!README|tests)/,
-      ],
       reads: CARGO,
     },
     doc_tests: {
@@ -1097,7 +825,6 @@ const GROUPS = {
       seconds: 35,
       run: [UNOPTIMISED_TESTS, "cargo test --quiet $WORKSPACE --doc"],
       needs: ["compile"],
-      paths: ["tests/unit/rustc", "sdk/rust/src/"],
       reads: CARGO,
     },
     documented_programs: {
@@ -1113,7 +840,6 @@ const GROUPS = {
         "python_package",
       ],
       programs: [MINIO, "chromium"],
-      paths: [/^tests\/released\/(previous|programs|skips)/],
       reads: ["sdk/python", "sdk/typescript"],
     },
     names: {
@@ -1121,7 +847,6 @@ const GROUPS = {
       seconds: 5,
       run: ["need_history", ...OLD_BINARY, "unittest tests/released -p names.py"],
       needs: ["debug"],
-      paths: [/^tests\/released\/(interface|names|previous)/],
       writes: ["target/released"],
     },
     rolling_upgrade: {
@@ -1135,28 +860,18 @@ const GROUPS = {
       writes: ["target/released"],
       needs: ["debug", "minio"],
       programs: [MINIO],
-      paths: [
-        "tests/cluster/upgrade.py",
-        "scripts/build-released-version",
-        "crates/uplink/src/",
-        "crates/replication/src/layout",
-        `${SERVER}/node/cluster`,
-        `${SERVER}/dispatch/standby`,
-      ],
     },
     rust_dependencies: {
       purpose: "the Rust crates work under an old and a new lock file, with each provider for TLS",
       seconds: 500,
       run: ["need_history", "sdk/rust/test-dependencies"],
       needs: ["debug"],
-      paths: [/^sdk\/rust\/(Cargo|src\/transport|test-dependencies|tests\/beside)/],
     },
     wallet: {
       purpose: "the wallet equals a model despite latency, dropped requests and kill -9",
       seconds: 120,
       run: "cargo test --quiet $WORKSPACE --test service -- --ignored",
       needs: ["compile"],
-      paths: ["examples/wallet/tests/"],
       reads: CARGO,
     },
     ursula: {
@@ -1166,7 +881,6 @@ const GROUPS = {
       run: "tests/import/real_ursula.py",
       needs: ["debug", "minio"],
       programs: [MINIO],
-      paths: [/^tests\/(import|support)\/.*ursula/],
     },
   },
 }
@@ -1180,10 +894,12 @@ export const STEPS = Object.entries(GROUPS).flatMap(([group, rows]) =>
 export const DEFAULT = STEPS.filter(({ group }) => group === "default")
 
 /** Those from which `./test quick` selects. */
-export const QUICK = STEPS.filter(({ group }) => group === "quick" || group === "preparation")
+export const QUICK = STEPS.filter(({ group }) => group === "quick")
 
 /** Those from which `./test changed` selects. */
-export const THOROUGH = STEPS.filter(({ group }) => group !== "default" && group !== "quick")
+export const THOROUGH = STEPS.filter(
+  ({ group }) => !["preparation", "default", "quick"].includes(group),
+)
 
 /** What `./test all` runs, with the preparation that these need. */
-export const ALL = THOROUGH.filter(({ group }) => group !== "preparation" && group !== "release")
+export const ALL = THOROUGH.filter(({ group }) => group !== "release")

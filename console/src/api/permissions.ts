@@ -79,7 +79,15 @@ export class Permissions {
   }
 }
 
-const NONE: Me = { auth: true, credential: "anonymous", key_id: null, label: null, scopes: [] }
+const NONE: Me = {
+  auth: true,
+  credential: "anonymous",
+  key_id: null,
+  label: null,
+  expires_at_ms: null,
+  scopes: [],
+  scope_streams: [],
+}
 
 export const PermissionsContext = createContext(new Permissions(NONE))
 

@@ -4,7 +4,6 @@ import type { RequestOptions } from "headwater-client"
 import { useEffect, useState } from "preact/hooks"
 import { Observable, useValue } from "../observable"
 import { credential, isRefusal, isTemporary, request, statusOf } from "./session"
-import type { Page } from "./types"
 
 /** The pause after a request without an answer. */
 const RETRY_MS = 1000
@@ -67,13 +66,22 @@ export function usePolled<T>(path: string | false, options: PollOptions<T> = {})
   return state.source === source ? state : {}
 }
 
+/** What all listings have. */
+interface Page {
+  has_more: boolean
+  next_cursor: string | null
+}
+
 export interface Paged<T> extends Polled<T> {
   previous?: () => void
   next?: () => void
 }
 
 /** Polls one page of a listing. A new path or query begins at the first page. */
-export function usePaged<T>(path: string | false, options: PollOptions<T & Page> = {}): Paged<T> {
+export function usePaged<T extends Page>(
+  path: string | false,
+  options: PollOptions<T> = {},
+): Paged<T> {
   const listing = JSON.stringify([path, options.query])
   const [position, setPosition] = useState({ listing, cursors: [] as string[] })
   const cursors = position.listing === listing ? position.cursors : []

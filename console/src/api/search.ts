@@ -3,7 +3,7 @@
 import type { RequestOptions } from "headwater-client"
 import { useEffect, useState } from "preact/hooks"
 import { request } from "./session"
-import type { Page, StreamEntry } from "./types"
+import type { StreamEntry, StreamListing } from "./types"
 
 const ROWS = 100
 
@@ -41,7 +41,7 @@ class Search {
     const condition = isByName ? { limit } : { contains: undefined }
     const query = { ...this.query, ...condition, after: this.#after }
     const response = await request(this.path, { query, signal: this.signal })
-    const page: Page & { streams: StreamEntry[] } = await response.json()
+    const page: StreamListing = await response.json()
     this.signal.throwIfAborted()
     const known = new Set(this.streams.map(idOf))
     const matches = (it: StreamEntry) => isByName || folded(titleOf(it)).includes(folded(contains))

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks"
 import { bucketLabel, NO_BUCKET, parsePath } from "../api/paths"
 import { usePermissions } from "../api/permissions"
 import { usePaged } from "../api/polling"
-import type { AuditRecord } from "../api/types"
+import type { AuditLog as AuditPage, AuditRecord } from "../api/types"
 import { dateTime } from "../format"
 import { parameter, setParameters } from "../router"
 import { type Column, Pager, Table, Top } from "../ui/layout"
@@ -47,7 +47,7 @@ function Records({ of }: { of: string }) {
   // The name is plain text, so its percent signs must survive the decoding of a path.
   const { bucket, id } = parsePath(`/${of.replace(/^\//, "").replaceAll("%", "%25")}`)
   const query = { order: "newest", bucket: bucket || undefined, stream: id || undefined }
-  const page = usePaged<{ records: AuditRecord[] }>("/-/audit-log", { query })
+  const page = usePaged<AuditPage>("/-/audit-log", { query })
   return (
     <>
       <ErrorText error={page.error} />

@@ -2,7 +2,7 @@ import { BASE_PATH, bucketLabel, bucketPath, encode, streamPath } from "../api/p
 import { type Scope, usePermissions } from "../api/permissions"
 import { usePaged } from "../api/polling"
 import { request } from "../api/session"
-import type { Bucket } from "../api/types"
+import type { Bucket, BucketListing } from "../api/types"
 import { bytes, count, date, number } from "../format"
 import { Link } from "../router"
 import { Dialog, TextField } from "../ui/controls"
@@ -18,7 +18,7 @@ function AllBuckets() {
   const may = usePermissions()
   const [prefix, setPrefix] = useParameter("prefix")
   const options = { query: { prefix, bytes: true }, everyMs: 10_000 }
-  const page = usePaged<{ buckets: Bucket[] }>("/-/buckets", options)
+  const page = usePaged<BucketListing>("/-/buckets", options)
   const columns: Column<Bucket>[] = [
     { title: "Bucket", cell: (it) => <Link to={bucketPath(it.bucket_id)}>{it.bucket_id}</Link> },
     { title: "Streams", class: "num", cell: (it) => number(it.streams) },

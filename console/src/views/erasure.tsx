@@ -2,7 +2,7 @@ import { decode, parsePath, streamPath } from "../api/paths"
 import { usePermissions } from "../api/permissions"
 import { usePolled } from "../api/polling"
 import { request } from "../api/session"
-import type { ForkHold, PurgeStatus } from "../api/types"
+import type { ForkHold, ForkHolds, PurgeStatus } from "../api/types"
 import { bytes, duration, number } from "../format"
 import { Link } from "../router"
 import { Dialog } from "../ui/controls"
@@ -13,14 +13,14 @@ import { Refused } from "./refused"
 const FORKS_SHOWN = 100
 
 const FORK_COLUMNS: Column<ForkHold>[] = [
-  { title: "Source", cell: (hold) => <Name text={decode(hold.path)} /> },
+  { title: "Source", cell: (hold) => <Name text={decode(hold.path ?? "")} /> },
   { title: "Forks", cell: (hold) => <ForkLinks {...hold} /> },
   { title: "Is", cell: (hold) => (hold.deleted ? "deleted" : "in use") },
   { title: "Old snapshot", cell: (hold) => (hold.snapshot ? "kept" : "none") },
   { title: "Messages", class: "num", cell: (hold) => bytes(hold.bytes) },
 ]
 
-function ForkLinks({ forks = [], has_more_forks }: ForkHold) {
+function ForkLinks({ forks, has_more_forks }: ForkHold) {
   const link = (path: string) => (
     <li key={path}>
       <Link to={streamPath(parsePath(path))}>
@@ -30,7 +30,7 @@ function ForkLinks({ forks = [], has_more_forks }: ForkHold) {
   )
   return (
     <ul>
-      {forks.map(link)}
+      {forks.filter((path) => path !== null).map(link)}
       {has_more_forks && <li class="soft">and more</li>}
     </ul>
   )
@@ -72,19 +72,19 @@ function State(status: PurgeStatus) {
 
 function phaseOf(status: PurgeStatus): string {
   const { done_bytes: done, total_bytes: total, store_keeps_ms: kept } = status
-  const phases = {
+  const phases: Record<string, string> = {
     log: "Ends the log file",
     checkpoint: "Writes a checkpoint",
     rewrite: `Rewrites files: ${bytes(done ?? 0)} of ${bytes(total ?? 0)}`,
     remove: "Removes the replaced files",
     store: `The object store keeps replaced objects for restores: ${duration(kept ?? 0)} left`,
   }
-  return status.phase ? phases[status.phase] : status.requested ? "Starts" : "None is running"
+  return phases[status.phase ?? ""] ?? (status.requested ? "Starts" : "None is running")
 }
 
 function Forks() {
   // Each poll looks at all streams.
-  const { data, error } = usePolled<{ count: number; streams: ForkHold[] }>("/-/purge/forks", {
+  const { data, error } = usePolled<ForkHolds>("/-/purge/forks", {
     query: { limit: FORKS_SHOWN },
     everyMs: 30_000,
   })
@@ -95,7 +95,7 @@ function Forks() {
       {data?.count === 0 ? (
         <p>No fork keeps deleted data.</p>
       ) : (
-        <Table columns={FORK_COLUMNS} rows={data?.streams} keyOf={(it) => it.path} empty="" />
+        <Table columns={FORK_COLUMNS} rows={data?.streams} keyOf={(it) => it.path ?? ""} empty="" />
       )}
       {more > 0 && <p>And {number(more)} more.</p>}
     </Panel>

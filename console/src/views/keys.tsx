@@ -2,7 +2,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks"
 import { ACTIONS, usePermissions } from "../api/permissions"
 import { usePaged } from "../api/polling"
 import { request, sendJson } from "../api/session"
-import type { Key } from "../api/types"
+import type { CreatedKey, Key, KeyListing } from "../api/types"
 import { DAY, date } from "../format"
 import { CopyButton } from "../ui/clipboard"
 import { Dialog, type Fields, SelectField, TextField, useAction } from "../ui/controls"
@@ -29,7 +29,7 @@ export function Keys() {
 
 function KeyList() {
   const { me } = usePermissions()
-  const page = usePaged<{ keys: Key[] }>("/-/keys")
+  const page = usePaged<KeyListing>("/-/keys")
   const name = (key: Key) => (
     <>
       <Name text={key.label} />
@@ -67,8 +67,6 @@ function KeyList() {
     </div>
   )
 }
-
-type CreatedKey = Key & { token: string }
 
 function NewKey() {
   const form = useRef<HTMLFormElement>(null)

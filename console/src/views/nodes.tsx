@@ -1,18 +1,18 @@
-import type { ClusterNode } from "../api/types"
+import type { Node } from "../api/types"
 import { ago, number } from "../format"
 import { type Column, Panel, Table } from "../ui/layout"
 import { Name } from "../ui/text"
 
-const onlyProxies = (node: ClusterNode) => node.role === "standby" && node.uplinks === 0
+const onlyProxies = (node: Node) => node.role === "standby" && node.uplinks === 0
 
-const role = (node: ClusterNode) => (
+const role = (node: Node) => (
   <>
     <span class={node.role === "unresponsive" ? "error" : ""}>{node.role}</span>
     {onlyProxies(node) && [" ", <span class="error">(only proxies)</span>]}
   </>
 )
 
-const version = (node: ClusterNode) => (
+const version = (node: Node) => (
   <>
     <Name text={node.version} />{" "}
     <span class="soft">
@@ -22,10 +22,10 @@ const version = (node: ClusterNode) => (
 )
 
 /** The last figures of an unresponsive node say nothing about the present. */
-const load = (text: (node: ClusterNode) => string) => (node: ClusterNode) =>
+const load = (text: (node: Node) => string) => (node: Node) =>
   node.role === "unresponsive" ? "–" : text(node)
 
-const COLUMNS: Column<ClusterNode>[] = [
+const COLUMNS: Column<Node>[] = [
   { title: "Node", cell: (it) => <Name text={it.url} /> },
   { title: "Role", class: "role", cell: role },
   { title: "Version", cell: version },
@@ -37,7 +37,7 @@ const COLUMNS: Column<ClusterNode>[] = [
   { title: "Reported", class: "num", cell: (it) => ago(it.reported_at_ms) },
 ]
 
-export const Nodes = ({ nodes }: { nodes: ClusterNode[] }) => (
+export const Nodes = ({ nodes }: { nodes: Node[] }) => (
   <div class="nodes narrow-table">
     <Panel title="Nodes">
       {/* After a crash and a restart, two nodes have the same URL. */}

@@ -5,7 +5,7 @@ import { bucketLabel, listingPath, streamPath, usagePath } from "../api/paths"
 import { usePermissions } from "../api/permissions"
 import { usePaged } from "../api/polling"
 import { type Found, idOf, titleOf, useSearch } from "../api/search"
-import type { StreamEntry } from "../api/types"
+import type { StreamEntry, StreamListing } from "../api/types"
 import { ago, bytes, clamp, count, DAY, HOUR } from "../format"
 import { Link, navigate } from "../router"
 import { Choice, Dialog, type Fields, SelectField, TextField } from "../ui/controls"
@@ -48,7 +48,7 @@ export function Streams({ bucket }: { bucket: string }) {
   const mayList = readable.some((allowed) => prefix.startsWith(allowed))
   const [path, isSearch] = [mayList && listingPath(bucket), Boolean(contains || attr)]
   const query = { prefix, order: order || undefined, attrs: "true" }
-  const page = usePaged<{ streams: StreamEntry[] }>(!isSearch && path, { query })
+  const page = usePaged<StreamListing>(!isSearch && path, { query })
   const found = useSearch(isSearch && path, { ...query, contains, attr })
   const link = (entry: StreamEntry) => (
     <>

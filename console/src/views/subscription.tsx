@@ -3,7 +3,7 @@
 import { streamPath, subscriptionPath, subscriptionsPath } from "../api/paths"
 import { usePaged } from "../api/polling"
 import { sendJson } from "../api/session"
-import type { SubscribedStream, Subscription } from "../api/types"
+import type { LinkedStream, Subscription, SubscriptionEntry } from "../api/types"
 import { bytes, count, dateTime, number, time } from "../format"
 import { Link } from "../router"
 import { ActionButton, Dialog, type Fields, TextField } from "../ui/controls"
@@ -13,22 +13,22 @@ import { markedText } from "./stream/content"
 
 interface Props {
   bucket: string
-  subscription: Subscription
+  subscription: SubscriptionEntry
 }
 
-const acked = (stream: SubscribedStream) => Math.max(0, Number(stream.acked_offset))
+const acked = (stream: LinkedStream) => Math.max(0, Number(stream.acked_offset))
 
-const behind = (stream: SubscribedStream) => bytes(Number(stream.tail_offset) - acked(stream))
+const behind = (stream: LinkedStream) => bytes(Number(stream.tail_offset) - acked(stream))
 
 export function SubscriptionView({ bucket, id }: { bucket: string; id: string }) {
   const path = subscriptionPath(bucket, id)
-  const page = usePaged<Subscription & { streams: SubscribedStream[] }>(path, { everyMs: 2000 })
-  const link = (stream: SubscribedStream) => (
+  const page = usePaged<Subscription>(path, { everyMs: 2000 })
+  const link = (stream: LinkedStream) => (
     <Link to={streamPath({ bucket, id: stream.path })}>
       <Name text={stream.path} />
     </Link>
   )
-  const columns: Column<SubscribedStream>[] = [
+  const columns: Column<LinkedStream>[] = [
     { title: "Stream", cell: link },
     { title: "Acknowledged up to byte", class: "num", cell: (it) => number(acked(it)) },
     { title: "Pending", class: "num", cell: (it) => (it.has_pending ? behind(it) : "nothing") },
@@ -57,7 +57,7 @@ export function SubscriptionView({ bucket, id }: { bucket: string; id: string })
   )
 }
 
-export function pendingText({ pending_streams, pending_since }: Subscription): string {
+export function pendingText({ pending_streams, pending_since }: SubscriptionEntry): string {
   const since = pending_since ? ` since ${dateTime(Date.parse(pending_since))}` : ""
   return pending_streams > 0 ? count(pending_streams, "stream") + since : "nothing"
 }
@@ -82,7 +82,7 @@ export function RetryButton({ bucket, subscription, ...props }: Props & { class?
   )
 }
 
-function Facts(subscription: Subscription) {
+function Facts(subscription: SubscriptionEntry) {
   const text = (value?: string | null) => value && <Name text={value} />
   const { status, last_error, last_response, next_attempt_at } = subscription
   const state = {
@@ -112,7 +112,7 @@ function Facts(subscription: Subscription) {
 }
 
 /** Moves the cursor of one stream. */
-function Replay({ path, stream }: { path: string; stream: SubscribedStream }) {
+function Replay({ path, stream }: { path: string; stream: LinkedStream }) {
   function seek(field: Fields) {
     const { path: name, incarnation } = stream
     const cursors = [{ stream: name, incarnation, offset: field("offset").trim() }]

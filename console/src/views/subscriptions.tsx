@@ -4,7 +4,7 @@ import { useState } from "preact/hooks"
 import { bucketLabel, NO_BUCKET, subscriptionPath, subscriptionsPath } from "../api/paths"
 import { usePermissions } from "../api/permissions"
 import { usePaged, usePolled } from "../api/polling"
-import type { Bucket, Subscription } from "../api/types"
+import type { BucketListing, SubscriptionEntry, SubscriptionListing } from "../api/types"
 import { Link } from "../router"
 import { Choice } from "../ui/controls"
 import { type Column, Pager, Table, Top } from "../ui/layout"
@@ -38,7 +38,7 @@ export function Subscriptions({ bucket }: { bucket?: string }) {
 function useBuckets(): string[] | undefined {
   const may = usePermissions()
   const listsAll = may.onServer("read") && may.onServer("subscribe")
-  const { data } = usePolled<{ buckets: Bucket[] }>(listsAll && "/-/buckets", { everyMs: 10_000 })
+  const { data } = usePolled<BucketListing>(listsAll && "/-/buckets", { everyMs: 10_000 })
   if (!listsAll) return may.scopes("subscribe").map((scope) => scope.bucket)
   const used = data?.buckets.filter((bucket) => bucket.subscriptions)
   return used && [...used.map((bucket) => bucket.bucket_id), NO_BUCKET]
@@ -48,20 +48,20 @@ function List({ bucket }: { bucket: string }) {
   const prefixes = usePermissions().prefixes("subscribe", bucket)
   const [prefix, setPrefix] = useState(prefixes[0])
   const path = prefix !== undefined && subscriptionsPath(bucket)
-  const page = usePaged<{ subscriptions: Subscription[] }>(path, { query: { prefix } })
+  const page = usePaged<SubscriptionListing>(path, { query: { prefix } })
   if (!path) return <Refused what="see these subscriptions" needs={`${bucket}/*:subscribe`} />
-  const link = ({ id }: Subscription) => (
+  const link = ({ id }: SubscriptionEntry) => (
     <Link to={subscriptionPath(bucket, id)}>
       <Name text={id} />
     </Link>
   )
-  const actions = (it: Subscription) => (
+  const actions = (it: SubscriptionEntry) => (
     <>
       <RetryButton bucket={bucket} subscription={it} class="plain" />
       <PauseButton bucket={bucket} subscription={it} class="plain" />
     </>
   )
-  const columns: Column<Subscription>[] = [
+  const columns: Column<SubscriptionEntry>[] = [
     { title: "Subscription", cell: link },
     { title: "State", cell: (it) => <span class={it.last_error ? "error" : ""}>{it.status}</span> },
     { title: "Pending", cell: pendingText },

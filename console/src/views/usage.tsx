@@ -4,7 +4,7 @@ import { bucketPath, limitsPath, usagePath } from "../api/paths"
 import { usePermissions } from "../api/permissions"
 import { usePolled } from "../api/polling"
 import { sendJson } from "../api/session"
-import type { BucketLimits, BucketUsage, LimitName } from "../api/types"
+import type { Usage as BucketUsage, DefaultLimits, Limits } from "../api/types"
 import { bytes, dateTime, number } from "../format"
 import { Dialog, type Fields, TextField } from "../ui/controls"
 import { type Column, Table, Top } from "../ui/layout"
@@ -12,7 +12,7 @@ import { ErrorText } from "../ui/text"
 import { Refused } from "./refused"
 
 interface Row {
-  name: LimitName
+  name: keyof DefaultLimits
   title: string
   used?: "streams" | "stored_bytes" | "live_readers" | "subscriptions"
 }
@@ -29,7 +29,7 @@ const ROWS: Row[] = [
 const format = ({ name }: Row, value: number) => (name === "max_bytes" ? bytes : number)(value)
 
 /** The value that applies without one of the bucket, in words. */
-function defaultText(row: Row, limits: BucketLimits): string {
+function defaultText(row: Row, limits: Limits): string {
   const rate = limits.max_request_rate
   if (row.name === "max_request_burst" && rate !== null) return number(rate)
   const value = limits.defaults[row.name]
@@ -40,7 +40,7 @@ export function Usage({ bucket }: { bucket: string }) {
   const may = usePermissions()
   const mayRead = may.prefixes("read", bucket).includes("")
   const usage = usePolled<BucketUsage>(mayRead && usagePath(bucket))
-  const limits = usePolled<BucketLimits>(mayRead && limitsPath(bucket))
+  const limits = usePolled<Limits>(mayRead && limitsPath(bucket))
   return (
     <>
       <Top title="Usage and limits" parent={[bucketPath(bucket), bucket]}>
@@ -53,7 +53,7 @@ export function Usage({ bucket }: { bucket: string }) {
   )
 }
 
-function Figures({ usage, limits }: { usage: BucketUsage; limits: BucketLimits }) {
+function Figures({ usage, limits }: { usage: BucketUsage; limits: Limits }) {
   function limit(row: Row) {
     const own = limits[row.name]
     return own === null ? `${defaultText(row, limits)} (default)` : format(row, own)
@@ -83,7 +83,7 @@ function Figures({ usage, limits }: { usage: BucketUsage; limits: BucketLimits }
   )
 }
 
-function EditLimits(limits: BucketLimits) {
+function EditLimits(limits: Limits) {
   /** Sends only the edited fields, so that it keeps what another operator changes meanwhile. */
   function save(field: Fields) {
     const changes = ROWS.flatMap(({ name, title }) => {

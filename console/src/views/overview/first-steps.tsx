@@ -3,14 +3,14 @@
 import { NO_BUCKET, streamPath } from "../../api/paths"
 import { usePolled } from "../../api/polling"
 import { curl } from "../../api/session"
-import type { Bucket } from "../../api/types"
+import type { BucketListing } from "../../api/types"
 import { Command } from "../../ui/clipboard"
 import { NewStream } from "../streams"
 
 const TYPE = "-H 'Content-Type: application/json'"
 
 export function FirstSteps() {
-  const { data } = usePolled<{ buckets: Bucket[] }>("/-/buckets", { query: { limit: 1 } })
+  const { data } = usePolled<BucketListing>("/-/buckets", { query: { limit: 1 } })
   if (!data) return null
   const bucket = data.buckets[0]?.bucket_id ?? NO_BUCKET
   const path = streamPath({ bucket, id: "hello" })

@@ -1,7 +1,7 @@
 /** Whether all is well: the server is ready, and has had no failure and no limit for 15 minutes. */
 
 import { describe } from "../../api/session"
-import type { Errors, Stats } from "../../api/types"
+import type { ErrorCount, Stats } from "../../api/types"
 import { bytes, count, duration, time } from "../../format"
 
 /** A replica that is further behind is a problem, as in the alert `HeadwaterReplicaBehind`. */
@@ -111,7 +111,7 @@ export function problemsOf(stats: Stats, error?: unknown): Problem[] {
   return problems.filter((problem) => !!problem)
 }
 
-function ofErrors({ code, cause, count: times, first_at_ms, last_at_ms }: Errors): Problem {
+function ofErrors({ code, cause, count: times, first_at_ms, last_at_ms }: ErrorCount): Problem {
   const [from, to] = [time(first_at_ms), time(last_at_ms)]
   const when = `${count(times, "request")} ${from === to ? `at ${to}` : `from ${from} to ${to}`}.`
   return cause === "limit"

@@ -1,6 +1,6 @@
 import { decode, parsePath, streamPath } from "../../api/paths"
 import { type Polled, usePolled } from "../../api/polling"
-import type { Stats, Usage } from "../../api/types"
+import type { InUse, Stats, Top as TopList } from "../../api/types"
 import { bytes, count, duration, number } from "../../format"
 import { Link } from "../../router"
 import { HealthIcon } from "../../ui/icons"
@@ -82,7 +82,7 @@ const Problems = ({ problems }: { problems: Problem[] }) =>
 
 function Resources({ disk, connections, body_memory, answer_memory }: Stats) {
   const [free, max] = [disk.free_bytes ?? 0, disk.total_bytes ?? 0]
-  const usages: [string, Usage, (value: number) => string][] = [
+  const usages: [string, InUse, (value: number) => string][] = [
     ["Disk and reserve", { used: max - free + (disk.reserve_bytes ?? 0), max }, bytes],
     ["Connections", connections, number],
     ["Memory for requests", body_memory, bytes],
@@ -106,8 +106,7 @@ function Resources({ disk, connections, body_memory, answer_memory }: Stats) {
 }
 
 function Busiest() {
-  type Top = { streams: { stream: string; received_bytes: number }[] }
-  const { data } = usePolled<Top>("/-/top", { query: { by: "received", limit: 5 } })
+  const { data } = usePolled<TopList>("/-/top", { query: { by: "received", limit: 5 } })
   const written = data?.streams.filter((it) => it.received_bytes > 0)
   if (!written?.length) return null
   return (

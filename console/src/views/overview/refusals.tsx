@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks"
 import { usePolled } from "../../api/polling"
-import type { RefusedRequest } from "../../api/types"
+import type { Refusals as RefusalList, RefusedRequest } from "../../api/types"
 import { count, number, time } from "../../format"
 import { type Column, Panel, Table } from "../../ui/layout"
 import { Name } from "../../ui/text"
@@ -29,7 +29,7 @@ const COLUMNS: Column<RefusedRequest>[] = [
 ]
 
 export function Refusals() {
-  const refusals = usePolled<{ refusals: RefusedRequest[] }>("/-/refusals").data?.refusals
+  const refusals = usePolled<RefusalList>("/-/refusals").data?.refusals
   const [showsAll, setShowsAll] = useState(false)
   if (!refusals?.length) return null
   const rows = showsAll ? refusals : refusals.slice(0, FIRST_ROWS)

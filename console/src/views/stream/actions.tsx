@@ -4,6 +4,7 @@ import { useEffect, useState } from "preact/hooks"
 import { bucketPath, streamPath } from "../../api/paths"
 import { usePermissions } from "../../api/permissions"
 import { SERVER, sendJson } from "../../api/session"
+import type { SignedLink } from "../../api/types"
 import { bytes, DAY, dateTime, HOUR, MINUTE } from "../../format"
 import { CONSOLE, Link, navigate } from "../../router"
 import { Command } from "../../ui/clipboard"
@@ -82,7 +83,7 @@ function ChatText({ source }: StreamProps) {
 
 function Share({ source: { name } }: StreamProps) {
   const { auth } = usePermissions().me
-  const [link, setLink] = useState<{ token: string | null; expires_at_ms: number | null }>()
+  const [link, setLink] = useState<SignedLink>()
   const path = streamPath(name)
   async function sign(field: Fields) {
     const wanted = { path, expires_in_seconds: Number(field("seconds")) || undefined }

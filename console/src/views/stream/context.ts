@@ -1,12 +1,12 @@
 import type { Action } from "../../api/permissions"
-import type { Info } from "../../api/types"
+import type { StreamInfo } from "../../api/types"
 import type { Extent } from "./extent"
 import type { Reader } from "./reader"
 import type { Source } from "./source"
 
 /** What the parts of the stream's view get. */
 export interface StreamProps {
-  info: Info
+  info: StreamInfo
   extent: Extent
   source: Source
   reader: Reader

@@ -2,7 +2,7 @@
  * The positions of a stream. A position is a record in a JSON stream, and an offset in the others.
  */
 
-import type { Info } from "../../api/types"
+import type { StreamInfo } from "../../api/types"
 import { bytes, count, number } from "../../format"
 
 export class Extent {
@@ -13,7 +13,7 @@ export class Extent {
   /** The position of the application's snapshot. */
   readonly snapshot?: number
 
-  constructor(info: Info) {
+  constructor(info: StreamInfo) {
     const { snapshot } = info
     this.isJson = info.next_record !== null
     this.first = info.first_record ?? info.retained_offset

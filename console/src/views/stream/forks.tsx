@@ -5,7 +5,7 @@ import { createStream } from "../../api/create"
 import { parsePath, streamPath } from "../../api/paths"
 import { usePermissions } from "../../api/permissions"
 import type { Paged } from "../../api/polling"
-import type { Relative } from "../../api/types"
+import type { Fork, ForkListing } from "../../api/types"
 import { Link, navigate } from "../../router"
 import { Dialog, type Fields, TextField } from "../../ui/controls"
 import { Pager, Panel } from "../../ui/layout"
@@ -32,7 +32,7 @@ export function StreamLink({ path }: { path: string | null }) {
   )
 }
 
-export function Forks({ page }: { page: Paged<{ forks: Relative[] }> }) {
+export function Forks({ page }: { page: Paged<ForkListing> }) {
   if (!page.data?.forks.length && !page.next && !page.previous) return null
   return (
     <Panel title="Forks">
@@ -49,7 +49,7 @@ export function Forks({ page }: { page: Paged<{ forks: Relative[] }> }) {
 }
 
 interface LabelsProps extends StreamProps {
-  forks: Relative[]
+  forks: Fork[]
   scale: Scale
   widthPx: number
 }

@@ -3,7 +3,7 @@
 import { useRef, useState } from "preact/hooks"
 import { decode, resourcePath, subscriptionPath } from "../../api/paths"
 import { usePaged, usePolled } from "../../api/polling"
-import type { Producer } from "../../api/types"
+import type { ProducerListing } from "../../api/types"
 import { ago } from "../../format"
 import { Link } from "../../router"
 import { Dialog, type Fields, TextField, useAction } from "../../ui/controls"
@@ -162,7 +162,7 @@ function AttributesField({ json }: { json: string }) {
 
 export function Producers({ info, source, may }: StreamProps) {
   const path = info.producers > 0 && may("append") && resourcePath(source.name, "producers")
-  const page = usePaged<{ producers: Producer[] }>(path, { query: { limit: PRODUCERS_ON_PAGE } })
+  const page = usePaged<ProducerListing>(path, { query: { limit: PRODUCERS_ON_PAGE } })
   if (!page.data) return null
   return (
     <Panel title="Producers">

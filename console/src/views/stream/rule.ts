@@ -1,7 +1,7 @@
 /** What a retention rule would do to a stream, in words (`docs/spec/protocol.md`, §26). */
 
 import { hasCode } from "../../api/session"
-import type { Info } from "../../api/types"
+import type { StreamInfo } from "../../api/types"
 import { count, DAY, dateTime, HOUR, MINUTE } from "../../format"
 import { Extent } from "./extent"
 import type { Source } from "./source"
@@ -93,7 +93,7 @@ interface Cut {
   isExact: boolean
 }
 
-async function boundaryOf(rule: Rule, source: Source, info: Info): Promise<Cut> {
+async function boundaryOf(rule: Rule, source: Source, info: StreamInfo): Promise<Cut> {
   const { first, next, snapshot = next } = new Extent(info)
   const { "max-age": age, "max-bytes": size, "max-messages": messages } = rule
   let highest: Cut = { position: first, isExact: true }
@@ -109,7 +109,7 @@ async function boundaryOf(rule: Rule, source: Source, info: Info): Promise<Cut> 
   return { position: Math.min(highest.position, snapshot), isExact }
 }
 
-async function cutByAge(ageMs: number, source: Source, info: Info): Promise<Cut> {
+async function cutByAge(ageMs: number, source: Source, info: StreamInfo): Promise<Cut> {
   const { first, next } = new Extent(info)
   const sinceMs = Math.max(0, Date.now() - ageMs)
   if (info.last_write_at_ms < sinceMs) return { position: next, isExact: true }
@@ -125,7 +125,7 @@ async function cutByAge(ageMs: number, source: Source, info: Info): Promise<Cut>
   return { position, isExact: false }
 }
 
-async function cutBySize(size: number, source: Source, info: Info): Promise<Cut> {
+async function cutBySize(size: number, source: Source, info: StreamInfo): Promise<Cut> {
   const { first, last } = new Extent(info)
   const wanted = info.tail_offset - size
   if (wanted <= info.retained_offset) return { position: first, isExact: true }

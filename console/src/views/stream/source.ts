@@ -3,7 +3,7 @@
 import { type RequestOptions, Unframer } from "headwater-client"
 import { offsetText, resourcePath, type StreamName, streamPath } from "../../api/paths"
 import { hasCode, LONG_POLL_SECONDS, request } from "../../api/session"
-import type { Boundary, Info } from "../../api/types"
+import type { Boundary, StreamInfo } from "../../api/types"
 import { beginsInsideCharacter, Charset, contains, PARTIAL_BYTES_MAX } from "./charset"
 import { formatOf } from "./content"
 import { Extent } from "./extent"
@@ -74,7 +74,7 @@ export class Source {
 
   constructor(
     readonly name: StreamName,
-    info: Info,
+    info: StreamInfo,
   ) {
     this.isJson = info.next_record !== null
     this.charset = new Charset(info.content_type)
@@ -91,7 +91,7 @@ export class Source {
     })
   }
 
-  async info(signal?: AbortSignal): Promise<Info> {
+  async info(signal?: AbortSignal): Promise<StreamInfo> {
     return (await this.request("info", { signal })).json()
   }
 

@@ -5,7 +5,7 @@ import { bucketLabel, bucketPath, resourcePath, type StreamName } from "../../ap
 import { type Action, usePermissions } from "../../api/permissions"
 import { usePaged, usePolled } from "../../api/polling"
 import { statusOf } from "../../api/session"
-import type { Info, Relative } from "../../api/types"
+import type { ForkListing, StreamInfo } from "../../api/types"
 import { ago, bytes, count, dateTime, duration } from "../../format"
 import { parameter } from "../../router"
 import { Heading, Notice, Top } from "../../ui/layout"
@@ -26,7 +26,9 @@ const FORKS_ON_PAGE = 10
 
 export function Stream({ name }: { name: StreamName }) {
   const mayRead = usePermissions().onStream("read", name)
-  const { data, error } = usePolled<Info>(mayRead && resourcePath(name, "info"), { everyMs: 1000 })
+  const { data, error } = usePolled<StreamInfo>(mayRead && resourcePath(name, "info"), {
+    everyMs: 1000,
+  })
   const first = useRef<string | undefined>(undefined)
   first.current ??= data?.incarnation
   if (data) {
@@ -57,7 +59,7 @@ const parentOf = ({ bucket }: StreamName): [string, string] => [
 
 interface IncarnationProps {
   name: StreamName
-  info: Info
+  info: StreamInfo
   error: unknown
   /** Another stream had the name when the view was opened. */
   isReplaced: boolean
@@ -74,7 +76,7 @@ function Incarnation({ name, info, error, isReplaced }: IncarnationProps) {
     return () => reader.stop()
   }, [reader])
   const forksPath = info.has_forks && resourcePath(name, "forks")
-  const forks = usePaged<{ forks: Relative[] }>(forksPath, { query: { limit: FORKS_ON_PAGE } })
+  const forks = usePaged<ForkListing>(forksPath, { query: { limit: FORKS_ON_PAGE } })
   const may = (action: Action) => permissions.onStream(action, name)
   const props: StreamProps = { info, extent, reader, source: reader.source, may }
   return (

@@ -1,7 +1,7 @@
 /** The picture of a stream: what is discarded, covered by the snapshot and newer; what is shown. */
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks"
-import type { Relative } from "../../api/types"
+import type { Fork } from "../../api/types"
 import { clamp, number } from "../../format"
 import { useValue } from "../../observable"
 import type { StreamProps } from "./context"
@@ -15,7 +15,7 @@ const DOWNWARDS = matchMedia("(max-width: 44rem)")
 /** Up to this many messages are drawn one by one. */
 const CELLS_MAX = 24
 
-export function Timeline(props: StreamProps & { forks: Relative[] }) {
+export function Timeline(props: StreamProps & { forks: Fork[] }) {
   const figure = useRef<HTMLElement>(null)
   const [widthPx, setWidthPx] = useState(1000)
   useLayoutEffect(() => {
