@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
+use headwater_connector::root_cause;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::unconstrained;
 
