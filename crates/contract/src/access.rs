@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::schema::skips_none;
 use crate::{JsonObject, Page};
 
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
+#[derive(Serialize, JsonSchema)]
 pub struct Me {
     pub auth: bool,
     pub credential: String,
@@ -116,8 +115,7 @@ pub struct AuditRecord {
     pub details: Option<JsonObject>,
 }
 
-#[derive(Default, Deserialize, JsonSchema)]
-#[serde(default)]
+#[derive(JsonSchema)]
 pub struct AuditLog {
     pub record_count: usize,
     pub records: Vec<AuditRecord>,

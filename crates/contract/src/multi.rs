@@ -1,16 +1,16 @@
-//! Requests on many streams. Their messages pass through the server as bytes, so these types only
-//! describe what it parses and writes.
+//! Requests on many streams. The server parses and writes them without these types, since their
+//! messages pass through it as bytes.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::schema::skips_none;
 use crate::{Either, ErrorDetails, JsonObject};
 
-#[derive(JsonSchema)]
+#[derive(Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MultiAppend {
     /// 1 to 1000 appends.
@@ -19,32 +19,38 @@ pub struct MultiAppend {
     pub atomic: Option<bool>,
 }
 
-#[derive(JsonSchema)]
+#[derive(Default, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StreamAppend {
     pub stream: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub messages: Option<Vec<Value>>,
     /// In a body of frames: the number of messages.
     pub frames: Option<u64>,
     pub content_type: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub producer: Option<ProducerStamp>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub expected_offset: Option<String>,
     pub incarnation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub close: Option<bool>,
     /// Create the stream if it is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub create: Option<Either<bool, NewStream>>,
 }
 
-#[derive(JsonSchema)]
+#[derive(Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ProducerStamp {
     pub id: String,
     pub epoch: u64,
     pub seq: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_age_ms: Option<u64>,
 }
 
-#[derive(JsonSchema)]
+#[derive(Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewStream {
     pub ttl_seconds: Option<u64>,

@@ -107,7 +107,8 @@ fn without_attributes(schema: &mut Schema) {
     }
 }
 
-#[derive(Serialize, JsonSchema)]
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
 pub struct Snapshot {
     pub offset: u64,
     pub record: Option<u64>,
@@ -138,8 +139,7 @@ pub struct Fork {
     pub offset: u64,
 }
 
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
+#[derive(Serialize, JsonSchema)]
 pub struct ProducerListing {
     pub prefix: String,
     pub producer_count: usize,

@@ -1,8 +1,8 @@
 //! Encodes and splits batches: many appends in one request (`protocol.md` §19).
 
 use headwater_client::push_frame;
+use headwater_contract::FrameResult;
 use http::StatusCode;
-use serde_json::Value;
 
 use crate::failure::problem::Problem;
 
@@ -69,15 +69,13 @@ pub(crate) fn frames(lines: &[&[u8]]) -> Vec<u8> {
 }
 
 /// The HTTP status of one result, if present.
-pub(crate) fn status(result: &Value) -> Option<StatusCode> {
-    let status = result["status"].as_u64().and_then(|status| u16::try_from(status).ok())?;
-    StatusCode::from_u16(status).ok()
+pub(crate) fn status(result: &FrameResult) -> Option<StatusCode> {
+    StatusCode::from_u16(result.status).ok()
 }
 
 /// Why the frame of one result was refused.
-pub(crate) fn problem(result: &Value) -> Problem {
-    let text = |name: &str| result[name].as_str().map(str::to_owned);
-    Problem { code: text("code"), detail: text("error"), ..Problem::default() }
+pub(crate) fn problem(result: &FrameResult) -> Problem {
+    Problem { code: result.code.clone(), detail: result.error.clone(), ..Problem::default() }
 }
 
 #[cfg(test)]

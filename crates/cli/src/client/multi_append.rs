@@ -1,8 +1,9 @@
 //! Sends several appends to one stream as an atomic multi-stream append (`protocol.md` §28.1).
 
 use headwater_client::{escape, push_frame};
+use headwater_contract::{AppendResult, MultiAppend, MultiAppendResults, StreamAppend};
 use http::Method;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
@@ -17,9 +18,9 @@ pub(crate) const APPENDS_MAX: usize = 1000;
 pub(crate) struct AtomicAppend<'a> {
     client: &'a Client,
     stream: &'a StreamAddress,
-    /// The members that all appends have.
-    common: Value,
-    appends: Vec<Value>,
+    content_type: String,
+    incarnation: String,
+    request: MultiAppend,
     frames: Vec<u8>,
 }
 
@@ -33,27 +34,35 @@ impl<'a> AtomicAppend<'a> {
     ) -> Option<Self> {
         let incarnation =
             pin.incarnation().filter(|_| client.lacks_multi_append.get().is_none())?;
-        let name = client.relative_name(stream);
-        let common =
-            json!({ "stream": name, "content_type": content_type, "incarnation": incarnation });
-        Some(Self { client, stream, common, appends: Vec::new(), frames: Vec::new() })
+        Some(Self {
+            client,
+            stream,
+            content_type: content_type.to_owned(),
+            incarnation: incarnation.to_string(),
+            request: MultiAppend { appends: Vec::new(), atomic: Some(true) },
+            frames: Vec::new(),
+        })
     }
 
-    /// Adds an append of `messages`. Returns its object, for more members.
-    pub(crate) fn push(&mut self, messages: &[&[u8]]) -> &mut Value {
+    /// Adds an append of `messages`. Returns it, for more members.
+    pub(crate) fn push(&mut self, messages: &[&[u8]]) -> &mut StreamAppend {
         self.frames.reserve(messages.iter().map(|it| batch::PREFIX_BYTES + it.len()).sum());
         for message in messages {
             push_frame(&mut self.frames, message);
         }
-        let append = self.appends.push_mut(self.common.clone());
-        append["frames"] = messages.len().into();
-        append
+        self.request.appends.push_mut(StreamAppend {
+            stream: self.client.relative_name(self.stream),
+            content_type: Some(self.content_type.clone()),
+            incarnation: Some(self.incarnation.clone()),
+            frames: Some(messages.len() as u64),
+            ..StreamAppend::default()
+        })
     }
 
     /// Returns the result of each append. `None` if the server lacks the route.
-    pub(crate) fn send(&self, what: &str) -> Result<Option<Vec<Value>>, Failure> {
-        let Self { client, stream, appends, frames, .. } = self;
-        let head = json!({ "appends": appends, "atomic": true }).to_string();
+    pub(crate) fn send(&self, what: &str) -> Result<Option<Vec<AppendResult>>, Failure> {
+        let Self { client, stream, request, frames, .. } = self;
+        let head = json!(request).to_string();
         let body = [&batch::frames(&[head.as_bytes()])[..], frames].concat();
         let bucket = client.bucket(stream);
         let path = bucket.map_or("/-/append".to_owned(), |it| format!("/-/append/{}", escape(it)));
@@ -66,10 +75,11 @@ impl<'a> AtomicAppend<'a> {
             }
             sent => sent?,
         };
-        match response.json()?.get_mut("results").map(Value::take) {
-            Some(Value::Array(results)) if results.len() == appends.len() => Ok(Some(results)),
-            _ => Err(response.protocol_error("the response lacks the result of an append")),
+        let MultiAppendResults { results } = response.parse()?;
+        if results.len() != request.appends.len() {
+            return Err(response.protocol_error("the response lacks the result of an append"));
         }
+        Ok(Some(results))
     }
 }
 

@@ -4,8 +4,9 @@
 use std::io::{self, Read};
 
 use blake3::{Hash, Hasher};
+use headwater_contract::{Snapshot, member};
 
-use super::{Call, Response, snapshot};
+use super::{Call, Response, snapshot, typed};
 use crate::failure::Failure;
 
 /// A body whose last read fails unless it is the whole snapshot.
@@ -115,10 +116,10 @@ impl<'a> Digest<'a> {
             Err(failure) if failure.is_refusal() && self.has_content_length => return Ok(true),
             response => response?.json()?,
         };
-        let stored = &info["snapshot"];
-        if stored["digest"] != self.expected.to_hex().as_str() {
+        let stored: Option<Snapshot> = typed::parse(&info[member!(StreamInfo.snapshot)])?;
+        let Some(stored) = stored.filter(|it| it.digest == self.expected.to_hex().as_str()) else {
             return Ok(self.has_content_length);
-        }
-        Ok(stored["bytes"] == self.received_bytes && stored["content_type"] != self.content_type)
+        };
+        Ok(stored.bytes == self.received_bytes && stored.content_type != self.content_type)
     }
 }

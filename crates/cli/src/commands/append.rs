@@ -10,8 +10,8 @@ mod signals;
 
 use std::borrow::Cow;
 
+use headwater_contract::{AppendResult, FrameResult};
 use http::{Method, StatusCode};
-use serde_json::Value;
 
 use self::json_lines::{Block, Checked, check};
 use self::producer::{Producer, ProducerArgs};
@@ -372,19 +372,21 @@ impl<'a> Appender<'a> {
             Err(failure) if !failure.is_refusal() => return Err(self.progress(failure)),
             Ok(None) | Err(_) => return lines.iter().try_for_each(|line| self.one(line, false)),
         };
-        if self.has_users_producer() && results.iter().any(|result| result["duplicate"] == true) {
+        let is_own = self.has_users_producer();
+        let is_duplicate = |result: &AppendResult| is_own && result.duplicate == Some(true);
+        if results.iter().any(is_duplicate) {
             self.check_duplicate(None)?;
         }
         self.count(results.len() as u64);
-        results.iter().try_for_each(|result| {
-            let mut fields = Vec::from(
-                ["next_offset", "record_start", "record_next"]
-                    .map(|name| (name, result[name].clone())),
-            );
-            fields.push(("closed", (result["closed"] == true).into()));
-            let duplicate = self.has_users_producer() && result["duplicate"] == true;
-            fields.push(("duplicate", duplicate.into()));
-            self.appended(fields)
+        results.into_iter().try_for_each(|result| {
+            let (duplicate, outcome) = (is_duplicate(&result), result.outcome);
+            self.appended(vec![
+                ("next_offset", outcome.details.next_offset.into()),
+                ("record_start", outcome.record_start.into()),
+                ("record_next", outcome.record_next.into()),
+                ("closed", outcome.details.closed.unwrap_or(false).into()),
+                ("duplicate", duplicate.into()),
+            ])
         })
     }
 
@@ -400,7 +402,7 @@ impl<'a> Appender<'a> {
                 request.push(&[line])
             };
             if let Some(producer) = &self.producer {
-                append["producer"] = producer.member(index);
+                append.producer = Some(producer.stamp(index));
             }
         }
         Some(request)
@@ -422,13 +424,11 @@ impl<'a> Appender<'a> {
     }
 
     /// Returns the status and the members of each result.
-    fn send_batch(&self, lines: &[&[u8]]) -> Result<Vec<(StatusCode, Value)>, Failure> {
+    fn send_batch(&self, lines: &[&[u8]]) -> Result<Vec<(StatusCode, FrameResult)>, Failure> {
         let mut response = self.call(Some("append-batch")).send_bytes(&batch::frames(lines))?;
         let with_status = |result| Some((batch::status(&result)?, result));
-        let results: Option<Vec<_>> = match response.json()? {
-            Value::Array(results) => results.into_iter().map(with_status).collect(),
-            _ => None,
-        };
+        let results: Vec<FrameResult> = response.parse()?;
+        let results: Option<Vec<_>> = results.into_iter().map(with_status).collect();
         let why = "the response to a batch is not a list of results";
         let results = results.ok_or_else(|| response.protocol_error(why))?;
         let is_temporary = self.producer.as_ref().is_some_and(|producer| producer.is_temporary);
@@ -444,16 +444,17 @@ impl<'a> Appender<'a> {
     /// Counts the appends of a batch. Returns the first refusal, with its index.
     fn count_results(
         &mut self,
-        results: &[(StatusCode, Value)],
+        results: &[(StatusCode, FrameResult)],
     ) -> Result<Option<(usize, Failure)>, Failure> {
         let mut refused = None;
         for (index, (status, result)) in results.iter().enumerate() {
             if status.is_success() {
                 self.count(1);
+                let offset = Some(result.stream_next_offset.as_str()).filter(|it| !it.is_empty());
                 self.appended(vec![
-                    ("next_offset", result["stream_next_offset"].clone()),
-                    ("record_start", result["stream_record_start"].clone()),
-                    ("record_next", result["stream_record_next"].clone()),
+                    ("next_offset", offset.into()),
+                    ("record_start", result.stream_record_start.into()),
+                    ("record_next", result.stream_record_next.into()),
                     ("closed", false.into()),
                     ("duplicate", false.into()),
                 ])?;
@@ -555,7 +556,7 @@ impl<'a> Appender<'a> {
         Ok(())
     }
 
-    fn refused(&self, status: StatusCode, result: &Value) -> Failure {
+    fn refused(&self, status: StatusCode, result: &FrameResult) -> Failure {
         let what = format!("cannot {}", self.what);
         let stream = &self.args.stream;
         let subject = Subject::stream(stream, self.client.bucket(stream));

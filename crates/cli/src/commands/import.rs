@@ -184,7 +184,7 @@ impl Import<'_> {
             && !self.args.server.url.is_of_base()
         {
             bucket::create_if_missing(self.client, to, || {
-                Ok(bucket::get(&source.client, from)?["retention_rule"].as_str().map(str::to_owned))
+                bucket::default_rule(&source.client, from)
             })?;
             self.compare(source, namespace.clone(), target.clone());
             self.results.summary.compare_limits(&source.client, from, self.client, to);

@@ -2,6 +2,7 @@
 
 use clap::builder::NonEmptyStringValueParser;
 use derive_more::Display;
+use headwater_contract::member;
 use http::Method;
 
 use crate::client::selection::{Namespace, Selection};
@@ -87,7 +88,8 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         }
         None => {
             let table = Table::new(BUCKETS, screen, args.common.json);
-            return print(args, buckets(&client).query_if("prefix", prefix), "buckets", table);
+            let listing = buckets(&client).query_if("prefix", prefix);
+            return print(args, listing, member!(BucketListing.buckets), table);
         }
     };
     let prefix = [begun, prefix.unwrap_or_default()].concat();
@@ -98,7 +100,8 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         .query_if("contains", args.contains.as_deref())
         .query_if("attr", args.attr.as_deref())
         .query_if("order", args.order);
-    print(args, listing, "streams", Table::new(selection.columns(), screen, args.common.json))
+    let table = Table::new(selection.columns(), screen, args.common.json);
+    print(args, listing, member!(StreamListing.streams), table)
 }
 
 /// The namespace of a path, and the beginning of a name after it. That may end in `*`.
@@ -132,8 +135,8 @@ pub(crate) fn buckets(client: &Client) -> Call<'_> {
 }
 
 pub(crate) const BUCKETS: &[Column] = &[
-    Column::new("bucket_id", Kind::Text),
-    Column::new("streams", Kind::Number),
-    Column::new("created_at_ms", Kind::Time).optional(2),
-    Column::new("retention_rule", Kind::Text).optional(1),
+    Column::new(member!(Bucket.bucket_id), Kind::Text),
+    Column::new(member!(Bucket.streams), Kind::Number),
+    Column::new(member!(Bucket.created_at_ms), Kind::Time).optional(2),
+    Column::new(member!(Bucket.retention_rule), Kind::Text).optional(1),
 ];

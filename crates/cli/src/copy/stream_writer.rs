@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use headwater_contract::FrameResult;
 use http::{Method, StatusCode};
 
 use crate::address::StreamAddress;
@@ -358,7 +359,7 @@ impl<'a> StreamWriter<'a> {
     fn send_atomic(&self, messages: &[&[u8]]) -> Result<bool, Failure> {
         let Some(mut request) = self.atomic() else { return Ok(false) };
         let append = request.push(messages);
-        append["expected_offset"] = format!("{:020}", self.tail).into();
+        append.expected_offset = Some(format!("{:020}", self.tail));
         Ok(request.send(&format!("append to {}", self.address))?.is_some())
     }
 
@@ -379,7 +380,7 @@ impl<'a> StreamWriter<'a> {
         if response.status() == StatusCode::NO_CONTENT {
             return Ok(());
         }
-        for result in response.json()?.as_array().into_iter().flatten() {
+        for result in &response.parse::<Vec<FrameResult>>()? {
             let status = batch::status(result).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
             if !status.is_success() {
                 let problem = batch::problem(result);

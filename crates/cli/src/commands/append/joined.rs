@@ -65,10 +65,11 @@ impl Appender<'_> {
         let Some(mut request) = request else { return Ok(None) };
         let append = request.push(lines);
         if let Some(producer) = &self.producer {
-            append["producer"] = producer.member(0);
+            append.producer = Some(producer.stamp(0));
         }
         let result = request.send(what)?.and_then(|mut results| results.pop());
-        Ok(result.map(|result| End { offset: result["next_offset"].clone(), record: None }))
+        Ok(result
+            .map(|result| End { offset: result.outcome.details.next_offset.into(), record: None }))
     }
 
     /// Counts each line as an append, and notes the result that the `last` one has by itself.

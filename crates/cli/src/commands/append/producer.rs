@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
+use headwater_contract::ProducerStamp;
 use headwater_os::random;
-use serde_json::{Value, json};
 
 use crate::client::Call;
 
@@ -76,13 +76,9 @@ impl Producer {
     }
 
     /// The member `producer` of the append at `index` in an atomic request.
-    pub(super) fn member(&self, index: u64) -> Value {
-        let seq = self.next_seq.saturating_add(index);
-        let mut member = json!({ "id": self.id, "epoch": self.epoch, "seq": seq });
-        if let Some(age) = self.retry_age_ms() {
-            member["retry_age_ms"] = age.into();
-        }
-        member
+    pub(super) fn stamp(&self, index: u64) -> ProducerStamp {
+        let (id, seq) = (self.id.clone(), self.next_seq.saturating_add(index));
+        ProducerStamp { id, epoch: self.epoch, seq, retry_age_ms: self.retry_age_ms() }
     }
 
     fn retry_age_ms(&self) -> Option<u64> {

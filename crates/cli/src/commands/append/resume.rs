@@ -7,12 +7,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use blake3::Hash;
+use headwater_contract::{Producer, member};
 use http::Method;
 use serde_json::Value;
 
 use super::Appender;
-use crate::client::Response;
 use crate::client::page::FRAMES;
+use crate::client::{Response, typed};
 use crate::copy::stream_reader::page::frames;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::json;
@@ -56,17 +57,15 @@ impl EarlierRun {
             Err(failure) if failure.is_transient() => return Err(failure),
             page => page.unwrap_or_default(),
         };
-        let Some(listed) = page["producers"].as_array() else { return Ok(Self::Unknown) };
-        let is_own =
-            |it: &&Value| it["producer_id"] == producer.id && it["epoch"] == producer.epoch;
+        let listed = typed::parse::<Vec<Producer>>(&page[member!(ProducerListing.producers)]);
+        let Ok(listed) = listed else { return Ok(Self::Unknown) };
+        let is_own = |it: &&Producer| it.producer_id == producer.id && it.epoch == producer.epoch;
         let Some(state) = listed.iter().find(is_own) else { return Ok(Self::None) };
-        let Some(lines) = state["seq"].as_u64().and_then(|last| appender.used_up_to(last)) else {
-            return Ok(Self::None);
-        };
-        Ok(match state["record_next"].as_u64() {
+        let Some(lines) = appender.used_up_to(state.seq) else { return Ok(Self::None) };
+        Ok(match state.record_next {
             None => Self::WithoutRecords(lines),
             // The producer has closed the stream, which the server will say.
-            Some(end) if state["record_start"] == end => Self::Unknown,
+            Some(end) if state.record_start == Some(end) => Self::Unknown,
             Some(end) => {
                 Self::Stored(Stored { lines, missing: lines, end, hashes: VecDeque::new() })
             }

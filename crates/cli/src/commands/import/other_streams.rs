@@ -4,6 +4,8 @@
 
 use std::collections::VecDeque;
 
+use headwater_contract::member;
+
 use crate::address::{BaseUrl, StreamAddress};
 use crate::client::Client;
 use crate::client::selection::{Namespace, Selection};
@@ -92,7 +94,8 @@ impl<'a> OtherStreams<'a> {
         let call = self.selection.listing(self.client).query_if("after", after.as_deref());
         let page = call.send_with_retries()?.json()?;
         self.listed = self.selection.streams_of(&page)?.into();
-        let cursor = page["next_cursor"].as_str().filter(|it| after.as_deref() != Some(it));
+        let cursor =
+            page[member!(Page.next_cursor)].as_str().filter(|it| after.as_deref() != Some(it));
         self.next = cursor.map_or(NextPage::None, |cursor| NextPage::After(cursor.to_owned()));
         Ok(())
     }

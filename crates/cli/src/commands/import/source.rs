@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use headwater_client::ResponseForm;
+use headwater_contract::member;
 use headwater_server::decode_path;
 use http::{Method, Uri};
 
@@ -131,7 +132,8 @@ fn name_of(encoded: &str) -> Option<Name> {
 
 fn is_headwater(client: &Client, root: &str) -> Result<bool, Failure> {
     let call = client.call(Method::GET, &format!("{root}/-/version"), "identify the server");
-    Ok(call.expecting(ResponseForm::UNKNOWN).send_with_retries()?.json()?["name"] == "headwater")
+    let version = call.expecting(ResponseForm::UNKNOWN).send_with_retries()?.json()?;
+    Ok(version[member!(Version.name)] == "headwater")
 }
 
 impl FromStr for SourceUrl {

@@ -1,12 +1,13 @@
 //! The limits and API keys of a bucket, which stay on the server of the source.
 
+use headwater_contract::{Key, member};
 use headwater_core::access::{Scope, Scopes};
 use headwater_core::ids::BucketId;
 use http::Method;
 use serde_json::Value;
 
 use super::{Names, Summary};
-use crate::client::{Client, retry};
+use crate::client::{Client, retry, typed};
 use crate::failure::Failure;
 
 impl Summary {
@@ -55,18 +56,20 @@ fn limits(client: &Client, bucket: &str) -> Result<Vec<String>, Failure> {
 
 fn key_ids(client: &Client, bucket: &str) -> Result<Vec<String>, Failure> {
     let mut ids = Vec::new();
-    client.call(Method::GET, "/-/keys", "list the keys").each_page("keys", |keys| {
-        let in_use = keys.iter().filter(|key| key["expired"] != true && has_scope(key, bucket));
-        ids.extend(in_use.filter_map(|key| key["key_id"].as_str()).map(str::to_owned));
+    let listing = client.call(Method::GET, "/-/keys", "list the keys");
+    listing.each_page(member!(KeyListing.keys), |keys| {
+        for key in keys {
+            let key: Key = typed::parse(key)?;
+            ids.extend((!key.expired && has_scope(&key, bucket)).then_some(key.key_id));
+        }
         Ok(())
     })?;
     Ok(ids)
 }
 
 /// Whether a key has a scope for this bucket, for streams in it, or for everything.
-fn has_scope(key: &Value, bucket: &str) -> bool {
-    let texts = key["scopes"].as_array().into_iter().flatten().filter_map(Value::as_str);
-    let scopes = texts.filter_map(|text| Scope::parse(text).ok()).collect();
+fn has_scope(key: &Key, bucket: &str) -> bool {
+    let scopes = key.scopes.iter().filter_map(|text| Scope::parse(text).ok()).collect();
     let (Ok(scopes), Ok(bucket)) = (Scopes::new(scopes), BucketId::parse(bucket)) else {
         return false;
     };

@@ -1,5 +1,7 @@
 //! Differences between the namespace of a source and that of its copy.
 
+use headwater_contract::member;
+
 use super::{Names, Summary};
 use crate::client::selection::Namespace;
 use crate::client::{Client, bucket, retry};
@@ -16,9 +18,9 @@ impl NamespaceSettings {
     pub(crate) fn read(client: &Client, namespace: Namespace) -> Self {
         let default_rule = match &namespace {
             Namespace::Base => None,
-            Namespace::Bucket(name) => retry::repeatable(|| bucket::get(client, name))
-                .ok()
-                .and_then(|bucket| bucket["retention_rule"].as_str().map(str::to_owned)),
+            Namespace::Bucket(name) => {
+                retry::repeatable(|| bucket::default_rule(client, name)).ok().flatten()
+            }
         };
         Self { default_rule, subscriptions: subscriptions(client, &namespace), namespace }
     }
@@ -26,8 +28,10 @@ impl NamespaceSettings {
 
 fn subscriptions(client: &Client, namespace: &Namespace) -> Option<Vec<String>> {
     let mut ids = Vec::new();
-    let listed = namespace.subscriptions(client).each_page("subscriptions", |entries| {
-        let page = entries.iter().filter_map(|entry| entry["subscription_id"].as_str());
+    let (listing, id) =
+        (namespace.subscriptions(client), member!(SubscriptionEntry.subscription_id));
+    let listed = listing.each_page(member!(SubscriptionListing.subscriptions), |entries| {
+        let page = entries.iter().filter_map(|entry| entry[id].as_str());
         ids.extend(page.map(str::to_owned));
         Ok(())
     });
