@@ -1,17 +1,21 @@
 import assert from "node:assert/strict"
 import { execFileSync } from "node:child_process"
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { dirname, join } from "node:path"
 import { test } from "node:test"
 import { affectedTests, ownTests } from "../unit/affected.mjs"
-import { affectedSteps, changedFiles, readersOf, unknownFiles } from "./changes.mjs"
-import { QUICK, THOROUGH } from "./steps.mjs"
+import { affectedSteps, changedFiles, UNAFFECTED } from "./changes.mjs"
+import { ALL, QUICK, THOROUGH } from "./steps.mjs"
+
+const stepsOf = (file, steps = THOROUGH) => [...affectedSteps(steps, [file]).keys()]
+const namesOf = (steps) => steps.map(({ name }) => name)
 
 /** The names of the steps that a file selects, each with the arguments that narrow it. */
-function selectedBy(file, readers = [], steps = THOROUGH) {
-  const affected = [...affectedSteps(steps, [file], () => readers)]
-  return affected.map(([{ name, narrow }, causes]) => [name, ...(narrow?.(causes) ?? [])].join(" "))
+function selectedBy(file, steps = THOROUGH) {
+  return stepsOf(file, steps).map(({ name, narrow }) =>
+    [name, ...(narrow?.([file]) ?? [])].join(" "),
+  )
 }
 
 function assertSelects(file, steps, others = []) {
@@ -20,62 +24,36 @@ function assertSelects(file, steps, others = []) {
   for (const step of others) assert.ok(!selected.includes(step), `${file} selects ${step}`)
 }
 
-test("each file of the server selects the broad steps, also a new one", () => {
-  const files = ["server/src/run/candidate.rs", "server/src/api/handlers/append.rs", "new/src/a.rs"]
-  const broad = ["clippy", "conformance", "cluster", "split", "stored_data", "torture", "docs"]
-  for (const file of files) {
-    assertSelects(`crates/${file}`, [...broad, `unit crates/${file}`], ["examples", "packages"])
+test("a crate, a package, a file at the top and a new folder select each step", () => {
+  for (const file of ["crates/new/src/a.rs", "sdk/python/a.py", "Cargo.lock", "new/tool.py"]) {
+    assert.deepEqual(namesOf(stepsOf(file)), namesOf(ALL), file)
   }
 })
 
-test("the load generator and the Rust tests do not select the tests of the server", () => {
-  assertSelects("crates/load-generator/src/lib.rs", ["programs"], ["conformance", "split"])
-  assertSelects("crates/testing/sim/src/lib.rs", ["clippy"], ["cluster", "stored_data"])
+test("a folder leaves out only the groups that do not read it", () => {
+  assertSelects("console/src/main.tsx", ["console", "openapi", "site"], ["cluster", "conformance"])
+  assertSelects("deploy/compose.yaml", ["deploy", "cluster", "split", "docs"], ["sdk_python"])
+  assertSelects("bench/aged_store/run", ["bench", "aged", "state_bench"], ["cluster"])
+  assertSelects("docs/new.md", ["site", "docs", "guides", "collab", "sdk_typescript"], ["abuse"])
 })
 
-test("a file of a package selects each step that uses the package", () => {
-  const python = ["sdk_python", "examples", "scenarios python python-async"]
-  assertSelects("sdk/python/src/headwater_client/ai.py", python, ["console", "cluster"])
-  const typescript = ["sdk_typescript", "collab", "console", "examples", "runtimes"]
-  assertSelects("sdk/typescript/src/stream.ts", typescript, ["sdk_python", "npm_install"])
+test("the table of unaffected groups names only folders and groups that exist", () => {
+  const known = new Set(ALL.map(({ group }) => group))
+  for (const [folder, groups] of UNAFFECTED) {
+    assert.ok(existsSync(folder), folder)
+    for (const group of groups) assert.ok(known.has(group), group)
+  }
 })
 
-test("a shared helper selects the steps that use it", () => {
-  assertSelects("tests/stores/stores.py", ["stores", "cluster", "stored_data"], ["conformance"])
-  assertSelects("tests/cluster/nodes.py", ["cluster", "split", "standbys"])
+test("a step of the group release is selected by its own tests and scripts", () => {
+  assertSelects("tests/acme/test_new.py", ["acme", "tls"], ["proxies"])
+  assertSelects("scripts/check-macos", ["macos"], ["acme"])
+  assertSelects("crates/server/src/run.rs", ["cluster"], ["acme", "macos", "engines"])
 })
 
-test("a step of the group release is selected by its own paths", () => {
-  assertSelects("crates/os/src/platform/macos.rs", ["macos", "portable"], ["proxies"])
-  assertSelects("LICENSE", ["packages"], ["cluster"])
-  assertSelects("crates/uplink/src/protocol.rs", ["rolling_upgrade"], ["proxies"])
-  assertSelects("sdk/typescript/src/yjs.ts", ["other_examples"], ["accessibility"])
-  assertSelects("console/src/main.tsx", ["console", "accessibility"], ["examples"])
-})
-
-test("a page selects the tests that read it", () => {
-  assert.deepEqual(selectedBy("docs/page.md"), ["site", "docs test_examples."])
-  const readers = ["tests/docs/test_http.py", "crates/server/src/api/table/find.rs"]
-  assert.deepEqual(selectedBy("docs/page.md", readers), [
-    "unit module:crates/server/src/api/table/find.rs",
-    "site",
-    "docs test_examples. test_http.",
-  ])
-})
-
-test("a helper of the pages' tests selects all of them", () => {
-  assert.deepEqual(selectedBy("tests/docs/terminal.py"), [
-    "lint",
-    "guides",
-    "docs",
-    "packages",
-    "contributing",
-  ])
-})
-
-test("a file is unknown if only a linter reads it", () => {
-  const unknown = ["Cargo.lock", "tests/support/server.py", "new/tool.py"]
-  assert.deepEqual(unknownFiles(THOROUGH, [...unknown, "crates/new/src/lib.rs", "NEW.md"]), unknown)
+test("the Rust tests and the scenarios run for the changed part", () => {
+  assertSelects("crates/core/src/a.rs", ["unit crates/core/src/a.rs", "scenarios"])
+  assertSelects("sdk/python/src/headwater_client/ai.py", ["scenarios python python-async"])
 })
 
 test("a change affects the Rust tests of its crate and of those that depend on it", () => {
@@ -89,12 +67,11 @@ test("a change affects the Rust tests of its crate and of those that depend on i
     [...affectedTests(crates, [change])].map(([name, [filter]]) => `${name} ${filter}`.trim())
   assert.deepEqual(tests("crates/server/src/a.rs"), ["server", "headwater", "headwater-client"])
   assert.deepEqual(tests("crates/core/tests/it/a.rs"), ["core", "headwater tidy::"])
-  assert.deepEqual(tests("module:crates/core/src/a.rs"), ["core a::", "headwater tidy::"])
   assert.equal(tests("tests/unit/run.mjs").length, crates.length)
 })
 
 test("./test quick selects only the steps of the changed part", () => {
-  const quick = (file) => selectedBy(file, [], QUICK)
+  const quick = (file) => selectedBy(file, QUICK)
   const server = "crates/server/src/api/handlers/append.rs"
   assert.deepEqual(quick(server), [`quick_rust ${server}`, "quick_conformance"])
   assert.deepEqual(quick("sdk/rust/src/stream.rs"), ["quick_rust sdk/rust/src/stream.rs"])
@@ -117,7 +94,7 @@ test("./test quick filters only the slow Rust tests by the name of a changed fil
   })
 })
 
-test("git gives the committed, edited, moved and new files, and the readers of a page", (t) => {
+test("git gives the committed, edited, moved and new files", (t) => {
   const folder = mkdtempSync(join(tmpdir(), "changes-"))
   t.after(() => rmSync(folder, { recursive: true }))
   process.chdir(folder)
@@ -133,21 +110,16 @@ test("git gives the committed, edited, moved and new files, and the readers of a
     git("commit", "-qm", file)
   }
   git("init", "-qb", "main")
-  write("tests/reads.py", 'open("../README.md")')
-  write("tests/mentions.py", "# See README.md.")
-  write("package/tests/reads_its_own.py", 'open("README.md")')
-  write("tests/README.md", "")
-  write("package/pyproject.toml", "")
+  write("tests/old.py", "moves")
   commit("package/README.md")
   git("branch", "work")
   commit("only on main")
   git("switch", "-q", "work")
   commit("committed")
-  git("mv", "tests/mentions.py", "tests/moved.py")
+  git("mv", "tests/old.py", "tests/moved.py")
   write("package/README.md", "edited")
   write("new ü", "")
 
-  const changed = ["committed", "package/README.md", "tests/mentions.py", "tests/moved.py", "new ü"]
+  const changed = ["committed", "package/README.md", "tests/moved.py", "tests/old.py", "new ü"]
   assert.deepEqual(changedFiles("main"), changed)
-  assert.deepEqual(readersOf("README.md"), ["tests/reads.py"])
 })

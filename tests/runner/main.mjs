@@ -3,7 +3,7 @@
 import { existsSync, mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join, resolve } from "node:path"
-import { affectedSteps, changedFiles, isCommit, readersOf, unknownFiles } from "./changes.mjs"
+import { affectedSteps, changedFiles, isCommit } from "./changes.mjs"
 import { environment } from "./environment.mjs"
 import { execute } from "./execute.mjs"
 import { plan, schedule } from "./plan.mjs"
@@ -14,15 +14,15 @@ import { ALL, DEFAULT, QUICK, STEPS, THOROUGH } from "./steps.mjs"
  * @import { Mode } from "./environment.mjs"
  * @import { Job } from "./plan.mjs"
  * @import { Result } from "./report.mjs"
- * @import { Cause, Step } from "./steps.mjs"
+ * @import { Step } from "./steps.mjs"
  *
- * @typedef {{ steps: Step[], mode: Mode, causes?: Map<string, Cause[]> }} Choice
+ * @typedef {{ steps: Step[], mode: Mode, causes?: Map<string, string[]> }} Choice
  */
 
 const USAGE = `usage:
   ./test                   the group \`default\`, on the quick start's build; needs Rust, a C compiler and Node
   ./test quick [COMMIT]    a first verdict on the difference to main, or to COMMIT, in three minutes
-  ./test changed [COMMIT]  each step that this difference affects
+  ./test changed [COMMIT]  each step that the folders of this difference can affect
   ./test NAME...           these steps or groups, and what they need
   ./test all               each test outside the group \`release\`, on the release build
 
@@ -75,11 +75,9 @@ function givenBinary() {
   return existsSync(path) ? resolve(path) : refuse(`HEADWATER_BINARY names no file: ${path}`)
 }
 
-/** @param {Cause[]} causes */
-function explain([{ path, reader }, ...others]) {
-  const files = new Set(others.map((cause) => cause.path).filter((other) => other !== path))
-  const read = reader ? `, which ${reader} reads` : ""
-  return `${path}${read}${files.size > 0 ? `, and ${files.size} more` : ""}`
+/** @param {string[]} files */
+function explain([first, ...others]) {
+  return others.length > 0 ? `${first}, and ${others.length} more` : first
 }
 
 /**
@@ -89,14 +87,8 @@ function explain([{ path, reader }, ...others]) {
  */
 function chooseChanged(candidates, bases) {
   const base = bases.find(isCommit) ?? refuse(`git knows no commit ${bases.join(" or ")}`)
-  const files = changedFiles(base)
-  const affected = [...affectedSteps(candidates, files, readersOf)]
+  const affected = [...affectedSteps(candidates, changedFiles(base))]
   const steps = affected.map(([step]) => step)
-  const [unknown] = unknownFiles(THOROUGH, files)
-  if (unknown && candidates !== QUICK) {
-    console.log(`No step names ${unknown}, so its change can affect all steps.\n`)
-    return { steps: [...ALL, ...steps] }
-  }
   const seconds = steps.reduce((sum, step) => sum + step.seconds, 0)
   const time = `CPU about ${seconds} s, without builds`
   console.log(`The difference to ${base} selects ${steps.length} steps (${time}).`)

@@ -5,7 +5,6 @@ import { execFileSync, spawnSync } from "node:child_process"
 import { readFileSync } from "node:fs"
 import { test } from "node:test"
 import { setImmediate } from "node:timers/promises"
-import { matches } from "./changes.mjs"
 import { commandsOf } from "./execute.mjs"
 import { nextJobs, plan, SLOTS, schedule, slotsOf } from "./plan.mjs"
 import { ALL, DEFAULT, STEPS, THOROUGH } from "./steps.mjs"
@@ -140,22 +139,15 @@ test("no step starts after an interrupt", async () => {
   assert.deepEqual(started, ["debug"])
 })
 
-test("each step has a name of its own, valid commands, and paths that exist", () => {
+test("each step has a name of its own, and valid commands", () => {
   const names = [...namesOf(STEPS), ...new Set(STEPS.map(({ group }) => group)), "all", "changed"]
   assert.equal(new Set(names).size, names.length)
   const input = STEPS.map((step) => commandsOf(step, {})).join("\n")
   assert.equal(spawnSync("bash", ["-n"], { input }).status, 0)
-  const args = ["ls-files", "--cached", "--others", "--exclude-standard"]
-  const files = execFileSync("git", args, { encoding: "utf8" }).split("\n")
-  for (const { name, paths = [] } of STEPS) {
-    const stale = paths.filter((pattern) => !files.some((file) => matches([pattern], file)))
-    assert.deepEqual(stale, [], `no file has these paths of ${name}`)
-  }
 })
 
 test("the GitHub workflow has a job for each group", () => {
   const [, list] = readFileSync(".github/workflows/ci.yml", "utf8").match(/group:\n((?: +- .*\n)+)/)
   const groups = new Set(THOROUGH.map(({ group }) => group))
-  groups.delete("preparation")
   assert.deepEqual(list.match(/\w+/g), [...groups])
 })

@@ -4,7 +4,6 @@ import { basename } from "node:path"
 
 /** The crate of the tests that run the binary `headwater` without depending on its crate. */
 const USES_BINARY = "headwater-client"
-const MODULE = "module:"
 /** The integration tests of each of these take more than a minute. */
 const SLOW = ["headwater", "headwater-server", "headwater-model", "headwater-sim"]
 
@@ -20,20 +19,15 @@ function withDependents(crates, name) {
 /**
  * Maps the name of each affected crate to filters for its tests. The filter "" selects all tests.
  *
- * A crate is `{ name, folder, dependencies }`. A change is the path of a changed file, or
- * `module:PATH` for a Rust file that reads a changed page.
+ * A crate is `{ name, folder, dependencies }`. A file outside all crates affects each.
  */
-export function affectedTests(crates, changes) {
+export function affectedTests(crates, paths) {
   const filters = new Map()
   const add = (name, filter) => filters.set(name, [...(filters.get(name) ?? []), filter])
-  for (const change of changes) {
-    const path = change.replace(MODULE, "")
+  for (const path of paths) {
     const crate = crates.find(({ folder }) => path.startsWith(`${folder}/`))
     if (!crate) {
       for (const { name } of crates) add(name, "")
-    } else if (change.startsWith(MODULE)) {
-      const module = basename(path, ".rs")
-      add(crate.name, ["lib", "main", "mod"].includes(module) ? "" : `${module}::`)
     } else if (path.startsWith(`${crate.folder}/tests/`)) {
       add(crate.name, "")
     } else {
