@@ -148,8 +148,7 @@ pub struct ProducerListing {
     pub page: Page,
 }
 
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Producer {
     pub producer_id: String,
     pub epoch: u64,

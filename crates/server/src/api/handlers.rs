@@ -37,7 +37,7 @@ pub(super) mod split;
 pub(super) mod sse;
 pub(super) mod static_files;
 pub(super) mod stats;
-pub(super) mod store;
+pub(crate) mod store;
 pub(crate) mod subscription;
 pub(super) mod top;
 pub(super) mod usage;
