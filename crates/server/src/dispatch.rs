@@ -1,12 +1,15 @@
 //! Decides which node serves a request, and takes it there.
 //!
-//! Each request begins in [`service`]. An [`owner`] serves it itself. A [`standby`] serves it with
-//! calls over its [`uplink`] to the owner, or sends all of it there through the [`proxy`]. With
+//! Each request begins in [`service`]. A single server is always an [`owner`], which serves it
+//! itself. A [`member`] of a cluster is a [`standby`] until its promotion, and serves it with calls
+//! over its [`uplink`] to the owner, or sends all of it there through the [`proxy`]. With
 //! `--forward-moved`, [`forward_moved`] sends requests for a moved bucket to its new cluster.
 
 mod arrivals;
 mod forward_moved;
+mod member;
 mod owner;
+mod placement;
 mod proxy;
 mod service;
 mod standby;

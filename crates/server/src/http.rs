@@ -14,7 +14,7 @@ pub(crate) use budgets::Budgets;
 pub(crate) use request::body::{RequestBody, skip};
 pub(crate) use request::body_wake::connection_waker;
 pub(crate) use request::client::Peer;
-pub(crate) use request::head::{header_elements, is_live_read, is_read};
+pub(crate) use request::head::{Head, header_elements, is_live_read, is_read};
 pub(crate) use request::nearby::skip_compression_if_nearby;
 pub(crate) use request::stream_ref::StreamRef;
 #[cfg(test)]

@@ -10,31 +10,30 @@ mod reply;
 
 use std::sync::Arc;
 
-use headwater_core::wire::path;
-use http::request::Parts;
-
 use self::admit::Arrival;
 use self::record::DueRecord;
 use crate::api::App;
 use crate::api::route::{Bound, Route};
 use crate::api::table::{self, RouteNo};
-use crate::http::{HandlerResult, Peer, RequestBody};
+use crate::http::{Failure, HandlerResult, Head, Peer, RequestBody};
 
 /// What [`App::serve`] gets and finds besides the request.
 #[derive(Default)]
 pub(crate) struct Routing {
     peer: Option<Peer>,
     route: Option<RouteNo>,
+    /// Whether the request goes on after a failure of placement, and gets its audit record later.
+    is_forwarded_if_moved: bool,
 }
 
 impl App {
     /// Leads a request through its stages. `bind` gives the handler of its route an argument.
     ///
-    /// `target` borrows from the request, so the stages cannot change that. They return what the
-    /// request has gained, and this function attaches it.
+    /// The stages cannot change the request. They return what it has gained, and this function
+    /// attaches it.
     pub(crate) async fn serve<'a>(
         self: &Arc<Self>,
-        head: &mut Parts,
+        head: &mut Head,
         body: &mut RequestBody,
         routing: &mut Routing,
         bind: impl FnOnce(&'static Route) -> Bound<'a>,
@@ -43,13 +42,13 @@ impl App {
         headwater_os::abort::provoke::panic_at("request");
 
         // The route. A 404 or 405 needs no credential, and counts against no limit.
-        let target = path::parse(head.uri.path())?;
-        let route = routing.route.insert(table::find(&head.method, &target)?).route();
+        let target = head.valid_target()?;
+        let route = routing.route.insert(table::find(&head.method, target)?).route();
         let bound = bind(route);
 
         // The audit record. It is opened this early, so that it records each later refusal.
         let mut record = None;
-        if let Some(due) = DueRecord::of(route, &target, bound) {
+        if let Some(due) = DueRecord::of(route, target, bound) {
             if let Some(peer) = routing.peer {
                 head.extensions.insert(peer);
             }
@@ -58,41 +57,54 @@ impl App {
         }
 
         // The admission, and the handler.
-        let arrival = Arrival { app: self, head, target: &target, route, engine: bound.engine() };
+        let target = head.valid_target()?;
+        let arrival = Arrival { app: self, head, target, route, engine: bound.engine() };
         let result = match arrival.admit(body).await {
             Ok(pass) => {
                 let _permit = pass.attach(&mut head.extensions);
-                self.handle(route, bound, head, body, target).await
+                self.handle(route, bound, head, body).await
             }
             Err(refusal) => Err(refusal),
         };
 
         // The permit is free again while the record waits for the log.
         match record {
-            Some(record) => Box::pin(record.close(self, head, result)).await,
-            None => result,
+            Some(record) if routing.is_final(&result) => {
+                Box::pin(record.close(self, head, result)).await
+            }
+            _ => result,
         }
     }
 
     /// Whether a request would stay open for new data. One with `live` in its query does not, if
     /// its route ignores that, or refuses its credential.
-    pub(crate) fn would_stay_open(&self, head: &Parts) -> bool {
-        let Ok(target) = path::parse(head.uri.path()) else { return false };
-        let Ok(route) = table::find(&head.method, &target).map(RouteNo::route) else {
+    pub(crate) fn would_stay_open(&self, head: &Head) -> bool {
+        let Some(target) = head.target() else { return false };
+        let Ok(route) = table::find(&head.method, target).map(RouteNo::route) else {
             return false;
         };
-        route.is_live(head) && self.access.permits_live_read(head, &target, route.permission)
+        route.is_live(head) && self.access.permits_live_read(head, target, route.permission)
     }
 }
 
 impl Routing {
     /// For a request whose head does not have the address of its connection yet.
     pub(crate) fn from_peer(peer: Option<Peer>) -> Self {
-        Self { peer, route: None }
+        Self { peer, ..Self::default() }
+    }
+
+    /// For a request that is held or passed on to another cluster after a failure of placement.
+    pub(crate) fn before_forwarding() -> Self {
+        Self { is_forwarded_if_moved: true, ..Self::default() }
     }
 
     /// For a request that is refused without [`App::serve`].
     pub(crate) fn of(route: RouteNo) -> Self {
-        Self { peer: None, route: Some(route) }
+        Self { route: Some(route), ..Self::default() }
+    }
+
+    /// Whether the client gets `result`.
+    fn is_final(&self, result: &HandlerResult) -> bool {
+        !(self.is_forwarded_if_moved && result.as_ref().is_err_and(Failure::is_of_placement))
     }
 }

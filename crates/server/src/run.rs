@@ -239,7 +239,7 @@ impl Start {
             let (engine, shutdown) = (Arc::clone(&backend.engine), shutdown()?);
             let sockets = Sockets::open(passed, prepared.config.listen).await?;
             let _notifier = activation.run(&engine, shutdown.ends_process()).await?;
-            let frontend = Frontend::start(prepared, sockets, StartAs::Owner(engine), shutdown)?;
+            let frontend = Frontend::start(prepared, sockets, StartAs::Single(engine), shutdown)?;
             if let (Some(mark), Some(auth)) = (restored, frontend.service.app.access.auth()) {
                 auth.hold_back_restored(mark);
             }
@@ -270,7 +270,7 @@ impl Start {
             let cluster =
                 Cluster::new(own_url(&starter)?, &starter.config).map_err(RunError::System)?;
             let (ends_process, standby) =
-                (shutdown.ends_process(), StartAs::Standby(Arc::clone(&cluster)));
+                (shutdown.ends_process(), StartAs::Member(Arc::clone(&cluster)));
             if ends_process {
                 restart::enable();
             }

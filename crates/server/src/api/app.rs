@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use http::request::Parts;
 use parking_lot::Mutex;
 
 use super::sse_cache::Events;
@@ -12,7 +11,7 @@ use crate::common::blocking::WorkerLoad;
 use crate::config::Config;
 use crate::config::descriptors::DescriptorLimits;
 use crate::http::access::ClockAndBuckets;
-use crate::http::{Access, Bodies, Budgets, Encoders, Shutdown, Telemetry};
+use crate::http::{Access, Bodies, Budgets, Encoders, Head, Shutdown, Telemetry};
 use crate::node::cluster::Occupancy;
 use crate::node::permissions::scope_streams::ScopeStreamReader;
 use crate::node::read_cache::ReadCache;
@@ -65,7 +64,7 @@ impl App {
     pub(crate) fn permissions<'a>(
         &'a self,
         engine: &'a EngineHandle,
-        head: &'a Parts,
+        head: &'a Head,
     ) -> Permissions<'a> {
         Permissions::new(&self.access, &self.scope_streams, engine, head)
     }

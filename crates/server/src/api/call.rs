@@ -4,10 +4,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use http::Method;
-use http::request::Parts;
 
 use super::App;
-use crate::http::{HandlerResult, RequestBody};
+use crate::http::{HandlerResult, Head, RequestBody};
 use crate::node::OwnerHandle;
 use crate::node::cluster::Cluster;
 
@@ -21,7 +20,7 @@ pub(crate) enum Node {
 /// What every handler gets, besides the argument that its route allows.
 pub(crate) struct Call<'a> {
     pub(crate) app: &'a Arc<App>,
-    pub(crate) head: &'a Parts,
+    pub(crate) head: &'a Head,
     pub(crate) body: &'a mut RequestBody,
 }
 
@@ -41,7 +40,7 @@ pub(crate) type HandlerFuture<'a> = Pin<Box<dyn Future<Output = HandlerResult> +
 /// held until the response is sent.
 pub(crate) async fn with_file(
     app: &App,
-    head: &Parts,
+    head: &Head,
     answering: impl Future<Output = HandlerResult>,
 ) -> HandlerResult {
     if head.method == Method::HEAD {

@@ -1,6 +1,7 @@
 //! A route: its path, the permission that it needs, the node that serves it, and its handler.
 
 pub(super) mod docs;
+mod in_cluster;
 mod name;
 pub(super) mod request_headers;
 pub(super) mod row;
@@ -12,17 +13,17 @@ use headwater_core::ids::{BucketId, StreamName, SubscriptionName};
 use headwater_core::wire::path::{Resource, Surface, Target};
 use headwater_core::wire::query;
 use http::Method;
-use http::request::Parts;
 
 use super::call::HandlerFuture;
 use super::route::docs::Docs;
 use super::{Call, Node};
 use crate::common::metrics::LatencyClass;
-use crate::http::StreamRef;
 use crate::http::access::permission::Permission;
 use crate::http::response::respond::nothing_here;
+use crate::http::{Head, StreamRef};
 use crate::node::{EngineHandle, OwnerHandle};
 
+pub(crate) use in_cluster::InCluster;
 pub(crate) use name::RouteName;
 
 /// A row of the table.
@@ -35,6 +36,7 @@ pub(crate) struct Route {
     pub(crate) permission: Permission,
     pub(crate) audit_log: Recorded,
     pub(crate) serve: Serve,
+    pub(crate) in_cluster: InCluster,
     /// The request headers that the handler uses, in lower case. A write is refused if it has a
     /// condition that is missing here: see [`unused`].
     pub(super) request_headers: &'static [&'static str],
@@ -116,7 +118,7 @@ impl Route {
             Target::Root => self.path == "/",
             Target::Operational(rest) => {
                 self.path.strip_prefix("/-/").is_some_and(|path| match path.split_once('{') {
-                    None => path == *rest,
+                    None => path == rest.as_str(),
                     // Any number of segments, also none.
                     Some((folder, "path}")) => rest.split('/').next() == folder.strip_suffix('/'),
                     Some((before, _name)) => {
@@ -158,7 +160,7 @@ impl Route {
     }
 
     /// The latency histogram that the request belongs to.
-    pub(crate) fn latency(&self, head: &Parts) -> LatencyClass {
+    pub(crate) fn latency(&self, head: &Head) -> LatencyClass {
         match self.name {
             _ if self.is_live(head) => LatencyClass::Live,
             RouteName::Append | RouteName::AppendBatch | RouteName::MultiAppend => {
@@ -174,7 +176,7 @@ impl Route {
     }
 
     /// Whether a request is a live read, which waits for new data.
-    pub(crate) fn is_live(&self, head: &Parts) -> bool {
+    pub(crate) fn is_live(&self, head: &Head) -> bool {
         matches!(self.name, RouteName::Read | RouteName::Changes | RouteName::MultiRead)
             && head.method != Method::HEAD
             && query::is_live(head.uri.query())
@@ -212,11 +214,16 @@ impl<'a> Bound<'a> {
     }
 
     #[inline]
-    pub(crate) fn run(self, route: &'a Route, call: Call<'a>, target: Target) -> HandlerFuture<'a> {
+    pub(crate) fn run(
+        self,
+        route: &'a Route,
+        call: Call<'a>,
+        target: &'a Target,
+    ) -> HandlerFuture<'a> {
         match self.engine() {
             Some(engine) if route.may_have_unused(call.head, call.body) => Box::pin(async move {
                 let mut call = call;
-                route.refuse_unused(engine, &mut call, &target).await?;
+                route.refuse_unused(engine, &mut call, target).await?;
                 self.run_handler(call, target).await
             }),
             _ => self.run_handler(call, target),
@@ -224,7 +231,7 @@ impl<'a> Bound<'a> {
     }
 
     #[inline]
-    fn run_handler(self, call: Call<'a>, target: Target) -> HandlerFuture<'a> {
+    fn run_handler(self, call: Call<'a>, target: &'a Target) -> HandlerFuture<'a> {
         match self {
             Self::AnyNode(handler, engine) => handler.run(engine, self.engine(), call, target),
             Self::Owner(handler, owner) => handler.run(owner, self.engine(), call, target),
@@ -239,7 +246,7 @@ impl<T> Handler<T> {
         with: &'a T,
         engine: Option<&'a EngineHandle>,
         call: Call<'a>,
-        target: Target,
+        target: &'a Target,
     ) -> HandlerFuture<'a> {
         match (self, target) {
             (Self::Stream(handle), Target::Stream { surface, name, resource }) => {
@@ -247,28 +254,29 @@ impl<T> Handler<T> {
                 let at = match resource {
                     Resource::SnapshotAt(at)
                     | Resource::RetentionAt(at)
-                    | Resource::RestoreSnapshotAt(at) => Some(at),
+                    | Resource::RestoreSnapshotAt(at) => Some(at.clone()),
                     _ => None,
                 };
-                if let Err(foreign) = engine.check_offset_form(&name, at.as_deref()) {
+                if let Err(foreign) = engine.check_offset_form(name, at.as_deref()) {
                     return Box::pin(ready(Err(foreign)));
                 }
-                match engine.check_stream_request(&name, call.head) {
+                match engine.check_stream_request(name, call.head) {
                     Ok(incarnation) => {
+                        let (surface, name) = (*surface, name.clone());
                         handle(with, call, StreamRef { surface, name, incarnation }, at)
                     }
-                    Err(refusal) => Box::pin(engine.refuse_stream_request(name, refusal)),
+                    Err(refusal) => Box::pin(engine.refuse_stream_request(name.clone(), refusal)),
                 }
             }
             (
                 Self::Bucket(handle),
                 Target::Bucket { surface, bucket } | Target::Listing { surface, bucket },
-            ) => handle(with, call, surface, bucket),
+            ) => handle(with, call, *surface, bucket.clone()),
             (Self::Bucket(handle), Target::BucketResource { bucket, .. }) => {
-                handle(with, call, Surface::Root, bucket)
+                handle(with, call, Surface::Root, bucket.clone())
             }
             (Self::Subscription(handle), Target::Subscription { name, link, .. }) => {
-                handle(with, call, name, link)
+                handle(with, call, name.clone(), link.clone())
             }
             (Self::Server(handle), _) => handle(with, call),
             _ => Box::pin(ready(Err(nothing_here()))),

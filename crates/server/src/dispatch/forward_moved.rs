@@ -15,25 +15,28 @@ use headwater_core::ids::BucketId;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::headers::STREAM_FORKED_FROM;
 use headwater_core::wire::problem::Effect;
-use headwater_core::wire::{path, query};
+use headwater_core::wire::query;
 use headwater_engine::Engine;
 use headwater_uplink::RETRY_PAUSE;
 use http::StatusCode;
-use http::request::Parts;
 use parking_lot::RwLock;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::nodes::OtherClusters;
+use super::member::Member;
+use super::owner::OwnerService;
+use super::placement;
 use super::proxy::pool::Pool;
 use super::proxy::relay::{Held, MovedTo};
 use super::proxy::{headers, hold};
 use super::standby::Standby;
-use crate::api::route::{RouteName, Serve};
+use crate::api::route::{InCluster, Serve};
 use crate::api::table::RouteNo;
 use crate::auth::Principal;
 use crate::common::certificates::Current;
 use crate::config::Config;
-use crate::http::{Failure, Peer, Reply, RequestBody};
+use crate::http::request::substitute::Substitute;
+use crate::http::{Failure, Head, Peer, Reply, RequestBody};
 use crate::node::cluster::Cluster;
 use crate::node::owner_handle::audit_log::RecordedRequest;
 use crate::pipeline::Routing;
@@ -77,31 +80,30 @@ impl Forwarding {
         self.clusters.forget_unused();
     }
 
-    /// Like [`Standby::answer`], in either role and for the buckets of all clusters.
+    /// Answers a request in either role and for the buckets of all clusters.
     pub(super) async fn answer(
         self: Arc<Self>,
-        node: Arc<Standby>,
-        mut head: Parts,
+        node: Arc<Member>,
+        mut head: Head,
         mut body: RequestBody,
         peer: Option<Peer>,
     ) -> Reply {
         let route = Standby::find_route(&mut head).ok().flatten();
         let route = route.filter(|no| !matches!(no.route().serve, Serve::ThisNode(_)));
         let Some(route) = route else {
-            let owner = node.cluster.engine().map(|engine| Arc::clone(node.successor(engine)));
-            return match owner {
+            return match node.owner().cloned() {
                 Some(owner) => Box::pin(owner.answer(head, body, peer)).await,
-                None => Box::pin(node.answer(head, body, peer)).await,
+                None => Box::pin(node.answer_as_standby(head, body, peer)).await,
             };
         };
         if let Some(peer) = peer {
             head.extensions.insert(peer);
         }
-        let target = path::parse(head.uri.path()).ok();
-        let bucket = target.and_then(|target| target.bucket().map(str::to_owned));
+        if route.route().is_live(&head) {
+            head.extensions.insert(Substitute::default());
+        }
         let began = Instant::now();
-        let mut routed =
-            Routed { node: &node, forwarding: &self, head: &mut head, route, bucket, began };
+        let mut routed = Routed { node: &node, forwarding: &self, head: &mut head, route, began };
         let mut reply = routed.answer(&mut body).await;
         if !body.is_end() || reply.status() == StatusCode::TOO_MANY_REQUESTS {
             Box::pin(node.app.discard_and_delay(body, &head, &mut reply)).await;
@@ -120,12 +122,10 @@ impl Forwarding {
 
 /// A request that another cluster may have to answer.
 struct Routed<'a> {
-    node: &'a Standby,
+    node: &'a Member,
     forwarding: &'a Forwarding,
-    head: &'a mut Parts,
+    head: &'a mut Head,
     route: RouteNo,
-    /// The bucket in its path. It is empty for the base surface.
-    bucket: Option<String>,
     began: Instant,
 }
 
@@ -141,11 +141,11 @@ enum Attempt {
 
 impl Routed<'_> {
     async fn answer(&mut self, body: &mut RequestBody) -> Reply {
-        let Standby { app, cluster, .. } = self.node;
+        let app = &self.node.app;
         let mut fenced_at = None;
         let failure = loop {
-            let attempt = match cluster.engine() {
-                Some(engine) => self.attempt_as_owner(engine, body).await,
+            let attempt = match self.node.owner() {
+                Some(owner) => self.attempt_as_owner(owner, body).await,
                 None => Box::pin(self.attempt_as_standby(body)).await,
             };
             match attempt {
@@ -173,19 +173,20 @@ impl Routed<'_> {
         app.reply(Err(failure), self.head, body, &Routing::of(self.route), self.began)
     }
 
-    async fn attempt_as_owner(&mut self, engine: &Arc<Engine>, body: &mut RequestBody) -> Attempt {
+    async fn attempt_as_owner(&mut self, owner: &OwnerService, body: &mut RequestBody) -> Attempt {
+        let engine = &owner.owner.engine;
         if let Some(store) = self.cluster_by_query(engine) {
             return Attempt::Moved(store);
         }
-        let owner = self.node.successor(engine);
         // A standby holds and forwards its requests itself.
         let is_repeatable = !headers::is_from_standby(self.head);
         if is_repeatable {
             body.begin_attempt();
         }
-        let mut routing = Routing::default();
+        let mut routing = Routing::before_forwarding();
         let answer =
             owner.app.serve(self.head, body, &mut routing, |route| owner.bind(route)).await;
+        let answer = placement::or_substitute(self.head, answer);
         if is_repeatable
             && let Err(failure) = &answer
             && let Some(attempt) = self.refused_by_split(engine, failure)
@@ -201,9 +202,9 @@ impl Routed<'_> {
 
     /// The other cluster that a request without a bucket in its path asks for.
     fn cluster_by_query(&self, engine: &Engine) -> Option<Arc<str>> {
-        let bucket = match self.route.route().name {
-            _ if self.bucket.is_some() => return None,
-            RouteName::ListBase => BucketId::base(),
+        let bucket = match self.route.route().in_cluster {
+            _ if self.head.bucket().is_some() => return None,
+            InCluster::OfBaseSurface => BucketId::base(),
             _ => BucketId::parse(&query::first(self.head.uri.query(), "bucket")?).ok()?,
         };
         engine.placement()?.elsewhere(bucket.as_str()).cloned()
@@ -217,7 +218,7 @@ impl Routed<'_> {
             Failure::Refused(Refusal::Fenced) => Some(Attempt::Fenced),
             // An append to many streams reports the fence like an error of the log.
             Failure::Broken(_) if failure.summary().effect == Some(Effect::NotApplied) => {
-                engine.check_bucket(|| self.bucket.as_deref()).is_err().then_some(Attempt::Fenced)
+                engine.check_bucket(|| self.head.bucket()).is_err().then_some(Attempt::Fenced)
             }
             _ => None,
         }
@@ -225,19 +226,19 @@ impl Routed<'_> {
 
     async fn attempt_as_standby(&mut self, body: &mut RequestBody) -> Attempt {
         let known = |bucket: &str| self.forwarding.known_buckets.read().get(bucket).cloned();
-        if let Some(store) = self.bucket.as_deref().and_then(known) {
+        if let Some(store) = self.head.bucket().and_then(known) {
             return Attempt::Moved(store);
         }
         // The source of a split may have another way to the bucket than this cluster will have.
         let asks_source = self.node.cluster.role().source_claim().is_some();
-        let asked = self.node.ask_owner(self.head, body, Some(self.route), self.began);
+        let asked = self.node.standby.ask_owner(self.head, body, Some(self.route), self.began);
         let Some(mut reply) = asked.await else { return Attempt::Promoted };
         let Some(MovedTo(store)) = reply.extensions_mut().remove() else {
             return Attempt::Answered(reply);
         };
         // The refusal of a fork may be about the bucket of its source.
         let is_fork = self.head.headers.contains_key(STREAM_FORKED_FROM);
-        if let Some(bucket) = self.bucket.as_deref().filter(|_| !is_fork && !asks_source) {
+        if let Some(bucket) = self.head.bucket().filter(|_| !is_fork && !asks_source) {
             self.forwarding.remember(bucket, &store);
         }
         Attempt::Moved(store)

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use headwater_engine::Engine;
-use http::request::Parts;
 use http::{Method, StatusCode, Version};
 use tokio::time::Instant;
 
@@ -12,7 +11,7 @@ use crate::api::route::{Bound, Route, Serve};
 use crate::api::{App, Node};
 use crate::http::request::validation;
 use crate::http::response::spare_headers;
-use crate::http::{Peer, Reply, RequestBody};
+use crate::http::{Head, Peer, Reply, RequestBody};
 use crate::node::OwnerHandle;
 use crate::node::owner_handle::OwnerState;
 use crate::pipeline::Routing;
@@ -34,7 +33,7 @@ impl OwnerService {
     #[inline]
     pub(super) fn answer(
         self: Arc<Self>,
-        mut head: Parts,
+        mut head: Head,
         mut body: RequestBody,
         peer: Option<Peer>,
     ) -> impl Future<Output = Reply> + Send + 'static {
@@ -117,7 +116,7 @@ mod tests {
         let (service, mut body) = (service(), RequestBody::empty());
         let OwnerService { app, owner, .. } = &*service;
         // A recorded route, with a handler that records nothing.
-        let (mut head, ()) = http::Request::put("/demo").body(()).unwrap().into_parts();
+        let mut head = Head::new(http::Request::put("/demo").body(()).unwrap().into_parts().0);
         let handler = Handler::Server(|_, _| Box::pin(ready(Ok(Reply::new(Body::empty())))));
         let mut routing = Routing::default();
         let bind = |_| Bound::Owner(&handler, owner);
@@ -129,7 +128,7 @@ mod tests {
         assert_eq!(stored.unwrap().next.0, 1);
     }
 
-    fn future_size<F>(_: fn(Arc<OwnerService>, Parts, RequestBody, Option<Peer>) -> F) -> usize {
+    fn future_size<F>(_: fn(Arc<OwnerService>, Head, RequestBody, Option<Peer>) -> F) -> usize {
         size_of::<F>()
     }
 

@@ -9,7 +9,6 @@ use futures_util::{Stream, stream};
 use headwater_core::ids::{BucketId, WallTime};
 use headwater_core::state::Now;
 use headwater_engine::Engine;
-use http::request::Parts;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 
@@ -21,12 +20,12 @@ use crate::common::metrics::Metrics;
 use crate::config::Config;
 use crate::config::descriptors::DescriptorLimits;
 use crate::dispatch::forward_moved::Forwarding;
+use crate::dispatch::member::Member;
 use crate::dispatch::owner::OwnerService;
 use crate::dispatch::proxy::pool::Pool;
-use crate::dispatch::standby::Standby;
 use crate::dispatch::uplink;
 use crate::http::access::ClockAndBuckets;
-use crate::http::{Access, Peer, Reply, RequestBody, Shutdown, Telemetry};
+use crate::http::{Access, Head, Peer, Reply, RequestBody, Shutdown, Telemetry};
 use crate::node::audit_log::AuditLog;
 use crate::node::cluster::{Cluster, Role};
 use crate::node::held_batches::HeldBatches;
@@ -38,11 +37,11 @@ const WHOLE_READ_DRAIN: Duration = Duration::from_millis(500);
 /// How often an owner looks for further whole reads after that.
 const CUT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The role in which a node begins to serve.
+/// The kind of node that a server is for its whole life.
 pub(crate) enum StartAs {
-    Owner(Arc<Engine>),
-    /// Until [`Service::promote`].
-    Standby(Arc<Cluster>),
+    Single(Arc<Engine>),
+    /// A standby until [`Service::promote`].
+    Member(Arc<Cluster>),
 }
 
 /// Serves the requests of one worker.
@@ -54,14 +53,14 @@ pub(crate) struct Service {
 }
 
 enum Serving {
-    Owner(Arc<OwnerService>, Arc<OwnerState>),
-    Standby(Arc<Standby>),
+    Single(Arc<OwnerService>, Arc<OwnerState>),
+    Member(Arc<Member>),
 }
 
-/// The role in which a node serves a request. A promoted standby is an owner.
+/// The role in which a node serves a request that arrives now.
 enum CurrentRole<'a> {
     Owner(&'a Arc<OwnerService>),
-    Standby(&'a Arc<Standby>),
+    Standby(&'a Arc<Member>),
 }
 
 impl ClockAndBuckets for Cluster {
@@ -92,14 +91,14 @@ impl Service {
         tls: Option<Current>,
     ) -> Result<Arc<Self>, BadKeys> {
         let source: Arc<dyn ClockAndBuckets> = match &start {
-            StartAs::Owner(engine) => engine.clone(),
-            StartAs::Standby(cluster) => cluster.clone(),
+            StartAs::Single(engine) => engine.clone(),
+            StartAs::Member(cluster) => cluster.clone(),
         };
         let app = Arc::new(App::new(config, shares, telemetry, shutdown, source)?);
         let held_batches = HeldBatches::new(Arc::clone(&app.config), Arc::clone(&app.shutdown));
         let state = OwnerState::new(audit_log, held_batches);
         let forwarding = match &start {
-            StartAs::Standby(cluster) if app.config.store.forward_moved => {
+            StartAs::Member(cluster) if app.config.store.forward_moved => {
                 // A quarter of the HTTP/2 streams stays for the buckets of this cluster.
                 let streams_max = app.config.http2_streams_max;
                 let requests_max = shares.to_other_clusters.min(streams_max - streams_max / 4);
@@ -108,14 +107,14 @@ impl Service {
             _ => None,
         };
         let serving = match start {
-            StartAs::Owner(engine) => {
+            StartAs::Single(engine) => {
                 load(&app.access, app.telemetry.metrics(), &engine);
-                Serving::Owner(OwnerService::new(&app, &engine, &state), state)
+                Serving::Single(OwnerService::new(&app, &engine, &state), state)
             }
-            StartAs::Standby(cluster) => {
+            StartAs::Member(cluster) => {
                 let identity = app.config.store.forwards().then(|| Arc::clone(&cluster.identity));
                 let pool = Pool::new(tls, identity, shares.to_owner);
-                Serving::Standby(Standby::new(&app, cluster, pool, state))
+                Serving::Member(Member::new(&app, cluster, pool, state))
             }
         };
         Ok(Arc::new(Self { app, serving, forwarding }))
@@ -125,56 +124,45 @@ impl Service {
     pub(crate) fn for_worker(&self, load: Arc<WorkerLoad>) -> Arc<Self> {
         let app = Arc::new(self.app.for_worker(load));
         let serving = match &self.serving {
-            Serving::Owner(it, state) => {
-                Serving::Owner(OwnerService::new(&app, &it.owner.engine, state), Arc::clone(state))
+            Serving::Single(it, state) => {
+                Serving::Single(OwnerService::new(&app, &it.owner.engine, state), Arc::clone(state))
             }
-            Serving::Standby(standby) => Serving::Standby(standby.for_worker(&app)),
+            Serving::Member(member) => Serving::Member(member.for_worker(&app)),
         };
         let forwarding = self.forwarding.as_ref().map(|it| Arc::new(it.for_worker()));
         Arc::new(Self { app, serving, forwarding })
     }
 
-    /// What serves a request that arrives now.
     #[inline]
     fn current(&self) -> CurrentRole<'_> {
         match &self.serving {
-            Serving::Owner(owner, _) => CurrentRole::Owner(owner),
-            Serving::Standby(it) => match it.cluster.engine() {
-                Some(engine) => CurrentRole::Owner(it.successor(engine)),
-                None => CurrentRole::Standby(it),
-            },
+            Serving::Single(owner, _) => CurrentRole::Owner(owner),
+            Serving::Member(it) => it.owner().map_or(CurrentRole::Standby(it), CurrentRole::Owner),
         }
     }
 
-    /// Even after the promotion.
-    fn standby(&self) -> Option<&Arc<Standby>> {
-        if let Serving::Standby(standby) = &self.serving { Some(standby) } else { None }
+    /// `None` for a single server.
+    fn member(&self) -> Option<&Arc<Member>> {
+        if let Serving::Member(member) = &self.serving { Some(member) } else { None }
     }
 
     /// Answers a request. Failures become responses too, so this never fails.
     #[inline]
-    pub(crate) fn answer(&self, head: Parts, body: RequestBody, peer: Option<Peer>) -> Replying {
-        /// Not inlined, so that its large future does not enlarge the stack frame of every request.
+    pub(crate) fn answer(&self, head: Head, body: RequestBody, peer: Option<Peer>) -> Replying {
+        /// Not inlined, so that a large future does not enlarge the stack frame of every request.
         #[inline(never)]
-        fn as_standby(
-            it: Arc<Standby>,
-            forwarding: Option<&Arc<Forwarding>>,
-            head: Parts,
-            body: RequestBody,
-            peer: Option<Peer>,
+        fn boxed<F: Future<Output = Reply> + Send + 'static>(
+            begin: impl FnOnce() -> F,
         ) -> Replying {
-            if let Some(forwarding) = forwarding {
-                return Box::pin(Arc::clone(forwarding).answer(it, head, body, peer));
-            }
-            Box::pin(it.answer(head, body, peer))
+            Box::pin(begin())
         }
-        if let (Some(forwarding), Some(node)) = (&self.forwarding, self.standby()) {
-            return as_standby(Arc::clone(node), Some(forwarding), head, body, peer);
+        if let (Some(forwarding), Some(member)) = (&self.forwarding, self.member()) {
+            return boxed(|| Arc::clone(forwarding).answer(Arc::clone(member), head, body, peer));
         }
         match self.current() {
             CurrentRole::Owner(owner) => Box::pin(Arc::clone(owner).answer(head, body, peer)),
-            CurrentRole::Standby(standby) => {
-                as_standby(Arc::clone(standby), None, head, body, peer)
+            CurrentRole::Standby(member) => {
+                boxed(|| Arc::clone(member).answer_as_standby(head, body, peer))
             }
         }
     }
@@ -183,7 +171,7 @@ impl Service {
     pub(crate) fn node(&self) -> Node {
         match self.current() {
             CurrentRole::Owner(owner) => owner.node.clone(),
-            CurrentRole::Standby(standby) => standby.node(),
+            CurrentRole::Standby(member) => member.standby.node(),
         }
     }
 
@@ -191,13 +179,13 @@ impl Service {
     pub(crate) async fn engine(&self) -> &Arc<Engine> {
         match self.current() {
             CurrentRole::Owner(it) => &it.owner.engine,
-            CurrentRole::Standby(standby) => standby.cluster.promoted().await,
+            CurrentRole::Standby(member) => member.cluster.promoted().await,
         }
     }
 
     /// What this node knows of its cluster, if it has `--durable-in`.
     pub(crate) fn cluster(&self) -> Option<&Arc<Cluster>> {
-        self.standby().map(|standby| &standby.cluster)
+        self.member().map(|member| &member.cluster)
     }
 
     /// The moments at which whole reads are cut. They come only in the drain of an owner, and
@@ -215,11 +203,11 @@ impl Service {
 
     /// Lets all workers serve from `engine`.
     pub(crate) fn promote(&self, engine: &Arc<Engine>) {
-        if let Some(standby) = self.standby() {
-            standby.cluster.access.close();
+        if let Some(member) = self.member() {
+            member.cluster.access.close();
             self.app.access.auth().inspect(|auth| auth.use_own_root_keys());
             load(&self.app.access, self.app.telemetry.metrics(), engine);
-            standby.cluster.promote(engine);
+            member.cluster.promote(engine);
         }
     }
 
@@ -237,14 +225,14 @@ impl Service {
 
     /// Serves a connection that a standby has upgraded. Only an owner accepts the upgrade.
     pub(crate) async fn serve_uplink(&self, io: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
-        if let (CurrentRole::Owner(it), Some(standby)) = (self.current(), self.standby()) {
-            uplink::serve(&self.app, &it.owner, io, &standby.cluster).await;
+        if let (CurrentRole::Owner(it), Some(member)) = (self.current(), self.member()) {
+            uplink::serve(&self.app, &it.owner, io, &member.cluster).await;
         }
     }
 
     /// Accepts TLS on a connection that a standby has upgraded to it.
     pub(crate) fn peer_acceptor(&self) -> Option<&TlsAcceptor> {
-        self.standby().map(|standby| &standby.cluster.key.acceptor)
+        self.member().map(|member| &member.cluster.key.acceptor)
     }
 
     /// Stores the number of dropped records of the audit log, if that is due.
@@ -256,7 +244,7 @@ impl Service {
 
     /// Resolves when clients are served, by this node or through it.
     pub(crate) async fn started(&self) {
-        if let Some(it) = self.standby() {
+        if let Some(it) = self.member() {
             it.cluster.wait_for(|role| matches!(role, Role::Standby { .. } | Role::Owner)).await;
         }
     }
@@ -265,37 +253,37 @@ impl Service {
     pub(crate) fn may_have_been_ready(&self) -> bool {
         match self.current() {
             CurrentRole::Owner(_) => true,
-            CurrentRole::Standby(standby) => standby.cluster.was_ready.load(Ordering::Relaxed),
+            CurrentRole::Standby(member) => member.cluster.was_ready.load(Ordering::Relaxed),
         }
     }
 
     /// Checks that the owner can be reached while this node is a standby. Never returns.
     pub(crate) async fn monitor_owner(&self) {
-        if let Some(standby) = self.standby() {
-            standby.monitor().await;
+        if let Some(member) = self.member() {
+            member.standby.monitor().await;
         }
         std::future::pending::<()>().await;
     }
 
     /// Finds out whether this node is full while others of its cluster have room. Never returns.
     pub(crate) async fn watch_room(&self, connections_max: usize) {
-        match self.standby() {
-            Some(standby) => Box::pin(standby.watch_room(connections_max)).await,
+        match self.member() {
+            Some(member) => Box::pin(member.watch_room(connections_max)).await,
             None => std::future::pending().await,
         }
     }
 
     /// Starts the tasks of a worker.
     pub(crate) fn start_tasks(&self) {
-        if let Some(standby) = self.standby() {
-            standby.start_tasks();
+        if let Some(member) = self.member() {
+            member.standby.start_tasks();
         }
     }
 
     /// Frees the events, snapshots, encoders, scope lists and connections that a worker has not
     /// used recently.
     pub(crate) fn free_unused(&self) {
-        self.standby().inspect(|standby| standby.close_idle_connections());
+        self.member().inspect(|member| member.pool.close_idle(self.app.config.idle_timeout));
         self.forwarding.as_ref().inspect(|it| it.free_unused(self.app.config.idle_timeout));
         self.app.events.forget();
         self.app.read_cache.free_unused();
@@ -305,8 +293,8 @@ impl Service {
 
     /// Called when a worker has drained.
     pub(crate) async fn finish(&self) {
-        if let Some(standby) = self.standby() {
-            standby.report_last_reads().await;
+        if let Some(member) = self.member() {
+            member.standby.report_last_reads().await;
         }
     }
 }

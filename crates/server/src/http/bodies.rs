@@ -159,10 +159,8 @@ impl Bodies {
                 let piece = match pieces.next().await {
                     Ok(Some(piece)) => piece,
                     Ok(None) => break,
-                    // The key may have moved to another cluster, which then needs the body.
-                    Err(failure)
-                        if self.config.store.forward_moved && failure.is_of_credential() =>
-                    {
+                    // The body itself is intact, and another attempt may accept the credential.
+                    Err(failure) if failure.is_of_credential() => {
                         pieces.body.keep(Some(&if all.is_empty() { first } else { all.freeze() }));
                         return Err(failure);
                     }

@@ -8,5 +8,6 @@ pub(crate) mod head;
 pub(crate) mod ids;
 pub(super) mod nearby;
 pub(super) mod stream_ref;
+pub(crate) mod substitute;
 pub(super) mod unread;
 pub(crate) mod validation;

@@ -7,11 +7,10 @@ use std::task::{Context, Poll};
 
 use futures_util::FutureExt as _;
 use http::Method;
-use http::request::Parts;
 use tokio::runtime;
 
 use crate::dispatch::Service;
-use crate::http::{Peer, Reply, RequestBody, is_read, skip_compression_if_nearby};
+use crate::http::{Head, Peer, Reply, RequestBody, is_read, skip_compression_if_nearby};
 
 /// The future of a response, which the task of the connection polls. If the client disconnects, a
 /// handler that may change something still runs to its end in a task of its own. So it can clean
@@ -39,7 +38,7 @@ impl<P: FnOnce() -> Reply + Send + Unpin + 'static> OnPanic for P {}
 pub(super) fn handle(
     service: Arc<Service>,
     held: impl Send + Unpin + 'static,
-    mut head: Parts,
+    mut head: Head,
     body: RequestBody,
     peer: Option<Peer>,
 ) -> Handler<impl OnPanic> {

@@ -32,9 +32,10 @@ use super::timeout_socket::TimeoutSocket;
 use super::waiting::Hold;
 use crate::config::Config;
 use crate::dispatch::{Service, Upgrade, closing_response, is_owner_check};
+use crate::http::response::signals::{HandOver, Writes};
 use crate::http::{
-    CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, WholeRead, allow_sendfile,
-    connection_waker, header_elements, is_live_read,
+    CLOSE, ConnectionSignals, DetachedBody, Head, Peer, Reply, SendfileBody, WholeRead,
+    allow_sendfile, connection_waker, header_elements, is_live_read,
 };
 
 /// The smallest buffer limit that hyper accepts, in bytes.
@@ -68,10 +69,13 @@ enum Http1Outcome {
 }
 
 /// Why hyper has stopped.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Stop {
-    /// The connection has failed or timed out, or a response continues without hyper.
-    Ended,
+    /// The head of a response is sent, and its body continues without hyper.
+    HandedOver,
+    /// The connection has exceeded the timeout of its stage.
+    TimedOut,
+    Failed,
     /// The last response of the connection is complete.
     Finished,
     /// The server drains, and each request is answered.
@@ -123,7 +127,7 @@ impl Http1 {
                         Err(_elapsed) => return ConnectionOutcome::Reset(Plain(socket)),
                     }
                     socket.unread(early);
-                    signals.reset();
+                    signals.take_back();
                     Plain(socket).into()
                 }
                 Http1Outcome::Upgraded(mut io, Upgrade::Uplink) => {
@@ -165,38 +169,32 @@ impl Http1 {
             .await;
         let http1::Parts { io, read_buf, .. } = connection.into_parts();
         let (Self { state, signals, .. }, Resumed { unused, mut io }) = (self, io.into_inner());
-        if signals.is_unframed() && matches!(stop, Stop::Finished | Stop::Drained) {
-            signals.set_unframed(false);
+        if matches!(stop, Stop::Finished | Stop::Drained) && signals.writes_are(Writes::Unframed) {
+            signals.set_writes(Writes::Plain);
             timeout_socket_mut(&mut io).reset_at_close(false);
         }
         // A copy, so that hyper's buffer is freed.
         let unused = || Bytes::from([read_buf, unused].concat());
-        Http1Outcome::Ended(match (continuation.into_inner(), io) {
-            (_, io) if state.is_overdue() && !state.is_idle() => ConnectionOutcome::Reset(io),
-            (Some(Continuation::Upgrade(to)), io) => return Http1Outcome::Upgraded(io, to),
-            (Some(Continuation::Body { body, in_chunks }), io) if signals.is_done() => {
-                match (body, io) {
-                    (DetachedBody::Live(pieces), io) => {
-                        ConnectionOutcome::Live(DetachedResponse { io, pieces, in_chunks })
-                    }
-                    (DetachedBody::Sendfile(page), Plain(socket)) => {
-                        return Http1Outcome::Sendfile(socket, page, unused());
-                    }
-                    (DetachedBody::Sendfile(_), io) => ConnectionOutcome::CloseAfterBody(io),
+        Http1Outcome::Ended(match (stop, continuation.into_inner()) {
+            (Stop::TimedOut, _) if !state.is_idle() => ConnectionOutcome::Reset(io),
+            (_, Some(Continuation::Upgrade(to))) => return Http1Outcome::Upgraded(io, to),
+            (Stop::HandedOver, Some(Continuation::Body { body, in_chunks })) => match (body, io) {
+                (DetachedBody::Live(pieces), io) => {
+                    ConnectionOutcome::Live(DetachedResponse { io, pieces, in_chunks })
                 }
-            }
-            (None, io) if stop == Stop::Idle => {
-                return Http1Outcome::Idle(Resumed { unused: unused(), io });
-            }
-            (_, mut io)
-                if stop == Stop::Drained
-                    && self.is_of_standby.load(Ordering::Relaxed)
-                    && state.has_answered() =>
+                (DetachedBody::Sendfile(page), Plain(socket)) => {
+                    return Http1Outcome::Sendfile(socket, page, unused());
+                }
+                (DetachedBody::Sendfile(_), io) => ConnectionOutcome::CloseAfterBody(io),
+            },
+            (Stop::Idle, None) => return Http1Outcome::Idle(Resumed { unused: unused(), io }),
+            (Stop::Drained, _)
+                if self.is_of_standby.load(Ordering::Relaxed) && state.has_answered() =>
             {
                 drop(tokio::time::timeout(SHUTDOWN, io.write_all(&closing_response())).await);
                 ConnectionOutcome::CloseAfterBody(io)
             }
-            (_, io) => ConnectionOutcome::CloseAfterBody(io),
+            _ => ConnectionOutcome::CloseAfterBody(io),
         })
     }
 
@@ -212,12 +210,12 @@ impl Http1 {
         poll_fn(|_| {
             let cx = &mut Context::from_waker(&waker);
             if state.is_overdue() {
-                return Poll::Ready(Stop::Ended);
+                return Poll::Ready(Stop::TimedOut);
             }
             // First, so that a request that has arrived already is answered.
             let mut polled = poll(cx, false);
             let is_idle = || state.take_long_idle() && !signals.has_received();
-            if polled.is_pending() && !is_last && !signals.is_done() {
+            if polled.is_pending() && !is_last && !signals.has_reached(HandOver::HeadSent) {
                 if state.is_shutting_down() {
                     (is_last, polled) = (true, poll(cx, true));
                 } else if is_idle() {
@@ -228,8 +226,9 @@ impl Http1 {
                     }
                 }
             }
-            match polled {
-                Poll::Pending if !signals.is_done() => {
+            Poll::Ready(match polled {
+                _ if signals.has_reached(HandOver::HeadSent) => Stop::HandedOver,
+                Poll::Pending => {
                     if !signals.is_behind() {
                         state.flushed();
                     }
@@ -238,14 +237,13 @@ impl Http1 {
                     }
                     return Poll::Pending;
                 }
-                Poll::Ready(Ok(())) if service.app.shutdown.is_draining() && !signals.is_done() => {
-                    return Poll::Ready(Stop::Drained);
+                Poll::Ready(Ok(())) if service.app.shutdown.is_draining() => Stop::Drained,
+                Poll::Ready(Ok(())) => Stop::Finished,
+                Poll::Ready(Err(error)) => {
+                    tracing::debug!(%error, "a connection failed");
+                    Stop::Failed
                 }
-                Poll::Ready(Ok(())) => return Poll::Ready(Stop::Finished),
-                Poll::Ready(Err(error)) => tracing::debug!(%error, "a connection failed"),
-                Poll::Pending => {}
-            }
-            Poll::Ready(Stop::Ended)
+            })
         })
         .await
     }
@@ -278,6 +276,7 @@ impl Http1 {
         }
         permit.share().attach(request.extensions_mut());
         let (head, body) = request.into_parts();
+        let head = Head::new(head);
         signals.set_tenant(service.app.access.reader_of(&head));
         let hold = Hold::of(&head, is_check, permit, service);
         let mut handler = handle(Arc::clone(service), permit.clone(), head, body.into(), *peer);
@@ -291,8 +290,11 @@ impl Http1 {
             signals.set_received(false);
             let is_whole_read = WholeRead::is_marked(&reply);
             state.step(if is_whole_read { Stage::SendingWholeRead } else { Stage::Sending });
-            if is_http_10 && reply.body().is_long() {
-                signals.set_unframed(!reply.headers().contains_key(header::CONTENT_LENGTH));
+            if is_http_10
+                && reply.body().is_long()
+                && !reply.headers().contains_key(header::CONTENT_LENGTH)
+            {
+                signals.set_writes(Writes::Unframed);
             }
             if is_check && !matches!(Upgrade::of(reply.headers()), Some(Upgrade::Tls)) {
                 service.app.telemetry.worker().from_standbys.add(1);
@@ -338,7 +340,7 @@ fn detach_body(
                 *reply.version_mut() = Version::HTTP_10;
             }
         }
-        DetachedBody::Sendfile(_) => signals.begin_long(),
+        DetachedBody::Sendfile(_) => signals.set_writes(Writes::Corked),
     }
     Some(rest)
 }

@@ -20,6 +20,7 @@ use super::revocation::Revocation;
 use crate::common::limits::ResponseMemory;
 use crate::common::socket_options;
 use crate::http::ConnectionSignals;
+use crate::http::response::signals::Writes;
 
 /// How much input is read ahead during a live read, to detect when the client closes. With more
 /// input than this, a close is detected only after the response.
@@ -108,10 +109,10 @@ impl TimeoutSocket {
     fn prepare_write(&mut self) {
         // Corked from the headers of a `sendfile` response to its end. Otherwise each piece would
         // end in a small packet, which wakes the client.
-        if self.signals.take_long() {
+        if self.signals.writes_are(Writes::Corked) {
+            self.signals.set_writes(Writes::Plain);
             self.cork(true);
-        }
-        if self.signals.is_unframed() && !self.resets_at_close {
+        } else if self.signals.writes_are(Writes::Unframed) && !self.resets_at_close {
             self.reset_at_close(true);
         }
     }
@@ -291,7 +292,6 @@ impl AsyncWrite for TimeoutSocket {
         }
         // hyper flushes whenever it is polled, even while it waits for the response.
         if self.signals.is_waiting() && self.poll_gone(cx)? {
-            self.signals.set_waiting(false);
             self.signals.close();
             cx.waker().wake_by_ref();
         }

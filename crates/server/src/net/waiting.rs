@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Request;
-use http::request::Parts;
 use tokio::io::{AsyncReadExt as _, Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -17,7 +16,7 @@ use super::queue::Turn;
 use super::resumed::Resumed;
 use crate::common::metrics::OpenGuard;
 use crate::dispatch::{Service, names_store};
-use crate::http::{ConnectionSignals, Reply};
+use crate::http::{ConnectionSignals, Head, Reply};
 
 const MONITORING_METHODS: [&str; 2] = ["GET", "HEAD"];
 const MONITORING_PATHS: [&str; 3] = ["/-/healthz", "/-/readyz", "/-/metrics"];
@@ -109,7 +108,7 @@ pub(super) enum Hold {
 impl Hold {
     /// `None` if the request is served at once.
     pub(super) fn of(
-        head: &Parts,
+        head: &Head,
         is_owner_check: bool,
         permit: &ConnectionPermit,
         service: &Service,

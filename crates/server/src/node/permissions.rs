@@ -18,7 +18,6 @@ use headwater_core::access::{Action, Scope, Scopes, Subject};
 use headwater_core::ids::StreamName;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::path::{self, Resource, Surface};
-use http::request::Parts;
 
 pub(crate) use self::appends::{CheckedAppends, of_append};
 pub(crate) use self::reads::CheckedRead;
@@ -26,7 +25,7 @@ use self::scope_streams::ScopeStreamReader;
 use super::EngineHandle;
 use crate::auth::Principal;
 use crate::http::access::admission::principal;
-use crate::http::{Access, Failure};
+use crate::http::{Access, Failure, Head};
 
 /// The permissions of one request. Without authentication, it has all of them.
 #[derive(Clone, Copy)]
@@ -42,7 +41,7 @@ impl<'a> Permissions<'a> {
         access: &'a Access,
         scope_streams: &'a ScopeStreamReader,
         engine: &'a EngineHandle,
-        head: &'a Parts,
+        head: &'a Head,
     ) -> Self {
         Self { access, scope_streams, engine, sender: principal(head) }
     }

@@ -7,7 +7,6 @@ use futures_util::future::BoxFuture;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::Target;
 use http::Extensions;
-use http::request::Parts;
 
 use crate::api::App;
 use crate::api::route::{Route, RouteName};
@@ -16,13 +15,13 @@ use crate::common::limits::RequestPermit;
 use crate::http::access::admission::{Admission, Admitted};
 use crate::http::access::permission::Permission;
 use crate::http::access::rate::{CountsForClient, Identified};
-use crate::http::{Failure, RequestBody};
+use crate::http::{Failure, Head, RequestBody};
 use crate::node::EngineHandle;
 
 /// A request that has a route, but is not admitted yet. `'app` outlasts the borrow of its head.
 pub(super) struct Arrival<'app, 'request> {
     pub(super) app: &'app App,
-    pub(super) head: &'request Parts,
+    pub(super) head: &'request Head,
     pub(super) target: &'request Target,
     pub(super) route: &'request Route,
     /// `None` on a route that each node serves by itself.

@@ -2,16 +2,13 @@
 
 use std::sync::Arc;
 
-use headwater_core::ids::BucketId;
-use headwater_core::wire::path::{self, Target};
 use headwater_core::wire::problem::Effect;
-use http::request::Parts;
 
 use crate::api::handlers::openapi;
 use crate::api::route::{Bound, Route};
 use crate::api::{App, Call};
 use crate::http::access::permission::Permission;
-use crate::http::{Failure, HandlerResult, Reply, RequestBody};
+use crate::http::{Failure, HandlerResult, Head, Reply, RequestBody};
 use crate::node::EngineHandle;
 
 impl App {
@@ -19,12 +16,12 @@ impl App {
         self: &Arc<Self>,
         route: &Route,
         bound: Bound<'_>,
-        head: &Parts,
+        head: &Head,
         body: &mut RequestBody,
-        target: Target,
     ) -> HandlerResult {
+        let target = head.valid_target()?;
         // After the admission, because with `--conceal` the refusal depends on the sender.
-        self.access.check_write_origin(head, &target)?;
+        self.access.check_write_origin(head, target)?;
         if route.body.is_some() {
             body.expect_digest(&head.headers);
         }
@@ -44,7 +41,7 @@ impl App {
         &self,
         engine: &EngineHandle,
         route: &Route,
-        head: &Parts,
+        head: &Head,
         failure: Failure,
     ) -> Failure {
         // The drop after a split may have removed what the request has not found.
@@ -56,7 +53,7 @@ impl App {
         // Requests on many streams return their tokens themselves.
         if !matches!(route.permission, Permission::Within(_))
             && failure.summary().code == "FORBIDDEN"
-            && let Some(bucket) = bucket_of(head)
+            && let Some(bucket) = head.bucket_id()
             && let Err(limited) = engine.count_as_denied(&self.access, head, &bucket).await
         {
             return limited;
@@ -68,7 +65,7 @@ impl App {
 /// Refuses a read whose bucket has moved meanwhile, since a split may have dropped a part of what
 /// it has read. The lookups of the other routes check that themselves.
 #[inline]
-fn complete_success(route: &Route, bound: Bound<'_>, head: &Parts, reply: Reply) -> HandlerResult {
+fn complete_success(route: &Route, bound: Bound<'_>, head: &Head, reply: Reply) -> HandlerResult {
     let missing = || openapi::undescribed(Some(route), reply.headers());
     debug_assert_eq!(missing(), None, "OpenAPI lacks a header of {}", route.name);
     debug_assert_eq!(openapi::compare(route.docs.returns, &reply), Ok(()), "OpenAPI");
@@ -78,9 +75,4 @@ fn complete_success(route: &Route, bound: Bound<'_>, head: &Parts, reply: Reply)
         owner.handle.check_not_moved(head)?;
     }
     Ok(reply)
-}
-
-/// The bucket in the path of a request.
-fn bucket_of(head: &Parts) -> Option<BucketId> {
-    BucketId::parse(path::parse(head.uri.path()).ok()?.bucket()?).ok()
 }

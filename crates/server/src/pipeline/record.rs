@@ -5,12 +5,11 @@ use std::sync::Arc;
 
 use headwater_core::wire::path::Target;
 use http::Extensions;
-use http::request::Parts;
 
 use crate::api::App;
 use crate::api::route::{Bound, Route};
-use crate::http::HandlerResult;
 use crate::http::request::ids::RequestIds;
+use crate::http::{HandlerResult, Head};
 use crate::node::OwnerHandle;
 use crate::node::owner_handle::audit_log::RecordedRequest;
 
@@ -42,7 +41,7 @@ impl<'a> DueRecord<'a> {
         Some(Self { owner, action })
     }
 
-    pub(super) async fn open(self, app: &App, head: &Parts) -> NewRecord<'a> {
+    pub(super) async fn open(self, app: &App, head: &Head) -> NewRecord<'a> {
         let Self { owner, action } = self;
         let address = owner.client_address(&app.config, head).await;
         let request = RecordedRequest::new(action, address);
@@ -64,16 +63,12 @@ impl OpenRecord<'_> {
     pub(super) async fn close(
         self,
         app: &App,
-        head: &Parts,
+        head: &Head,
         result: HandlerResult,
     ) -> HandlerResult {
         let Self { owner, request } = self;
         match result {
             Ok(reply) => owner.record_success(head, &request).await.map(|()| reply),
-            // The cluster that serves the request records it.
-            Err(failure) if app.config.store.forward_moved && failure.is_of_placement() => {
-                Err(failure)
-            }
             Err(failure) => Err(owner.record_failure(&app.access, head, &request, failure).await),
         }
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use headwater_core::wire::path;
 use headwater_core::wire::problem::Effect;
 use headwater_engine::EngineError;
-use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, header};
 use http_body::Body as _;
 use tokio::time::Instant;
@@ -23,7 +22,7 @@ use crate::http::request::ids::{RequestIds, X_REQUEST_ID, given, new_request_id}
 use crate::http::response::failure::explain_weak_tag;
 use crate::http::response::respond::CLOSE;
 use crate::http::telemetry::{access_log, redaction, refusal};
-use crate::http::{Body, Failure, HandlerResult, Reply, RequestBody, respond};
+use crate::http::{Body, Failure, HandlerResult, Head, Reply, RequestBody, respond};
 
 impl App {
     /// Completes and counts the response that this node has made.
@@ -31,7 +30,7 @@ impl App {
     pub(crate) fn reply(
         &self,
         answer: HandlerResult,
-        head: &mut Parts,
+        head: &mut Head,
         body: &RequestBody,
         routing: &Routing,
         began: Instant,
@@ -60,7 +59,7 @@ impl App {
     pub(crate) async fn discard_and_delay(
         &self,
         body: RequestBody,
-        head: &Parts,
+        head: &Head,
         reply: &mut Reply,
     ) {
         let is_last = reply.headers().contains_key(header::CONNECTION);
@@ -75,7 +74,7 @@ impl App {
     /// Counts a response, and writes it to the access log and to traces if these are on.
     pub(crate) fn note(
         &self,
-        head: &Parts,
+        head: &Head,
         reply: &Reply,
         route: Option<RouteNo>,
         took: Duration,
@@ -93,7 +92,7 @@ impl App {
             access_log::log(&self.config, head, ids, route, sender.as_ref(), reply, took);
         }
         let id = ids.as_ref().map(|ids| ids.request_id.as_str());
-        let template = || table::template(head.uri.path());
+        let template = || table::template(head.target()?);
         self.telemetry.traces().answered(&self.config, head, status, took, id, template);
     }
 
@@ -102,7 +101,7 @@ impl App {
     pub(crate) fn refuse(
         &self,
         failure: Failure,
-        head: &Parts,
+        head: &Head,
         ids: &mut Option<RequestIds>,
     ) -> Reply {
         let (failure, fault) = match failure {
@@ -144,7 +143,7 @@ impl App {
     }
 
     /// Adds the headers that all responses have in common. A long body ends with its credential.
-    pub(crate) fn finish(&self, reply: &mut Reply, head: &Parts) {
+    pub(crate) fn finish(&self, reply: &mut Reply, head: &Head) {
         if reply.body().is_long()
             && let Some(credential_watch) = self.access.credential_watch(head)
         {
@@ -176,7 +175,7 @@ impl App {
     }
 
     /// The response to a proxied request, if `waiting_max` of them wait at this full node.
-    pub(crate) fn refuse_proxied(&self, head: &Parts, waiting_max: usize) -> Reply {
+    pub(crate) fn refuse_proxied(&self, head: &Head, waiting_max: usize) -> Reply {
         let detail =
             "The server has too many connections, and too many proxied requests wait for one.";
         let failure = Failure::busy(detail, waiting_max as u64).named("max-connections");

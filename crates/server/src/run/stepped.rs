@@ -42,7 +42,7 @@ impl SteppedServer {
                 let sockets = Sockets::open(Vec::new(), prepared.config.listen).await?;
                 let shutdown = ShutdownSignal::Asked(Some(asked));
                 let frontend =
-                    Frontend::start(prepared, sockets, StartAs::Owner(served), shutdown)?;
+                    Frontend::start(prepared, sockets, StartAs::Single(served), shutdown)?;
                 let ready = |address| announce.send(address).unwrap_or_default();
                 frontend.serve(ready, std::future::pending()).await
             })

@@ -10,7 +10,6 @@ use headwater_core::stream::condition::Conditions;
 use headwater_core::values::ProducerSeq;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query;
-use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 
 use crate::api::App;
@@ -18,7 +17,7 @@ use crate::http::bodies::{BodyMemory, BufferedBody};
 use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::blocking;
 use crate::http::response::spare_headers;
-use crate::http::{Access, Failure, HandlerResult, Reply, RequestBody, StreamRef, respond};
+use crate::http::{Access, Failure, HandlerResult, Head, Reply, RequestBody, StreamRef, respond};
 use crate::node::EngineHandle;
 
 /// Longer JSON bodies, in bytes, are parsed on another thread, since a worker serves other clients
@@ -51,7 +50,7 @@ struct Read {
 pub(crate) async fn append(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     body: &mut RequestBody,
     stream_ref: StreamRef,
 ) -> HandlerResult {
@@ -72,7 +71,7 @@ pub(crate) async fn append(
 async fn read(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     body: &mut RequestBody,
     stream_ref: &StreamRef,
 ) -> Result<Read, Failure> {
@@ -197,7 +196,7 @@ mod tests {
     const TCACHE_BYTES_MAX: usize = 1032;
 
     fn future_size<'a, F>(
-        _: fn(&'a EngineHandle, &'a App, &'a Parts, &'a mut RequestBody, StreamRef) -> F,
+        _: fn(&'a EngineHandle, &'a App, &'a Head, &'a mut RequestBody, StreamRef) -> F,
     ) -> usize {
         size_of::<F>()
     }

@@ -8,11 +8,10 @@ use headwater_core::json;
 use headwater_core::stream::attributes::SetAttributes;
 use headwater_core::wire::headers::{ATTRIBUTES_BYTES_MAX, Fields};
 use http::StatusCode;
-use http::request::Parts;
 
 use crate::http::bodies::SizeLimit;
 use crate::http::request::head::check_encoding;
-use crate::http::{Bodies, Body, Failure, HandlerResult, RequestBody, StreamRef, respond};
+use crate::http::{Bodies, Body, Failure, HandlerResult, Head, RequestBody, StreamRef, respond};
 use crate::node::OwnerHandle;
 
 pub(crate) async fn get(owner: &OwnerHandle, stream_ref: StreamRef) -> HandlerResult {
@@ -26,7 +25,7 @@ pub(crate) async fn get(owner: &OwnerHandle, stream_ref: StreamRef) -> HandlerRe
 pub(crate) async fn put(
     owner: &OwnerHandle,
     bodies: &Bodies,
-    head: &Parts,
+    head: &Head,
     body: &mut RequestBody,
     stream_ref: StreamRef,
 ) -> HandlerResult {

@@ -10,9 +10,8 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_storage::Error;
 use http::StatusCode;
-use http::request::Parts;
 
-use crate::http::{Body, Failure, HandlerResult, Reply, respond};
+use crate::http::{Body, Failure, HandlerResult, Head, Reply, respond};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::lookup::{ATTEMPTS_MAX, Collected};
 
@@ -25,7 +24,7 @@ const PAGE_BYTES: usize = 1 << 20;
 /// The most records that are read from storage at a time.
 const BATCH_RECORDS: u64 = 256;
 
-pub(crate) async fn get(owner: &OwnerHandle, head: &Parts) -> HandlerResult {
+pub(crate) async fn get(owner: &OwnerHandle, head: &Head) -> HandlerResult {
     let query = AuditLogQuery::parse(head.uri.query())?;
     if query.after.is_some_and(|cursor| !cursor.is_valid_for(owner.handle.salt())) {
         owner.engine.log.wait_for_lease().await?;

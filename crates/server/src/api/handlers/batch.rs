@@ -89,9 +89,8 @@ pub(crate) async fn append(
             Err(_full) => break,
         }
     }
-    // Only a request that is refused as a whole is held or forwarded.
-    if app.config.store.forward_moved
-        && let Some(Err(refusal)) = outcomes.first()
+    // The fence of a split has come before the first frame, so it refuses the whole request.
+    if let Some(Err(refusal)) = outcomes.first()
         && refusal.is_of_placement()
         && outcomes.iter().all(Result::is_err)
     {

@@ -20,7 +20,6 @@ use headwater_core::wire::multipart::{Boundary, PART_TAIL};
 use headwater_core::wire::query::refuse_live;
 use headwater_os::random;
 use headwater_storage::{BlobReader, Chunk, Reader};
-use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, header};
 use http_body_util::BodyExt as _;
 
@@ -36,7 +35,7 @@ use crate::http::response::encoders::Candidate;
 use crate::http::response::gzip::GzipWriter;
 use crate::http::response::messages::{FRAME_HEADER_BYTES, MessageParts, PIECE_BYTES, frames_len};
 use crate::http::response::spare_headers;
-use crate::http::{Body, Failure, HandlerResult, Reply, StreamRef, respond};
+use crate::http::{Body, Failure, HandlerResult, Head, Reply, StreamRef, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 use crate::node::engine_handle::page::OpenUpdates;
@@ -54,7 +53,7 @@ const PART_HEAD_BYTES_EXPECTED: usize = 128;
 pub(crate) async fn get(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     for _ in 0..ATTEMPTS_MAX {
@@ -79,7 +78,7 @@ pub(crate) async fn get(
 async fn requested_producer<'a>(
     engine: &EngineHandle,
     app: &App,
-    head: &'a Parts,
+    head: &'a Head,
     metadata: &StreamMetadata,
 ) -> Result<Option<&'a str>, Failure> {
     let Some(producer) = head.headers.get(h::PRODUCER_ID) else { return Ok(None) };
@@ -91,7 +90,7 @@ async fn requested_producer<'a>(
 async fn view(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
 ) -> Result<Option<Reply>, Failure> {
     let framing = Framing::choose(head, metadata);
@@ -173,7 +172,7 @@ enum Framing {
 
 impl Framing {
     /// Frames if the client prefers them, unless the snapshot is too long for one.
-    fn choose(head: &Parts, metadata: &StreamMetadata) -> Self {
+    fn choose(head: &Head, metadata: &StreamMetadata) -> Self {
         let len = snapshot_len(metadata);
         match (Fields::of(&head.headers).representation(), u32::try_from(len)) {
             (Representation::Frames, Ok(snapshot_len)) => Self::Frames { snapshot_len },

@@ -3,13 +3,12 @@
 use headwater_contract as contract;
 use headwater_core::ids::Boundary;
 use headwater_core::wire::query;
-use http::request::Parts;
 
-use crate::http::{Failure, HandlerResult, StreamRef};
+use crate::http::{Failure, HandlerResult, Head, StreamRef};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 
-pub(crate) async fn get(owner: &OwnerHandle, head: &Parts, stream_ref: StreamRef) -> HandlerResult {
+pub(crate) async fn get(owner: &OwnerHandle, head: &Head, stream_ref: StreamRef) -> HandlerResult {
     for _ in 0..ATTEMPTS_MAX {
         let stream = owner.handle.requested_stream(&stream_ref).await?;
         let near = stream.near(query::near_offset(head.uri.query())?)?;

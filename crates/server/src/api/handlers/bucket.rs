@@ -10,7 +10,6 @@ use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, Surface};
 use headwater_core::wire::query::{self, ListingQuery};
 use headwater_engine::{BucketMetadata, wait_for_disk};
-use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::json;
 
@@ -18,14 +17,14 @@ use crate::api::App;
 use crate::config::Config;
 use crate::http::request::client::absolute;
 use crate::http::response::encode;
-use crate::http::{Encoders, Failure, HandlerResult, Telemetry, respond};
+use crate::http::{Encoders, Failure, HandlerResult, Head, Telemetry, respond};
 use crate::node::OwnerHandle;
 
 pub(crate) async fn create(
     owner: &OwnerHandle,
     config: &Config,
     telemetry: &Telemetry,
-    head: &Parts,
+    head: &Head,
     surface: Surface,
     bucket: BucketId,
 ) -> HandlerResult {
@@ -46,7 +45,7 @@ pub(crate) async fn create(
     Ok(reply)
 }
 
-pub(crate) async fn show(owner: &OwnerHandle, head: &Parts, bucket: BucketId) -> HandlerResult {
+pub(crate) async fn show(owner: &OwnerHandle, head: &Head, bucket: BucketId) -> HandlerResult {
     owner.settle_counts().await;
     let metadata = owner.engine.lookup_bucket(&bucket).wait().await??;
     let mut shown = [entry(&bucket, &metadata, &owner.clock_steps().await?)];
@@ -57,7 +56,7 @@ pub(crate) async fn show(owner: &OwnerHandle, head: &Parts, bucket: BucketId) ->
 /// Adds the member `bytes` to the entries of `buckets`, if the request asks for it.
 async fn add_bytes(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     buckets: &[BucketId],
     entries: &mut [Bucket],
 ) -> Result<(), Failure> {
@@ -71,7 +70,7 @@ async fn add_bytes(
 pub(crate) async fn delete(
     owner: &OwnerHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     bucket: BucketId,
 ) -> HandlerResult {
     let App { access, telemetry, .. } = app;
@@ -105,7 +104,7 @@ const HOLDERS_MAX: usize = 10;
 async fn not_empty(
     owner: &OwnerHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     bucket: &BucketId,
     refusal: Refusal,
 ) -> Result<Failure, Failure> {
@@ -141,7 +140,7 @@ async fn not_empty(
 pub(crate) async fn list_buckets(
     owner: &OwnerHandle,
     encoders: &Encoders,
-    head: &Parts,
+    head: &Head,
 ) -> HandlerResult {
     let query = ListingQuery::parse(head.uri.query())?;
     let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);

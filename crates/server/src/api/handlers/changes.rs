@@ -18,7 +18,6 @@ use headwater_core::wire::query::{self, Live};
 use headwater_core::wire::resume::last_event_id;
 use headwater_core::wire::sse::RETRY;
 use headwater_engine::{FeedItem, FeedScan, FeedWatch};
-use http::request::Parts;
 use http::{Method, StatusCode};
 use tokio::time::Instant;
 
@@ -33,7 +32,7 @@ use crate::http::access::admission::principal;
 use crate::http::response::encoders::Candidate;
 use crate::http::response::signals::ConnectionSignals;
 use crate::http::response::{PIECE_BYTES_MAX, encode};
-use crate::http::{Body, Budgets, Failure, HandlerResult, Reply, Telemetry, respond};
+use crate::http::{Body, Budgets, Failure, HandlerResult, Head, Reply, Telemetry, respond};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::usage::BucketReader;
 
@@ -43,7 +42,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) async fn get(
     owner: &OwnerHandle,
     app: &Arc<App>,
-    head: &Parts,
+    head: &Head,
     bucket: BucketId,
 ) -> HandlerResult {
     let mut query = ChangesQuery::parse(&bucket, head.uri.query())?;
@@ -75,7 +74,7 @@ pub(crate) async fn get(
     }
 }
 
-fn max_listing(head: &Parts) -> Result<Option<u64>, Invalid> {
+fn max_listing(head: &Head) -> Result<Option<u64>, Invalid> {
     let number = query::first(head.uri.query(), "max_listing").map(|text| text.parse());
     let invalid = |_| Invalid::new(code::INVALID_QUERY, "max_listing must be a number of streams");
     number.transpose().map_err(invalid)
@@ -195,7 +194,7 @@ impl Changes {
         Ok(Some(std::mem::take(&mut self.text)).filter(|text| !text.is_empty()))
     }
 
-    fn into_reply(self, owner: &OwnerHandle, app: &App, head: &Parts) -> Reply {
+    fn into_reply(self, owner: &OwnerHandle, app: &App, head: &Head) -> Reply {
         if self.scan.is_finished() {
             return encode::whole_listing(&app.encoders, head, self.text);
         }
@@ -229,7 +228,7 @@ impl Follower {
     async fn new(
         owner: &OwnerHandle,
         app: &Arc<App>,
-        head: &Parts,
+        head: &Head,
         bucket: BucketId,
         query: ChangesQuery,
         kind: LiveKind,
@@ -295,7 +294,7 @@ impl Follower {
         }
     }
 
-    async fn long_poll(mut self, head: &Parts) -> HandlerResult {
+    async fn long_poll(mut self, head: &Head) -> HandlerResult {
         let wait = long_poll::Wait::begin(&self.app.config, head);
         let signals = head.extensions.get::<Arc<ConnectionSignals>>();
         let mut changes = self.poll().await?;
@@ -309,7 +308,7 @@ impl Follower {
     }
 
     /// Only the first event is compressed, which may be a whole listing.
-    async fn events(mut self, head: &Parts) -> HandlerResult {
+    async fn events(mut self, head: &Head) -> HandlerResult {
         let first = self.poll().await?;
         let backlog = Candidate { bytes: first.text.len() as u64, compressible: true };
         let gzip = sse::Gzip::for_backlog(&self.app.encoders, head, &backlog);

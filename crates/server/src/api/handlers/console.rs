@@ -2,7 +2,6 @@
 //! built files are part of the binary.
 
 use bytes::Bytes;
-use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
 
 use super::health;
@@ -11,7 +10,7 @@ use crate::http::request::head::passes_http_10;
 use crate::http::response::encode::encode;
 use crate::http::response::encoders::Candidate;
 use crate::http::response::respond::nothing_here;
-use crate::http::{Body, Encoders, HandlerResult, Reply, respond};
+use crate::http::{Body, Encoders, HandlerResult, Head, Reply, respond};
 
 const PAGE: &str = include_str!("../../../console/index.html");
 
@@ -30,7 +29,7 @@ const POLICY: HeaderValue = HeaderValue::from_static(
 );
 
 /// `GET /`: sends browsers to the console, and gives programs the version.
-pub(crate) fn root(config: &Config, encoders: &Encoders, head: &Parts) -> Reply {
+pub(crate) fn root(config: &Config, encoders: &Encoders, head: &Head) -> Reply {
     let accept = head.headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     // Up to version 20, Java sends `text/html, image/gif, image/jpeg, *; q=.2` by default.
     let is_browser = accept.is_some_and(|it| it.starts_with("text/html") && !it.contains("q=.2"));
@@ -47,7 +46,7 @@ pub(crate) fn root(config: &Config, encoders: &Encoders, head: &Parts) -> Reply 
 }
 
 /// A path that names no file is a view, and gets the page.
-pub(crate) fn get(config: &Config, encoders: &Encoders, head: &Parts) -> HandlerResult {
+pub(crate) fn get(config: &Config, encoders: &Encoders, head: &Head) -> HandlerResult {
     if !config.console {
         return Err(nothing_here());
     }

@@ -15,7 +15,6 @@ use headwater_core::values::ProducerSeq;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::path::{self, Resource};
 use headwater_engine::{Outcome, SubmitOptions, wait_for_disk};
-use http::request::Parts;
 use http::{StatusCode, header};
 
 use super::append::{HEADERS_EXPECTED, is_long, read_body, stream_seq};
@@ -24,7 +23,7 @@ use crate::config::Config;
 use crate::http::request::client::absolute;
 use crate::http::request::head::check_encoding;
 use crate::http::response::spare_headers;
-use crate::http::{Failure, HandlerResult, StreamRef, respond};
+use crate::http::{Failure, HandlerResult, Head, StreamRef, respond};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 
@@ -109,7 +108,7 @@ pub(crate) async fn create(
 async fn reply(
     owner: &OwnerHandle,
     config: &Config,
-    head: &Parts,
+    head: &Head,
     stream_ref: &StreamRef,
     created: CreateReceipt,
 ) -> HandlerResult {

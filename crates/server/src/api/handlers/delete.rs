@@ -2,14 +2,13 @@
 
 use headwater_core::command::Command;
 use headwater_core::wire::headers::Fields;
-use http::request::Parts;
 
-use crate::http::{HandlerResult, StreamRef};
+use crate::http::{HandlerResult, Head, StreamRef};
 use crate::node::OwnerHandle;
 
 pub(crate) async fn delete(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     owner.handle.must_exist(&stream_ref).await?;

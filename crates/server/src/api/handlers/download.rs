@@ -5,20 +5,19 @@ use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::attachment::content_disposition;
 use headwater_core::wire::headers::Fields;
-use http::request::Parts;
 use http::{Method, StatusCode, header};
 
 use crate::api::App;
 use crate::api::stream::page::{ReadKind, page_headers, whole_reply};
 use crate::http::response::format::{Form, Page};
-use crate::http::{Encoders, Failure, HandlerResult, Reply, StreamRef, respond};
+use crate::http::{Encoders, Failure, HandlerResult, Head, Reply, StreamRef, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 
 pub(crate) async fn get(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     // `Range` applies to GET only (RFC 9110 §14.2).

@@ -5,10 +5,9 @@ use headwater_core::ids::StreamId;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::query::ListingQuery;
 use headwater_engine::Relative;
-use http::request::Parts;
 
 use crate::api::App;
-use crate::http::{Failure, HandlerResult, StreamRef};
+use crate::http::{Failure, HandlerResult, Head, StreamRef};
 use crate::node::OwnerHandle;
 
 /// A page leaves out the forks that are deleted, or that the credential may not read. It can
@@ -16,7 +15,7 @@ use crate::node::OwnerHandle;
 pub(crate) async fn list(
     owner: &OwnerHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     let stream = match owner.handle.requested_stream(&stream_ref).await {

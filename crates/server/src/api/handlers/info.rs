@@ -3,18 +3,17 @@
 
 use headwater_contract::{ForkSource, Snapshot, StreamInfo};
 use headwater_core::state::Life;
-use http::request::Parts;
 
 use crate::api::App;
 use crate::api::stream::metadata;
 use crate::http::access::admission::principal;
-use crate::http::{HandlerResult, StreamRef};
+use crate::http::{HandlerResult, Head, StreamRef};
 use crate::node::OwnerHandle;
 
 pub(crate) async fn get(
     owner: &OwnerHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     let stream = owner.handle.requested_stream(&stream_ref).await?;

@@ -12,13 +12,12 @@ use headwater_core::refusal::Refusal;
 use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::wire::query::ListingQuery;
 use headwater_engine::Outcome;
-use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::{Map, Value};
 
 use crate::auth::Token;
 use crate::http::bodies::SizeLimit;
-use crate::http::{Access, Bodies, Failure, HandlerResult, RequestBody, respond};
+use crate::http::{Access, Bodies, Failure, HandlerResult, Head, RequestBody, respond};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 
@@ -26,7 +25,7 @@ use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 const BODY_MAX: SizeLimit = SizeLimit::fixed(64 * 1024);
 
 /// `GET /-/keys`: lists the keys in the order of their ids.
-pub(crate) async fn list(owner: &OwnerHandle, head: &Parts) -> HandlerResult {
+pub(crate) async fn list(owner: &OwnerHandle, head: &Head) -> HandlerResult {
     let query = ListingQuery::parse(head.uri.query())?;
     let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
     let after = query.cursor(KeyId::parse)?;
@@ -58,7 +57,7 @@ pub(crate) async fn create(
     access: &Access,
     bodies: &Bodies,
     keys_max: usize,
-    head: &Parts,
+    head: &Head,
     body: &mut RequestBody,
 ) -> HandlerResult {
     let taken = bodies.take(body, BODY_MAX).await?;
@@ -101,7 +100,7 @@ pub(crate) async fn create(
 pub(crate) async fn revoke(
     owner: &OwnerHandle,
     access: &Access,
-    head: &Parts,
+    head: &Head,
     id: &str,
 ) -> HandlerResult {
     let id = KeyId::parse(id).ok_or(Refusal::KeyNotFound)?;

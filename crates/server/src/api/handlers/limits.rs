@@ -6,13 +6,12 @@ use headwater_core::ids::BucketId;
 use headwater_core::limits::{BucketLimits, Limit, LimitChanges};
 use headwater_core::wire::limits::parse;
 use http::StatusCode;
-use http::request::Parts;
 
 use crate::api::Call;
 use crate::common::limits::Limits;
 use crate::config::Config;
 use crate::http::bodies::SizeLimit;
-use crate::http::{Failure, HandlerResult, respond};
+use crate::http::{Failure, HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 
 /// The longest body of a request that changes limits.
@@ -58,14 +57,14 @@ pub(crate) async fn update(owner: &OwnerHandle, call: Call<'_>, bucket: BucketId
 }
 
 /// `DELETE`: all limits get their defaults.
-pub(crate) async fn reset(owner: &OwnerHandle, head: &Parts, bucket: BucketId) -> HandlerResult {
+pub(crate) async fn reset(owner: &OwnerHandle, head: &Head, bucket: BucketId) -> HandlerResult {
     submit(owner, head, &bucket, to_defaults().collect()).await?;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
 
 async fn submit(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     bucket: &BucketId,
     changes: LimitChanges,
 ) -> Result<(), Failure> {

@@ -7,14 +7,13 @@ use headwater_contract::{self as contract, StreamEntry, StreamListing};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::query::{self, ListingQuery, StreamListingQuery};
 use headwater_engine::Ranked;
-use http::request::Parts;
 use serde_json::value::RawValue;
 
 use self::pager::{Page, Pager};
 use crate::api::stream::metadata;
 use crate::http::access::admission::principal;
 use crate::http::response::encode;
-use crate::http::{Encoders, HandlerResult, respond};
+use crate::http::{Encoders, HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 
 /// The most bytes of attributes on a page. A page with more ends early.
@@ -24,7 +23,7 @@ const ATTRIBUTE_BYTES_MAX: usize = 256 * 1024;
 pub(crate) async fn list(
     owner: &OwnerHandle,
     encoders: &Encoders,
-    head: &Parts,
+    head: &Head,
     bucket: BucketId,
 ) -> HandlerResult {
     if !bucket.is_base() {

@@ -12,7 +12,6 @@ use headwater_core::wire::cursor;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart, timeout_ms};
 use headwater_os::random;
-use http::request::Parts;
 use http::{StatusCode, header};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -25,14 +24,14 @@ use crate::common::metrics::{LiveKind, OpenGuard};
 use crate::config::Config;
 use crate::http::access::admission::principal;
 use crate::http::response::signals::ConnectionSignals;
-use crate::http::{Encoders, Failure, HandlerResult, Reply, respond};
+use crate::http::{Encoders, Failure, HandlerResult, Head, Reply, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::watch::reached;
 
 pub(crate) async fn read(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     mut metadata: StreamMetadata,
     start: Start,
     query: ReadQuery,
@@ -151,7 +150,7 @@ enum Event {
 struct LongPoll<'a> {
     engine: &'a EngineHandle,
     app: &'a App,
-    head: &'a Parts,
+    head: &'a Head,
     query: &'a ReadQuery,
     /// The start is relative, such as `now`, so a second attempt could miss messages. If this node
     /// can no longer serve the stream, the client gets its position instead of an error.
@@ -164,7 +163,7 @@ impl<'a> LongPoll<'a> {
     fn begin(
         engine: &'a EngineHandle,
         app: &'a App,
-        head: &'a Parts,
+        head: &'a Head,
         query: &'a ReadQuery,
         draining: watch::Receiver<bool>,
     ) -> Self {
@@ -226,7 +225,7 @@ pub(crate) struct Wait {
 
 impl Wait {
     /// The shortest of three times applies: the server's, `timeout_ms`, and that in `Prefer`.
-    pub(crate) fn begin(config: &Config, head: &Parts) -> Self {
+    pub(crate) fn begin(config: &Config, head: &Head) -> Self {
         let requested = timeout_ms(head.uri.query()).map_or(Duration::MAX, Duration::from_millis);
         let longest = config.long_poll_timeout.min(requested);
         let preferred = Fields::of(&head.headers).wait().map(Duration::from_secs);

@@ -3,15 +3,14 @@
 use headwater_contract::Me;
 use headwater_core::access::Action;
 use http::StatusCode;
-use http::request::Parts;
 
 use crate::api::App;
 use crate::auth::Principal;
 use crate::http::access::admission::principal;
-use crate::http::{HandlerResult, respond};
+use crate::http::{HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 
-pub(crate) async fn get(owner: &OwnerHandle, app: &App, head: &Parts) -> HandlerResult {
+pub(crate) async fn get(owner: &OwnerHandle, app: &App, head: &Head) -> HandlerResult {
     let principal = principal(head);
     let scopes = app.permissions(&owner.handle, head).scopes().await?;
     // Anybody may have a link, and does not learn about its key.

@@ -6,15 +6,14 @@ mod read_cache;
 
 use std::sync::Arc;
 
-use http::request::Parts;
 use http::{StatusCode, header};
 
 use crate::api::{App, Node};
 use crate::common::blocking;
 use crate::common::metrics::{self, Format};
-use crate::http::{Body, HandlerResult, respond};
+use crate::http::{Body, HandlerResult, Head, respond};
 
-pub(crate) async fn scrape(node: &Node, app: &Arc<App>, head: &Parts) -> HandlerResult {
+pub(crate) async fn scrape(node: &Node, app: &Arc<App>, head: &Head) -> HandlerResult {
     let accept = head.headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let format = Format::accepted(accept.unwrap_or_default());
     let (space, files) = match node {

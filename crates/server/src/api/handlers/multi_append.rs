@@ -15,7 +15,6 @@ use headwater_core::wire::multi::{parse_append, parse_framed_append};
 use headwater_engine::{EngineError, MultiOutcome, typed_receipt};
 use headwater_uplink::wire::Tokens;
 use http::StatusCode;
-use http::request::Parts;
 use serde_json::{Map, Value};
 
 use super::append::is_long;
@@ -28,7 +27,7 @@ use crate::http::bodies::BufferedBody;
 use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::blocking;
 use crate::http::response::stream_failure::stream_failure;
-use crate::http::{Access, Body, Failure, HandlerResult, Telemetry, respond};
+use crate::http::{Access, Body, Failure, HandlerResult, Head, Telemetry, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::append::Sent;
 use crate::node::permissions::{CheckedAppends, of_append};
@@ -96,7 +95,7 @@ async fn parse(
 async fn admit(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     appends: &mut CheckedAppends,
     denials: Vec<(usize, Failure)>,
     failures: &mut Failures,
@@ -130,7 +129,7 @@ async fn admit(
 async fn wait_for_predecessors(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     appends: &mut CheckedAppends,
     failures: &mut Failures,
 ) -> Result<(), Failure> {
@@ -164,7 +163,7 @@ struct Rates<'a> {
     engine: &'a EngineHandle,
     access: &'a Access,
     telemetry: &'a Telemetry,
-    head: &'a Parts,
+    head: &'a Head,
     request: &'a MultiAppend,
     limited: Failures,
 }

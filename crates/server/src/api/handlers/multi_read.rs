@@ -20,7 +20,6 @@ use headwater_core::wire::multi::{live, parse_read};
 use headwater_core::wire::query::Live;
 use headwater_core::wire::sse::RETRY;
 use http::StatusCode;
-use http::request::Parts;
 use tokio::time::Instant;
 
 use self::page::{Entries, Framing, MultiPage};
@@ -34,10 +33,11 @@ use crate::api::Call;
 use crate::common::metrics::{LiveKind, OpenGuard};
 use crate::http::bodies::SizeLimit;
 use crate::http::request::head::check_encoding;
+use crate::http::request::substitute::Substitute;
 use crate::http::response::encode::encode;
 use crate::http::response::encoders::Candidate;
 use crate::http::response::signals::ConnectionSignals;
-use crate::http::{Body, Encoders, Failure, HandlerResult, Reply, respond};
+use crate::http::{Body, Encoders, Failure, HandlerResult, Head, Reply, respond};
 use crate::node::EngineHandle;
 
 /// The size limit of a body. It has room for the most streams with the longest names.
@@ -85,7 +85,7 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
     }
 }
 
-fn reply(encoders: &Encoders, head: &Parts, page: MultiPage) -> Reply {
+fn reply(encoders: &Encoders, head: &Head, page: MultiPage) -> Reply {
     let candidate = Candidate { bytes: page.text.len() as u64, compressible: true };
     let mut reply = respond::json_body(StatusCode::OK, Body::Full(page.memory.fit(page.text)));
     if let Some(compressor) = encoders.compressor(encoders.coding(head, &candidate)) {
@@ -104,27 +104,21 @@ struct Follower {
 }
 
 impl Follower {
-    async fn long_poll(mut self, head: &Parts) -> HandlerResult {
+    async fn long_poll(mut self, head: &Head) -> HandlerResult {
         let wait = long_poll::Wait::begin(&self.reader.app.config, head);
-        let forwards_moved = self.reader.app.config.store.forward_moved;
         let page_bytes = self.reader.app.config.read_page_bytes;
         let mut page =
             page::read(&mut self.reader, Entries::All, Framing::Object, page_bytes).await?;
         while !page.has_news && Instant::now() < wait.deadline {
             // A page without news is made again later, so that a waiting client takes no memory.
-            // Behind a fence that is not possible, and a start such as `now` cannot be forwarded.
-            let positions = forwards_moved.then(|| Bytes::copy_from_slice(&page.text));
+            // A start such as `now` cannot be read again, so the client may need its positions.
+            Substitute::offer(head, || {
+                let positions = Body::Full(Bytes::copy_from_slice(&page.text));
+                wait.confirm(respond::json_body(StatusCode::OK, positions))
+            });
             drop(page);
             let result;
-            (page, result) = match (self.next_page(head, wait.deadline).await, positions) {
-                (Err(failure), Some(positions))
-                    if failure.is_of_placement() || failure.is_of_credential() =>
-                {
-                    let reply = respond::json_body(StatusCode::OK, Body::Full(positions));
-                    return Ok(wait.confirm(reply));
-                }
-                (next, _) => next?,
-            };
+            (page, result) = self.next_page(head, wait.deadline).await?;
             if result == WaitResult::Stop {
                 break;
             }
@@ -136,7 +130,7 @@ impl Follower {
     /// The page of a long-poll after one wait.
     async fn next_page(
         &mut self,
-        head: &Parts,
+        head: &Head,
         deadline: Instant,
     ) -> Result<(MultiPage, WaitResult), Failure> {
         self.watches.update(&mut self.reader).await;
@@ -153,7 +147,7 @@ impl Follower {
         Ok((page, result))
     }
 
-    async fn events(mut self, head: &Parts) -> HandlerResult {
+    async fn events(mut self, head: &Head) -> HandlerResult {
         let until = sse::deadline(&self.reader.app.config);
         let page = self.page(Entries::All).await?;
         self.reader.count_streams(head, page.with_messages).await;

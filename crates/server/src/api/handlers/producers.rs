@@ -4,16 +4,11 @@
 use headwater_contract::{Page, Producer, ProducerListing};
 use headwater_core::state::wall_at;
 use headwater_core::wire::query::ListingQuery;
-use http::request::Parts;
 
-use crate::http::{HandlerResult, StreamRef};
+use crate::http::{HandlerResult, Head, StreamRef};
 use crate::node::OwnerHandle;
 
-pub(crate) async fn list(
-    owner: &OwnerHandle,
-    head: &Parts,
-    stream_ref: StreamRef,
-) -> HandlerResult {
+pub(crate) async fn list(owner: &OwnerHandle, head: &Head, stream_ref: StreamRef) -> HandlerResult {
     let stream = owner.handle.requested_stream(&stream_ref).await?;
     let ListingQuery { prefix, after, limit } = ListingQuery::parse(head.uri.query())?;
     let (after, limit) = (after.unwrap_or_default(), limit as usize);

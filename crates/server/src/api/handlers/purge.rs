@@ -7,11 +7,10 @@ use headwater_engine::PurgePhase;
 use headwater_os::random;
 use headwater_store_client::{Deletion, probe_deletion};
 use http::StatusCode;
-use http::request::Parts;
 
 use crate::api::App;
 use crate::common::blocking;
-use crate::http::{HandlerResult, respond};
+use crate::http::{HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 
 /// `GET /-/purge`. An owner without a lease could call something erased that its successor keeps.
@@ -36,7 +35,7 @@ pub(crate) async fn start(owner: &OwnerHandle, app: &App) -> HandlerResult {
 }
 
 /// `GET /-/purge/forks`.
-pub(crate) async fn forks(owner: &OwnerHandle, app: &App, head: &Parts) -> HandlerResult {
+pub(crate) async fn forks(owner: &OwnerHandle, app: &App, head: &Head) -> HandlerResult {
     let limit = ListingQuery::parse(head.uri.query())?.limit as usize;
     let holds = owner.scan("", move |engine| engine.scan_fork_holds(limit)).await?.wait().await??;
     let names = holds.first.iter().flat_map(|hold| hold.forks.iter().chain([&hold.name]));

@@ -11,7 +11,6 @@ use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::{self, Live, OffsetToken, ReadQuery, ReadStart};
 use headwater_core::wire::resume::{Reconnect, last_event_id};
-use http::request::Parts;
 use http::{StatusCode, header};
 
 use super::{long_poll, sse};
@@ -24,7 +23,7 @@ use crate::api::stream::page::{
 use crate::config::Config;
 use crate::http::access::admission::principal;
 use crate::http::response::format::Page;
-use crate::http::{Body, Encoders, Failure, HandlerResult, Reply, StreamRef, respond};
+use crate::http::{Body, Encoders, Failure, HandlerResult, Head, Reply, StreamRef, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 use crate::node::engine_handle::page::SMALL_PAGE_BYTES;
@@ -32,7 +31,7 @@ use crate::node::engine_handle::page::SMALL_PAGE_BYTES;
 pub(crate) async fn read(
     engine: &EngineHandle,
     app: &Arc<App>,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     for _ in 0..ATTEMPTS_MAX {
@@ -127,7 +126,7 @@ fn mark_beyond_tail(reply: &mut Reply) {
 /// owner streams and reads ahead.
 fn needs_storage(
     config: &Config,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
     query: &ReadQuery,
 ) -> bool {
@@ -167,7 +166,7 @@ async fn reconnect(
 async fn catch_up(
     engine: &EngineHandle,
     app: &Arc<App>,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
     start: &Start,
     query: &ReadQuery,
@@ -197,7 +196,7 @@ async fn catch_up(
 
 /// The empty response at the tail. It describes one instant, so it has no `ETag` and must not be
 /// cached.
-fn nothing_new(encoders: &Encoders, head: &Parts, metadata: &StreamMetadata) -> Reply {
+fn nothing_new(encoders: &Encoders, head: &Head, metadata: &StreamMetadata) -> Reply {
     let tail = metadata.end();
     let representation = representation(head, metadata);
     let body = match representation {
@@ -217,7 +216,7 @@ fn nothing_new(encoders: &Encoders, head: &Parts, metadata: &StreamMetadata) -> 
 fn nothing_yet(
     engine: &EngineHandle,
     encoders: &Encoders,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
     beyond: &Beyond,
 ) -> Reply {
@@ -240,7 +239,7 @@ fn nothing_yet(
 pub(crate) async fn head(
     engine: &EngineHandle,
     encoders: &Encoders,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     let metadata = engine.requested_stream(&stream_ref).await?;

@@ -7,15 +7,14 @@ use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::boundary;
 use headwater_engine::Outcome;
 use http::StatusCode;
-use http::request::Parts;
 
-use crate::http::{Failure, HandlerResult, StreamRef, respond};
+use crate::http::{Failure, HandlerResult, Head, StreamRef, respond};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 
 pub(crate) async fn retain(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
     at: Option<String>,
 ) -> HandlerResult {
@@ -55,6 +54,6 @@ pub(crate) async fn retain(
     Err(Failure::unsettled())
 }
 
-fn read(head: &Parts, at: Option<&str>, salt: u64) -> Result<(Target, Conditions), Failure> {
+fn read(head: &Head, at: Option<&str>, salt: u64) -> Result<(Target, Conditions), Failure> {
     Ok((boundary(at, head.uri.query())?, Fields::of(&head.headers).conditions(salt)?))
 }

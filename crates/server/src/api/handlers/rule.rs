@@ -7,17 +7,16 @@ use headwater_core::invalid::{Invalid, code};
 use headwater_core::retention_rule::RetentionRule;
 use headwater_core::wire::headers::{self as h, Fields};
 use http::StatusCode;
-use http::request::Parts;
 
 use crate::api::App;
-use crate::http::{HandlerResult, Reply, StreamRef, respond};
+use crate::http::{HandlerResult, Head, Reply, StreamRef, respond};
 use crate::node::OwnerHandle;
 
 /// `PUT {stream}/retention-rule`.
 pub(crate) async fn set(
     owner: &OwnerHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     owner.handle.must_exist(&stream_ref).await?;
@@ -33,7 +32,7 @@ pub(crate) async fn set(
 /// `PUT /-/retention-rule/{bucket}`.
 pub(crate) async fn set_default(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     bucket: BucketId,
 ) -> HandlerResult {
     let rule = requested(head)?;
@@ -41,7 +40,7 @@ pub(crate) async fn set_default(
     Ok(with_rule(respond::status(StatusCode::NO_CONTENT), rule))
 }
 
-fn requested(head: &Parts) -> Result<RetentionRule, Invalid> {
+fn requested(head: &Head) -> Result<RetentionRule, Invalid> {
     Fields::of(&head.headers).retention_rule()?.ok_or_else(|| {
         let detail =
             "send the rule as a header: Stream-Retention: max-age=7d, or none to remove it";

@@ -24,7 +24,6 @@ use headwater_core::wire::range::ByteRange;
 use headwater_engine::{Outcome, SnapshotUpload, SubmitOptions, UploadedSnapshot};
 use headwater_os::random;
 use headwater_storage::BlobReader;
-use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 
 use crate::common::blocking::UPLOAD;
@@ -35,7 +34,7 @@ use crate::http::bodies::StreamedBody;
 use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::{blocking, read};
 use crate::http::{
-    Bodies, Body, Budgets, Failure, HandlerResult, Reply, RequestBody, StreamRef, Telemetry,
+    Bodies, Body, Budgets, Failure, HandlerResult, Head, Reply, RequestBody, StreamRef, Telemetry,
     respond,
 };
 use crate::node::OwnerHandle;
@@ -47,7 +46,7 @@ const PIECE_BYTES: usize = 256 * 1024;
 pub(crate) async fn publish(
     owner: &OwnerHandle,
     bodies: &Bodies,
-    head: &Parts,
+    head: &Head,
     body: &mut RequestBody,
     stream_ref: StreamRef,
     at: Option<String>,
@@ -90,7 +89,7 @@ pub(crate) async fn publish(
 /// call.
 async fn decide<C: AsCommand>(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     publish: &mut Publish,
     command: fn(Publish) -> C,
     metering: Metering,
@@ -118,7 +117,7 @@ async fn decide<C: AsCommand>(
 async fn store(
     owner: &OwnerHandle,
     bodies: &Bodies,
-    head: &Parts,
+    head: &Head,
     tenant: Tenant,
     content: ContentType,
     body: &mut RequestBody,
@@ -169,7 +168,7 @@ fn reply(owner: &OwnerHandle, receipt: &PublishReceipt) -> Reply {
 /// `GET {stream}/snapshot`: redirects to the visible snapshot.
 pub(crate) async fn redirect(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
 ) -> HandlerResult {
     let metadata = owner.handle.requested_stream(&stream_ref).await?;
@@ -194,7 +193,7 @@ pub(crate) async fn get(
     owner: &OwnerHandle,
     budgets: &Budgets,
     telemetry: &Telemetry,
-    head: &Parts,
+    head: &Head,
     stream_ref: StreamRef,
     at: String,
 ) -> HandlerResult {
@@ -216,7 +215,7 @@ async fn view(
     owner: &OwnerHandle,
     budgets: &Budgets,
     telemetry: &Telemetry,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
     snapshot: &Snapshot,
 ) -> Result<Option<Reply>, Failure> {
@@ -280,7 +279,7 @@ async fn view(
 /// by its digest, which is the tag without quotes. A tag that a compressing proxy has made weak
 /// counts too, since it still has the digest of the bytes. A tag of the stream itself, which begins
 /// with its `incarnation`, says nothing about the snapshot.
-fn is_expected(head: &Parts, digest: &str, etag: &ETag, incarnation: Option<&str>) -> bool {
+fn is_expected(head: &Head, digest: &str, etag: &ETag, incarnation: Option<&str>) -> bool {
     let is_of_stream =
         |line: &str| incarnation.is_some_and(|id| line.contains(&format!("\"{id}-")));
     let admits = |line: &str| {

@@ -22,7 +22,6 @@ use headwater_core::wire::headers as h;
 use headwater_core::wire::query::{OffsetToken, ReadQuery, wants_envelopes};
 use headwater_core::wire::sse::{self, Control, Ids, LOOK_BACK_BYTES, TextEvents};
 use headwater_os::random;
-use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -37,7 +36,7 @@ use crate::common::metrics::{LiveKind, OpenGuard};
 use crate::config::Config;
 use crate::http::response::encoders::Candidate;
 use crate::http::response::format::Page;
-use crate::http::{Body, Failure, HandlerResult, Reply, respond};
+use crate::http::{Body, Failure, HandlerResult, Head, Reply, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::lookup::Collected;
 use crate::node::engine_handle::usage::BucketReader;
@@ -51,7 +50,7 @@ use self::joined::{JOINED_BYTES_MAX, count_fitting, data_len_max};
 pub(crate) async fn read(
     engine: &EngineHandle,
     app: &Arc<App>,
-    head: &Parts,
+    head: &Head,
     metadata: StreamMetadata,
     start: Start,
     query: ReadQuery,
@@ -136,7 +135,7 @@ pub(crate) async fn read(
     Ok(reply)
 }
 
-fn view(config: &Config, head: &Parts, metadata: &StreamMetadata) -> View {
+fn view(config: &Config, head: &Head, metadata: &StreamMetadata) -> View {
     if metadata.is_json() && wants_envelopes(head.uri.query()) {
         View::Envelope
     } else if has_state_offsets(config, head, metadata) {

@@ -3,7 +3,6 @@
 
 use std::path::{Path, PathBuf};
 
-use http::request::Parts;
 use http::{StatusCode, header};
 use percent_encoding::percent_decode_str;
 
@@ -11,12 +10,12 @@ use crate::common::blocking;
 use crate::common::limits::Tenant;
 use crate::config::Config;
 use crate::http::response::respond::nothing_here;
-use crate::http::{Body, Budgets, HandlerResult, respond};
+use crate::http::{Body, Budgets, HandlerResult, Head, respond};
 
 /// The longest file. It is read into memory.
 const FILE_BYTES_MAX: u64 = 32 << 20;
 
-pub(crate) async fn get(config: &Config, budgets: &Budgets, head: &Parts) -> HandlerResult {
+pub(crate) async fn get(config: &Config, budgets: &Budgets, head: &Head) -> HandlerResult {
     let dir = config.dev.as_ref().and_then(|dev| dev.static_dir.as_ref());
     let raw = head.uri.path().splitn(4, '/').nth(3).unwrap_or_default();
     let mut file = dir.and_then(|dir| below(dir, raw)).ok_or_else(nothing_here)?;

@@ -7,17 +7,16 @@ use headwater_contract::{Disk, InUse, Stats, StoreHealth};
 use headwater_core::wire::query::ListingQuery;
 use headwater_engine::Remote;
 use http::StatusCode;
-use http::request::Parts;
 
 use super::{health, store};
 use crate::api::{App, Node};
 use crate::common::blocking;
 use crate::common::metrics::history::SAMPLE_INTERVAL;
-use crate::http::{HandlerResult, respond};
+use crate::http::{HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 use crate::node::owner_handle::disk_status::Space;
 
-pub(crate) async fn get(owner: &OwnerHandle, app: &Arc<App>, head: &Parts) -> HandlerResult {
+pub(crate) async fn get(owner: &OwnerHandle, app: &Arc<App>, head: &Head) -> HandlerResult {
     let limit = ListingQuery::parse(head.uri.query())?.limit as usize;
     let node = Node::Owner(owner.clone());
     let (readiness, space) = tokio::join!(

@@ -28,7 +28,6 @@ use headwater_core::wire::query::ListingQuery;
 use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::{DurableResult, SubscriptionStatus, Unlocated, wait_for_disk};
 use headwater_os::random;
-use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::json;
 
@@ -39,7 +38,7 @@ use crate::config::Config;
 use crate::http::bodies::SizeLimit;
 use crate::http::request::client::absolute;
 use crate::http::response::blocking;
-use crate::http::{Failure, HandlerResult, respond};
+use crate::http::{Failure, HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 use crate::node::wake::links_json;
 use crate::node::wake::signing::SigningKey;
@@ -112,7 +111,7 @@ pub(crate) async fn create(
 }
 
 /// The URL by which the client has reached the server. It is stored, so its length is limited.
-fn server_url(config: &Config, head: &Parts) -> Result<String, Invalid> {
+fn server_url(config: &Config, head: &Head) -> Result<String, Invalid> {
     let url = absolute(config, head, "");
     if url.len() > URL_BYTES_MAX {
         let detail =
@@ -187,7 +186,7 @@ async fn with_links(
 pub(crate) async fn list(
     owner: &OwnerHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     bucket: BucketId,
 ) -> HandlerResult {
     let permissions = SubscriberPermissions::of(app, head);
@@ -224,7 +223,7 @@ pub(crate) async fn list(
 /// `DELETE {subscriptions}/{id}`.
 pub(crate) async fn delete(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     name: SubscriptionName,
 ) -> HandlerResult {
     let delete = || owner.engine.subscriptions.delete(&name, owner.recording(head));
@@ -256,7 +255,7 @@ pub(crate) async fn link(
 /// `DELETE {subscriptions}/{id}/streams/{path}`.
 pub(crate) async fn unlink(
     owner: &OwnerHandle,
-    head: &Parts,
+    head: &Head,
     name: SubscriptionName,
     stream: Option<StreamName>,
 ) -> HandlerResult {
@@ -351,7 +350,7 @@ impl Describer {
     async fn new(
         owner: &OwnerHandle,
         app: &App,
-        head: &Parts,
+        head: &Head,
         bucket: &BucketId,
     ) -> Result<Self, Failure> {
         let (config, permissions) = (&app.config, SubscriberPermissions::of(app, head));

@@ -5,13 +5,12 @@ use std::collections::HashMap;
 use headwater_contract::{BusyBucket, BusyStream, Top, Traffic};
 use headwater_core::wire::query;
 use http::StatusCode;
-use http::request::Parts;
 
 use crate::common::metrics::Metrics;
 use crate::common::metrics::busiest::{self, SPAN};
-use crate::http::{HandlerResult, respond};
+use crate::http::{HandlerResult, Head, respond};
 
-pub(crate) fn show(metrics: &Metrics, head: &Parts) -> HandlerResult {
+pub(crate) fn show(metrics: &Metrics, head: &Head) -> HandlerResult {
     let (by, limit) = query::busiest(head.uri.query())?;
     let mut loads = HashMap::new();
     let mut parts = HashMap::new();

@@ -4,7 +4,7 @@ use headwater_contract::schema::{BodyType, JsonSchema};
 use http::Method;
 
 use super::docs::{DEFAULT, Docs};
-use super::{Handler, Recorded, Route, RouteName, Serve};
+use super::{Handler, InCluster, Recorded, Route, RouteName, Serve};
 use crate::api::Node;
 use crate::http::access::permission::Permission;
 use crate::node::{EngineHandle, OwnerHandle};
@@ -48,6 +48,7 @@ impl Row {
             permission,
             audit_log: Recorded::Never,
             serve,
+            in_cluster: InCluster::AsUsual,
             request_headers: &[],
             body: None,
             docs: DEFAULT,
@@ -58,6 +59,10 @@ impl Row {
 impl Route {
     pub(crate) const fn audit_log(self, audit_log: Recorded) -> Self {
         Self { audit_log, ..self }
+    }
+
+    pub(crate) const fn in_cluster(self, in_cluster: InCluster) -> Self {
+        Self { in_cluster, ..self }
     }
 
     pub(crate) const fn request_headers(self, request_headers: &'static [&str]) -> Self {

@@ -6,14 +6,13 @@ use headwater_core::invalid::{Invalid, code};
 use headwater_core::json;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::path::{self, Target};
-use http::request::Parts;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 
 use super::{Route, RouteName};
 use crate::api::Call;
 use crate::http::bodies::SizeLimit;
 use crate::http::request::head::is_get;
-use crate::http::{Bodies, Failure, RequestBody, StreamRef};
+use crate::http::{Bodies, Failure, Head, RequestBody, StreamRef};
 use crate::node::EngineHandle;
 
 /// The longest body that is read to see whether it means nothing.
@@ -30,7 +29,7 @@ const APPEND_CONDITIONS: [HeaderName; 4] =
 impl Route {
     /// Whether the request needs [`Self::refuse_unused`]. Most do not.
     #[inline]
-    pub(super) fn may_have_unused(&self, head: &Parts, body: &RequestBody) -> bool {
+    pub(super) fn may_have_unused(&self, head: &Head, body: &RequestBody) -> bool {
         !is_get(self.method)
             && (self.has_unused_body(body)
                 || !Fields::of(&head.headers).is_plain()
@@ -70,7 +69,7 @@ impl Route {
     }
 
     /// The first header that the route does not use, and that the client must be able to rely on.
-    fn dropped_header<'a>(&self, head: &'a Parts, body: &RequestBody) -> Option<&'a HeaderName> {
+    fn dropped_header<'a>(&self, head: &'a Head, body: &RequestBody) -> Option<&'a HeaderName> {
         let mut headers = head.headers.iter().filter(|(_, value)| !value.is_empty());
         headers.find(|(name, value)| self.drops(name, value, body)).map(|(name, _)| name)
     }

@@ -5,17 +5,17 @@ use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::query;
-use http::request::Parts;
 
 use crate::config::Config;
+use crate::http::Head;
 
 /// Whether a catch-up read goes up to the tail, and not to the size of a page.
-pub(crate) fn is_whole(config: &Config, head: &Parts) -> bool {
+pub(crate) fn is_whole(config: &Config, head: &Head) -> bool {
     config.whole_reads && is_plain(head) && query::first(head.uri.query(), "max_bytes").is_none()
 }
 
 /// Whether the events of the State Protocol get their offsets. They do only under `/v1/stream`.
-pub(crate) fn has_state_offsets(config: &Config, head: &Parts, metadata: &StreamMetadata) -> bool {
+pub(crate) fn has_state_offsets(config: &Config, head: &Head, metadata: &StreamMetadata) -> bool {
     config.state_offsets
         && metadata.is_json()
         && metadata.name.bucket_str().is_empty()
@@ -24,7 +24,7 @@ pub(crate) fn has_state_offsets(config: &Config, head: &Parts, metadata: &Stream
 
 /// Whether a read asks neither for a form that the official servers lack, nor for a number of
 /// records. The client packages and the commands rely on those for exact bytes in pages.
-fn is_plain(head: &Parts) -> bool {
+fn is_plain(head: &Head) -> bool {
     Fields::of(&head.headers).representation() == Representation::Array
         && !query::wants_envelopes(head.uri.query())
         && query::first(head.uri.query(), "max_records").is_none()

@@ -9,7 +9,6 @@ use headwater_core::wire::coding::Coding;
 use headwater_core::wire::etag::{ETag, ReadIdentity};
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::{ReadQuery, ReadStart, wants_envelopes, wants_times};
-use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use super::metadata::stream_headers;
@@ -21,7 +20,7 @@ use crate::http::response::encoders::{Candidate, Compressor};
 use crate::http::response::format::{Form, Page};
 use crate::http::response::whole_read::WholeRead;
 use crate::http::response::{sendfile, spare_headers};
-use crate::http::{Body, Encoders, Failure, Reply, respond};
+use crate::http::{Body, Encoders, Failure, Head, Reply, respond};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::page::{BodyOptions, SMALL_PAGE_BYTES};
 use crate::node::read_cache::Replay;
@@ -67,7 +66,7 @@ impl ReadKind {
 
     /// Whether the response needs `Content-Length`, so that its client notices if it is cut. Each
     /// deploy cuts one that `exceeds_page`, and some proxies end it with a regular last chunk.
-    fn needs_length(self, head: &Parts, form: &Form, exceeds_page: bool) -> bool {
+    fn needs_length(self, head: &Head, form: &Form, exceeds_page: bool) -> bool {
         let may_look_complete = exceeds_page || passes_http_10(head);
         match self {
             Self::TailBytes => true,
@@ -122,7 +121,7 @@ pub(crate) fn read_tag(
 pub(crate) async fn whole_reply(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
     from: Boundary,
     asked: ReadKind,
@@ -148,7 +147,7 @@ pub(crate) async fn whole_reply(
 pub(crate) fn page_reply(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
     page: Page,
     asked: ReadKind,
@@ -160,7 +159,7 @@ pub(crate) fn page_reply(
 async fn reply(
     engine: &EngineHandle,
     app: &App,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
     page: Page,
     asked: ReadKind,
@@ -257,7 +256,7 @@ fn page_response(body: Body, coding: Coding, len: Option<u64>) -> Reply {
 fn tagged(
     engine: &EngineHandle,
     encoders: &Encoders,
-    head: &Parts,
+    head: &Head,
     metadata: &StreamMetadata,
     page: Page,
     representation: Representation,
@@ -294,7 +293,7 @@ enum ConditionalResult {
 }
 
 /// The requested format, if the stream has it.
-pub(crate) fn representation(head: &Parts, metadata: &StreamMetadata) -> Representation {
+pub(crate) fn representation(head: &Head, metadata: &StreamMetadata) -> Representation {
     if metadata.is_json() && wants_envelopes(head.uri.query()) {
         return Representation::RecordNdjson;
     }

@@ -11,7 +11,7 @@ use crate::api::route::docs::{
     AFTER, BYTES, JSON, LAST_EVENT_ID, LIMIT, LISTINGS, NO_CONTENT, PREFIX, TIMEOUT,
 };
 use crate::api::route::row::{delete, get, put};
-use crate::api::route::{Recorded, Route, RouteName};
+use crate::api::route::{InCluster, Recorded, Route, RouteName};
 use crate::http::access::permission::Permission;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -78,6 +78,7 @@ pub(super) const ROUTES: &[Route] = &[
         .owner(Server(|owner, call| {
             Box::pin(listing::list(owner, &call.app.encoders, call.head, BucketId::base()))
         }))
+        .in_cluster(InCluster::OfBaseSurface)
         .docs("BaseStreams", "List the streams of the base surface")
         .returns::<contract::StreamListing>()
         .query(LISTINGS),

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use headwater_core::wire::path::{self, Surface, Target};
+use headwater_core::wire::path::{Surface, Target};
 use http::Method;
 
 use super::ROUTES;
@@ -75,8 +75,7 @@ fn allow(target: &Target) -> String {
 }
 
 /// The path with placeholders for names, such as `/{bucket}/{stream}`. Traces use it.
-pub(crate) fn template(path: &str) -> Option<String> {
-    let target = &path::parse(path).ok()?;
+pub(crate) fn template(target: &Target) -> Option<String> {
     let surface = match target {
         Target::Bucket { surface, .. }
         | Target::Listing { surface, .. }
@@ -91,9 +90,10 @@ pub(crate) fn template(path: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use headwater_core::access::{Action, Subject};
+    use headwater_core::wire::path;
 
     use super::*;
-    use crate::api::route::{Handler, Recorded, Serve};
+    use crate::api::route::{Handler, InCluster, Recorded, Serve};
     use crate::http::access::permission::Permission;
 
     /// An example path of a route.
@@ -126,6 +126,24 @@ mod tests {
                 Permission::Nothing | Permission::Public | Permission::Metrics
             );
             assert_eq!(matches!(route.serve, Serve::ThisNode(_)), needs_no_keys, "{}", route.name);
+        }
+    }
+
+    #[test]
+    fn an_exception_for_clusters_fits_the_node_that_serves_its_route() {
+        for route in ROUTES {
+            let fits = match route.in_cluster {
+                InCluster::AsUsual => true,
+                InCluster::LeftToOwnerIf(_) | InCluster::OwnerChecksKey => {
+                    matches!(route.serve, Serve::ThisNode(_))
+                }
+                InCluster::StandbyAdds(_)
+                | InCluster::OfBaseSurface
+                | InCluster::NeverForwarded => {
+                    matches!(route.serve, Serve::Owner(_))
+                }
+            };
+            assert!(fits, "{}", route.name);
         }
     }
 
@@ -178,6 +196,7 @@ mod tests {
 
     #[test]
     fn a_route_is_the_path_template_without_stream_names() {
+        let template = |path| template(&path::parse(path).unwrap());
         for (target, expected) in [
             ("/demo/a", "/{bucket}/{stream}"),
             ("/ds/demo/b/snapshot/7", "/ds/{bucket}/{stream}/snapshot/{offset}"),

@@ -12,7 +12,7 @@ use crate::api::handlers::{
 use crate::api::route::Handler::Server;
 use crate::api::route::docs::{AFTER, ANY, JSON, LIMIT, METRICS, NO_CONTENT};
 use crate::api::route::row::{delete, get, post};
-use crate::api::route::{Recorded, Route, RouteName};
+use crate::api::route::{InCluster, Recorded, Route, RouteName};
 use crate::http::access::permission::Permission;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -20,6 +20,7 @@ pub(super) const ROUTES: &[Route] = &[
         .this_node(Server(|_, call| {
             Box::pin(ready(Ok(console::root(&call.app.config, &call.app.encoders, call.head))))
         }))
+        .in_cluster(InCluster::LeftToOwnerIf(|config| config.console))
         .docs("Root", VERSION)
         .returns::<contract::Version>()
         .success(&[(200, Some(JSON)), (307, None)])
@@ -49,6 +50,7 @@ pub(super) const ROUTES: &[Route] = &[
         .returns::<contract::JsonObject>(),
     get("/-/metrics", RouteName::Metrics, Permission::Metrics)
         .this_node(Server(|node, call| Box::pin(metrics::scrape(node, call.app, call.head))))
+        .in_cluster(InCluster::OwnerChecksKey)
         .docs("Metrics", "Metrics for Prometheus")
         .success(&[(200, Some(METRICS))]),
     get("/-/stats", RouteName::Stats, Permission::Metrics)
@@ -91,6 +93,9 @@ pub(super) const ROUTES: &[Route] = &[
         ]),
     get("/-/refusals", RouteName::Refusals, Permission::Node(Action::Admin))
         .owner(Server(|_, call| Box::pin(ready(Ok(refusals::show(call.app.telemetry.metrics()))))))
+        .in_cluster(InCluster::StandbyAdds(|app, reply| {
+            Box::pin(refusals::add_to_those_of_owner(reply, app.telemetry.metrics()))
+        }))
         .docs("Refusals", "The latest refused requests, the newest first")
         .returns::<contract::Refusals>(),
     get("/-/audit-log", RouteName::AuditLog, Permission::Node(Action::Admin))
@@ -134,6 +139,7 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(keys::revoke(owner, &call.app.access, call.head, call.last_segment()))
         }))
         .audit_log(Recorded::As("revoke_key"))
+        .in_cluster(InCluster::NeverForwarded)
         .docs("Key", "Revoke an API key")
         .success(NO_CONTENT)
         .response_headers("link"),
@@ -148,6 +154,8 @@ pub(super) const ROUTES: &[Route] = &[
         .this_node(Server(|_, call| {
             Box::pin(ready(console::get(&call.app.config, &call.app.encoders, call.head)))
         }))
+        // The page also loads without an owner, unless its requests would be redirected.
+        .in_cluster(InCluster::LeftToOwnerIf(|config| config.console && config.store.redirect))
         .docs("Console", "The console, for browsers")
         .request_headers(&["if-none-match"])
         .success(&[(200, Some(ANY)), (304, None)])

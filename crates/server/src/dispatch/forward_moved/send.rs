@@ -120,7 +120,7 @@ impl Routed<'_> {
     /// No moved bucket can take all connections to other clusters.
     fn permit(&self) -> Result<Permit, Failure> {
         let pool = &self.forwarding.pool;
-        let tenant = Tenant::named(self.bucket.as_deref().unwrap_or_default());
+        let tenant = Tenant::named(self.head.bucket().unwrap_or_default());
         pool.permit(tenant, self.is_live()).map_err(|_about_the_owner| {
             let detail = "The bucket has its share of this node's connections to other clusters.";
             Failure::busy(detail, pool.connections_max()).named("max-connections").closing()
@@ -175,11 +175,8 @@ impl Routed<'_> {
             return headers;
         }
         client_address::wait_for_registration(cluster).await;
-        let address = match cluster.engine() {
-            Some(engine) => {
-                let owner = &self.node.successor(engine).owner;
-                Box::pin(owner.client_address(config, self.head)).await
-            }
+        let address = match self.node.owner() {
+            Some(it) => Box::pin(it.owner.client_address(config, self.head)).await,
             None => client(config, self.head).map(|client| client.address),
         };
         if let Some(address) = address {

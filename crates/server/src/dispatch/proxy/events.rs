@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use headwater_core::wire::path::{self, Target};
+use headwater_core::wire::path::Target;
 use http::header;
-use http::request::Parts;
 
 use crate::http::response::body::Stream;
-use crate::http::{Body, Reply, Shutdown};
+use crate::http::{Body, Head, Reply, Shutdown};
 
 /// Where a response may end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,15 +27,15 @@ enum End {
 /// Changes only an SSE response.
 pub(in crate::dispatch) fn with_regular_end(
     reply: Reply,
-    head: &Parts,
+    head: &Head,
     shutdown: &Arc<Shutdown>,
 ) -> Reply {
     let is_compressed = reply.headers().contains_key(header::CONTENT_ENCODING);
     reply.map(|body| {
         let Body::Live(pieces) = body else { return body };
-        let end = match path::parse(head.uri.path()) {
+        let end = match head.target() {
             _ if is_compressed => End::InPause,
-            Ok(Target::Stream { .. }) => End::AfterControl,
+            Some(Target::Stream { .. }) => End::AfterControl,
             _ => End::AfterEvent,
         };
         let shutdown = Arc::clone(shutdown);

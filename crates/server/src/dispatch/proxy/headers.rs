@@ -1,7 +1,6 @@
 //! The headers that a node changes on the way to its owner or to another cluster, and back.
 
 use http::header::{self, HeaderName};
-use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri, Version};
 
 use crate::config::Config;
@@ -9,7 +8,7 @@ use crate::config::node_url::NodeUrl;
 use crate::config::trusted_proxies::{X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PROTO};
 use crate::http::request::client::client;
 use crate::http::request::head::header_elements;
-use crate::http::respond;
+use crate::http::{Head, respond};
 use crate::node::owner_handle::members::{CLIENT, FORWARDED_CLIENT};
 
 /// The entry in `Via` of a request that a standby has passed on.
@@ -34,19 +33,19 @@ const HOP_BY_HOP: [HeaderName; 8] = [
 ];
 
 /// Whether a standby has passed the request on already. Doing that again could make a loop.
-pub(in crate::dispatch) fn is_from_standby(head: &Parts) -> bool {
+pub(in crate::dispatch) fn is_from_standby(head: &Head) -> bool {
     // The standbys of earlier clusters do not count.
     let hops = header_elements(&head.headers, header::VIA);
     hops.filter(|hop| *hop == VIA.as_bytes() || is_cluster(hop)).last() == Some(VIA.as_bytes())
 }
 
 /// The number of clusters that have passed the request on.
-pub(in crate::dispatch) fn hops(head: &Parts) -> usize {
+pub(in crate::dispatch) fn hops(head: &Head) -> usize {
     header_elements(&head.headers, header::VIA).filter(|hop| is_cluster(hop)).count()
 }
 
 /// Whether the cluster at `store` is one of them.
-pub(in crate::dispatch) fn has_passed(head: &Parts, store: &str) -> bool {
+pub(in crate::dispatch) fn has_passed(head: &Head, store: &str) -> bool {
     let mut hops = header_elements(&head.headers, header::VIA);
     hops.any(|hop| is_cluster(hop) && hop == via_cluster(store).as_bytes())
 }
@@ -60,12 +59,12 @@ fn via_cluster(store: &str) -> String {
 }
 
 /// The path and query of a request.
-pub(in crate::dispatch) fn target(head: &Parts) -> Uri {
+pub(in crate::dispatch) fn target(head: &Head) -> Uri {
     head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from)
 }
 
 /// The headers of a request as the owner gets them.
-pub(in crate::dispatch) fn for_owner(config: &Config, head: &Parts, owner: &NodeUrl) -> HeaderMap {
+pub(in crate::dispatch) fn for_owner(config: &Config, head: &Head, owner: &NodeUrl) -> HeaderMap {
     let mut headers = for_node(config, head, owner);
     headers.append(header::VIA, HeaderValue::from_static(VIA));
     headers
@@ -74,7 +73,7 @@ pub(in crate::dispatch) fn for_owner(config: &Config, head: &Parts, owner: &Node
 /// The headers of a request as a node of another cluster gets them.
 pub(in crate::dispatch) fn for_other_cluster(
     config: &Config,
-    head: &Parts,
+    head: &Head,
     node: &NodeUrl,
     own_store: &str,
 ) -> HeaderMap {
@@ -89,7 +88,7 @@ pub(in crate::dispatch) fn for_other_cluster(
 }
 
 /// `Host` stays, so that the URLs in the response fit the client.
-fn for_node(config: &Config, head: &Parts, node: &NodeUrl) -> HeaderMap {
+fn for_node(config: &Config, head: &Head, node: &NodeUrl) -> HeaderMap {
     let mut headers = head.headers.clone();
     remove_hop_by_hop(&mut headers);
     match head.headers.get(header::HOST) {

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_core::wire::problem::Effect;
-use http::request::Parts;
 
 use crate::config::Config;
 use crate::http::response::signals::ConnectionSignals;
-use crate::http::{Failure, Shutdown};
+use crate::http::{Failure, Head, Shutdown};
 
 /// How long a request waits for an owner. A live read should outlast a failover, because a
 /// browser does not reconnect after a 503.
@@ -19,7 +18,7 @@ pub(in crate::dispatch) fn time(config: &Config, is_live: bool) -> Duration {
 }
 
 /// Resolves when this node drains, or the client of a live read has left.
-pub(in crate::dispatch) async fn cancelled(shutdown: &Shutdown, head: &Parts) -> Failure {
+pub(in crate::dispatch) async fn cancelled(shutdown: &Shutdown, head: &Head) -> Failure {
     tokio::select! {
         () = shutdown.drain() => Failure::connection_closing().closing(),
         failure = client_left(head) => failure,
@@ -27,7 +26,7 @@ pub(in crate::dispatch) async fn cancelled(shutdown: &Shutdown, head: &Parts) ->
 }
 
 /// Resolves when the client of a live read has left.
-pub(in crate::dispatch) async fn client_left(head: &Parts) -> Failure {
+pub(in crate::dispatch) async fn client_left(head: &Head) -> Failure {
     match head.extensions.get::<Arc<ConnectionSignals>>() {
         Some(signals) => signals.closed().await,
         None => pending().await,

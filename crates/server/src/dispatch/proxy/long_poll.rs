@@ -5,10 +5,9 @@ use std::future::pending;
 
 use headwater_core::wire::headers::{PREFER, PREFERENCE_APPLIED};
 use headwater_core::wire::query;
-use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
 
-use crate::http::{Reply, Shutdown};
+use crate::http::{Head, Reply, Shutdown};
 
 /// What the drain means for one attempt to pass a request on.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -22,7 +21,7 @@ pub(in crate::dispatch) enum LongPoll {
 }
 
 impl LongPoll {
-    pub(in crate::dispatch) fn of(head: &Parts, is_live: bool, shutdown: &Shutdown) -> Self {
+    pub(in crate::dispatch) fn of(head: &Head, is_live: bool, shutdown: &Shutdown) -> Self {
         if !is_live || query::first(head.uri.query(), "live").is_some_and(|live| live == "sse") {
             Self::None
         } else if shutdown.is_draining() {

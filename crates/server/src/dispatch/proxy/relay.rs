@@ -3,8 +3,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use headwater_core::wire::path::{self, Resource, Target};
-use http::request::Parts;
+use headwater_core::wire::path::{Resource, Target};
 use http::{HeaderMap, Request};
 
 use super::connection::Connection;
@@ -18,7 +17,7 @@ use crate::config::Config;
 use crate::config::node_url::NodeUrl;
 use crate::http::bodies::copy::BodyCopy;
 use crate::http::request::head::is_read;
-use crate::http::{Failure, Reply, RequestBody, WholeRead, respond};
+use crate::http::{Failure, Head, Reply, RequestBody, WholeRead, respond};
 
 /// The extension of a 421 whose request can be sent again, with the store of the other cluster.
 #[derive(Clone)]
@@ -28,7 +27,7 @@ pub(in crate::dispatch) struct MovedTo(pub(in crate::dispatch) Arc<str>);
 pub(in crate::dispatch) struct Relay<'a> {
     pub(in crate::dispatch) app: &'a App,
     pub(in crate::dispatch) pool: &'a Arc<Pool>,
-    pub(in crate::dispatch) head: &'a Parts,
+    pub(in crate::dispatch) head: &'a Head,
     pub(in crate::dispatch) is_live: bool,
     pub(in crate::dispatch) url: &'a NodeUrl,
 }
@@ -61,7 +60,7 @@ impl<'a> Held<'a> {
     /// Admits a request for the owner of this cluster.
     pub(in crate::dispatch) fn for_owner(
         app: &App,
-        head: &Parts,
+        head: &Head,
         body: &'a mut RequestBody,
         is_live: bool,
     ) -> Result<Self, Failure> {
@@ -74,7 +73,7 @@ impl<'a> Held<'a> {
     /// Admits a request for a bucket that leaves this cluster, or has left it.
     pub(in crate::dispatch) fn for_other_cluster(
         app: &App,
-        head: &Parts,
+        head: &Head,
         body: &'a mut RequestBody,
         is_live: bool,
     ) -> Result<Self, Failure> {
@@ -138,10 +137,10 @@ impl Relay<'_> {
 }
 
 /// Whether a request that is not live reads up to the tail of a stream.
-fn is_whole_read(config: &Config, head: &Parts) -> bool {
-    match path::parse(head.uri.path()) {
-        Ok(Target::Stream { resource: Resource::Download, .. }) => true,
-        Ok(Target::Stream { resource: Resource::Stream, .. }) => is_whole(config, head),
+fn is_whole_read(config: &Config, head: &Head) -> bool {
+    match head.target() {
+        Some(Target::Stream { resource: Resource::Download, .. }) => true,
+        Some(Target::Stream { resource: Resource::Stream, .. }) => is_whole(config, head),
         _ => false,
     }
 }

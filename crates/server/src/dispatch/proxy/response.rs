@@ -7,7 +7,6 @@ use std::task::Poll;
 
 use futures_util::{TryStreamExt as _, stream};
 use headwater_core::wire::problem::Effect;
-use http::request::Parts;
 use http::{Method, Response, StatusCode, header};
 use http_body::Body as _;
 use hyper::body::Incoming;
@@ -21,7 +20,7 @@ use crate::config::Config;
 use crate::http::request::head::is_read;
 use crate::http::response::PIECE_BYTES_MAX;
 use crate::http::response::body::Stream;
-use crate::http::{Body, Budgets, HandlerResult, Reply};
+use crate::http::{Body, Budgets, HandlerResult, Head, Reply};
 
 /// The body of the owner's response.
 pub(in crate::dispatch) struct Pieces {
@@ -110,7 +109,7 @@ pub(in crate::dispatch) fn has_moved_here(config: &Config, reply: &Reply) -> boo
 
 /// The owner's reason, if `reply` shows that it cannot serve and the request may be sent again.
 /// Refusals under overload are not meant: they must reach the client.
-pub(in crate::dispatch) fn declined(head: &Parts, reply: &Reply) -> Option<String> {
+pub(in crate::dispatch) fn declined(head: &Head, reply: &Reply) -> Option<String> {
     if reply.status() != StatusCode::SERVICE_UNAVAILABLE {
         return None;
     }

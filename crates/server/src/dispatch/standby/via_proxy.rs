@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use headwater_core::wire::problem::Effect;
 use headwater_uplink::RETRY_PAUSE;
-use http::request::Parts;
 use http::{StatusCode, header};
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -20,7 +19,7 @@ use crate::dispatch::proxy::upload::ClientWait;
 use crate::dispatch::proxy::{client_address, events, headers, hold, response};
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
-use crate::http::{Failure, Reply, RequestBody, respond};
+use crate::http::{Failure, Head, Reply, RequestBody, respond};
 use crate::node::cluster::{self, Claim, Cluster, Role};
 
 /// A request on its way to the owner.
@@ -29,7 +28,7 @@ pub(super) struct Forwarder<'a> {
     pub(super) app: &'a App,
     pub(super) cluster: &'a Arc<Cluster>,
     pub(super) pool: &'a Arc<Pool>,
-    pub(super) head: &'a Parts,
+    pub(super) head: &'a Head,
     /// Whether it waits for new data.
     pub(super) is_live: bool,
     /// Whether the owner records it in the audit log.

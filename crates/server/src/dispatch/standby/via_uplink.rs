@@ -6,7 +6,6 @@ use std::sync::Arc;
 use headwater_uplink::RETRY_PAUSE;
 use headwater_uplink::codec::BODY_BYTES_MAX;
 use http::StatusCode;
-use http::request::Parts;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -16,11 +15,12 @@ use crate::api::route::{Bound, Handler, Serve};
 use crate::api::table::RouteNo;
 use crate::auth::Principal;
 use crate::common::metrics::ProxyReason;
+use crate::dispatch::placement;
 use crate::dispatch::proxy::{headers, hold};
 use crate::http::access::admission::principal;
 use crate::http::bodies::BodyMemory;
 use crate::http::request::head::is_read;
-use crate::http::{Failure, HandlerResult, RequestBody};
+use crate::http::{Failure, HandlerResult, Head, RequestBody};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::uplink::{Retry, UplinkRequest};
 use crate::pipeline::Routing;
@@ -32,7 +32,7 @@ impl Standby {
     /// The response, or why the owner has to make it. `memory` counts a body that was put back.
     pub(super) async fn serve_over_uplink(
         &self,
-        head: &mut Parts,
+        head: &mut Head,
         body: &mut RequestBody,
         memory: &mut BodyMemory,
         route: Option<RouteNo>,
@@ -78,7 +78,7 @@ impl Standby {
         &self,
         handler: &Handler<EngineHandle>,
         uplink: Arc<UplinkRequest>,
-        head: &mut Parts,
+        head: &mut Head,
         body: &mut RequestBody,
         memory: &mut BodyMemory,
     ) -> Result<HandlerResult, Retry> {
@@ -86,23 +86,20 @@ impl Standby {
         body.begin_attempt();
         let engine = EngineHandle::over(Arc::clone(&uplink));
         let bind = |_| Bound::AnyNode(handler, &engine);
-        let mut answer = self.app.serve(head, body, &mut Routing::default(), bind).await;
-        // The owner names the other cluster. A key that has ended after the admission may be there.
-        if self.app.config.store.forward_moved
-            && let Err(failure) = &answer
-            && (failure.is_of_placement()
-                || failure.is_of_credential() && principal(head).is_some())
-        {
-            drop(uplink.decline());
-        }
+        let answer = self.app.serve(head, body, &mut Routing::default(), bind).await;
+        let mut answer = placement::or_substitute(head, answer);
+        let may_have_moved = answer.as_ref().is_err_and(|it| self.may_be_forwarded(head, it));
+        // Only the owner can name the other cluster.
+        let wanted = may_have_moved.then_some(Retry::Proxy);
         // This node's own limits do not depend on the keys, and must not load the owner.
-        if !answer.as_ref().is_err_and(is_overload)
+        if wanted.is_none()
+            && !answer.as_ref().is_err_and(is_overload)
             && let Err(failure) = uplink.confirm().await
         {
             answer = Err(failure);
         }
         if let Some(bytes) = body.end_attempt()
-            && let Some(retry) = uplink.finish().await
+            && let Some(retry) = uplink.finish(wanted).await
         {
             head.extensions.remove::<Arc<Principal>>();
             if let Err(busy) =
@@ -117,10 +114,17 @@ impl Standby {
         Ok(answer)
     }
 
+    /// Whether another cluster may serve a request that has failed here. A key that has ended after
+    /// the admission may have moved there.
+    fn may_be_forwarded(&self, head: &Head, failure: &Failure) -> bool {
+        let has_key_ended = failure.is_of_credential() && principal(head).is_some();
+        self.app.config.store.forward_moved && (failure.is_of_placement() || has_key_ended)
+    }
+
     /// Waits until the next attempt. Fails at the deadline, with `reason`.
     async fn hold(
         &self,
-        head: &Parts,
+        head: &Head,
         is_live: bool,
         links: &mut watch::Receiver<Link>,
         deadline: Instant,

@@ -7,7 +7,6 @@ use headwater_core::access::Subject;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::path::Target;
 use headwater_core::wire::{headers, incarnation};
-use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 
 use super::Access;
@@ -18,8 +17,8 @@ use crate::auth::{
 };
 use crate::common::limits::RequestPermit;
 use crate::common::metrics::worker::Denial;
-use crate::http::Failure;
 use crate::http::response::respond::INVALID_TOKEN;
+use crate::http::{Failure, Head};
 
 /// A request that counts for a rate limit, whether its credential is accepted or not.
 pub(crate) struct Admitted<'a> {
@@ -49,7 +48,7 @@ impl Access {
     /// unknown key, the JWK set is fetched again first.
     pub(crate) async fn authorize(
         &self,
-        head: &Parts,
+        head: &Head,
         target: &Target,
         permission: Permission,
         is_live: bool,
@@ -74,7 +73,7 @@ impl Access {
     /// Like [`Self::authorize`], with the known keys only.
     fn admit(
         &self,
-        head: &Parts,
+        head: &Head,
         target: &Target,
         permission: Permission,
         is_live: bool,
@@ -92,7 +91,7 @@ impl Access {
     /// Decides an [`Admission::Undecided`] request, whose scope streams have been read.
     pub(crate) fn decide(
         &self,
-        head: &Parts,
+        head: &Head,
         target: &Target,
         permission: Permission,
         is_live: bool,
@@ -115,7 +114,7 @@ impl Access {
     /// `sender` if it passes `check`, or else a signed link of the request that does.
     fn sender_or_link(
         &self,
-        head: &Parts,
+        head: &Head,
         sender: Arc<Principal>,
         subject: Subject<'_>,
         check: impl Fn(&Principal) -> Result<(), Denied>,
@@ -132,7 +131,7 @@ impl Access {
     #[inline]
     fn take_permit(
         &self,
-        head: &Parts,
+        head: &Head,
         target: &Target,
         permission: Permission,
         is_live: bool,
@@ -170,7 +169,7 @@ impl Access {
     /// `is_undecided`.
     fn identify(
         &self,
-        head: &Parts,
+        head: &Head,
         target: &Target,
         permission: Permission,
         key_fetch: &mut KeyFetch,
@@ -211,7 +210,7 @@ impl Access {
     /// Whether the credential of a live read may pass the check of its route. Nothing is counted.
     pub(crate) fn permits_live_read(
         &self,
-        head: &Parts,
+        head: &Head,
         target: &Target,
         permission: Permission,
     ) -> bool {
@@ -232,7 +231,7 @@ impl Access {
     }
 
     /// The sender of a request with a valid credential, even if the request is refused or proxied.
-    pub(crate) fn sender(&self, head: &Parts) -> Option<Principal> {
+    pub(crate) fn sender(&self, head: &Head) -> Option<Principal> {
         let identify =
             || self.auth.as_ref()?.admit_if(head, self.source.now().wall, |_| Ok(())).ok();
         principal(head).cloned().or_else(identify)
@@ -272,7 +271,7 @@ impl Access {
 
     /// Watches the credential of a live read, if it has one, so that the read ends with it. The
     /// request makes no more checks after this.
-    pub(crate) fn credential_watch(&self, head: &Parts) -> Option<Box<CredentialWatch>> {
+    pub(crate) fn credential_watch(&self, head: &Head) -> Option<Box<CredentialWatch>> {
         let principal = principal(head)?;
         principal.settle();
         Some(Box::new(self.watch(principal)))
@@ -285,7 +284,7 @@ impl Access {
     /// Runs `wait`, unless the credential of the request ends first.
     pub(crate) async fn while_valid(
         &self,
-        head: &Parts,
+        head: &Head,
         wait: impl Future<Output = ()>,
     ) -> Result<(), Failure> {
         let Some(sender) = principal(head) else {
@@ -316,13 +315,13 @@ fn precheck(decision: Decision, is_undecided: &Cell<bool>) -> Result<(), Denied>
 }
 
 /// The authenticated principal of a request, if authentication is on.
-pub(crate) fn principal(head: &Parts) -> Option<&Principal> {
+pub(crate) fn principal(head: &Head) -> Option<&Principal> {
     head.extensions.get::<Arc<Principal>>().map(Arc::as_ref)
 }
 
 /// Adds to the `path` of a resource of the request's stream what the client needs to follow it: the
 /// token of a signed link, and the incarnation. The request has passed the checks of both.
-pub(crate) fn with_access_of(head: &Parts, path: String) -> String {
+pub(crate) fn with_access_of(head: &Head, path: String) -> String {
     let query = head.uri.query();
     let token = link::of_query(query).filter(|_| principal(head).is_some_and(Principal::is_link));
     let named = headers::requested_incarnation(query, &head.headers).ok().flatten();

@@ -4,9 +4,10 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use http::request::Parts;
 use http::{HeaderValue, Version, header};
 use parking_lot::Mutex;
+
+use crate::http::Head;
 
 /// How many HTTP/1.1 connections a browser opens to one host.
 const BROWSER_CONNECTIONS: usize = 6;
@@ -17,7 +18,7 @@ pub(crate) struct BrowserReaders(Mutex<HashMap<[HeaderValue; 2], Arc<()>>>);
 
 impl BrowserReaders {
     /// Counts the live reader of a browser while the result exists, and warns at the sixth.
-    pub(crate) fn add(&self, head: &Parts) -> Option<Arc<()>> {
+    pub(crate) fn add(&self, head: &Head) -> Option<Arc<()>> {
         let agent = head.headers.get(header::USER_AGENT)?;
         if head.version != Version::HTTP_11 || !agent.as_bytes().starts_with(b"Mozilla/") {
             return None;

@@ -4,8 +4,7 @@
 
 use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::{Fields, rare};
-use headwater_core::wire::path::{self, Target};
-use http::request::Parts;
+use headwater_core::wire::path::Target;
 use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 
 use super::Access;
@@ -14,7 +13,7 @@ use crate::config::cors::OriginDecision;
 use crate::config::hosts::authority;
 use crate::config::trusted_proxies::X_FORWARDED_HOST;
 use crate::http::request::head::{is_get, is_read};
-use crate::http::{Failure, Reply, respond};
+use crate::http::{Failure, Head, Reply, respond};
 
 /// The relation between the page and the server, such as `same-origin`, according to the browser
 /// (Fetch Metadata).
@@ -25,7 +24,7 @@ const ORIGIN: HeaderValue = HeaderValue::from_static("origin");
 
 impl Access {
     /// Adds the CORS headers to a response that has all its other headers.
-    pub(crate) fn add_cors_headers(&self, head: &Parts, reply: &mut Reply) {
+    pub(crate) fn add_cors_headers(&self, head: &Head, reply: &mut Reply) {
         let (status, headers) = (reply.status(), reply.headers_mut());
         let origin = origin_of(head);
         let allowed = match (self.decision(head, origin), origin) {
@@ -56,7 +55,7 @@ impl Access {
     }
 
     /// The result of the CORS rules. Pages of allowed hosts may always read responses.
-    fn decision(&self, head: &Parts, origin: Option<&HeaderValue>) -> OriginDecision {
+    fn decision(&self, head: &Head, origin: Option<&HeaderValue>) -> OriginDecision {
         if self.config.cors.is_open() {
             return OriginDecision::Any;
         }
@@ -70,21 +69,20 @@ impl Access {
         }
     }
 
-    fn decide_for_page(&self, head: &Parts, origin: Option<&str>) -> OriginDecision {
+    fn decide_for_page(&self, head: &Head, origin: Option<&str>) -> OriginDecision {
         let conceals = self.config.auth.as_ref().is_some_and(|rules| rules.conceal);
         if conceals && principal(head).is_none() {
             // A client without a valid credential must not learn which buckets exist.
             return self.config.cors.decide_for_all(origin);
         }
-        let target = path::parse(head.uri.path()).ok();
-        self.config.cors.decide(target.as_ref().and_then(bucket_of).as_ref(), origin)
+        self.config.cors.decide(head.target().and_then(bucket_of).as_ref(), origin)
     }
 
     /// Refuses a request for a host that is not allowed, or from a page of such a host. A CORS rule
     /// can still allow the origin of the page.
     pub(crate) fn check_host_and_origin(
         &self,
-        head: &Parts,
+        head: &Head,
         target: &Target,
     ) -> Result<(), Failure> {
         let Some(hosts) = &self.config.allowed_hosts else { return Ok(()) };
@@ -121,7 +119,7 @@ impl Access {
 
     /// Refuses a write by a page that `--cors` does not name. Browsers send some writes without a
     /// preflight, and only hide the response from the page.
-    pub(crate) fn check_write_origin(&self, head: &Parts, target: &Target) -> Result<(), Failure> {
+    pub(crate) fn check_write_origin(&self, head: &Head, target: &Target) -> Result<(), Failure> {
         if self.config.cors.is_open() || is_read(&head.method, &head.uri) {
             return Ok(());
         }
@@ -155,7 +153,7 @@ impl Access {
     }
 
     /// Whether a request comes from a page of another origin than the server's own.
-    fn is_foreign(&self, head: &Parts, origin: Option<&str>) -> bool {
+    fn is_foreign(&self, head: &Head, origin: Option<&str>) -> bool {
         if let Some(site) = head.headers.get(SEC_FETCH_SITE) {
             return !matches!(site.as_bytes(), b"same-origin" | b"none");
         }
@@ -173,7 +171,7 @@ impl Access {
     }
 }
 
-fn origin_of(head: &Parts) -> Option<&HeaderValue> {
+fn origin_of(head: &Head) -> Option<&HeaderValue> {
     rare(&head.headers, &header::ORIGIN)?.next()
 }
 

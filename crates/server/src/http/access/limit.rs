@@ -5,8 +5,6 @@ use std::sync::Arc;
 
 use headwater_core::access::Action;
 use headwater_core::ids::BucketId;
-use headwater_core::wire::path::{self, Target};
-use http::request::Parts;
 
 use super::Access;
 use super::admission::principal;
@@ -15,8 +13,8 @@ use crate::common::limits::{
     ConnectionShare, LiveReaderPermit, ReaderLimit, RequestPermit, Tenant,
 };
 use crate::config::Config;
-use crate::http::Failure;
 use crate::http::request::head::is_read;
+use crate::http::{Failure, Head};
 
 impl Access {
     pub(crate) fn tenant(&self, bucket: &str) -> Tenant {
@@ -28,14 +26,14 @@ impl Access {
     }
 
     /// The tenant of a request, even before it is authorized.
-    pub(crate) fn tenant_of(&self, head: &Parts) -> Tenant {
+    pub(crate) fn tenant_of(&self, head: &Head) -> Tenant {
         self.tenant(self.permitted_bucket(head).as_ref().map_or("", BucketId::as_str))
     }
 
     /// The tenant of a request that is not charged to a bucket in its path. `POST /-/links` waits
     /// for a body, so it counts for the first bucket of its credential. Slow bodies of one customer
     /// would otherwise keep all others from signing links.
-    pub(crate) fn tenant_without_bucket(&self, head: &Parts) -> Tenant {
+    pub(crate) fn tenant_without_bucket(&self, head: &Head) -> Tenant {
         let auth = self.auth.as_ref().filter(|_| head.uri.path() == "/-/links");
         let sender = auth.and_then(|it| it.admit_if(head, self.source.now().wall, |_| Ok(())).ok());
         let sender = sender.filter(|it| !it.is_anonymous() && !it.is_link());
@@ -45,8 +43,8 @@ impl Access {
 
     /// The bucket in the path, if the credential permits anything in it. Otherwise a stranger could
     /// use up the share of that bucket.
-    fn permitted_bucket(&self, head: &Parts) -> Option<BucketId> {
-        let bucket = BucketId::parse(path::parse(head.uri.path()).ok()?.bucket()?).ok()?;
+    fn permitted_bucket(&self, head: &Head) -> Option<BucketId> {
+        let bucket = head.bucket_id()?;
         let Some(auth) = self.auth.as_ref().filter(|_| principal(head).is_none()) else {
             return Some(bucket);
         };
@@ -63,20 +61,18 @@ impl Access {
         auth.admit_if(head, self.source.now().wall, permits_any).is_ok().then_some(bucket)
     }
 
-    /// The tenant whose response memory the client of a read may hold. The path is parsed only on a
-    /// server with several buckets.
+    /// The tenant whose response memory the client of a read may hold.
     #[inline]
-    pub(crate) fn reader_of(&self, head: &Parts) -> Tenant {
+    pub(crate) fn reader_of(&self, head: &Head) -> Tenant {
         if !is_read(&head.method, &head.uri) || self.buckets_with_shares() <= 1 {
             return Tenant::SOLE;
         }
-        let target = path::parse(head.uri.path()).ok();
-        self.tenant(target.as_ref().and_then(Target::bucket).unwrap_or_default())
+        self.tenant(head.bucket().unwrap_or_default())
     }
 
     /// Counts the connection of a request that a standby proxies, and returns its tenant. An
     /// operator needs no share.
-    pub(crate) fn admit_proxied(&self, head: &Parts) -> Result<Tenant, Failure> {
+    pub(crate) fn admit_proxied(&self, head: &Head) -> Result<Tenant, Failure> {
         let sender =
             |auth: &Arc<Auth>| auth.admit_if(head, self.source.now().wall, |_| Ok(())).ok();
         if self.auth.as_ref().and_then(sender).is_some_and(|it| it.is_operator()) {
@@ -93,7 +89,7 @@ impl Access {
     /// The credential is unchecked, so all such requests together have the share of one bucket.
     pub(crate) fn admit_forwarded(
         &self,
-        head: &Parts,
+        head: &Head,
         is_live: bool,
     ) -> Result<Option<LiveReaderPermit>, Failure> {
         self.charge_connection(head, || Tenant::FORWARDED)?;
@@ -105,7 +101,7 @@ impl Access {
     #[inline]
     pub(crate) fn charge_connection(
         &self,
-        head: &Parts,
+        head: &Head,
         tenant: impl FnOnce() -> Tenant,
     ) -> Result<(), Failure> {
         let budget = &self.admission.connections;
@@ -127,7 +123,7 @@ impl Access {
     /// Takes a permit for a request, or refuses it. Live readers have permits of their own.
     pub(crate) fn request_permit(
         &self,
-        head: &Parts,
+        head: &Head,
         tenant: impl Fn() -> Tenant,
         is_live: bool,
     ) -> Result<Option<RequestPermit<'_>>, Failure> {
@@ -144,7 +140,7 @@ impl Access {
     }
 
     /// Takes a permit for a response that waits for new data, or refuses it.
-    pub(crate) fn live_permit(&self, head: &Parts) -> Result<LiveReaderPermit, Failure> {
+    pub(crate) fn live_permit(&self, head: &Head) -> Result<LiveReaderPermit, Failure> {
         let add_user_reader = || {
             let readers = self.admission.user_readers.as_ref()?;
             Some(readers.add(self.sender(head)?.user()?))

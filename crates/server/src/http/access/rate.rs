@@ -7,15 +7,14 @@ use headwater_core::limits::Limit;
 use headwater_engine::Engine;
 use headwater_uplink::wire::Tokens;
 use http::StatusCode;
-use http::request::Parts;
 
 use super::Access;
 use crate::auth::Principal;
 use crate::common::limits::{
     Rate, RateKey, RateKind, RateLimited, RateSubject, Refill, rate_key_at,
 };
-use crate::http::Failure;
 use crate::http::request::client::client;
+use crate::http::{Failure, Head};
 
 /// The result of the authorization of a request.
 pub(crate) type Identified = Result<Option<Arc<Principal>>, Failure>;
@@ -25,7 +24,7 @@ pub(crate) type Identified = Result<Option<Arc<Principal>>, Failure>;
 #[derive(Clone, Copy)]
 pub(crate) struct CountsForClient;
 
-pub(crate) fn counts_for_client(head: &Parts) -> bool {
+pub(crate) fn counts_for_client(head: &Head) -> bool {
     head.extensions.get::<CountsForClient>().is_some()
 }
 
@@ -73,7 +72,7 @@ impl Access {
     #[inline]
     pub(crate) fn count_for_client(
         &self,
-        head: &Parts,
+        head: &Head,
         principal: &Identified,
     ) -> Result<(), RateLimited> {
         if self.admission.rates().is_none() {
@@ -90,7 +89,7 @@ impl Access {
 
     /// The client of a request: its credential or, without one, its address. Signed links count by
     /// address, since one link is given to many clients.
-    pub(crate) fn rate_key(&self, head: &Parts, principal: Option<&Principal>) -> RateKey {
+    pub(crate) fn rate_key(&self, head: &Head, principal: Option<&Principal>) -> RateKey {
         let credential = match principal {
             Some(principal) => principal.client(),
             // The credential may be known although it does not allow the request, or although the
@@ -106,7 +105,7 @@ impl Access {
     #[inline]
     pub(crate) fn user_rate(
         &self,
-        head: &Parts,
+        head: &Head,
         principal: Option<&Principal>,
     ) -> Option<(RateKey, Rate)> {
         let rate = self.config.limits.user_rate?;

@@ -1,11 +1,65 @@
-//! Small questions about the head of a request.
+//! The head of a request, and small questions about it.
 
+use std::ops::{Deref, DerefMut};
+
+use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::Fields;
+use headwater_core::wire::path::{self, PathError, Target};
 use headwater_core::wire::query;
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, Uri, Version, header};
 
 use crate::http::response::respond::Failure;
+
+/// The head of a request, with what its path names. The path is parsed only here, so the URI must
+/// not be changed.
+pub(crate) struct Head {
+    parts: Parts,
+    target: Result<Target, Box<PathError>>,
+}
+
+impl Head {
+    #[inline]
+    pub(crate) fn new(parts: Parts) -> Self {
+        Self { target: path::parse(parts.uri.path()).map_err(Box::new), parts }
+    }
+
+    /// `None` if the path names nothing.
+    #[inline]
+    pub(crate) fn target(&self) -> Option<&Target> {
+        self.target.as_ref().ok()
+    }
+
+    /// Like [`Self::target`], with the 400 or 404 of a path that names nothing.
+    #[inline]
+    pub(crate) fn valid_target(&self) -> Result<&Target, Failure> {
+        self.target.as_ref().map_err(|error| PathError::clone(error).into())
+    }
+
+    /// The bucket in the path. It is empty for the base surface.
+    pub(crate) fn bucket(&self) -> Option<&str> {
+        self.target()?.bucket()
+    }
+
+    /// Like [`Self::bucket`], but `None` for the base surface.
+    pub(crate) fn bucket_id(&self) -> Option<BucketId> {
+        BucketId::parse(self.bucket()?).ok()
+    }
+}
+
+impl Deref for Head {
+    type Target = Parts;
+
+    fn deref(&self) -> &Parts {
+        &self.parts
+    }
+}
+
+impl DerefMut for Head {
+    fn deref_mut(&mut self) -> &mut Parts {
+        &mut self.parts
+    }
+}
 
 /// The elements of a header that is a list of tokens.
 pub(crate) fn header_elements(

@@ -190,7 +190,7 @@ impl http_body::Body for Body {
                 Poll::Ready(Some(Ok(Frame::data(std::mem::take(opening)))))
             }
             Self::Detached(_, signals) => {
-                signals.ask();
+                signals.head_buffered();
                 Poll::Pending
             }
             Self::Sendfile(_) => {

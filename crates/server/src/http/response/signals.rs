@@ -1,31 +1,53 @@
-//! Flags that the socket of a connection, its response bodies and its hyper task share.
+//! The state that the socket of a connection, its response bodies and its hyper task share.
 
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::task::Poll;
 
 use crate::common::limits::Tenant;
 
-/// The state of the current response on an HTTP/1.1 connection. It says whether the response ends
-/// when its client closes, and whether the headers are sent if hyper does not send the body.
-///
-/// ```text
-/// hyper polls the body: the headers are in its buffer ─► the socket is flushed: they are sent
-/// ```
+/// How far a connection has passed from hyper to a body that is sent without hyper.
+#[derive(Clone, Copy)]
+pub(crate) enum HandOver {
+    /// hyper has the connection, as for all other responses.
+    NotBegun,
+    /// hyper has polled such a body, so the head is in its buffer.
+    HeadBuffered,
+    /// The socket was flushed after that. The rest can be sent without hyper.
+    HeadSent,
+}
+
+/// What the socket has to do for the current response.
+#[derive(Clone, Copy)]
+pub(crate) enum Writes {
+    Plain,
+    /// The next write has the head of a response that continues with `sendfile`. It is held back
+    /// until more data follows.
+    Corked,
+    /// The response has neither a length nor chunks, so it would look complete after any close.
+    Unframed,
+}
+
+/// Whether the current request waits for new data. Such a request ends when its client closes.
+enum Wait {
+    None,
+    ForData,
+    /// The client has closed its sending side, and may be gone.
+    ClientClosed,
+}
+
+/// The state of the current response on an HTTP/1.1 connection. Each enum begins with its first
+/// variant.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionSignals {
-    asked: AtomicBool,
-    flushed: AtomicBool,
-    /// The current request is a live read, which waits for new data.
-    waiting: AtomicBool,
-    /// The client has closed its sending side during a live read.
-    closed: AtomicBool,
+    /// A [`HandOver`].
+    hand_over: AtomicU8,
+    /// A [`Writes`].
+    writes: AtomicU8,
+    /// A [`Wait`].
+    wait: AtomicU8,
     /// The client has not read everything that was written.
     behind: AtomicBool,
-    /// The next write has the headers of a response that continues with `sendfile`.
-    long: AtomicBool,
-    /// The current response has neither a length nor chunks, and ends with the connection.
-    unframed: AtomicBool,
     /// Input has arrived since the last response was made.
     received: AtomicBool,
     /// Whom the memory of the current response is charged to.
@@ -33,45 +55,54 @@ pub(crate) struct ConnectionSignals {
 }
 
 impl ConnectionSignals {
-    /// hyper has polled the body.
-    pub(crate) fn ask(&self) {
-        self.asked.store(true, Ordering::Relaxed);
+    pub(crate) fn has_reached(&self, step: HandOver) -> bool {
+        self.hand_over.load(Ordering::Relaxed) >= step as u8
+    }
+
+    /// hyper has polled a body that it does not send.
+    pub(crate) fn head_buffered(&self) {
+        self.hand_over.fetch_max(HandOver::HeadBuffered as u8, Ordering::Relaxed);
     }
 
     /// Everything written so far has reached the socket.
     pub(crate) fn flush(&self) {
-        if self.asked.load(Ordering::Relaxed) {
-            self.flushed.store(true, Ordering::Relaxed);
+        if self.has_reached(HandOver::HeadBuffered) {
+            self.hand_over.store(HandOver::HeadSent as u8, Ordering::Relaxed);
         }
     }
 
-    /// Resets the state for the next response.
-    pub(crate) fn reset(&self) {
-        self.asked.store(false, Ordering::Relaxed);
-        self.flushed.store(false, Ordering::Relaxed);
+    /// hyper has the connection again, for the next request.
+    pub(crate) fn take_back(&self) {
+        self.hand_over.store(HandOver::NotBegun as u8, Ordering::Relaxed);
     }
 
-    /// Sets whether the current request waits for new data. Such a response ends when its client
-    /// closes.
-    pub(crate) fn set_waiting(&self, waiting: bool) {
-        self.closed.store(false, Ordering::Relaxed);
-        self.waiting.store(waiting, Ordering::Relaxed);
+    pub(crate) fn set_writes(&self, writes: Writes) {
+        self.writes.store(writes as u8, Ordering::Relaxed);
     }
 
-    /// See [`Self::set_waiting`].
+    pub(crate) fn writes_are(&self, writes: Writes) -> bool {
+        self.writes.load(Ordering::Relaxed) == writes as u8
+    }
+
+    /// Sets whether the current request waits for new data.
+    pub(crate) fn set_waiting(&self, is_waiting: bool) {
+        let wait = if is_waiting { Wait::ForData } else { Wait::None };
+        self.wait.store(wait as u8, Ordering::Relaxed);
+    }
+
+    /// Whether the current request waits for new data, and its client has not closed.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.waiting.load(Ordering::Relaxed)
+        self.wait.load(Ordering::Relaxed) == Wait::ForData as u8
     }
 
-    /// The client has closed its sending side, and may be gone.
+    /// The client of a waiting request has closed its sending side.
     pub(crate) fn close(&self) {
-        self.closed.store(true, Ordering::Relaxed);
+        self.wait.store(Wait::ClientClosed as u8, Ordering::Relaxed);
     }
 
-    /// Resolves when the client has closed its sending side. The task of the connection polls the
-    /// waiting future.
+    /// Resolves after [`Self::close`]. The task of the connection polls the waiting future.
     pub(crate) async fn closed(&self) {
-        let is_closed = || self.closed.load(Ordering::Relaxed);
+        let is_closed = || self.wait.load(Ordering::Relaxed) == Wait::ClientClosed as u8;
         poll_fn(|_| if is_closed() { Poll::Ready(()) } else { Poll::Pending }).await;
     }
 
@@ -93,26 +124,6 @@ impl ConnectionSignals {
         Tenant::from_bits(self.tenant.load(Ordering::Relaxed))
     }
 
-    /// Makes the socket hold back the next write until more data follows.
-    pub(crate) fn begin_long(&self) {
-        self.long.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether this is the first write since [`Self::begin_long`].
-    pub(crate) fn take_long(&self) -> bool {
-        self.long.load(Ordering::Relaxed) && self.long.swap(false, Ordering::Relaxed)
-    }
-
-    /// Sets whether the current response would look complete if the connection were closed.
-    pub(crate) fn set_unframed(&self, unframed: bool) {
-        self.unframed.store(unframed, Ordering::Relaxed);
-    }
-
-    /// See [`Self::set_unframed`].
-    pub(crate) fn is_unframed(&self) -> bool {
-        self.unframed.load(Ordering::Relaxed)
-    }
-
     /// Sets whether input has arrived since the last response was made.
     pub(crate) fn set_received(&self, received: bool) {
         self.received.store(received, Ordering::Relaxed);
@@ -121,10 +132,5 @@ impl ConnectionSignals {
     /// See [`Self::set_received`].
     pub(crate) fn has_received(&self) -> bool {
         self.received.load(Ordering::Relaxed)
-    }
-
-    /// Whether hyper has sent the headers, so that the rest can be sent without it.
-    pub(crate) fn is_done(&self) -> bool {
-        self.flushed.load(Ordering::Relaxed)
     }
 }

@@ -22,7 +22,7 @@ use super::super::accept::ConnectionPermit;
 use super::super::handler::handle;
 use super::streams::{ResponseChunk, ResponseChunks, SendProgress};
 use crate::dispatch::Service;
-use crate::http::{Body, Peer, Reply, RequestBody, UnreadBody, WholeRead};
+use crate::http::{Body, Head, Peer, Reply, RequestBody, UnreadBody, WholeRead};
 
 /// What a stream needs besides its request.
 pub(super) struct Exchange {
@@ -74,6 +74,7 @@ impl Exchange {
         }
         permit.share().attach(request.extensions_mut());
         let (head, stream) = request.into_parts();
+        let head = Head::new(head);
         let mut body = RequestBody::http2(stream, &head.headers, wanted, counted);
         if matches!(head.method, Method::GET | Method::HEAD) && !body.is_end() {
             // The response may take long, so the unused body is read and discarded now.

@@ -13,12 +13,11 @@ use headwater_core::refusal::Refusal;
 use headwater_core::state::ProducerStamp;
 use headwater_engine::{EngineError, MultiOutcome, Outcome, typed_receipt, wait_for_disk};
 use http::Version;
-use http::request::Parts;
 use tokio::time::Instant;
 
 use super::{EngineHandle, Local, Via};
 use crate::http::bodies::{BufferedBody, SizeLimit};
-use crate::http::{Access, Bodies, Failure, RequestBody, StreamRef};
+use crate::http::{Access, Bodies, Failure, Head, RequestBody, StreamRef};
 use crate::node::engine_threads::submit_and_commit;
 
 /// What is kept of an append while its commit is awaited.
@@ -85,7 +84,7 @@ impl EngineHandle {
     pub(crate) fn wait_for_predecessor<'a>(
         &'a self,
         access: &'a Access,
-        head: &'a Parts,
+        head: &'a Head,
         name: &StreamName,
         stamp: &'a ProducerStamp,
         bytes: usize,
@@ -101,7 +100,7 @@ impl EngineHandle {
     #[inline]
     pub(crate) fn append<'a>(
         &'a self,
-        head: &Parts,
+        head: &Head,
         name: &'a StreamName,
         command: TypedCommand<AppendReceipt>,
         size: BodySize,
@@ -139,7 +138,7 @@ impl EngineHandle {
     pub(crate) async fn wait_for_predecessors(
         &self,
         access: &Access,
-        head: &Parts,
+        head: &Head,
         appends: &[StreamAppend],
     ) -> Result<(), Failure> {
         if let Via::Local(local) = &self.0

@@ -9,13 +9,12 @@ use headwater_core::wire::etag::StateTag;
 use headwater_core::wire::incarnation::{self, Incarnation};
 use headwater_core::wire::path::{self, Resource, Target};
 use headwater_core::wire::{headers as h, query};
-use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde::Serialize;
 
 use super::{EngineHandle, Via};
 use crate::http::access::admission::with_access_of;
-use crate::http::{Failure, HandlerResult, Reply, StreamRef, respond};
+use crate::http::{Failure, HandlerResult, Head, Reply, StreamRef, respond};
 
 impl EngineHandle {
     pub(crate) fn incarnation(&self, stream: StreamId) -> Incarnation {
@@ -27,7 +26,7 @@ impl EngineHandle {
     pub(crate) fn check_stream_request(
         &self,
         name: &StreamName,
-        head: &Parts,
+        head: &Head,
     ) -> Result<Option<StreamId>, Refusal> {
         let query = head.uri.query();
         if query.is_some() {
@@ -89,9 +88,10 @@ impl EngineHandle {
 
     /// Adds `Stream-Incarnation` to the refusal of an authorized request on an existing stream, the
     /// `ETag` to that of a condition, and the `Link` to that of discarded history.
-    pub(crate) async fn identify_refusal(&self, head: &Parts, failure: Failure) -> Failure {
-        let target = path::parse(head.uri.path());
-        let Ok(Target::Stream { surface, name, resource }) = &target else { return failure };
+    pub(crate) async fn identify_refusal(&self, head: &Head, failure: Failure) -> Failure {
+        let Some(Target::Stream { surface, name, resource }) = head.target() else {
+            return failure;
+        };
         let is_trimmed = matches!(failure, Failure::Refused(Refusal::Trimmed { .. }));
         let (stream, state) = match &failure {
             // This can also hide a stream from the credential.

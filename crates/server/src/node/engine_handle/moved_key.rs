@@ -3,16 +3,15 @@
 use headwater_core::access::KeyId;
 use headwater_engine::Engine;
 use http::header;
-use http::request::Parts;
 
 use super::{EngineHandle, Via};
 use crate::auth::{Token, bearer};
-use crate::http::Failure;
+use crate::http::{Failure, Head};
 
 impl EngineHandle {
     /// Rewords the refusal of such a key. Clients rely on its status and its code, which stay.
     #[cold]
-    pub(crate) fn explain_moved_key(&self, head: &Parts, failure: &mut Failure) {
+    pub(crate) fn explain_moved_key(&self, head: &Head, failure: &mut Failure) {
         if let Via::Local(local) = &self.0
             && let Failure::Problem(problem, _) = failure
             && problem.code == "INVALID_CREDENTIAL"
@@ -23,7 +22,7 @@ impl EngineHandle {
     }
 }
 
-fn key_id(head: &Parts) -> Option<KeyId> {
+fn key_id(head: &Head) -> Option<KeyId> {
     Token::id_of(bearer(head.headers.get(header::AUTHORIZATION)?.to_str().ok()?)?)
 }
 

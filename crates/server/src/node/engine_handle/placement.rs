@@ -2,10 +2,9 @@
 //! nothing of that: the owner refuses or declines its calls.
 
 use headwater_core::refusal::Refusal;
-use headwater_core::wire::path;
-use http::request::Parts;
 
 use super::{EngineHandle, Via};
+use crate::http::Head;
 
 impl EngineHandle {
     /// See [`headwater_engine::Engine::check_bucket`].
@@ -19,11 +18,10 @@ impl EngineHandle {
     }
 
     /// Fails if the bucket of an admitted request has moved meanwhile.
-    pub(crate) fn check_not_moved(&self, head: &Parts) -> Result<(), Refusal> {
+    pub(crate) fn check_not_moved(&self, head: &Head) -> Result<(), Refusal> {
         let Via::Local(local) = &self.0 else { return Ok(()) };
         let Some(placement) = local.engine.placement() else { return Ok(()) };
-        let target = path::parse(head.uri.path()).ok();
-        let store = target.as_ref().and_then(|it| placement.elsewhere(it.bucket()?));
+        let store = head.bucket().and_then(|bucket| placement.elsewhere(bucket));
         store.map_or(Ok(()), |store| Err(Refusal::BucketMoved { store: store.clone() }))
     }
 }

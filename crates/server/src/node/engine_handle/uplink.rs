@@ -229,7 +229,7 @@ impl UplinkRequest {
     }
 
     /// Ends the attempt, because only the owner can serve the request.
-    pub(crate) fn decline(&self) -> Failure {
+    pub(super) fn decline(&self) -> Failure {
         self.failure(Fault::Declined)
     }
 
@@ -254,12 +254,15 @@ impl UplinkRequest {
     }
 
     /// Called when the handler has returned. `None` if its response stands. Otherwise the request
-    /// has had no effect.
-    pub(crate) async fn finish(&self) -> Option<Retry> {
+    /// has had no effect. `wanted` counts unless a call has already ended the attempt.
+    pub(crate) async fn finish(&self, wanted: Option<Retry>) -> Option<Retry> {
         let (retry, rates) = {
             let mut state = self.state.lock();
             let can_retry = !(state.may_have_written || state.is_last_attempt);
-            (state.retry.filter(|_| can_retry)?, [state.user_rate.take(), state.rate.take()])
+            (
+                state.retry.or(wanted).filter(|_| can_retry)?,
+                [state.user_rate.take(), state.rate.take()],
+            )
         };
         for rate in rates.into_iter().flatten().filter(|rate| rate.spent > 0) {
             drop(Box::pin(self.client.call(None, rate.call(Tokens::Refund(rate.spent)))).await);

@@ -9,10 +9,8 @@ use futures_util::future::{BoxFuture, OptionFuture};
 use headwater_core::ids::BucketId;
 use headwater_core::limits::Limit;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::wire::path::{self, Target};
 use headwater_engine::BucketReaders;
 use headwater_uplink::wire::{BucketAccess, Tokens};
-use http::request::Parts;
 
 use super::uplink::UplinkRequest;
 use super::{EngineHandle, Via};
@@ -20,7 +18,7 @@ use crate::auth::Principal;
 use crate::common::limits::{RateKey, RateLimited, RateSubject, Tenant};
 use crate::http::access::admission::principal;
 use crate::http::access::rate::{Identified, counts_for_client, take_bucket_tokens};
-use crate::http::{Access, Body, Failure, Telemetry};
+use crate::http::{Access, Body, Failure, Head, Telemetry};
 
 /// Counts a live reader for its bucket until it is dropped.
 pub(crate) struct BucketReader(Counted);
@@ -123,7 +121,7 @@ impl EngineHandle {
     pub(crate) fn count_request<'a>(
         &self,
         access: &Access,
-        head: &Parts,
+        head: &Head,
         principal: &Identified,
         bucket: impl FnOnce() -> Option<&'a str>,
     ) -> Result<Option<BoxFuture<'_, Result<(), Failure>>>, RateLimited> {
@@ -148,7 +146,7 @@ impl EngineHandle {
     fn count_for_bucket_or_client<'a>(
         &self,
         access: &Access,
-        head: &Parts,
+        head: &Head,
         principal: &Identified,
         bucket: impl FnOnce() -> Option<&'a str>,
     ) -> Result<Option<BoxFuture<'_, Result<(), Failure>>>, RateLimited> {
@@ -181,12 +179,11 @@ impl EngineHandle {
 
     /// Whether no rate limit applies to a request: an operator's, in a bucket with its own rate.
     /// That rate replaces the rate of clients, and its tokens belong to the customer.
-    fn is_exempt(&self, access: &Access, head: &Parts, sender: &Principal) -> bool {
+    fn is_exempt(&self, access: &Access, head: &Head, sender: &Principal) -> bool {
         if access.client_rate().is_none() || !sender.is_operator() {
             return false;
         }
-        let target = path::parse(head.uri.path()).ok();
-        target.as_ref().and_then(Target::bucket).is_some_and(|bucket| match &self.0 {
+        head.bucket().is_some_and(|bucket| match &self.0 {
             Via::Local(local) => {
                 let counters = local.engine.usage.counters(bucket);
                 counters.is_some_and(|counters| counters.limit(Limit::RequestRate).is_some())
@@ -203,7 +200,7 @@ impl EngineHandle {
     pub(crate) async fn take_tokens(
         &self,
         access: &Access,
-        head: &Parts,
+        head: &Head,
         bucket: Option<&BucketId>,
         tokens: Tokens,
     ) -> Result<Option<RateLimited>, Failure> {
@@ -240,7 +237,7 @@ impl EngineHandle {
     async fn take_of_bucket_or_client(
         &self,
         access: &Access,
-        head: &Parts,
+        head: &Head,
         bucket: Option<&BucketId>,
         tokens: Tokens,
     ) -> Result<Option<RateLimited>, Failure> {
@@ -266,7 +263,7 @@ impl EngineHandle {
     pub(crate) async fn count_as_denied(
         &self,
         access: &Access,
-        head: &Parts,
+        head: &Head,
         bucket: &BucketId,
     ) -> Result<(), Failure> {
         if counts_for_client(head) {
@@ -285,7 +282,7 @@ impl EngineHandle {
     pub(crate) async fn count_for_bucket(
         &self,
         access: &Access,
-        head: &Parts,
+        head: &Head,
         bucket: &BucketId,
         also_manages: bool,
     ) -> Result<Option<RateLimited>, Failure> {

@@ -11,12 +11,10 @@ use headwater_core::audit_log::{AuditRecord, Credential, Outcome};
 use headwater_core::command::{AsCommand, Command};
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::condition::Conditions;
-use headwater_core::wire::path;
 use headwater_core::wire::problem::Effect;
 use headwater_engine::token::ROOT;
 use headwater_engine::{EngineError, PendingOutcome, Recording, SubmitOptions, wait_for_disk};
 use http::StatusCode;
-use http::request::Parts;
 
 use super::OwnerHandle;
 use crate::auth::Principal;
@@ -26,7 +24,7 @@ use crate::http::access::admission::principal;
 use crate::http::request::client::client;
 use crate::http::request::ids::RequestIds;
 use crate::http::response::respond::Summary;
-use crate::http::{Access, Failure, HandlerResult, StreamRef, respond};
+use crate::http::{Access, Failure, HandlerResult, Head, StreamRef, respond};
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
 
 /// The extension of a request that gets a record.
@@ -42,12 +40,12 @@ impl RecordedRequest {
         Arc::new(Self { action, address, recording: OnceLock::new() })
     }
 
-    pub(crate) fn of(head: &Parts) -> Option<&Self> {
+    pub(crate) fn of(head: &Head) -> Option<&Self> {
         head.extensions.get::<Arc<Self>>().map(Arc::as_ref)
     }
 
     /// Like [`Self::of`], for another thread.
-    pub(crate) fn shared(head: &Parts) -> Option<Arc<Self>> {
+    pub(crate) fn shared(head: &Head) -> Option<Arc<Self>> {
         head.extensions.get().cloned()
     }
 
@@ -59,7 +57,7 @@ impl RecordedRequest {
 
 impl OwnerHandle {
     /// The address of the client, even behind a standby or a node of another cluster.
-    pub(crate) async fn client_address(&self, config: &Config, head: &Parts) -> Option<IpAddr> {
+    pub(crate) async fn client_address(&self, config: &Config, head: &Head) -> Option<IpAddr> {
         let policy = config.store.peer_policy();
         let address = self.members().address_behind_node(&self.engine, policy, head).await;
         address.or_else(|| client(config, head).map(|client| client.address))
@@ -67,7 +65,7 @@ impl OwnerHandle {
 
     /// The record for the command of a request, if its route is recorded. Once a handler has called
     /// this, a successful request gets a record only if the engine has changed something with it.
-    pub(crate) fn recording<'a>(&self, head: &'a Parts) -> Option<&'a Recording> {
+    pub(crate) fn recording<'a>(&self, head: &'a Head) -> Option<&'a Recording> {
         let request = RecordedRequest::of(head)?;
         let new = || Recording::new(self.new_record(head, request, Ok(principal(head))));
         Some(request.recording.get_or_init(new))
@@ -76,7 +74,7 @@ impl OwnerHandle {
     /// Submits the command of a request, with its record if its route is recorded.
     pub(crate) async fn submit<C: AsCommand>(
         &self,
-        head: &Parts,
+        head: &Head,
         command: &C,
     ) -> Result<PendingOutcome<C::Receipt>, EngineError> {
         self.submit_with(command, SubmitOptions::recorded(self.recording(head))).await
@@ -94,7 +92,7 @@ impl OwnerHandle {
     /// Submits a command whose receipt has no data. The 204 names the incarnation that has changed.
     pub(crate) async fn submit_to_stream(
         &self,
-        head: &Parts,
+        head: &Head,
         stream_ref: &StreamRef,
         command: Command,
         conditions: Conditions,
@@ -119,7 +117,7 @@ impl OwnerHandle {
 
     pub(crate) async fn record_success(
         &self,
-        head: &Parts,
+        head: &Head,
         request: &RecordedRequest,
     ) -> Result<(), Failure> {
         if let Some(recording) = request.recording.get() {
@@ -134,7 +132,7 @@ impl OwnerHandle {
     pub(crate) async fn record_failure(
         &self,
         access: &Access,
-        head: &Parts,
+        head: &Head,
         request: &RecordedRequest,
         failure: Failure,
     ) -> Failure {
@@ -166,7 +164,7 @@ impl OwnerHandle {
     /// `sender` is an error if the credential is invalid, and `None` without authentication.
     fn new_record(
         &self,
-        head: &Parts,
+        head: &Head,
         request: &RecordedRequest,
         sender: Result<Option<&Principal>, ()>,
     ) -> AuditRecord {
@@ -178,8 +176,8 @@ impl OwnerHandle {
         };
         record.address = request.address;
         record.request_id = Some(RequestIds::of_request(head).request_id);
-        if let Ok(target) = path::parse(head.uri.path()) {
-            record.add_target(target);
+        if let Some(target) = head.target() {
+            record.add_target(target.clone());
         }
         record
     }

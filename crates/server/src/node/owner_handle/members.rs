@@ -11,12 +11,12 @@ use headwater_replication::layout::Member;
 use headwater_replication::{Client, Owner};
 use headwater_uplink::trust::{Policy, Proof};
 use http::HeaderName;
-use http::request::Parts;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::common::blocking;
+use crate::http::Head;
 
 /// With this header, a standby tells the owner the address of a client for the audit log.
 pub(crate) const CLIENT: HeaderName = HeaderName::from_static("headwater-client");
@@ -62,7 +62,7 @@ impl Members {
         &self,
         engine: &Engine,
         policy: Policy,
-        head: &Parts,
+        head: &Head,
     ) -> Option<IpAddr> {
         let Some(Remote::Owner(owner)) = engine.remote() else { return None };
         let value = head.headers.get(CLIENT).or_else(|| head.headers.get(FORWARDED_CLIENT))?;

@@ -21,12 +21,11 @@ use std::sync::Arc;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::Fields;
-use http::request::Parts;
 
 use crate::api::App;
-use crate::http::Failure;
 use crate::http::response::encoders::{Compressor, EncoderPermit, accepts_gzip};
 use crate::http::response::gzip::Blocks;
+use crate::http::{Failure, Head};
 use crate::node::EngineHandle;
 use crate::node::read_cache::{CachedBody, Compressed, Key};
 
@@ -81,7 +80,7 @@ pub(super) async fn load(
 /// `coding` is what the client prefers. `updates_len` includes the framing.
 pub(super) async fn choose(
     app: &App,
-    head: &Parts,
+    head: &Head,
     coding: Coding,
     snapshot: Option<&CachedBody>,
     updates_len: u64,

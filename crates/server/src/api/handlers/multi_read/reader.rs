@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use headwater_core::ids::BucketId;
 use headwater_uplink::wire::Tokens;
-use http::request::Parts;
 
 use super::sources::Sources;
 use crate::api::App;
 use crate::common::metrics::busiest::Traffic;
+use crate::http::Head;
 use crate::node::EngineHandle;
 
 /// The streams of a response, and what reads them.
@@ -27,7 +27,7 @@ impl Reader {
 
     /// Counts each stream among the busiest ones, and the `streams` with messages in the rate
     /// limit. Later requests wait for missing tokens.
-    pub(super) async fn count_streams(&self, head: &Parts, streams: usize) {
+    pub(super) async fn count_streams(&self, head: &Head, streams: usize) {
         for source in self.sources.iter() {
             self.app
                 .telemetry

@@ -9,7 +9,6 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use headwater_core::ids::{Boundary, BucketId, WallTime};
 use headwater_core::refusal::Refusal;
-use http::request::Parts;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -19,7 +18,7 @@ use super::sources::Sources;
 use crate::api::App;
 use crate::auth::CredentialWatch;
 use crate::common::limits::ReaderPermit;
-use crate::http::Failure;
+use crate::http::{Failure, Head};
 use crate::node::EngineHandle;
 use crate::node::engine_handle::watch::{Creations, Watch};
 
@@ -53,7 +52,7 @@ pub(super) struct Watches {
 impl Watches {
     pub(super) fn new(
         reader: &Reader,
-        head: &Parts,
+        head: &Head,
         held: impl Send + Sync + 'static,
     ) -> Result<Self, Failure> {
         let Reader { engine, app, bucket, .. } = reader;

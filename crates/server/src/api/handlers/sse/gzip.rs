@@ -12,13 +12,12 @@ use bytes::{Buf as _, Bytes};
 use futures_util::{Stream, StreamExt as _, stream};
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::Fields;
-use http::request::Parts;
 use http::{HeaderValue, header};
 
 use crate::http::response::encoders::{Candidate, EncoderPermit, accepts_gzip};
 use crate::http::response::gzip::{GzipWriter, SMALL_STEP_BYTES};
 use crate::http::response::rounds::STEP_BYTES;
-use crate::http::{Body, Encoders, Reply};
+use crate::http::{Body, Encoders, Head, Reply};
 
 /// Events that are sent together.
 pub(crate) struct Piece {
@@ -43,7 +42,7 @@ impl Gzip {
     /// may hold events back, the backlog is not worth it, or no encoder is free.
     pub(crate) fn for_backlog(
         encoders: &Encoders,
-        head: &Parts,
+        head: &Head,
         backlog: &Candidate,
     ) -> Option<Self> {
         if encoders.coding(head, backlog) == Coding::Identity
@@ -112,7 +111,7 @@ impl Gzip {
 
 /// Browsers and `fetch` of Node decode each piece at once, and they send `Sec-Fetch-Mode`. Another
 /// client says that it does by refusing `identity`.
-fn may_hold_events_back(head: &Parts) -> bool {
+fn may_hold_events_back(head: &Head) -> bool {
     !head.headers.contains_key("sec-fetch-mode")
         && Fields::of(&head.headers).accepted_codings().identity
 }

@@ -3,10 +3,9 @@
 use headwater_contract::JwkSet;
 use headwater_core::audit_log::{AuditRecord, Outcome};
 use headwater_engine::{Recording, wait_for_disk};
-use http::request::Parts;
 use http::{HeaderValue, StatusCode, header};
 
-use crate::http::{Failure, HandlerResult, respond};
+use crate::http::{Failure, HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 use crate::node::wake::signing::SigningKey;
 
@@ -23,7 +22,7 @@ pub(crate) async fn get(owner: &OwnerHandle) -> HandlerResult {
 }
 
 /// `POST /-/webhook-keys`.
-pub(crate) async fn rotate(owner: &OwnerHandle, head: &Parts) -> HandlerResult {
+pub(crate) async fn rotate(owner: &OwnerHandle, head: &Head) -> HandlerResult {
     let add_webhook_key =
         || owner.engine.subscriptions.add_webhook_key(true, owner.recording(head));
     let pending = wait_for_disk(add_webhook_key).await?;

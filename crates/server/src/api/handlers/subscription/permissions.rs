@@ -3,12 +3,11 @@
 //! All other handlers use [`crate::node::Permissions`].
 
 use headwater_core::access::{Action, Subject};
-use http::request::Parts;
 
 use crate::api::App;
 use crate::auth::{Denied, Principal};
 use crate::http::access::admission::principal;
-use crate::http::{Access, Failure};
+use crate::http::{Access, Failure, Head};
 
 /// What the credential allows without scope streams. Without authentication, that is everything.
 #[derive(Clone, Copy)]
@@ -18,7 +17,7 @@ pub(super) struct SubscriberPermissions<'a> {
 }
 
 impl<'a> SubscriberPermissions<'a> {
-    pub(super) fn of(app: &'a App, head: &'a Parts) -> Self {
+    pub(super) fn of(app: &'a App, head: &'a Head) -> Self {
         Self { access: &app.access, sender: principal(head) }
     }
 

@@ -9,7 +9,6 @@ use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::subscription::{Ack, Fence};
 use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::{SubscriptionStatus, wait_for_disk};
-use http::request::Parts;
 use http::{StatusCode, header};
 
 use super::access::{check_streams, visible_subscription};
@@ -18,7 +17,7 @@ use super::{locate, or_refuse, read_body, settle_pending};
 use crate::api::Call;
 use crate::auth::{Principal, bearer};
 use crate::http::access::admission::principal;
-use crate::http::{Access, Failure, HandlerResult, respond};
+use crate::http::{Access, Failure, HandlerResult, Head, respond};
 use crate::node::OwnerHandle;
 use crate::node::wake::{links_json, token};
 
@@ -120,7 +119,7 @@ pub(crate) async fn release(
 async fn verify_token(
     owner: &OwnerHandle,
     access: &Access,
-    head: &Parts,
+    head: &Head,
     name: &SubscriptionName,
     needs_pull_wake: bool,
 ) -> Result<u64, Failure> {

@@ -1,4 +1,4 @@
-//! Gathers the facts for [`Occupancy`](crate::node::cluster::Occupancy), even after the promotion.
+//! Gathers the facts for [`Occupancy`](crate::node::cluster::Occupancy), in either role.
 //! Only a full node sends requests for that.
 
 use std::io;
@@ -9,7 +9,7 @@ use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use super::Standby;
+use super::Member;
 use crate::common::blocking;
 use crate::config::node_url::NodeUrl;
 use crate::dispatch::proxy::identity;
@@ -24,7 +24,7 @@ const MEMBERS_PAUSE: Duration = Duration::from_secs(5);
 /// A full node asks this many others: those with the fewest connections.
 const ASKED_NODES_MAX: usize = 8;
 
-impl Standby {
+impl Member {
     /// Never returns.
     pub(in crate::dispatch) async fn watch_room(&self, connections_max: usize) {
         // Apart, so that neither a slow store nor a silent node delays the rest.
