@@ -1,7 +1,6 @@
 import assert from "node:assert/strict"
-import { once } from "node:events"
-import { createServer } from "node:http"
 import { test } from "node:test"
+import { listen } from "../../sdk/scenarios/tests/proxy.mjs"
 import { inspect, panel, press, range, sees, setUp, shows, TEXT_TYPE, until } from "./support.mjs"
 
 const contents = (page) => page.locator(".messages .content")
@@ -47,21 +46,22 @@ test("text keeps its order, its character set and its lines", async (t) => {
   await shows(contents(page), String.raw`"Z\u00FCrich"`, '"Zürich"')
 
   const latin1 = { "content-type": "text/plain; charset=ISO-8859-1" }
-  await send("PUT", "/demo/menu", Buffer.from("café ", "latin1"), latin1)
+  await send("PUT", "/demo/menu", Buffer.from("café", "latin1"), latin1)
   await open("/demo/menu")
-  await page.getByLabel("Message", { exact: true }).fill("5 €")
-  await press(page, "Append")
-  await sees(page.getByRole("alert"), "cannot write “€” in iso-8859-1")
+  await shows(page.locator(".messages pre"), "café")
   await page.getByLabel("Message", { exact: true }).fill("Käse")
   await press(page, "Append")
-  await shows(page.locator(".messages pre"), "café Käse")
+  await sees(page.getByRole("alert"), "cannot write iso-8859-1, only UTF-8")
   const stored = await (await fetch(`${server.url}/demo/menu`)).arrayBuffer()
-  assert.deepEqual(Buffer.from(stored), Buffer.from("café Käse", "latin1"))
+  assert.deepEqual(Buffer.from(stored), Buffer.from("café", "latin1"))
 
   const text = (charset) => ({ "content-type": `application/x-log; charset=${charset}` })
-  await send("PUT", "/demo/python", Buffer.from("café", "latin1"), text("latin-1"))
-  await open("/demo/python")
-  await shows(page.locator(".messages pre"), "café")
+  const littleEndian = Buffer.from("\ufeffcafé", "utf16le")
+  for (const [index, bytes] of [littleEndian, Buffer.from(littleEndian).swap16()].entries()) {
+    await send("PUT", `/demo/order-${index}`, bytes, text("utf-16"))
+    await open(`/demo/order-${index}`)
+    await shows(page.locator(".messages pre"), "café")
+  }
   await send("PUT", "/demo/wide", "", text("utf-32"))
   await open("/demo/wide")
   await sees(page, "This browser does not know utf-32")
@@ -167,10 +167,8 @@ test("keys show their ids, and a failing webhook its response", async (t) => {
   await open("/-/keys")
   await shows(page.locator(".key-id"), ...ids.sort())
 
-  const receiver = createServer((_, response) => response.writeHead(400).end("<b>unknown key"))
-  await once(receiver.listen(0, "127.0.0.1"), "listening")
-  t.after(() => receiver.close())
-  const webhook = { url: `http://127.0.0.1:${receiver.address().port}/` }
+  const url = await listen(t, (_, response) => response.writeHead(400).end("<b>unknown key"))
+  const webhook = { url }
   const path = "/-/subscriptions/demo/hook"
   await send("PUT", path, { type: "webhook", pattern: "*", webhook })
   await send("PUT", "/demo/job", "1")
