@@ -87,12 +87,13 @@ export async function toStoredChat(events: ChatEvent[], later: Change[]): Promis
 }
 
 /** The SDK reports most failures of a model by a chunk, and then ends its stream as usual. */
-function stateOf({ reason }: End, chunks: UIMessageChunk[]): AnswerState {
+export function stateOf({ reason }: End, chunks: UIMessageChunk[]): AnswerState {
   if (reason === "interrupted") return reason
   const isError = (chunk: UIMessageChunk) =>
     chunk.type === "error" || (chunk.type === "finish" && chunk.finishReason === "error")
-  if (chunks.some(isError)) return "failed"
-  return chunks.some(({ type }) => type === "abort") ? "stopped" : "complete"
+  if (reason === "error" || chunks.some(isError)) return "failed"
+  const isStopped = reason === "stopped" || chunks.some(({ type }) => type === "abort")
+  return isStopped ? "stopped" : "complete"
 }
 
 /** After tool results or approvals from the page, the model goes on with its last message. */

@@ -31,6 +31,7 @@ import {
   VERSION,
 } from "./events.js"
 import { type Chunks, ModelOutput } from "./model.js"
+import { answerPrefix, CHAT_PREFIX } from "./names.js"
 import { Throttle, type ThrottleOptions } from "./throttle.js"
 import { type Turn, toTurn } from "./turn.js"
 import { versionsOf } from "./versions.js"
@@ -218,7 +219,7 @@ export class ChatStore {
   /** Deletes a chat with its history. */
   async delete(id: string): Promise<void> {
     await this.#chat(id).delete()
-    for await (const answer of this.#bucket.list({ prefix: `answer-${id}.` })) {
+    for await (const answer of this.#bucket.list({ prefix: answerPrefix(id) })) {
       await this.#bucket.stream(answer.id).delete()
     }
   }
@@ -435,11 +436,11 @@ export class ChatStore {
 
   #chat(id: string): Stream<ChatRecord> {
     if (!matches(CHAT_ID, id)) throw new TypeError(`a chat's id must match ${CHAT_ID}`)
-    return this.#bucket.stream(`chat-${id}`)
+    return this.#bucket.stream(CHAT_PREFIX + id)
   }
 
   #answer(id: string, answerId: string): Stream<ChatEvent> {
-    return this.#bucket.stream(`answer-${id}.${answerId}`)
+    return this.#bucket.stream(answerPrefix(id) + answerId)
   }
 }
 

@@ -1,9 +1,20 @@
 /**
  * Joins the events of an answer of the client packages (`docs/guides/ai-answers.md`). Anybody can
- * have written them, so no member is trusted to have its type.
+ * have written them, and their beginning can be discarded. So unlike the AI SDK, this code shows
+ * whatever it gets, and trusts no member to have its type.
  */
 
-import { apply, type Change } from "../../../../../sdk/typescript/src/ai/changes"
+import {
+  type AnswerState,
+  apply,
+  type Change,
+  type ChatEvent,
+  continuedMessage,
+  isChange,
+  isObject,
+  partKey,
+  stateOf,
+} from "./format"
 
 export type Json = Record<string, unknown>
 
@@ -12,13 +23,9 @@ export interface Turn extends Json {
   parts: Json[]
 }
 
-export type AnswerState = "running" | "complete" | "stopped" | "failed" | "interrupted"
-
-const ENDS: Record<string, AnswerState> = {
-  stopped: "stopped",
-  error: "failed",
-  interrupted: "interrupted",
-}
+type Messages = Extract<ChatEvent, { type: "start" }>["messages"]
+type Chunk = Extract<ChatEvent, { type: "chunk" }>["chunk"]
+type End = Extract<ChatEvent, { type: "end" }>
 
 /** The state of a tool call after each chunk. */
 const TOOL_STATES: Record<string, string> = {
@@ -31,12 +38,14 @@ const TOOL_STATES: Record<string, string> = {
   "tool-output-denied": "output-denied",
 }
 
-const WITHOUT_CONTENT = /^(start-step|finish-step|finish|message-metadata|(text|reasoning)-end)$/
+const WITHOUT_CONTENT =
+  /^(start-step|finish-step|finish|abort|message-metadata|(text|reasoning)-end)$/
 
-export const isObject = (value: unknown): value is Json =>
-  typeof value === "object" && value !== null
+const objects = (list: unknown): Json[] => (Array.isArray(list) ? list.filter(isObject) : [])
 
-export const objects = (list: unknown): Json[] => (Array.isArray(list) ? list.filter(isObject) : [])
+/** The valid changes in an event of an answer, or in a record of a chat. */
+export const changesIn = ({ changes }: Json): Change[] =>
+  objects(changes).flatMap((it) => (isChange(it) ? it : []))
 
 export const textOf = (value: unknown): string => (typeof value === "string" ? value : "")
 
@@ -61,28 +70,26 @@ export function isAnswer([first, second]: Json[]): boolean {
 }
 
 export class Conversation {
-  state: AnswerState = "running"
+  state: AnswerState | "running" = "running"
   #earlier: Turn[] = []
   #answer: Turn = { role: "assistant", parts: [] }
   /** The parts that further chunks continue. */
-  readonly #open = new Map<string, Json>()
-  readonly #changes: Json[] = []
-  /** The AI SDK reports most failures by a chunk, and then ends as usual. */
-  #reported?: AnswerState
+  readonly #open = new Map<string | undefined, Json>()
+  readonly #changes: Change[] = []
+  /** The chunks of no part, which can report a failure or a stop. */
+  readonly #reports: Chunk[] = []
 
   /** The messages, after what pages have changed during the answer, and `later`. */
-  turns(later: Json[]): Turn[] {
-    const turns = [...this.#earlier, this.#answer]
-    const changes = [...this.#changes, ...later] as Change[]
-    return turnsOf(apply(turns as unknown as Parameters<typeof apply>[0], changes))
+  turns(later: Change[]): Turn[] {
+    const turns = asMessages([...this.#earlier, this.#answer])
+    return turnsOf(apply(turns, [...this.#changes, ...later]))
   }
 
   add(event: Json): void {
     if (event.type === "start") {
       this.#earlier = turnsOf(event.messages)
-      // After tool results from the page, the model goes on with its last message.
-      if (this.#earlier.at(-1)?.role === "assistant") this.#answer = this.#earlier.pop() as Turn
-      for (const part of this.#answer.parts) this.#open.set(`tool ${textOf(part.toolCallId)}`, part)
+      if (continuedMessage(asMessages(this.#earlier))) this.#answer = this.#earlier.pop() as Turn
+      for (const part of this.#answer.parts) if (part.toolCallId) this.#open.set(keyOf(part), part)
     } else if (event.type === "token") {
       const last = this.#answer.parts.at(-1)
       if (last?.type === "text") last.text = textOf(last.text) + textOf(event.text)
@@ -90,10 +97,9 @@ export class Conversation {
     } else if (event.type === "chunk" && isObject(event.chunk)) {
       this.#addChunk(event.chunk)
     } else if (event.type === "changes") {
-      this.#changes.push(...objects(event.changes))
+      this.#changes.push(...changesIn(event))
     } else if (event.type === "end") {
-      const state = Object.entries(ENDS).find(([reason]) => reason === event.reason)?.[1]
-      this.state = state === "interrupted" ? state : (this.#reported ?? state ?? "complete")
+      this.state = stateOf(event as End, this.#reports)
     } else if (event.type !== "heartbeat") {
       this.#answer.parts.push(event)
     }
@@ -102,29 +108,27 @@ export class Conversation {
   #addChunk(chunk: Json): void {
     const type = textOf(chunk.type)
     const [, kind, step] = /^(text|reasoning)-(start|delta)$/.exec(type) ?? []
-    if (type === "error" || chunk.finishReason === "error") this.#reported = "failed"
+    const key = keyOf(chunk)
+    if (key === undefined) this.#reports.push(chunk as Chunk)
     if (kind) {
-      const part = this.#part(`${kind} ${textOf(chunk.id)}`, { type: kind }, step === "start")
+      const part = this.#part(key ?? kind, { type: kind }, step === "start")
       part.text = textOf(part.text) + textOf(chunk.delta)
     } else if (type.startsWith("tool-")) {
       const { type: _, inputTextDelta, ...members } = chunk
-      const key = `tool ${textOf(chunk.toolCallId)}`
       const part = this.#part(key, { type: "dynamic-tool" }, type === "tool-input-start")
       if (inputTextDelta) part.input = textOf(part.input) + textOf(inputTextDelta)
       this.#replace(key, part, { ...part, ...members, state: TOOL_STATES[type] ?? part.state })
     } else if (type === "start") {
       this.#answer.id ??= chunk.messageId
-    } else if (type === "abort") {
-      this.#reported ??= "stopped"
-    } else if (type.startsWith("data-") && chunk.id !== undefined) {
-      this.#part(`${type} ${textOf(chunk.id)}`, chunk).data = chunk.data
+    } else if (type.startsWith("data-") && key !== undefined) {
+      this.#part(key, chunk).data = chunk.data
     } else if (!WITHOUT_CONTENT.test(type)) {
       this.#answer.parts.push(chunk)
     }
   }
 
   /** The open part with this key. `initial` becomes that if there is none, or if it `begins`. */
-  #part(key: string, initial: Json, begins = false): Json {
+  #part(key: string | undefined, initial: Json, begins = false): Json {
     const open = this.#open.get(key)
     if (open && !begins) return open
     this.#open.set(key, initial)
@@ -132,11 +136,20 @@ export class Conversation {
     return initial
   }
 
-  #replace(key: string, old: Json, part: Json): void {
+  #replace(key: string | undefined, old: Json, part: Json): void {
     const { parts } = this.#answer
     parts[parts.lastIndexOf(old)] = part
     this.#open.set(key, part)
   }
+}
+
+const asMessages = (turns: Turn[]) => turns as unknown as Messages
+
+/** Names the part that a chunk builds. */
+function keyOf({ type, id, toolCallId }: Json): string | undefined {
+  const ids =
+    toolCallId === undefined ? { id: textOf(id) || undefined } : { toolCallId: textOf(toolCallId) }
+  return partKey({ type: textOf(type), ...ids } as Chunk)
 }
 
 const turnsOf = (messages: unknown): Turn[] =>

@@ -4,15 +4,15 @@ import { resourcePath, type StreamName } from "../../../api/paths"
 import { request, statusOf } from "../../../api/session"
 import { Source } from "../source"
 import {
-  type AnswerState,
   Conversation,
+  changesIn,
   isAnswer,
   type Json,
-  objects,
   parse,
   type Turn,
   textOf,
 } from "./conversation"
+import { type AnswerState, answerPrefix, CHAT_PREFIX, type Change } from "./format"
 
 const PAGE_COUNT = 5000
 
@@ -21,8 +21,6 @@ const CHAT_RECORDS = 1000
 
 /** An answer is joined up to this size. */
 const ANSWER_BYTES_MAX = 16 << 20
-
-const CHAT_PREFIX = "chat-"
 
 /** Why the answer that a chat names cannot be read. */
 type Unreadable = "missing" | "refused"
@@ -37,7 +35,7 @@ const UNREADABLE: Record<number, Unreadable> = {
 export interface Joined {
   turns: Turn[]
   /** `unfinished`: the stream is closed without an end. */
-  state: AnswerState | "unfinished" | Unreadable
+  state: AnswerState | "running" | "unfinished" | Unreadable
   /** The id of the stream with the answer, if it is another one than that of the view. */
   answerId?: string
   /** Why some of the answer is missing. */
@@ -86,21 +84,21 @@ class Answer {
   }
 }
 
-const answerPrefix = ({ id }: StreamName) => `answer-${id.slice(CHAT_PREFIX.length)}.`
+const prefixOfAnswers = ({ id }: StreamName) => answerPrefix(id.slice(CHAT_PREFIX.length))
 
 /** The beginning of the names of a chat's answers. `undefined` if the stream is no chat. */
 export async function answerPrefixOf(source: Source, signal: AbortSignal) {
   if (!source.name.id.startsWith(CHAT_PREFIX)) return undefined
   const { first } = await source.extent(signal)
   const [record] = await new Records(source, first).next(signal, 1)
-  return isChat(source, record) ? answerPrefix(source.name) : undefined
+  return isChat(source, record) ? prefixOfAnswers(source.name) : undefined
 }
 
 export class AnswerFollower {
   /** The records of a chat, which name its answer. */
   readonly #chat?: Records
   /** What pages have changed since the last turn of the chat. */
-  #changes: Json[] = []
+  #changes: Change[] = []
   #answerId?: string
   #answer?: Answer
   #unreadable?: Unreadable
@@ -159,12 +157,12 @@ export class AnswerFollower {
     const records = await chat.next(signal)
     for (const record of records) {
       const answer = textOf(record.answer)
-      const answerId = answer ? answerPrefix(name) + answer : undefined
+      const answerId = answer ? prefixOfAnswers(name) + answer : undefined
       if (answerId !== this.#answerId) {
         ;[this.#answerId, this.#answer, this.#changes] = [answerId, undefined, []]
         this.#unreadable = undefined
       }
-      this.#changes.push(...objects(record.changes))
+      this.#changes.push(...changesIn(record))
     }
     if (this.#answerId && !this.#answer && !this.#unreadable && chat.isAtTail) {
       await this.#openAnswer({ bucket: name.bucket, id: this.#answerId }, signal)

@@ -6,8 +6,9 @@ import { Link } from "../../../router"
 import { Name } from "../../../ui/text"
 import { contains } from "../charset"
 import { indent, markedJson, prose } from "../content"
-import { isObject, type Json, type Turn, textOf } from "./conversation"
+import { type Json, type Turn, textOf } from "./conversation"
 import type { Joined } from "./follow"
+import { isObject } from "./format"
 
 export const STATES: Record<Joined["state"], string> = {
   running: "Answer is running",
