@@ -2,10 +2,8 @@
 
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
-import { once } from "node:events"
-import { createServer } from "node:http"
 import { test } from "node:test"
-import { heldUntil, openProxy, pass, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
+import { heldUntil, listen, openProxy, pass, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
 import {
   AUTH,
   follow,
@@ -141,10 +139,7 @@ test("a replica shows its mode and its lag", async (t) => {
 })
 
 test("a store that cannot be read is shown, and counts as no failed request", async (t) => {
-  const away = createServer((_, response) => response.writeHead(500).end())
-  await once(away.listen(0, "127.0.0.1"), "listening")
-  t.after(() => away.close().closeAllConnections())
-  process.env.AWS_ENDPOINT_URL_S3 = `http://127.0.0.1:${away.address().port}`
+  process.env.AWS_ENDPOINT_URL_S3 = await listen(t, (_, response) => response.writeHead(500).end())
   t.after(() => delete process.env.AWS_ENDPOINT_URL_S3)
   const flags = ["--replicate", "s3://away", "--store-timeout", "1s"]
   const { page, open, send, server } = await setUp(t, ...flags)

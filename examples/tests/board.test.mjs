@@ -1,28 +1,16 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
-import { once } from "node:events"
-import { connect, createServer } from "node:net"
 import { test } from "node:test"
 import { Headwater } from "headwater-client"
+import { ANY_REQUEST, distant, openProxy } from "../../sdk/scenarios/tests/proxy.mjs"
 import { screenshot, setUp, shows, startBackend } from "./support.mjs"
 
 const ROUND_TRIP_MS = 80
 
-/** Returns the URL of a relay that delays all bytes, including those of open responses. */
 async function withLatency(t, url) {
-  const forward = (from, to) => {
-    from.on("data", (chunk) => setTimeout(() => to.write(chunk), ROUND_TRIP_MS / 2))
-    from.on("close", () => setTimeout(() => to.end(), ROUND_TRIP_MS / 2))
-    from.on("error", () => {})
-  }
-  const relay = createServer({ noDelay: true }, (near) => {
-    const far = connect({ host: "127.0.0.1", port: new URL(url).port, noDelay: true })
-    forward(near, far)
-    forward(far, near)
-  })
-  await once(relay.listen(0, "127.0.0.1"), "listening")
-  t.after(() => relay.close())
-  return `http://127.0.0.1:${relay.address().port}`
+  const proxy = await openProxy(t, url)
+  proxy.always(ANY_REQUEST, distant(ROUND_TRIP_MS))
+  return proxy.url
 }
 
 async function startBoard(t) {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { once } from "node:events"
-import { createServer } from "node:http"
 import { test } from "node:test"
 import { Headwater } from "headwater-client"
+import { listen } from "../../sdk/scenarios/tests/proxy.mjs"
 import { becomes, screenshot, setUp, shows, startBackend, until } from "./support.mjs"
 
 const PASSWORDS = { ada: "first", bob: "second" }
@@ -13,17 +13,15 @@ const numbers = (from, to) => Array.from({ length: to - from }, (_, index) => fr
 async function startChannels(t) {
   let backend
   // The server needs the address of the keys before the backend has one.
-  const provider = createServer(async (_request, response) => {
+  const provider = await listen(t, async (_request, response) => {
     const keys = backend && (await fetch(`${backend.url}/jwks.json`).catch(() => undefined))
     response.writeHead(keys ? 200 : 503).end(await keys?.text())
   })
-  await once(provider.listen(0, "127.0.0.1"), "listening")
-  t.after(() => provider.close().closeAllConnections())
 
   process.env.HEADWATER_ROOT_KEY = randomUUID()
   const { server, open } = await setUp(t, [
     ...["serve", "--auth", "--bucket", "team"],
-    ...["--jwt-keys", `http://127.0.0.1:${provider.address().port}`],
+    ...["--jwt-keys", provider],
     ...["--jwt-scope-stream", "team/scopes.{sub}", "--jwt-scope", "team/scopes.{sub}:read"],
   ])
   const root = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY)

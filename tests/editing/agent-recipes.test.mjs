@@ -5,13 +5,13 @@
 import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { once } from "node:events"
-import { createServer } from "node:http"
 import { buffer } from "node:stream/consumers"
 import { after, test } from "node:test"
 import { BaseChatModel } from "@langchain/core/language_models/chat_models"
 import { MemorySaver } from "@langchain/langgraph"
 import { fakeText } from "@tanstack/ai/testing"
 import { AIMessage, createAgent, tool } from "langchain"
+import { listen } from "../../sdk/scenarios/tests/proxy.mjs"
 import { startServer, until } from "../support/server.mjs"
 import { Headwater } from "./client.mjs"
 import { importRecipes } from "./guides.mjs"
@@ -242,14 +242,12 @@ test("LangGraph.js: a stop cancels the tool, and only the repaired thread goes o
 
 /** Serves a function from `Request` to `Response`, as a framework does. */
 async function serve(t, route) {
-  const listener = createServer(async (incoming, outgoing) => {
+  const origin = await listen(t, async (incoming, outgoing) => {
     const init = { method: incoming.method, body: await buffer(incoming) }
     const response = await route(new Request(`http://127.0.0.1${incoming.url}`, init))
     outgoing.writeHead(response.status).end(await response.text())
   })
-  await once(listener.listen(0, "127.0.0.1"), "listening")
-  t.after(() => listener.close().closeAllConnections())
-  return `http://127.0.0.1:${listener.address().port}/api/chat`
+  return `${origin}/api/chat`
 }
 
 test("TanStack AI: two tabs and a later one show the same chat", async (t) => {

@@ -4,6 +4,7 @@
 import { once } from "node:events"
 import { createServer, request } from "node:http"
 import { buffer } from "node:stream/consumers"
+import { setTimeout as sleep } from "node:timers/promises"
 import { until } from "../../../tests/support/server.mjs"
 
 /** A fault gets the response to the client, and `forward`, which returns the server's. */
@@ -77,9 +78,22 @@ export async function pass({ response, forward }) {
 }
 
 export const delayed = (ms) => async (exchange) => {
-  await new Promise((resolve) => setTimeout(resolve, ms))
+  await sleep(ms)
   await pass(exchange)
 }
+
+/** Delays the request and each part of the response by half of a round trip. */
+export const distant =
+  (roundTripMs) =>
+  async ({ response, forward }) => {
+    const later = (action) => setTimeout(action, roundTripMs / 2)
+    await sleep(roundTripMs / 2)
+    const upstream = await forward()
+    later(() => response.writeHead(upstream.statusCode, upstream.headers).flushHeaders())
+    upstream.on("data", (chunk) => later(() => response.write(chunk)))
+    upstream.on("end", () => later(() => response.end()))
+    upstream.on("error", () => later(() => response.destroy()))
+  }
 
 /** Holds a request until `condition` is true. */
 export const heldUntil = (condition) => (exchange) => until(condition).then(() => pass(exchange))

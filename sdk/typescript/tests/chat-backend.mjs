@@ -1,12 +1,11 @@
 // A backend with `ChatStore` and a mock model whose parts the test sends.
 
-import { once } from "node:events"
-import { createServer } from "node:http"
 import { buffer } from "node:stream/consumers"
 import { convertToModelMessages, stepCountIs, streamText, tool } from "ai"
 import { MockLanguageModelV3 } from "ai/test"
 import { ChatStore } from "headwater-client/ai"
 import { z } from "zod"
+import { listen } from "../../scenarios/tests/proxy.mjs"
 import { until } from "./support.mjs"
 
 const USAGE = { inputTokens: { total: 1 }, outputTokens: { total: 1 } }
@@ -82,7 +81,7 @@ export async function startBackend(t, bucket) {
     })
   }
 
-  const listener = createServer({ keepAliveTimeout: 0 }, async (incoming, outgoing) => {
+  const origin = await listen(t, async (incoming, outgoing) => {
     const { method, url, headers } = incoming
     const body = /^P/.test(method) ? await buffer(incoming) : undefined
     const request = new Request(`http://backend${url}`, { method, headers, body })
@@ -92,10 +91,8 @@ export async function startBackend(t, bucket) {
       (await route(request).catch(() => new Response(null, { status: 500 })))
     outgoing.writeHead(response.status, [...response.headers].flat()).end(await response.text())
   })
-  await once(listener.listen(0, "127.0.0.1"), "listening")
-  t.after(() => listener.close().closeAllConnections())
   return Object.assign(backend, {
-    api: `http://127.0.0.1:${listener.address().port}/api/chat`,
+    api: `${origin}/api/chat`,
     /** Waits for the next call of the model. */
     call: () => until(() => calls.length > 0).then(() => calls.shift()),
   })

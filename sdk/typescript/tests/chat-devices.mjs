@@ -1,11 +1,11 @@
 // The devices of chat-seeded.test.mjs, and what they have done to a chat.
 
-import { once } from "node:events"
-import { connect, createServer } from "node:net"
+import { EventEmitter, once } from "node:events"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Chat } from "@ai-sdk/react"
 import { generateId, lastAssistantMessageIsCompleteWithToolCalls } from "ai"
 import { HeadwaterChatTransport } from "headwater-client/ai"
+import { drop, openProxy, through } from "../../scenarios/tests/proxy.mjs"
 import { mountChat } from "./chat-react.mjs"
 
 /** What the devices have done in one chat, and what the backends have acknowledged. */
@@ -56,35 +56,28 @@ export class Journal {
   }
 }
 
-/** The way of one device to Headwater. */
+/** The way of one device to Headwater. While it is `stale`, the responses wait. */
 export async function openRoute(t, server) {
-  const upstreams = new Set()
+  const proxy = await openProxy(t, server.url)
+  const changes = new EventEmitter().setMaxListeners(0)
   let kind = "online"
-  const listener = createServer({ noDelay: true }, (socket) => {
-    if (kind === "offline") return socket.destroy()
-    const upstream = connect({ host: "127.0.0.1", port: new URL(server.url).port, noDelay: true })
-    upstreams.add(upstream)
-    const close = () => {
-      upstreams.delete(upstream)
-      upstream.destroy()
-      socket.end()
-    }
-    socket.on("error", close).on("close", close).pipe(upstream)
-    upstream.on("error", close).on("close", close)
-    upstream.on("data", (bytes) => socket.write(bytes))
-    if (kind === "stale") upstream.pause()
+  async function held(value) {
+    while (kind === "stale") await once(changes, "kind")
+    return value
+  }
+  const holdBody = through(async function* (chunks) {
+    for await (const chunk of chunks) yield held(chunk)
   })
+  const hold = ({ response, forward }) =>
+    holdBody({ response, forward: () => forward().then(held) })
+  proxy.whenDown = drop
+  proxy.rule = () => (kind === "offline" ? drop : hold)
   function setKind(next) {
     kind = next
-    const action = { online: "resume", stale: "pause", offline: "destroy" }[kind]
-    for (const upstream of upstreams) upstream[action]()
+    if (kind === "offline") proxy.disconnect()
+    changes.emit("kind")
   }
-  await once(listener.listen(0, "127.0.0.1"), "listening")
-  t.after(() => {
-    setKind("offline")
-    listener.close()
-  })
-  return { url: `http://127.0.0.1:${listener.address().port}`, setKind }
+  return { url: proxy.url, setKind }
 }
 
 export const isIdle = ({ status }) => status === "ready" || status === "error"

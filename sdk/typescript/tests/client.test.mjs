@@ -3,11 +3,11 @@
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
 import { once } from "node:events"
-import { createServer } from "node:http"
 import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
 import { promisify } from "node:util"
 import { Headwater, HeadwaterError, writeAnswer } from "headwater-client"
+import { listen } from "../../scenarios/tests/proxy.mjs"
 import { command } from "./state-support.mjs"
 import {
   all,
@@ -193,16 +193,13 @@ test("a handler that returns after the worker's abort is acknowledged", async ()
 test("the wake of a webhook is processed, with a gap for discarded messages", async (t) => {
   const subscription = client.subscription("hook")
   const batches = []
-  const receiver = createServer(async (request, response) => {
+  const webhookUrl = await listen(t, async (request, response) => {
     const body = await buffer(request)
     const wake = await client.verifyWebhook(body, request.headers["webhook-signature"])
     await assert.rejects(demo.subscription("hook").process(wake, assert.fail), TypeError)
     await subscription.process(wake, (batch) => batches.push(batch))
     response.end()
   })
-  await once(receiver.listen(0, "127.0.0.1"), "listening")
-  t.after(() => receiver.close().closeAllConnections())
-  const webhookUrl = `http://127.0.0.1:${receiver.address().port}`
   await (await subscription.create({ pattern: "jobs/**", webhookUrl })).pause()
   const stream = await client.stream("/v1/stream/jobs/a/b").create()
   const offset = await stream.append([1])
