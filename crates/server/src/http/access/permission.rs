@@ -47,7 +47,7 @@ impl Permission {
     /// The bucket whose shares a permitted request uses. The operator's routes use none, so that a
     /// restore does not depend on the customer's load.
     #[inline]
-    pub(crate) fn charged_bucket<'a>(self, target: &'a Target) -> Option<&'a str> {
+    pub(crate) fn charged_bucket(self, target: &Target) -> Option<&str> {
         target.bucket().filter(|_| !matches!(self, Self::Node(_)))
     }
 
