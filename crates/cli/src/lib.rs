@@ -40,7 +40,6 @@ use output::screen::{self, ColorChoice, Screen};
 #[doc(hidden)]
 pub fn main() -> ExitCode {
     headwater_server::own_process::claim();
-    platform::return_large_buffers();
     if let Err(failure) = environment::tidy() {
         return failure.report(Screen::new(ColorChoice::Auto));
     }

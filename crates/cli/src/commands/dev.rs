@@ -62,6 +62,7 @@ Examples:
 const BUCKET: &str = "demo";
 
 pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
+    crate::platform::return_large_buffers();
     logging::start(&args.log, screen);
     serve_flags::warn_of_variables();
     if !args.insecure && !args.place.listen.ip().is_loopback() {

@@ -46,6 +46,7 @@ Examples:
   HEADWATER_MAX_APPEND_SIZE=64MiB headwater serve --data-dir /data";
 
 pub(crate) fn run(args: Args, layers: &Layers, screen: Screen) -> Outcome {
+    crate::platform::return_large_buffers();
     check_variables(layers)?;
     logging::start(&args.settings.log, screen);
     if let Some(warning) = args.settings.root_key_warning() {
