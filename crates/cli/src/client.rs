@@ -10,6 +10,7 @@ pub(crate) mod incarnation;
 mod interim;
 pub(crate) mod json_body;
 pub(crate) mod link;
+mod listing;
 pub(crate) mod multi_append;
 pub(crate) mod multipart;
 pub(crate) mod page;

@@ -28,6 +28,9 @@ pub(crate) fn unfinished_character_len(bytes: &[u8]) -> usize {
 }
 
 fn escaped(text: &str, is_special: impl Fn(char) -> bool) -> String {
+    if !text.contains(&is_special) {
+        return text.to_owned();
+    }
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         if is_special(c) {

@@ -15,7 +15,6 @@ use super::upload::Upload;
 use super::{Client, connections, retry};
 use crate::failure::hint::{self, Subject, for_no_response};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::output::table::Table;
 use crate::text::printable;
 
 /// Larger bodies are sent with `Expect: 100-continue`.
@@ -181,9 +180,9 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Prints each page of a listing as it arrives.
-    pub(crate) fn print_pages(self, member: &str, mut table: Table) -> Outcome {
-        self.each_page(member, |entries| table.print(entries)).map(drop)
+    /// The request for the page after `page`, unless that is the last one of a listing.
+    pub(super) fn next_page(self, page: &Value) -> Option<Self> {
+        Some(Self { request: self.request.next_page(page)?, ..self })
     }
 
     fn exchange(

@@ -3,7 +3,6 @@
 use headwater_client::{escape, push_frame};
 use headwater_contract::{AppendResult, MultiAppend, MultiAppendResults, StreamAppend};
 use http::Method;
-use serde_json::json;
 
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
@@ -62,8 +61,8 @@ impl<'a> AtomicAppend<'a> {
     /// Returns the result of each append. `None` if the server lacks the route.
     pub(crate) fn send(&self, what: &str) -> Result<Option<Vec<AppendResult>>, Failure> {
         let Self { client, stream, request, frames, .. } = self;
-        let head = json!(request).to_string();
-        let body = [&batch::frames(&[head.as_bytes()])[..], frames].concat();
+        let head = serde_json::to_vec(request).expect("only texts and numbers");
+        let body = [&batch::frames(&[&head])[..], frames].concat();
         let bucket = client.bucket(stream);
         let path = bucket.map_or("/-/append".to_owned(), |it| format!("/-/append/{}", escape(it)));
         let call = client.call(Method::POST, &path, what).about(Subject::stream(stream, bucket));

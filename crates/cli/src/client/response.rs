@@ -17,7 +17,7 @@ use crate::json;
 use crate::output::screen::{Field, say};
 
 /// Maximum JSON response. A page of 1000 streams with the longest names is well below it.
-const JSON_BYTES_MAX: u64 = 16 << 20;
+pub(super) const JSON_BYTES_MAX: u64 = 16 << 20;
 /// Maximum part of an error body that is read.
 const PROBLEM_BYTES_MAX: u64 = 1 << 20;
 
@@ -170,10 +170,7 @@ impl Response {
 
     /// The whole body as JSON.
     pub(crate) fn json(&mut self) -> Result<Value, Failure> {
-        serde_json::from_slice(&self.bytes(JSON_BYTES_MAX)?).map_err(|error| {
-            let why = "the response is not JSON; is this a Headwater server?";
-            self.protocol_error(why).causes([error])
-        })
+        self.parse()
     }
 
     /// Returns a function that converts an error while reading the body. Call it before the

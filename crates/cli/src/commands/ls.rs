@@ -89,7 +89,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         None => {
             let table = Table::new(BUCKETS, screen, args.common.json);
             let listing = buckets(&client).query_if("prefix", prefix);
-            return print(args, listing, member!(BucketListing.buckets), table);
+            return listing.print_first(args.limit, member!(BucketListing.buckets), table);
         }
     };
     let prefix = [begun, prefix.unwrap_or_default()].concat();
@@ -101,7 +101,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         .query_if("attr", args.attr.as_deref())
         .query_if("order", args.order);
     let table = Table::new(selection.columns(), screen, args.common.json);
-    print(args, listing, member!(StreamListing.streams), table)
+    listing.print_first(args.limit, member!(StreamListing.streams), table)
 }
 
 /// The namespace of a path, and the beginning of a name after it. That may end in `*`.
@@ -115,18 +115,6 @@ fn split(path: &str) -> (Namespace, &str) {
     let path = path.strip_prefix("/ds/").or(path.strip_prefix('/')).unwrap_or(path);
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
     (Namespace::Bucket(bucket.to_owned()), prefix)
-}
-
-/// Prints the entries that the pages have in `member`.
-fn print(args: &Args, listing: Call<'_>, member: &str, mut table: Table) -> Outcome {
-    let mut left = args.limit.unwrap_or(usize::MAX);
-    let printed = listing.pages_while(|page| {
-        let entries = page[member].as_array().map_or(&[][..], Vec::as_slice);
-        let entries = &entries[..left.min(entries.len())];
-        left -= entries.len();
-        table.print(entries).map(|()| left > 0)
-    });
-    printed.map(drop)
 }
 
 /// The listing of all buckets, also used by `headwater bucket ls`.

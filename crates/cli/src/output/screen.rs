@@ -8,7 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde::Serializer as _;
+use serde_json::{Serializer, Value};
 
 use crate::failure::{Failure, Outcome};
 use crate::output::escape::{Escaper, escape};
@@ -202,9 +203,11 @@ pub(crate) fn pump(
 
 /// `fields` as one JSON object and a newline, in the given order.
 pub(crate) fn json_line(fields: &[Field]) -> String {
-    let members: Vec<String> =
-        fields.iter().map(|(name, value)| format!("{}:{value}", Value::from(*name))).collect();
-    format!("{{{}}}\n", members.join(","))
+    let mut line = Vec::new();
+    let members = fields.iter().map(|(name, value)| (name, value));
+    Serializer::new(&mut line).collect_map(members).expect("memory takes any JSON");
+    line.push(b'\n');
+    String::from_utf8(line).expect("JSON is UTF-8")
 }
 
 /// A value for display: no quotes, `-` for null, and control characters escaped, since they could

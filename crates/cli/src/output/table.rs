@@ -1,5 +1,7 @@
 //! Prints rows: aligned on terminals, separated by tabs in pipes, or as one JSON object per line.
 
+use std::ops::Index;
+
 use console::{Term, measure_text_width};
 use serde_json::Value;
 use time::OffsetDateTime;
@@ -34,6 +36,11 @@ pub(crate) enum Kind {
     JsonOnly,
 }
 
+/// The values of a row, by the names of their members. A missing one is null.
+pub(crate) trait Row: Index<&'static str, Output = Value> {}
+
+impl<T: Index<&'static str, Output = Value>> Row for T {}
+
 /// A table that is printed in pages.
 pub(crate) struct Table {
     columns: &'static [Column],
@@ -54,7 +61,7 @@ impl Table {
     }
 
     /// Prints a row for each entry.
-    pub(crate) fn print(&mut self, entries: &[Value]) -> Outcome {
+    pub(crate) fn print(&mut self, entries: &[impl Row]) -> Outcome {
         let text: String = if self.json {
             entries.iter().map(|entry| json_line(&self.fields(entry))).collect()
         } else if self.screen.stdout_is_terminal() && !entries.is_empty() {
@@ -65,11 +72,11 @@ impl Table {
         print(text.as_bytes())
     }
 
-    fn fields(&self, entry: &Value) -> Vec<Field> {
+    fn fields(&self, entry: &impl Row) -> Vec<Field> {
         self.columns.iter().map(|column| (column.member, entry[column.member].clone())).collect()
     }
 
-    fn cells(&self, entry: &Value) -> Vec<String> {
+    fn cells(&self, entry: &impl Row) -> Vec<String> {
         self.text_columns().map(|column| column.cell(entry)).collect()
     }
 
@@ -78,7 +85,7 @@ impl Table {
     }
 
     /// The rows for a terminal, after a heading if they have other columns than those before.
-    fn aligned(&mut self, entries: &[Value]) -> String {
+    fn aligned(&mut self, entries: &[impl Row]) -> String {
         for (column, width) in self.columns.iter().zip(&mut self.widths) {
             for entry in entries.iter().filter(|entry| !entry[column.member].is_null()) {
                 *width = measure_text_width(&terminal_cell(&column.cell(entry))).max(*width);
@@ -150,7 +157,7 @@ impl Column {
         name.replace('_', " ").to_ascii_uppercase()
     }
 
-    fn cell(&self, entry: &Value) -> String {
+    fn cell(&self, entry: &impl Row) -> String {
         let value = &entry[self.member];
         match self.kind {
             Kind::Time => time(value).unwrap_or_else(|| cell(value)),
