@@ -4,13 +4,16 @@ use std::fs;
 use std::io::{BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use headwater_plain_http::Received;
 
-use crate::fake::{answer, serve};
+use crate::fake::{answer, listen, serve};
 use crate::support::{
-    DEMO, Directory, Server, eventually, finish, headwater, lines, mock_listener, run, spawn,
+    DEMO, Directory, Server, eventually, exchange, finish, headwater, lines, mock_listener,
+    numbered, run, spawn,
 };
 
 /// The proxy passes on at most this many requests.
@@ -152,6 +155,87 @@ fn lines_whose_response_is_lost_are_stored_once() {
         assert_eq!(results[0]["duplicate"] == true, flags == own_producer, "{name}");
         assert_eq!(server.run(&["read", name]).ok(), input, "{name}");
         assert_eq!(server.json(&["head", name])["closed"], true, "{name}");
+    }
+}
+
+/// A proxy that counts each `POST`, and lets `change` replace its response.
+fn counting_proxy(
+    server: &Server,
+    change: fn(usize) -> Option<String>,
+) -> (String, Arc<AtomicUsize>) {
+    let (address, posts) = (server.url.replace("http://", ""), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&posts);
+    let url = listen(move |request| {
+        let response = forward(&address, request);
+        let post = request.line.starts_with("POST").then(|| counted.fetch_add(1, Ordering::SeqCst));
+        post.and_then(change).map_or(response, String::into_bytes)
+    });
+    (url, posts)
+}
+
+#[test]
+fn joined_lines_give_the_messages_and_the_result_of_separate_appends() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let input = " 1 \r\n\r\n[ 2,[3] ]\n\"[,]\"\n{\"a\": [4]}\r\n\t[5, 6]";
+    for (index, (content_type, flags)) in [
+        ("application/json", "--lines"),
+        ("application/json", "--batch --keep-arrays"),
+        ("text/plain", "--lines"),
+        ("text/plain", "--batch"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        // Each line of the user's producer is an append.
+        let [joined, separate] = ["", " --producer-id=p --producer-seq=0"].map(|producer| {
+            let name = format!("demo/{index}-{}", producer.len());
+            server.run(&["create", &name, "--content-type", content_type]).ok();
+            let words = format!("append {name} {flags}{producer}");
+            let words: Vec<&str> = words.split(' ').collect();
+            let summary = server.run_with(&words, input.as_bytes()).ok();
+            let read = format!(
+                "GET /{name} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+                 Accept: application/vnd.headwater.frames\r\n\r\n"
+            );
+            let frames = exchange(&server, &read).split_once("\r\n\r\n").unwrap().1.to_owned();
+            assert!(frames.contains("[5, 6]") || frames.contains("\x016"), "{frames:?}");
+            (summary.replace("duplicates\t0\n", ""), frames)
+        });
+        assert_eq!(joined, separate, "{content_type} {flags}");
+    }
+}
+
+#[test]
+fn lines_are_joined_up_to_the_limit_of_the_server() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &["--bucket=demo", "--max-append-size=8KiB"]);
+    let input = numbered(3_000, |n| format!("{n}"));
+    for (name, content_type, read) in
+        [("demo/json", "application/json", "--json"), ("demo/text", "text/plain", "--raw")]
+    {
+        server.run(&["create", name, "--content-type", content_type]).ok();
+        let (url, posts) = counting_proxy(&server, |_| None);
+        let summary = run(&["append", name, "--lines", &input, "--url", &url]).ok();
+        assert!(summary.starts_with("appends\t3000\n"), "{summary}");
+        assert!(posts.load(Ordering::SeqCst) < 10);
+        assert_eq!(server.run(&["read", name, read]).ok(), input);
+    }
+}
+
+#[test]
+fn joined_lines_that_may_be_stored_are_not_sent_in_another_form() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    for (name, content_type) in [("demo/json", "application/json"), ("demo/text", "text/plain")] {
+        server.run(&["create", name, "--content-type", content_type]).ok();
+        let (url, _) = counting_proxy(&server, |post| {
+            ["502 Bad Gateway", "404 Not Found"].get(post).map(|status| answer(status, "", ""))
+        });
+        let run = run(&["append", name, "--lines", "1\n2\n3\n", "--url", &url]);
+        assert_ne!(run.code, Some(0), "{run:?}");
+        let stored = server.run(&["read", name]).ok();
+        assert_eq!(stored.replace(|it: char| !it.is_ascii_digit(), ""), "123");
     }
 }
 
