@@ -100,6 +100,18 @@ fn a_profile_may_have_a_web_identity() {
 }
 
 #[test]
+fn a_file_in_utf_16_is_read_in_both_byte_orders() {
+    let mock = Mock::always(response(200, ""));
+    let (path, text) = (file("utf-16", ""), format!("\u{feff}{}", keys("default", "wide")));
+    for order in [u16::to_le_bytes, u16::to_be_bytes] {
+        fs::write(&path, text.encode_utf16().flat_map(order).collect::<Vec<_>>()).unwrap();
+        let store = open(&mock, "wide", ["", ""], &[("AWS_SHARED_CREDENTIALS_FILE", &path)]);
+        store.unwrap().delete("k", LONG).unwrap();
+        mock.assert_last_has("Credential=wide/");
+    }
+}
+
+#[test]
 fn an_unusable_profile_is_refused_and_selects_no_other_identity() {
     let (mock, default, work) = (role_service(), keys("default", "id"), keys("work", "id"));
     let missing = ("AWS_SHARED_CREDENTIALS_FILE", "~/missing");
