@@ -172,17 +172,6 @@ impl BaseUrl {
     pub(crate) fn join(&self, path: &str) -> String {
         format!("{}{path}", self.url)
     }
-
-    /// Whether the server's host is loopback. No proxy is used then.
-    pub(crate) fn is_loopback(&self) -> bool {
-        let uri: Uri = self.url.parse().expect("checked when it was made");
-        let host = uri.host().unwrap_or_default();
-        let bare = host.trim_start_matches('[').trim_end_matches(']');
-        match bare.parse::<std::net::IpAddr>() {
-            Ok(address) => address.is_loopback(),
-            Err(_) => bare == "localhost",
-        }
-    }
 }
 
 impl fmt::Debug for BaseUrl {
@@ -321,20 +310,6 @@ mod tests {
             assert_eq!(address(text).path_at(&url, resource), there);
             let plain: BaseUrl = "http://localhost:4437".parse().expect("a URL");
             assert_eq!(address(text).path_at(&plain, resource), path);
-        }
-    }
-
-    #[test]
-    fn is_loopback_only_for_loopback_addresses_and_localhost() {
-        for (text, loopback) in [
-            ("http://127.0.0.1:1", true),
-            ("http://127.9.9.9", true),
-            ("http://[::1]:4437", true),
-            ("https://localhost/x", true),
-            ("http://10.0.0.1", false),
-            ("http://localhost.example.com", false),
-        ] {
-            assert_eq!(text.parse::<BaseUrl>().expect(text).is_loopback(), loopback, "{text}");
         }
     }
 }

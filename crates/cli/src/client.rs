@@ -1,13 +1,12 @@
-//! The requests of the commands. The package `headwater-client` builds and sends them; this module
-//! adds the flags, messages and exit codes of the command line.
+//! The requests of the commands. The package `headwater-client` sends them, follows redirects and
+//! checks responses. This module adds the flags, messages and exit codes of the command line.
 
 pub(crate) mod batch;
 pub(crate) mod bucket;
 mod call;
-mod connections;
 pub(crate) mod delete;
+mod first_attempt;
 pub(crate) mod incarnation;
-mod interim;
 pub(crate) mod json_body;
 pub(crate) mod link;
 mod listing;
@@ -20,20 +19,19 @@ pub(crate) mod selection;
 pub(crate) mod server_args;
 pub(crate) mod snapshot;
 pub(crate) mod snapshot_body;
-mod socket;
 mod spool;
 pub(crate) mod typed;
 pub(crate) mod upload;
 
 use std::fmt::Display;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
-use headwater_client::{Headwater, escape};
+pub(crate) use headwater_client::internal::is_dead;
+use headwater_client::{Headwater, escape, internal};
 use http::Method;
 
 pub(crate) use self::call::Call;
-use self::connections::Connections;
-pub(crate) use self::connections::is_dead;
+use self::first_attempt::Waits;
 use self::incarnation::Pin;
 pub(crate) use self::response::Response;
 use self::server_args::ServerArgs;
@@ -47,12 +45,14 @@ pub(crate) const EARLIEST: &str = "-1";
 pub(crate) const NO_RETENTION_RULE: &str = "none";
 /// The most requests that a command sends at a time. macOS allows 256 open files by default.
 pub(crate) const CONNECTIONS_MAX: usize = 128;
+/// More would keep the places of a server near its limit, while other requests wait for one.
+const IDLE_CONNECTIONS_MAX: usize = 8;
 
 /// The client of one server. Clones share their connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Client {
     server: Headwater,
-    pub(crate) connections: Connections,
+    waits: Arc<Waits>,
     base: BaseUrl,
     /// See [`Client::into_source`].
     is_source: bool,
@@ -63,20 +63,19 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(args: &ServerArgs) -> Result<Self, Failure> {
-        let connections = Connections::default();
-        let agent = connections.agent(args.config()?);
         // The package puts the token of a link into the query.
         let link_token = args.auth.as_deref().and_then(link::token_in);
-        let mut server = Headwater::new(args.url.with_user(), link_token)
-            .with_agent(agent)
-            .retry_for(args.timeout.0);
+        let server = Headwater::new(args.url.with_user(), link_token)
+            .with_timeout(args.timeout.0)
+            .with_header("user-agent", concat!("headwater/", env!("CARGO_PKG_VERSION")));
+        let mut server = internal::connect(server, args.connector()?, IDLE_CONNECTIONS_MAX);
         if let Some(value) = args.auth.as_ref().filter(|_| link_token.is_none()) {
             server = server.with_header("authorization", value);
         }
         let base = args.url.clone();
         Ok(Self {
             server,
-            connections,
+            waits: Arc::new(Waits::new(args.timeout.0)),
             base,
             is_source: false,
             has_credential: args.auth.is_some(),
@@ -99,6 +98,12 @@ impl Client {
     pub(crate) fn relative_name(&self, stream: &StreamAddress) -> String {
         let folder = stream.bucket().filter(|_| self.base.is_of_base());
         folder.map(|folder| format!("{folder}/")).unwrap_or_default() + &stream.relative_name()
+    }
+
+    /// Runs the only request of this client, which the caller repeats with the whole timeout if it
+    /// fails. A short request to a server that has answered waits only for a part of the timeout.
+    pub(crate) fn first_attempt<T>(&self, request: impl FnOnce() -> T) -> T {
+        self.waits.first_attempt(request)
     }
 
     /// Starts a request. `what` completes "cannot …".

@@ -1,8 +1,6 @@
 //! What only some systems offer: glibc's allocator returns free memory to the system
-//! (`docs/decisions/0012`), and Linux limits the unsent bytes of a socket and shows ignored
-//! signals.
+//! (`docs/decisions/0012`), and Linux shows ignored signals.
 
-use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -13,16 +11,6 @@ pub(crate) fn return_large_buffers() {}
 
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
 pub(crate) fn return_free_pages(_memory_limit: Option<u64>) {}
-
-/// Makes a write wait while the kernel has `bytes` that it has not sent.
-#[cfg(target_os = "linux")]
-pub(crate) fn limit_unsent_bytes(stream: &TcpStream, bytes: u32) {
-    // The connection also works without the limit.
-    drop(socket2::SockRef::from(stream).set_tcp_notsent_lowat(bytes));
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn limit_unsent_bytes(_stream: &TcpStream, _bytes: u32) {}
 
 /// Whether the process ignores the signal with this number. `None` if the system does not show it.
 pub(crate) fn is_signal_ignored(number: i32) -> Option<bool> {

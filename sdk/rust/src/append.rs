@@ -9,16 +9,16 @@ mod spacing;
 use std::sync::Arc;
 
 use http::Method;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 pub(crate) use self::atomic::{AtomicSender, Conditional};
-pub(crate) use self::queue::Queues;
-use self::queue::Turn;
+use self::queue::{Turn, can_join};
 use self::shared::Outcome;
 use crate::error::{FENCED_CODE, Result};
 use crate::message::{self, Message};
 use crate::producer::{Producer, Slot};
-use crate::retry::{Attempt, Patience};
+use crate::retry::{Attempt, Failure, Kind, Patience};
 use crate::session::AppendMode;
 use crate::stream::AsyncStream;
 
@@ -105,6 +105,8 @@ impl AsyncStream {
     ) -> Result<Appended> {
         let messages = messages.into_iter().map(Into::into).collect();
         let mut sender = self.prepare_append(messages, options)?;
+        let is_plain = options.expect_offset.is_none() && options.key.is_none() && !options.close;
+        sender.may_join = is_plain && can_join(&sender.append);
         sender.send(self.session.patience()).await
     }
 
@@ -153,6 +155,8 @@ impl AsyncStream {
         Ok(Sender {
             append: Arc::new(Append { stream: self.clone(), content, producer }),
             route: if is_alone { Route::Alone } else { Route::Any },
+            may_join: false,
+            place_in_line: None,
             was_shared: false,
             first_attempt: None,
             _slot: slot,
@@ -216,6 +220,10 @@ enum Route {
 pub(crate) struct Sender {
     append: Arc<Append>,
     route: Route,
+    /// Whether its first attempt may become part of another append.
+    may_join: bool,
+    /// A joined append gets its first turn from the request for which it was made.
+    place_in_line: Option<oneshot::Receiver<Turn>>,
     /// Whether `/-/append` may have stored it with the next epoch.
     was_shared: bool,
     first_attempt: Option<Instant>,
@@ -249,13 +257,15 @@ impl Sender {
         }
         let shared_route = format!("/-/append{}", path.scope);
         let sent_at = Instant::now();
+        let may_join = self.may_join && !self.has_retried();
         let turn = match self.route {
+            _ if let Some(turn) = self.place_in_line.take() => Some(queue::wait(turn).await),
             Route::Shared => {
                 let outcome = shared::send(session, &shared_route, &[&this]).await.pop();
                 Some(Turn::Shared(outcome.unwrap_or_else(Outcome::lost)))
             }
             Route::Any if mode == AppendMode::Shared && !session.pauses.has(&shared_route) => {
-                Some(queue::enter(session, &shared_route, this.clone()).await)
+                Some(queue::enter(session, &shared_route, this.clone(), may_join).await)
             }
             Route::Any | Route::Alone => None,
         };
@@ -274,6 +284,13 @@ impl Sender {
                 }
                 None
             }
+            Some(Turn::Joined(part)) => match part.result().await {
+                // The joined append has had all retries.
+                Some(result) => {
+                    return result.map_err(|error| Failure { error, kind: Kind::Final });
+                }
+                None => None,
+            },
             Some(Turn::Alone(permit)) => Some(permit),
             Some(Turn::Shared(Outcome::Refused)) | None => None,
         };

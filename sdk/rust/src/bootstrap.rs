@@ -13,10 +13,11 @@ use crate::items::Items;
 use crate::message::{FRAMES, Message, split_frame};
 use crate::page::{Batch, Gap, ReadOptions};
 use crate::request::Request;
-use crate::response::{Body, broken_off, has_type, header, incarnation, next_offset};
+use crate::response::{broken_off, has_type, header, incarnation, next_offset};
 use crate::retry::{Attempt, Patience};
 use crate::snapshot_info::SnapshotInfo;
 use crate::stream::AsyncStream;
+use crate::transport::Body;
 
 /// A batch ends with the message that reaches this size.
 const BATCH_BYTES: u64 = 1 << 20;

@@ -12,7 +12,7 @@ use crate::redirect::Trust;
 use crate::retry::Patience;
 use crate::session::{Session, Settings};
 use crate::stream::AsyncStream;
-use crate::transport::HttpClient;
+use crate::transport::{HttpClient, Transport};
 
 /// A client of one server, on Tokio. Clones and handles share its connections.
 ///
@@ -134,8 +134,7 @@ impl AsyncHeadwater {
     #[must_use]
     pub fn with_http_client(self, client: impl HttpClient) -> Self {
         self.with(|settings| {
-            settings.http = Arc::new(client);
-            settings.has_own_http = true;
+            settings.transport = Transport::Own(Arc::new(client));
             settings.trust = Trust::OnlyOrigin;
         })
     }

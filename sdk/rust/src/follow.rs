@@ -21,7 +21,7 @@ use crate::stream::AsyncStream;
 
 /// The connections with a running task, by their routes.
 #[derive(Default)]
-pub(crate) struct Connections(Mutex<HashMap<String, Vec<Arc<Connection>>>>);
+struct Connections(Mutex<HashMap<String, Vec<Arc<Connection>>>>);
 
 /// A follower on a connection. Dropping it leaves.
 pub(crate) struct Membership {
@@ -42,7 +42,8 @@ impl Membership {
         let is_patient = patience == Patience::Unlimited;
         let member = Member { offset: offset.parse().ok()?, inbox: inbox.clone(), is_patient };
 
-        let mut routes = session.connections.0.lock();
+        let all = session.shared::<Connections>();
+        let mut routes = all.0.lock();
         let connections = routes.entry(route.clone()).or_default();
         let found = (connections.iter().find(|it| it.roster.lock().has(&name)))
             .or_else(|| connections.iter().find(|it| it.roster.lock().has_room()));

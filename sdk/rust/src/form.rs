@@ -19,10 +19,8 @@ pub(crate) const MAY_BE_STORED: &str = "the write may have been stored";
 const PROBLEM_TYPE: &str = "urn:headwater:error:";
 const REFUSAL_BYTES: usize = 1024;
 
-/// What each successful response to a request has. It serves the callers of
-/// [`Headwater::raw`](crate::Headwater::raw); all other methods check their responses.
+/// What each successful response to a request has.
 #[derive(Debug, Clone, Copy)]
-#[doc(hidden)]
 pub struct ResponseForm {
     form: Form,
     is_write: bool,
@@ -79,8 +77,7 @@ impl ResponseForm {
         matches!(self.form, Form::ReceiptOr("lease_ttl_ms" | "bucket_id"))
     }
 
-    /// Whether [`ResponseForm::check`] or [`RawRequest::check`](crate::RawRequest::check) needs
-    /// the body of this response.
+    /// Whether [`ResponseForm::check`] needs the body of this response.
     pub fn needs_body<B>(self, response: &Response<B>) -> bool {
         let (status, headers) = (response.status(), response.headers());
         if self.is_write {

@@ -39,6 +39,8 @@ mod error;
 mod first_contact;
 mod follow;
 mod form;
+#[doc(hidden)]
+pub mod internal;
 mod items;
 mod keys;
 mod message;
@@ -70,7 +72,7 @@ mod writer;
 pub use answer::{AnswerDecoder, AnswerEvent, AsyncAnswer, EndReason};
 pub use append::{AppendOptions, Appended};
 pub use blocking::{
-    Answer, Bootstrap, Bucket, Headwater, RawRequest, StateCache, StateHandle, Stream,
+    Answer, Bootstrap, Bucket, Headwater, RawBody, RawRequest, StateCache, StateHandle, Stream,
     Subscription, Writer, update_all_blocking,
 };
 pub use bootstrap::AsyncBootstrap;
@@ -79,17 +81,13 @@ pub use cancellation::Cancellation;
 pub use changes::Changes;
 pub use client::AsyncHeadwater;
 pub use error::{BoxError, Fault, HeadwaterError, Result};
-pub use form::ResponseForm;
 pub use items::Items;
 pub use keys::{ApiKey, KeyOptions, NewApiKey};
-pub use message::{Message, push_frame};
+pub use message::Message;
 pub use page::{Batch, Gap, ReadOptions};
 pub use path::escape;
-pub use pin::IncarnationPin;
 pub use projection::{BucketBatch, BucketFollowOptions, BucketItem, Position};
 pub use read::Start;
-pub use redirect::Redirect;
-pub use retry::Backoff;
 pub use scopes::Share;
 pub use state::{
     AsyncStateCache, AsyncStateHandle, HandleSet, Loaded, State, Updated, VersionedState,
@@ -105,5 +103,5 @@ pub use writer::AsyncWriter;
 
 /// The crates whose types are in this package's signatures, in the versions that it uses.
 pub mod reexports {
-    pub use {bytes, futures_util, http, serde, serde_json, ureq};
+    pub use {bytes, futures_util, http, serde, serde_json};
 }

@@ -69,16 +69,18 @@ pub(crate) fn check(messages: &[Message], content_type: &str) -> Result<()> {
 
 /// The body of one append of checked messages.
 pub(crate) fn encode(messages: &[Message], content_type: &str) -> Vec<u8> {
-    let texts: Vec<_> = messages.iter().map(|message| &message.0[..]).collect();
-    if is_type(content_type, JSON) {
-        [b"[", &texts.join(&b',')[..], b"]"].concat()
-    } else {
-        texts.concat()
+    let is_json = is_type(content_type, JSON);
+    let mut body = Vec::with_capacity(messages.iter().map(|it| it.0.len() + 1).sum::<usize>() + 2);
+    body.extend(is_json.then_some(b'['));
+    for (index, Message(text)) in messages.iter().enumerate() {
+        body.extend((is_json && index > 0).then_some(b','));
+        body.extend_from_slice(text);
     }
+    body.extend(is_json.then_some(b']'));
+    body
 }
 
 /// Adds a frame to `body`: `content`, which is below 4 GiB, after its length as a big-endian u32.
-#[doc(hidden)]
 pub fn push_frame(body: &mut Vec<u8>, content: &[u8]) {
     body.extend(u32::try_from(content.len()).unwrap_or(u32::MAX).to_be_bytes());
     body.extend(content);

@@ -6,7 +6,6 @@ use crate::error::{HeadwaterError, Result};
 
 /// The incarnation that requests name. By default, the first response sets it for all clones.
 #[derive(Debug, Clone, Default)]
-#[doc(hidden)]
 pub struct IncarnationPin(Arc<OnceLock<String>>);
 
 impl IncarnationPin {

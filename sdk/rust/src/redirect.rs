@@ -39,7 +39,6 @@ pub(crate) enum Trust {
 
 /// Where redirects have led a request. Its text omits user and query, which can be credentials.
 #[derive(Clone)]
-#[doc(hidden)]
 pub struct Redirect {
     url: Url,
     hops: u8,

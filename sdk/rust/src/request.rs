@@ -6,30 +6,28 @@ use std::borrow::Cow;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH};
 use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::error::{HeadwaterError, Result};
 use crate::form::ResponseForm;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
-use crate::redirect::{self, Redirect, Trust};
-use crate::response::{self, Body, incarnation, is_replaced};
+use crate::redirect::{self, Redirect};
+use crate::response::{self, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
-use crate::session::Session;
-use crate::transport::Timeout;
+use crate::session::{Session, Settings};
+use crate::transport::{Body, of_io, with_time_to_send};
 
 const LINK_PREFIX: &str = "hwl_";
 const MAX_LONG_POLL_SECONDS: u64 = 30;
-/// The progress of an upload is not visible, so each such part of it adds a second to the timeout.
-const UPLOAD_BYTES_PER_SECOND: usize = 32 << 10;
 
 /// A request that can be sent several times.
 #[derive(Clone)]
@@ -50,13 +48,13 @@ pub(crate) struct Request {
     redirect: Option<Box<Redirect>>,
 }
 
-impl Request {
-    pub(crate) fn new(session: Session, method: Method, path: &str) -> Self {
-        Self {
+impl Session {
+    pub(crate) fn request(&self, method: Method, path: &str) -> Request {
+        Request {
             path: path.to_owned(),
             after: None,
-            patience: session.patience(),
-            session,
+            patience: self.patience(),
+            session: self.clone(),
             method,
             headers: Vec::new(),
             body: Bytes::new(),
@@ -66,10 +64,17 @@ impl Request {
             redirect: None,
         }
     }
+}
 
-    /// The path without the query.
-    pub(crate) fn path(&self) -> &str {
-        self.path.split_once('?').map_or(&self.path, |(path, _query)| path)
+impl Request {
+    pub(crate) fn is_read(&self) -> bool {
+        self.method.is_safe()
+    }
+
+    /// Whether the server answers it with a redirect to the current snapshot.
+    pub(crate) fn asks_for_snapshot(&self) -> bool {
+        let path = self.path.split_once('?').map_or(&*self.path, |(path, _query)| path);
+        self.is_read() && self.redirect.is_none() && path.ends_with("/snapshot")
     }
 
     pub(crate) fn query<'v>(mut self, name: &str, value: impl Into<Option<&'v str>>) -> Self {
@@ -213,30 +218,56 @@ impl Request {
         })
     }
 
-    /// Sends the request to the client's URL, and follows redirects.
     async fn exchange(&self, token: &Arc<str>) -> Attempt<Response<Body>> {
+        let (last, sent) = self.follow_redirects(token, |request| self.transmit(request)).await;
+        let accepted = match sent {
+            Ok(response) => last.accept(response, token).await,
+            Err(error) => Err(error.into()),
+        };
+        accepted.map_err(|failure| last.name_redirect(failure, token))
+    }
+
+    /// Calls `transmit` for the client's URL, and for the target of each redirect. Returns the last
+    /// request with its result.
+    pub(crate) async fn follow_redirects<E, F>(
+        &self,
+        token: &str,
+        mut transmit: impl FnMut(http::Request<Bytes>) -> F,
+    ) -> (Cow<'_, Self>, Result<Response<Body>, E>)
+    where
+        E: From<HeadwaterError>,
+        F: Future<Output = Result<Response<Body>, E>>,
+    {
         let mut hop = Cow::Borrowed(self);
         loop {
-            let sent = hop.transmit(token).await;
-            let mut response = sent.map_err(|error| hop.name_redirect(error.into(), token))?;
-            let Some(next) = hop.next_hop(&response, self.session.settings.trust)? else {
-                let accepted = hop.accept(response, token).await;
-                return accepted.map_err(|failure| hop.name_redirect(failure, token));
+            let request = match hop.build(token) {
+                Ok(request) => request,
+                Err(error) => return (hop, Err(error.into())),
             };
-            drop(response.body_mut().collect_up_to(redirect::MAX_BODY_BYTES).await);
-            hop = Cow::Owned(next);
+            let mut response = match transmit(request).await {
+                Ok(response) => response,
+                failed => return (hop, failed),
+            };
+            match hop.next_hop(&response) {
+                Ok(Some(next)) => hop = Cow::Owned(next),
+                Ok(None) => return (hop, Ok(response)),
+                // The error names the target itself.
+                Err(error) => return (Cow::Borrowed(self), Err(error.into())),
+            }
+            Self::skip_redirect(response.body_mut()).await;
         }
     }
 
-    async fn transmit(&self, token: &str) -> Result<Response<Body>> {
-        let settings = &self.session.settings;
-        let upload = Duration::from_secs((self.body.len() / UPLOAD_BYTES_PER_SECOND) as u64);
-        let limit = settings.timeout.saturating_add(upload);
-        let response = settings.http.send(self.build(token, limit)?);
-        let response =
-            pin!(async { timeout(limit, response).await.map_err(|_elapsed| response::silence())? });
-        let response = self.session.first_contact.watch(response, self.is_long_poll).await?;
-        Ok(response.map(|chunks| Body::new(chunks, settings.timeout)))
+    /// Reads the body of a redirect, so that its connection can be used again.
+    pub(crate) async fn skip_redirect(body: &mut Body) {
+        drop(body.collect_up_to(redirect::MAX_BODY_BYTES).await);
+    }
+
+    async fn transmit(&self, request: http::Request<Bytes>) -> Result<Response<Body>> {
+        let Settings { transport, timeout, .. } = &self.session.settings;
+        let head_limit = with_time_to_send(*timeout, self.body.len());
+        let response = pin!(transport.send(request, head_limit, *timeout).map_err(of_io));
+        self.session.first_contact.watch(response, self.is_long_poll).await
     }
 
     /// Fails unless `response` is a success of the server.
@@ -271,7 +302,7 @@ impl Request {
     }
 
     /// The same request to the target of `response`, if that is a redirect.
-    pub(crate) fn next_hop<B>(&self, response: &Response<B>, trust: Trust) -> Result<Option<Self>> {
+    pub(crate) fn next_hop<B>(&self, response: &Response<B>) -> Result<Option<Self>> {
         if !redirect::is_redirect(response) {
             return Ok(None);
         }
@@ -279,7 +310,7 @@ impl Request {
             Some(redirect) => redirect,
             None => &Redirect::start(&self.url(false))?,
         };
-        let next = current.next(&self.method, response, trust)?;
+        let next = current.next(&self.method, response, self.session.settings.trust)?;
         Ok(Some(Self { redirect: Some(Box::new(next)), ..self.clone() }))
     }
 
@@ -334,7 +365,7 @@ impl Request {
         }
     }
 
-    pub(crate) fn build(&self, token: &str, limit: Duration) -> Result<http::Request<Bytes>> {
+    pub(crate) fn build(&self, token: &str) -> Result<http::Request<Bytes>> {
         let Self { path, session, .. } = self;
         // Anything else would continue the host's name, and send the credential there.
         if !path.starts_with('/') {
@@ -372,7 +403,6 @@ impl Request {
             ));
         }
         *request.method_mut() = self.method.clone();
-        request.extensions_mut().insert(Timeout(limit));
         Ok(request)
     }
 

@@ -1,68 +1,17 @@
-//! Bodies, headers and errors of responses.
+//! Headers and errors of responses.
 
-use std::mem;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
-use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, Method, Response, StatusCode};
 use serde::Deserialize;
-use tokio::time::timeout;
 
 use crate::error::{CONFLICT_CODE, HeadwaterError, Result};
 use crate::message::is_type;
-use crate::transport::ResponseBody;
+use crate::transport::Body;
 
 pub(crate) const PROBLEM: &str = "application/problem+json";
 const MAX_ERROR_BYTES: usize = 1 << 20;
-
-/// A body that fails after a time of silence.
-pub(crate) struct Body {
-    chunks: ResponseBody,
-    limit: Duration,
-}
-
-impl Body {
-    pub(crate) fn new(chunks: ResponseBody, limit: Duration) -> Self {
-        Self { chunks, limit }
-    }
-
-    pub(crate) async fn chunk(&mut self) -> Result<Option<Bytes>> {
-        timeout(self.limit, self.chunks.next()).await.map_err(|_elapsed| silence())?.transpose()
-    }
-
-    /// Receives the whole body, which can still be read afterwards.
-    pub(crate) async fn buffer(&mut self) -> Result<Bytes> {
-        let bytes = Bytes::from(self.collect_up_to(usize::MAX).await?);
-        self.chunks = stream::iter([Ok(bytes.clone())]).boxed();
-        Ok(bytes)
-    }
-
-    /// Receives about `length` bytes, which can still be read afterwards. Returns whether that is all.
-    pub(crate) async fn buffer_up_to(&mut self, length: usize) -> Result<bool> {
-        let bytes = self.collect_up_to(length).await?;
-        let is_whole = bytes.len() < length;
-        let rest = mem::replace(&mut self.chunks, stream::empty().boxed());
-        let received = stream::iter([Ok(Bytes::from(bytes))]);
-        self.chunks = if is_whole { received.boxed() } else { received.chain(rest).boxed() };
-        Ok(is_whole)
-    }
-
-    pub(crate) async fn collect(mut self) -> Result<Vec<u8>> {
-        self.collect_up_to(usize::MAX).await
-    }
-
-    pub(crate) async fn collect_up_to(&mut self, length: usize) -> Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        while bytes.len() < length
-            && let Some(chunk) = self.chunk().await?
-        {
-            bytes.extend_from_slice(&chunk);
-        }
-        Ok(bytes)
-    }
-}
 
 pub(crate) fn has_protocol_header(headers: &HeaderMap) -> bool {
     let mut names = headers.keys().map(http::HeaderName::as_str);

@@ -42,14 +42,23 @@ pub(crate) enum Kind {
     Final,
 }
 
+impl Kind {
+    pub(crate) fn of_refusal(status: u16, code: Option<&str>) -> Self {
+        match (status, code) {
+            (_, Some("DISK_FULL")) => Self::Lasting,
+            (501 | 505 | 507, _) | (_, Some("DATA_DAMAGED")) => Self::Final,
+            (408 | 421 | 425 | 429 | 500..=599, _) => Self::Temporary,
+            _ => Self::Final,
+        }
+    }
+}
+
 impl From<HeadwaterError> for Failure {
     fn from(error: HeadwaterError) -> Self {
-        let kind = match (error.status(), error.code()) {
-            _ if matches!(error, HeadwaterError::Network(_)) => Kind::Temporary,
-            (_, Some("DISK_FULL")) => Kind::Lasting,
-            (Some(501 | 505 | 507), _) | (_, Some("DATA_DAMAGED")) => Kind::Final,
-            (Some(408 | 421 | 425 | 429 | 500..=599), _) => Kind::Temporary,
-            _ => Kind::Final,
+        let kind = match error.status() {
+            Some(status) => Kind::of_refusal(status, error.code()),
+            None if matches!(error, HeadwaterError::Network(_)) => Kind::Temporary,
+            None => Kind::Final,
         };
         Self { error, kind }
     }
@@ -79,10 +88,16 @@ impl Patience {
 
 /// Delays that double, less up to half at random.
 #[derive(Debug, Clone)]
-#[doc(hidden)]
 pub struct Backoff {
     next: Duration,
     max: Duration,
+}
+
+impl Default for Backoff {
+    /// The delays between the attempts of a request.
+    fn default() -> Self {
+        Self::new(FIRST_DELAY, MAX_DELAY)
+    }
 }
 
 impl Backoff {
@@ -114,8 +129,7 @@ impl Retry {
             Patience::For(_) => has_stored_token.into(),
             Patience::Unlimited => MAX_REFUSED_TOKENS - 1,
         };
-        let backoff = Backoff::new(FIRST_DELAY, MAX_DELAY);
-        Self { patience, backoff, failed_at: None, renewals_left }
+        Self { patience, backoff: Backoff::default(), failed_at: None, renewals_left }
     }
 
     /// Waits until the next attempt is due, or returns the error that ends the operation.

@@ -15,7 +15,7 @@ use tokio::task::coop::unconstrained;
 
 use crate::error::{HeadwaterError, Result};
 
-/// For what blocks: a `ureq::Agent`, token functions, models and the lookup of names.
+/// For what blocks: token functions, models and the lookup of names.
 const MAX_POOL_THREADS: usize = 16_384;
 const THREAD_NAME: &str = "headwater";
 

@@ -7,23 +7,19 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use http::Method;
+use http::Extensions;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::append::Queues;
 use crate::credentials::Credentials;
 use crate::first_contact::{FirstContact, without_secrets};
-use crate::follow::Connections;
 use crate::producer::ProducerPool;
 use crate::redirect::Trust;
-use crate::request::Request;
 use crate::request_limit::RequestLimit;
 use crate::retry::{Patience, Retry};
 use crate::scope_queue::ScopeQueues;
-use crate::subscription::{Delays, WebhookKeys};
-use crate::transport::{HttpClient, default_client};
+use crate::transport::Transport;
 
 const DEFAULT_RETRY_FOR: Duration = Duration::from_mins(1);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(40);
@@ -34,8 +30,7 @@ const MAX_PAUSES: usize = 4096;
 #[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) url: Arc<str>,
-    pub(crate) http: Arc<dyn HttpClient>,
-    pub(crate) has_own_http: bool,
+    pub(crate) transport: Transport,
     pub(crate) trust: Trust,
     pub(crate) credentials: Credentials,
     pub(crate) cache_token: bool,
@@ -55,7 +50,9 @@ impl Settings {
     /// Whether two calls can have different credentials. Otherwise the client is one identity.
     pub(crate) fn credential_varies(&self) -> bool {
         match &self.credentials {
-            Credentials::Fixed(token) => token.is_empty() && self.has_own_http,
+            Credentials::Fixed(token) => {
+                token.is_empty() && matches!(self.transport, Transport::Own(_))
+            }
             Credentials::Renewed(_) => false,
             Credentials::EachRequest(_) | Credentials::Uncached(_) => true,
         }
@@ -96,12 +93,10 @@ pub(crate) struct SessionState {
     pub(crate) has_answered: AtomicBool,
     pub(crate) first_contact: FirstContact,
     pub(crate) pauses: Pauses,
-    pub(crate) queues: Queues,
     pub(crate) scope_queues: ScopeQueues,
     pub(crate) request_limit: RequestLimit,
-    pub(crate) connections: Connections,
-    pub(crate) delays: Delays,
-    pub(crate) webhook_keys: WebhookKeys,
+    /// See [`Session::shared`].
+    shared: Mutex<Extensions>,
 }
 
 #[derive(Clone)]
@@ -126,8 +121,7 @@ impl Session {
     pub(crate) fn new(url: &str, token: Option<&str>) -> Self {
         Self::with(Settings {
             url: url.trim_end_matches('/').into(),
-            http: default_client(url),
-            has_own_http: false,
+            transport: Transport::default(),
             trust: Trust::Origin,
             credentials: Credentials::Fixed(token.unwrap_or_default().into()),
             cache_token: true,
@@ -147,12 +141,9 @@ impl Session {
             settings,
             has_answered: AtomicBool::new(false),
             pauses: Pauses::default(),
-            queues: Queues::default(),
             scope_queues: ScopeQueues::default(),
             request_limit: RequestLimit::default(),
-            connections: Connections::default(),
-            delays: Delays::default(),
-            webhook_keys: WebhookKeys::default(),
+            shared: Mutex::default(),
         }))
     }
 
@@ -167,8 +158,10 @@ impl Session {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    pub(crate) fn request(&self, method: Method, path: &str) -> Request {
-        Request::new(self.clone(), method, path)
+    /// The session's one value of this type, such as its queues of appends. The modules that use a
+    /// session keep their state here, so that the session need not know them.
+    pub(crate) fn shared<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        self.shared.lock().get_or_insert_default::<Arc<T>>().clone()
     }
 
     /// The retries of an operation that begins now.

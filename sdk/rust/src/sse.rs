@@ -9,8 +9,9 @@ use tokio::time::timeout;
 
 use crate::error::{HeadwaterError, Result};
 use crate::request::Request;
-use crate::response::{Body, broken_off, has_type};
+use crate::response::{broken_off, has_type};
 use crate::retry::Attempt;
+use crate::transport::Body;
 
 const FIRST_EVENT_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_EVENT_BYTES: usize = 1 << 30;

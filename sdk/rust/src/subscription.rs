@@ -14,11 +14,9 @@ use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-pub(crate) use self::delays::Delays;
 pub use self::options::WorkOptions;
 pub use self::processing::Delivery;
 pub use self::webhook::Wake;
-pub(crate) use self::webhook_keys::WebhookKeys;
 use crate::bucket::AsyncBucket;
 use crate::client::AsyncHeadwater;
 use crate::error::Result;

@@ -1,27 +1,36 @@
-//! The HTTP clients that carry requests.
-//!
-//! The default is hyper, because a request of ureq cannot be interrupted. reqwest is optional,
-//! because its default TLS needs a second crypto library.
+//! What carries a request: hyper's connection pool, or the application's own HTTP client.
 
-pub(crate) mod agent;
-mod connector;
+mod body;
+mod failure;
 mod pool;
 #[cfg(feature = "reqwest")]
 mod reqwest;
 mod tls;
+mod upload;
 
-use std::error::Error;
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{io, iter};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use http::{Request, Response, Uri};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use headwater_connector::{Connector, Proxies};
+use http::header::CONTENT_LENGTH;
+use http::{Request, Response};
+use http_body_util::{Either, Full};
+use tokio::time::timeout;
 
-pub(crate) use self::agent::AgentClient;
-use crate::error::{HeadwaterError, Result};
+pub(crate) use self::body::Body;
+use self::failure::Silence;
+pub use self::failure::is_dead;
+pub(crate) use self::failure::of_io;
+use self::pool::Pool;
+use crate::error::Result;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_IDLE_CONNECTIONS: usize = 64;
 
 /// The pieces of a response's body, as they arrive.
 pub type ResponseBody = BoxStream<'static, Result<Bytes>>;
@@ -33,38 +42,84 @@ pub type ResponseFuture = BoxFuture<'static, Result<Response<ResponseBody>>>;
 pub trait HttpClient: Send + Sync + 'static {
     /// Sends a request once, and returns when the head of the response has arrived.
     ///
-    /// Each status is a success here. [`HeadwaterError::Network`] is retried, and
-    /// [`HeadwaterError::Invalid`] is not. Dropping the future or the body ends the request.
+    /// Each status is a success here. [`Network`](crate::HeadwaterError::Network) is retried, and
+    /// [`Invalid`](crate::HeadwaterError::Invalid) is not. Dropping the future or the body ends the
+    /// request.
     fn send(&self, request: Request<Bytes>) -> ResponseFuture;
 }
 
-/// The longest wait of a request. It is in its extensions, for a client that cannot be interrupted.
-#[derive(Clone, Copy)]
-pub(crate) struct Timeout(pub(crate) Duration);
+type Chunks = BoxStream<'static, io::Result<Bytes>>;
 
-/// Uses hyper, unless the environment names a proxy for `url`, or `url` has a user.
-pub(crate) fn default_client(url: &str) -> Arc<dyn HttpClient> {
-    let needs_agent = url.parse::<Uri>().is_ok_and(|uri| {
-        uri.authority().is_some_and(|authority| authority.as_str().contains('@'))
-            || ureq::Proxy::try_from_env().is_some_and(|proxy| !proxy.is_no_proxy(&uri))
-    });
-    if needs_agent { Arc::new(AgentClient::default()) } else { Arc::new(pool::Pool::new()) }
+/// Its errors keep their kind for raw requests. [`of_io`] converts them for all others.
+#[derive(Clone)]
+pub(crate) enum Transport {
+    Pool(Arc<Pool>),
+    Own(Arc<dyn HttpClient>),
 }
 
-/// An error with its causes. A failed TLS handshake is not worth a retry.
-fn failure(error: &(dyn Error + 'static), is_connecting: bool) -> HeadwaterError {
-    let causes = || iter::successors(Some(error), |cause| (*cause).source());
-    let text = causes().map(ToString::to_string).collect::<Vec<_>>().join(": ");
-    if is_connecting && causes().any(is_invalid_data) {
-        HeadwaterError::bad_connection(text)
-    } else {
-        HeadwaterError::Network(text)
+impl Default for Transport {
+    fn default() -> Self {
+        let connector = Connector::new(Proxies::from_env(), CONNECT_TIMEOUT, tls::on_first_use());
+        Self::pooled(connector, MAX_IDLE_CONNECTIONS)
     }
 }
 
-fn is_invalid_data(error: &(dyn Error + 'static)) -> bool {
-    error.downcast_ref::<io::Error>().is_some_and(|error| {
-        error.kind() == io::ErrorKind::InvalidData
-            || error.get_ref().is_some_and(|inner| is_invalid_data(inner))
-    })
+impl Transport {
+    pub(crate) fn pooled(connector: Connector, max_idle_connections: usize) -> Self {
+        Self::Pool(Arc::new(Pool::new(connector, max_idle_connections)))
+    }
+
+    /// Waits `head_limit` for the response to begin, and then `limit` for each part of its body.
+    pub(crate) async fn send(
+        &self,
+        request: Request<Bytes>,
+        head_limit: Duration,
+        limit: Duration,
+    ) -> io::Result<Response<Body>> {
+        let response = async {
+            match self {
+                Self::Pool(pool) => pool.send(request.map(Full::new).map(Either::Left)).await,
+                Self::Own(client) => {
+                    let response = client.send(request).await.map_err(io::Error::other)?;
+                    Ok(response.map(|chunks| chunks.map_err(io::Error::other).boxed()))
+                }
+            }
+        };
+        let response = timeout(head_limit, response).await.map_err(|_elapsed| self.silence())??;
+        Ok(response.map(|chunks| Body::new(chunks, limit, self.clone())))
+    }
+
+    /// Sends `input` as the body, and fails after `limit` without progress. Reading `input` blocks,
+    /// so only the thread of a blocking call may poll this.
+    pub(crate) async fn upload(
+        &self,
+        mut request: Request<Bytes>,
+        input: &mut dyn Read,
+        length: Option<u64>,
+        limit: Duration,
+    ) -> io::Result<Response<Body>> {
+        let mut input = input.take(length.unwrap_or(u64::MAX));
+        let Self::Pool(pool) = self else {
+            let mut whole = Vec::new();
+            let length = input.read_to_end(&mut whole)?;
+            request.headers_mut().insert(CONTENT_LENGTH, length.into());
+            let head_limit = with_time_to_send(limit, length);
+            return self.send(request.map(|_| whole.into()), head_limit, limit).await;
+        };
+        let response = upload::send(pool, request.map(drop), &mut input, length, limit).await?;
+        Ok(response.map(|chunks| Body::new(chunks, limit, self.clone())))
+    }
+
+    fn silence(&self) -> io::Error {
+        match self {
+            Self::Pool(pool) => pool.silence(),
+            Self::Own(_) => Silence { has_answered: false }.into(),
+        }
+    }
+}
+
+/// The progress of a body that is sent whole is not visible, so each 32 KiB add a second.
+pub(crate) fn with_time_to_send(limit: Duration, body_bytes: usize) -> Duration {
+    const BYTES_PER_SECOND: usize = 32 << 10;
+    limit.saturating_add(Duration::from_secs((body_bytes / BYTES_PER_SECOND) as u64))
 }

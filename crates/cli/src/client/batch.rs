@@ -1,6 +1,6 @@
 //! Encodes and splits batches: many appends in one request (`protocol.md` §19).
 
-use headwater_client::push_frame;
+use headwater_client::internal::push_frame;
 use headwater_contract::FrameResult;
 use http::StatusCode;
 

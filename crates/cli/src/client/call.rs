@@ -1,30 +1,25 @@
 //! A request of a command, and the messages for its failures.
 
-use std::borrow::Cow;
 use std::fmt::Display;
 use std::io;
 
-use headwater_client::{HeadwaterError, RawRequest, Redirect, ResponseForm};
+use headwater_client::internal::{self, Exchange, Hop, RawError, Redirect, ResponseForm, Sent};
+use headwater_client::{Fault, HeadwaterError, RawRequest};
 use http::{Method, StatusCode};
 use serde_json::Value;
-use ureq::Body;
 
 use super::incarnation::{self, Pin};
-use super::response::Response;
+use super::response::{Response, cut_off};
 use super::upload::Upload;
-use super::{Client, connections, retry};
+use super::{Client, retry};
 use crate::failure::hint::{self, Subject, for_no_response};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::text::printable;
 
+/// A longer body may still be on its way when the kernel has accepted its last byte.
+const SHORT_BYTES_MAX: usize = 16 * 1024;
 /// Larger bodies are sent with `Expect: 100-continue`.
 const SMALL_BYTES_MAX: usize = 256 * 1024;
-
-/// Attempts to get the current snapshot, which a publish can replace after each redirect to it.
-const SNAPSHOT_ATTEMPTS_MAX: usize = 20;
-
-/// The result of one request on the way to the server.
-type Sent = io::Result<http::Response<Body>>;
 
 /// A request that has not been sent. Any response but a success of the server is a [`Failure`].
 #[must_use = "a call does nothing until it is sent"]
@@ -35,8 +30,6 @@ pub(crate) struct Call<'a> {
     /// The body of [`Self::send_json`], which the result must not contradict.
     json: Vec<u8>,
     is_write: bool,
-    /// Whether the server itself answers with a redirect, to the current snapshot.
-    asks_for_snapshot: bool,
     /// The beginning of each message: "cannot …".
     what: String,
     subject: Subject,
@@ -55,7 +48,6 @@ impl<'a> Call<'a> {
             form,
             json: Vec::new(),
             is_write,
-            asks_for_snapshot: !is_write && path.ends_with("/snapshot"),
             request,
             what,
             subject: Subject::default(),
@@ -100,14 +92,7 @@ impl<'a> Call<'a> {
     }
 
     pub(crate) fn send(&self) -> Result<Response, Failure> {
-        let send = || self.exchange(|request| Ok(request.send()));
-        for _ in 1..SNAPSHOT_ATTEMPTS_MAX {
-            match send() {
-                Err(failure) if self.asks_for_snapshot && failure.is_stale() => {}
-                sent => return sent,
-            }
-        }
-        send()
+        self.exchange(|hop| Ok(self.client.waits.send(hop, None)))
     }
 
     /// Sends a request that changes nothing, with [`retry::repeatable`].
@@ -132,8 +117,11 @@ impl<'a> Call<'a> {
 
     /// Sends a body without the round trip in which the server could refuse a large one.
     pub(crate) fn send_at_once(self, body: &[u8]) -> Result<Response, Failure> {
-        let length = Some(body.len() as u64);
-        self.exchange(|request| Ok(request.send_body(&mut io::Cursor::new(body), length)))
+        if body.len() > SHORT_BYTES_MAX {
+            let length = Some(body.len() as u64);
+            return self.exchange(|hop| Ok(hop.upload(&mut io::Cursor::new(body), length)));
+        }
+        self.exchange(|hop| Ok(self.client.waits.send(hop, Some(body))))
     }
 
     pub(crate) fn send_json(self, body: Option<Value>) -> Result<Response, Failure> {
@@ -150,7 +138,7 @@ impl<'a> Call<'a> {
         length: Option<u64>,
     ) -> Result<Response, Failure> {
         let call = self.header("expect", "100-continue");
-        call.exchange(|request| Ok(request.send_body(&mut body.open()?, length)))
+        call.exchange(|hop| Ok(hop.upload(&mut body.open()?, length)))
     }
 
     /// Calls `each` with the entries that each page of a listing has in `member`. Returns the last
@@ -187,57 +175,34 @@ impl<'a> Call<'a> {
 
     fn exchange(
         &self,
-        send: impl FnMut(&RawRequest) -> Result<Sent, Failure>,
+        send: impl FnMut(Hop) -> Result<Sent, Failure>,
     ) -> Result<Response, Failure> {
-        match self.follow_redirects(send) {
-            Err(failure) if self.client.is_source && !failure.is_conflict() => {
+        let Exchange { result, redirect, has_missed_snapshot } =
+            internal::exchange(&self.request, self.form, &self.json, send);
+        let response = result.map_err(|error| self.failure(error)).and_then(|received| {
+            let response = Response::new(received, self.what.clone(), &self.subject)?;
+            if let Some(pin) = &self.pin {
+                pin.check_response(response.headers(), &self.what)?;
+            }
+            Ok(response)
+        });
+        response.map_err(|mut failure| {
+            if let Some(redirect) = &redirect {
+                failure = self.after_redirect(failure, redirect);
+            }
+            if self.client.is_source && !failure.is_conflict() {
                 let hint = "check the URL of the source; --source-auth and --source-ca apply to it";
-                Err(failure.hint(hint))
+                failure = failure.hint(hint);
             }
-            checked => checked,
-        }
-    }
-
-    fn follow_redirects(
-        &self,
-        mut send: impl FnMut(&RawRequest) -> Result<Sent, Failure>,
-    ) -> Result<Response, Failure> {
-        let mut hop = Cow::Borrowed(&self.request);
-        loop {
-            let explain = |failure| match hop.redirect() {
-                Some(redirect) => self.after_redirect(failure, redirect),
-                None => failure,
-            };
-            let sent = send(&hop).map_err(explain)?;
-            let mut received = sent.map_err(|error| explain(self.failure(&error)))?;
-            match hop.next_hop(&mut received) {
-                Ok(Some(next)) => hop = Cow::Owned(next),
-                Ok(None) => return self.response(&hop, received).map_err(explain),
-                Err(error) => return Err(Failure::foreign(&self.what, &error)),
-            }
-        }
-    }
-
-    fn response(
-        &self,
-        request: &RawRequest,
-        received: http::Response<Body>,
-    ) -> Result<Response, Failure> {
-        let mut response = Response::new(received, self.what.clone(), &self.subject)?;
-        response.check_form(self.form, request, &self.json)?;
-        if let Some(pin) = &self.pin {
-            pin.check_response(response.headers(), &self.what)?;
-        }
-        Ok(response)
+            if has_missed_snapshot { failure.stale() } else { failure }
+        })
     }
 
     fn after_redirect(&self, failure: Failure, redirect: &Redirect) -> Failure {
         let lacks_credential = self.client.has_credential && !redirect.keeps_credential();
         let loss = if lacks_credential { " without the credential" } else { "" };
         let failure = failure.note(format_args!("{redirect}{loss}"));
-        let is_at_snapshot = self.asks_for_snapshot && redirect.path().contains("/snapshot/");
         match failure.status() {
-            Some(StatusCode::NOT_FOUND) if is_at_snapshot => failure.stale(),
             // Another site, or a server that conceals its streams. A delete would count as done.
             Some(StatusCode::NOT_FOUND)
                 if self.is_write && (lacks_credential || failure.code().is_none()) =>
@@ -249,27 +214,35 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn failure(&self, error: &io::Error) -> Failure {
-        let (what, inner) = (&self.what, error.get_ref());
-        match inner.and_then(|it| it.downcast_ref()) {
-            Some(HeadwaterError::Refused { .. }) => incarnation::replaced(what),
-            Some(HeadwaterError::Invalid(_)) => {
+    fn failure(&self, error: RawError<Failure>) -> Failure {
+        let what = &self.what;
+        match error {
+            RawError::Caller(failure) => failure,
+            RawError::Request(error) if error.code() == Some("STREAM_REPLACED") => {
+                incarnation::replaced(what)
+            }
+            RawError::Request(error) if error.fault() == Some(Fault::Argument) => {
                 let what = format!("{what}: a value does not fit into a header");
-                Failure::because(Exit::Usage, what, error)
+                Failure::because(Exit::Usage, what, &error)
             }
-            _ if is_bad_url(error) => Failure::because(Exit::Usage, what, error),
-            _ => {
+            RawError::Request(error @ HeadwaterError::Invalid(_)) => {
+                Failure::because(Exit::Usage, what, &error)
+            }
+            RawError::Request(error) | RawError::Foreign(error) => match error {
+                HeadwaterError::Network(_) => Failure::because(Exit::Unavailable, what, &error),
+                _ => Failure::foreign(what, &error),
+            },
+            // The variable of a proxy is malformed.
+            RawError::NoResponse(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                Failure::because(Exit::Usage, what, &error)
+            }
+            RawError::NoResponse(error) => {
                 let what = format!("{what}: no response from {}", self.client.base);
-                Failure::because(Exit::Unavailable, what, error)
-                    .hint(for_no_response(error))
-                    .on_dead_connection(connections::is_dead(error))
+                Failure::because(Exit::Unavailable, what, &error)
+                    .hint(for_no_response(&error))
+                    .on_dead_connection(internal::is_dead(&error))
             }
+            RawError::CutOff(error) => cut_off(what, &error),
         }
     }
-}
-
-fn is_bad_url(error: &io::Error) -> bool {
-    use ureq::Error::{BadUri, Http, InvalidProxyUrl};
-    let inner = error.get_ref().and_then(|it| it.downcast_ref());
-    matches!(inner, Some(BadUri(_) | InvalidProxyUrl | Http(_)))
 }

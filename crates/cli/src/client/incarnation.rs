@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use clap::builder::{NonEmptyStringValueParser, TypedValueParser as _};
-use headwater_client::IncarnationPin;
+use headwater_client::internal::IncarnationPin;
 use http::HeaderMap;
 
 use crate::failure::{Exit, Failure, Outcome, hint};

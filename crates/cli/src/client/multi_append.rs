@@ -1,6 +1,7 @@
 //! Sends several appends to one stream as an atomic multi-stream append (`protocol.md` §28.1).
 
-use headwater_client::{escape, push_frame};
+use headwater_client::escape;
+use headwater_client::internal::push_frame;
 use headwater_contract::{AppendResult, MultiAppend, MultiAppendResults, StreamAppend};
 use http::Method;
 

@@ -3,13 +3,13 @@
 use std::fmt::Display;
 use std::io;
 
-use headwater_client::{HeadwaterError, RawRequest, ResponseForm};
+use headwater_client::RawBody;
+use headwater_client::internal::{ResponseForm, is_dead};
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
-use ureq::Body;
 
+use super::incarnation;
 use super::spool::Spool;
-use super::{connections, incarnation};
 use crate::failure::hint::Subject;
 use crate::failure::problem::Problem;
 use crate::failure::{Exit, Failure};
@@ -23,14 +23,14 @@ const PROBLEM_BYTES_MAX: u64 = 1 << 20;
 
 /// A successful response. Its body is read on demand.
 pub(crate) struct Response {
-    received: http::Response<Body>,
+    received: http::Response<RawBody>,
     what: String,
 }
 
 impl Response {
     /// Fails unless the response has a success status.
     pub(super) fn new(
-        received: http::Response<Body>,
+        received: http::Response<RawBody>,
         what: String,
         subject: &Subject,
     ) -> Result<Self, Failure> {
@@ -47,26 +47,6 @@ impl Response {
             problem.retained_offset = response.header("stream-retained-offset").map(str::to_owned);
         }
         Err(Failure::refused(&response.what, status, &problem, subject))
-    }
-
-    /// Fails if something else than the server has answered. The body can still be read.
-    pub(super) fn check_form(
-        &mut self,
-        form: ResponseForm,
-        request: &RawRequest,
-        sent: &[u8],
-    ) -> Result<(), Failure> {
-        let needs_body = form.needs_body(&self.received);
-        let body = needs_body.then(|| self.bytes(JSON_BYTES_MAX)).transpose()?;
-        let bytes = body.as_deref().unwrap_or_default();
-        request.check(form, sent, &self.received, bytes).map_err(|error| match error {
-            HeadwaterError::Network(_) => Failure::because(Exit::Unavailable, &self.what, &error),
-            _ => Failure::foreign(&self.what, &error),
-        })?;
-        if let Some(body) = body {
-            *self.received.body_mut() = Body::builder().data(body);
-        }
-        Ok(())
     }
 
     /// Fails if the response to a read of a stream has none of the protocol's headers.
@@ -136,8 +116,8 @@ impl Response {
     }
 
     /// The body as a stream.
-    pub(crate) fn into_reader(self) -> impl io::Read {
-        self.received.into_body().into_reader()
+    pub(crate) fn into_reader(self) -> RawBody {
+        self.received.into_body()
     }
 
     /// The body as a stream, for a command that prints it and so can be slow.
@@ -147,8 +127,8 @@ impl Response {
 
     /// The whole body, of at most `bytes_max` bytes.
     pub(crate) fn bytes(&mut self, bytes_max: u64) -> Result<Vec<u8>, Failure> {
-        let read = self.received.body_mut().with_config().limit(bytes_max).read_to_vec();
-        read.map_err(|error| self.on_lost()(&error.into_io()))
+        let read = self.received.body_mut().read_to_vec(bytes_max);
+        read.map_err(|error| cut_off(&self.what, &error))
     }
 
     /// Like [`Self::bytes`] for an array or an object, which shows whether a proxy has cut it.
@@ -176,15 +156,18 @@ impl Response {
     /// Returns a function that converts an error while reading the body. Call it before the
     /// response is consumed.
     pub(crate) fn on_lost(&self) -> impl Fn(&io::Error) -> Failure + use<> {
-        let what = format!("{}: the response was cut off", self.what);
-        move |error| {
-            Failure::because(Exit::Unavailable, &what, error)
-                .on_dead_connection(connections::is_dead(error))
-        }
+        let what = self.what.clone();
+        move |error| cut_off(&what, error)
     }
 
     /// An error for a response that violates the protocol.
     pub(crate) fn protocol_error(&self, why: impl Display) -> Failure {
         Failure::new(Exit::Failed, format!("{}: {why}", self.what))
     }
+}
+
+/// The body of the response to `what` has failed with `error`.
+pub(super) fn cut_off(what: &str, error: &io::Error) -> Failure {
+    Failure::because(Exit::Unavailable, format!("{what}: the response was cut off"), error)
+        .on_dead_connection(is_dead(error))
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use headwater_client::Backoff;
+use headwater_client::internal::Backoff;
 use http::StatusCode;
 
 use crate::failure::Failure;

@@ -1,21 +1,22 @@
 //! Arguments of all client commands: server URL, credentials, TLS and timeout.
 
 use std::error::Error;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use headwater_connector::{Connector, Proxies};
 use headwater_server::text_file;
-use ureq::Agent;
-use ureq::config::{Config, RedirectAuthHeaders};
-use ureq::tls::{Certificate, ClientCert, PemItem, PrivateKey, RootCerts, TlsConfig, parse_pem};
+use headwater_store_client::crypto_provider;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
 use crate::address::BaseUrl;
 use crate::failure::{Exit, Failure};
 use crate::units::DurationArg;
-
-/// More would keep the places of a server near its limit, while other requests wait for one.
-const IDLE_CONNECTIONS_MAX: usize = 8;
 
 /// Arguments of all client commands.
 #[derive(Debug, Clone, clap::Args)]
@@ -85,74 +86,94 @@ impl ServerArgs {
         Self { url, auth, ca, cert: None, cert_key: None, ..*self }
     }
 
-    /// The settings of connections, with these timeouts and certificates.
-    pub(super) fn config(&self) -> Result<Config, Failure> {
-        let timeout = Some(self.timeout.0);
-        let mut config = Agent::config_builder()
-            .http_status_as_error(false)
-            // `Call` follows redirects.
-            .max_redirects(0)
-            .redirect_auth_headers(RedirectAuthHeaders::SameHost)
-            .user_agent(concat!("headwater/", env!("CARGO_PKG_VERSION")))
-            .max_idle_connections_per_host(IDLE_CONNECTIONS_MAX)
-            .timeout_connect(timeout)
-            .timeout_per_read(timeout)
-            .timeout_per_write(timeout);
-        if self.url.is_loopback() {
-            config = config.proxy(None);
-        }
-        let mut tls = TlsConfig::builder().client_cert(self.client_cert()?);
-        if let Some(Authorities(trusted)) = &self.ca {
-            tls = tls.root_certs(trusted.clone());
-        }
-        Ok(config.tls_config(tls.build()).build())
+    /// Opens connections with these certificates. Without TLS, it needs no cryptography.
+    pub(super) fn connector(&self) -> Result<Connector, Failure> {
+        let (ca, identity, config) = (self.ca.clone(), self.identity()?, OnceLock::new());
+        let tls = move || {
+            let config = config.get_or_init(|| tls_config(ca.as_ref(), identity.as_ref()));
+            config.clone().map_err(io::Error::other)
+        };
+        Ok(Connector::new(Proxies::from_env().except_loopback(), self.timeout.0, tls))
     }
 
     /// The client certificate, if --cert is set.
-    fn client_cert(&self) -> Result<Option<ClientCert>, Failure> {
+    fn identity(&self) -> Result<Option<Identity>, Failure> {
         let Some(file) = &self.cert else { return Ok(None) };
         let key_file = self.cert_key.as_ref().unwrap_or(file);
-        let failed = |error: &dyn Error| {
-            Failure::because(Exit::Usage, "the client certificate is not usable", error)
+        let read = || -> Result<_, Box<dyn Error>> {
+            headwater_server::check_certificate(file, key_file)?;
+            let key = PrivateKeyDer::from_pem_slice(&text_file::read(key_file)?)?;
+            Ok(Some(Identity { chain: certificates(file)?, key }))
         };
-        headwater_server::check_certificate(file, key_file).map_err(|error| failed(&error))?;
-        let chain = items(file).map_err(|error| failed(&*error))?.chain;
-        let key = items(key_file).map_err(|error| failed(&*error))?.key;
-        Ok(key.map(|key| ClientCert::new_with_certs(&chain, key)))
+        read().map_err(|error| {
+            Failure::because(Exit::Usage, "the client certificate is not usable", &*error)
+        })
     }
 }
 
-fn items(file: &Path) -> Result<Pem, Box<dyn Error>> {
-    let text = text_file::read(file)?;
-    let (mut chain, mut key) = (Vec::new(), None);
-    for item in parse_pem(&text) {
-        match item? {
-            PemItem::Certificate(certificate) => chain.push(certificate),
-            PemItem::PrivateKey(private) => key = key.or(Some(private)),
-            _ => {}
-        }
-    }
-    Ok(Pem { chain, key })
+struct Identity {
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
 }
 
-/// Certificates and the first private key of a PEM file.
-struct Pem {
-    chain: Vec<Certificate<'static>>,
-    key: Option<PrivateKey<'static>>,
+fn tls_config(
+    ca: Option<&Authorities>,
+    identity: Option<&Identity>,
+) -> Result<Arc<ClientConfig>, rustls::Error> {
+    let mut roots = RootCertStore::empty();
+    match ca {
+        Some(Authorities(trusted)) => _ = roots.add_parsable_certificates(trusted.iter().cloned()),
+        None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
+    }
+    let builder = ClientConfig::builder_with_provider(crypto_provider());
+    let builder = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots);
+    Ok(Arc::new(match identity {
+        Some(it) => builder.with_client_auth_cert(it.chain.clone(), it.key.clone_key())?,
+        None => builder.with_no_client_auth(),
+    }))
+}
+
+fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, Box<dyn Error>> {
+    Ok(CertificateDer::pem_slice_iter(&text_file::read(file)?).collect::<Result<_, _>>()?)
 }
 
 /// Trusted CAs.
 #[derive(Debug, Clone)]
-pub(crate) struct Authorities(RootCerts);
+pub(crate) struct Authorities(Vec<CertificateDer<'static>>);
 
 impl FromStr for Authorities {
     type Err = String;
 
     fn from_str(file: &str) -> Result<Self, String> {
-        let trusted = items(Path::new(file)).map_err(|error| error.to_string())?.chain;
+        let trusted = certificates(Path::new(file)).map_err(|error| error.to_string())?;
         if trusted.is_empty() {
             return Err("the file contains no PEM certificate".to_owned());
         }
-        Ok(Self(RootCerts::new_with_certs(&trusted)))
+        Ok(Self(trusted))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_loopback_addresses_and_localhost_bypass_a_proxy() {
+        let value_of = |name: &str| Ok::<_, ()>((name == "all_proxy").then(|| "proxy:1".into()));
+        let proxies = Proxies::from_variables(value_of).unwrap().except_loopback();
+        for (url, is_direct) in [
+            ("http://127.0.0.1:1", true),
+            ("http://127.9.9.9", true),
+            ("http://[::1]:4437", true),
+            ("https://localhost/x", true),
+            ("http://10.0.0.1", false),
+            ("http://localhost.example.com", false),
+        ] {
+            assert_eq!(
+                proxies.for_url(&url.parse().unwrap()).unwrap().is_none(),
+                is_direct,
+                "{url}"
+            );
+        }
     }
 }

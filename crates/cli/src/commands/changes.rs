@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
-use headwater_client::ResponseForm;
+use headwater_client::internal::ResponseForm;
 use http::Method;
 use serde_json::Value;
 

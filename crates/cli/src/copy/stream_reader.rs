@@ -12,7 +12,8 @@ mod resume;
 use std::cell::Cell;
 use std::io::Read;
 
-use headwater_client::{ResponseForm, escape};
+use headwater_client::escape;
+use headwater_client::internal::ResponseForm;
 use headwater_core::values::Properties;
 use headwater_core::wire::headers::Fields;
 use http::Method;

@@ -8,7 +8,7 @@ use std::thread;
 use headwater_plain_http::Received;
 
 use crate::append::forward;
-use crate::fake::{answer, listen};
+use crate::fake::{answer, listen, serve};
 use crate::import::document;
 use crate::support::{DEMO, Directory, Run, Server, finish, headwater, mock_listener, run};
 
@@ -346,4 +346,25 @@ fn the_password_of_a_url_is_sent_and_never_printed() {
         let shown = ran.stdout + &ran.stderr;
         assert!(shown.contains("127.0.0.1:") && !shown.contains(":secret"), "{command}: {shown}");
     }
+}
+
+#[test]
+fn the_proxy_of_the_environment_gets_all_requests_but_those_to_loopback() {
+    let (proxy, serving) = serve(vec![answer("204 No Content", "", ""); 2]);
+    let close = |url: &str| {
+        finish(headwater().env("HTTP_PROXY", &proxy).args(["close", "demo/a", "--url", url]))
+    };
+    let direct = listen(|_| answer("204 No Content", "", "").into());
+    close(&direct).ok();
+    close(&direct.replace("127.0.0.1", "localhost")).ok();
+    close("http://ada:secret@headwater.invalid").ok();
+    close("http://localhost.invalid").ok();
+    assert_eq!(
+        serving.join().expect("it served"),
+        [
+            "POST http://headwater.invalid/demo/a HTTP/1.1",
+            "authorization: Basic YWRhOnNlY3JldA==",
+            "POST http://localhost.invalid/demo/a HTTP/1.1",
+        ]
+    );
 }

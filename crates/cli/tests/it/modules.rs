@@ -14,15 +14,6 @@ use self::parse::{Crate, ModulePath};
 /// The siblings that each module imports.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
-/// The imports that close a cycle in a client package and stay: the package, the importing module,
-/// the imported one, and the reason.
-const ALLOWED_IMPORTS: [(&str, &str, &str, &str); 4] = [
-    ("rust", "session", "append", "a session holds the queues of its appends, whose tasks use it"),
-    ("rust", "session", "follow", "a session holds its live connections, whose tasks use it"),
-    ("rust", "session", "subscription", "a session caches webhook keys, and fetches them itself"),
-    ("rust", "session", "request", "a session makes requests, which use its credentials"),
-];
-
 /// Longer chains of re-exports are taken for a name that refers to another crate.
 const RE_EXPORTS_MAX: usize = 8;
 
@@ -152,21 +143,17 @@ fn no_folder_of_the_server_imports_one_that_is_above_it_in_the_map() {
 }
 
 #[test]
-fn client_packages_have_no_import_cycle_without_a_reason() {
+fn client_packages_have_no_import_cycle() {
     let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sdk");
     let read = |file: &str| fs::read_to_string(sdk.join("rust/src").join(file)).ok();
     let rust = parse::modules(&read("lib.rs").expect("the crate's root"), &read);
-    for (package, mut graph) in [
+    for (package, graph) in [
         ("rust", graph(&rust)),
         ("typescript", packages::graph(&sdk.join("typescript/src"))),
         ("python", packages::graph(&sdk.join("python/src/headwater_client"))),
     ] {
         let known = graph.values().flatten().filter(|to| graph.contains_key(*to)).count();
         assert!(known > 50, "only {known} imports were found in {package}");
-        for (_, from, to, _reason) in ALLOWED_IMPORTS.iter().filter(|import| import.0 == package) {
-            let existed = graph.get_mut(*from).is_some_and(|imports| imports.remove(*to));
-            assert!(existed, "{package}: {from} does not import {to} any more");
-        }
         assert_eq!(cycles(&graph), [""; 0], "{package}");
     }
 }

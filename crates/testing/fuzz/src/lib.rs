@@ -16,7 +16,6 @@ mod fixup;
 mod head;
 mod http;
 mod input;
-mod interim;
 mod json;
 mod log;
 mod multi;
@@ -146,11 +145,6 @@ pub const TARGETS: [Target; 21] = [
         name: "head",
         demand: "paths, queries, headers: values within limits, or a short printable error",
         run: head::run,
-    },
-    Target {
-        name: "interim",
-        demand: "interim responses: the final one is unchanged, however the bytes arrive",
-        run: interim::run,
     },
     Target {
         name: "http",

@@ -1,12 +1,18 @@
 //! The appends that wait for a request of their bucket.
 
+mod join;
+
 use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{iter, mem};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use self::join::Part;
+pub(super) use self::join::can_join;
 use super::Try;
 use super::shared::{self, Outcome};
 use super::spacing::{burst, spacing};
@@ -16,9 +22,14 @@ const MAX_REQUEST_APPENDS: usize = 1000;
 /// With the names and producers, a request stays below the 1 MiB that many proxies allow.
 const MAX_REQUEST_BYTES: usize = 512 << 10;
 
-/// The queues with a request in flight or a waiting append, by their routes.
 #[derive(Default)]
-pub(crate) struct Queues(Mutex<HashMap<String, Queue>>);
+struct Queues {
+    /// Those with a request in flight or a waiting append.
+    by_route: Mutex<HashMap<String, Queue>>,
+    /// Set by the first success of a shared request. Another server of the protocol has no such
+    /// route, and its offsets need not count bytes.
+    is_headwater: AtomicBool,
+}
 
 #[derive(Default)]
 struct Queue {
@@ -56,6 +67,7 @@ impl Queue {
 
 struct Waiting {
     this: Try,
+    may_join: bool,
     reply: oneshot::Sender<Turn>,
 }
 
@@ -63,6 +75,7 @@ pub(super) enum Turn {
     /// The caller sends the append itself.
     Alone(Permit),
     Shared(Outcome),
+    Joined(Part),
 }
 
 /// Counts as a request in flight.
@@ -72,21 +85,23 @@ pub(super) struct Permit(Place);
 #[derive(Clone)]
 struct Place {
     session: Session,
+    queues: Arc<Queues>,
     route: String,
 }
 
 /// The task that sends the waiting appends. If its runtime drops it, they are retried.
 struct Dispatch(Option<Place>);
 
-pub(super) async fn enter(session: &Session, route: &str, this: Try) -> Turn {
-    let place = Place { session: session.clone(), route: route.to_owned() };
+pub(super) async fn enter(session: &Session, route: &str, this: Try, may_join: bool) -> Turn {
+    let place =
+        Place { session: session.clone(), queues: session.shared(), route: route.to_owned() };
     let (reply, turn) = oneshot::channel();
     let place_in_line = place.update(|queue| {
         if queue.waiting.is_empty() && queue.end_of_pause().is_none() {
             queue.begin(1);
             return None;
         }
-        queue.waiting.push_back(Waiting { this, reply });
+        queue.waiting.push_back(Waiting { this, may_join, reply });
         Some(queue.waiting.len())
     });
     match place_in_line {
@@ -94,12 +109,16 @@ pub(super) async fn enter(session: &Session, route: &str, this: Try) -> Turn {
         Some(1) => drop(tokio::spawn(Dispatch(Some(place)).run())),
         Some(_) => {}
     }
+    wait(turn).await
+}
+
+pub(super) async fn wait(turn: oneshot::Receiver<Turn>) -> Turn {
     turn.await.unwrap_or_else(|_dropped| Turn::Shared(Outcome::lost()))
 }
 
 impl Place {
     fn update<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
-        let mut queues = self.session.queues.0.lock();
+        let mut queues = self.queues.by_route.lock();
         let queue = queues.entry(self.route.clone()).or_default();
         let result = change(queue);
         if queue.in_flight == 0 && queue.waiting.is_empty() {
@@ -180,6 +199,10 @@ async fn send(permit: Permit, mut group: Vec<Waiting>) {
     {
         return drop(only.reply.send(Turn::Alone(permit)));
     }
+    let is_headwater = &permit.0.queues.is_headwater;
+    if is_headwater.load(Ordering::Relaxed) {
+        group = join::by_stream(group);
+    }
     let (tries, mut replies): (Vec<_>, Vec<_>) =
         group.into_iter().map(|waiting| (waiting.this, waiting.reply)).unzip();
     let all_cancelled = async {
@@ -192,6 +215,9 @@ async fn send(permit: Permit, mut group: Vec<Waiting>) {
         outcomes = shared::send(&permit.0.session, &permit.0.route, &tries) => outcomes,
         () = all_cancelled => return,
     };
+    if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Sent(Ok(_)))) {
+        is_headwater.store(true, Ordering::Relaxed);
+    }
     drop(permit);
     for (reply, outcome) in replies.into_iter().zip(outcomes) {
         drop(reply.send(Turn::Shared(outcome)));

@@ -15,16 +15,15 @@ use crate::credentials::Credentials;
 use crate::error::{BoxError, Result};
 use crate::keys::{ApiKey, KeyOptions, NewApiKey};
 use crate::runtime::{self, CallersRuntime};
+use crate::session::Settings;
 use crate::subscription::{Delivery, SubscriptionInfo, Wake, WorkOptions};
-use crate::transport::{AgentClient, HttpClient};
+use crate::transport::HttpClient;
 
 /// A blocking client of one server. Clones and handles share its connections, even between threads.
 #[derive(Debug, Clone)]
 pub struct Headwater {
     inner: AsyncHeadwater,
     runner: Runner,
-    /// Sends raw requests.
-    agent: Option<ureq::Agent>,
     has_live_limit: bool,
 }
 
@@ -32,7 +31,7 @@ impl Headwater {
     /// A client of the server at `url`, with an API key, JWT or signed link. Sends no request.
     pub fn new(url: &str, token: Option<&str>) -> Self {
         let inner = AsyncHeadwater::new(url, token);
-        Self { inner, runner: Runner::default(), agent: None, has_live_limit: false }
+        Self { inner, runner: Runner::default(), has_live_limit: false }
     }
 
     /// A client that acts with `token`: see [`AsyncHeadwater::with_token`].
@@ -89,7 +88,7 @@ impl Headwater {
     #[must_use]
     pub fn with_token_source(self, source: impl Fn() -> String + Send + Sync + 'static) -> Self {
         let credentials = Credentials::EachRequest(Arc::new(source));
-        self.map(|inner| inner.with(|settings| settings.credentials = credentials))
+        self.with_settings(|settings| settings.credentials = credentials)
     }
 
     /// How long a request is repeated while the server is unavailable. Default: 60 seconds.
@@ -128,26 +127,20 @@ impl Headwater {
         self.map(|inner| inner.multiplex(is_on))
     }
 
-    /// Uses the certificates, proxy and connection pool of `agent`, like
-    /// [`Self::with_http_client`].
-    ///
-    /// Each request in flight then takes a thread of a pool. A cancelled request keeps its
-    /// connection until the next bytes or the timeout.
-    #[must_use]
-    pub fn with_agent(self, agent: ureq::Agent) -> Self {
-        Self { agent: Some(agent.clone()), ..self.with_http_client(AgentClient(agent)) }
-    }
-
     /// Sends the requests through `client`: see [`AsyncHeadwater::with_http_client`].
     #[must_use]
     pub fn with_http_client(self, client: impl HttpClient) -> Self {
-        Self { agent: None, ..self.map(|inner| inner.with_http_client(client)) }
+        self.map(|inner| inner.with_http_client(client))
     }
 
     /// A clone whose operations and handles end with `cancellation`. It shares all requests.
     #[must_use]
     pub fn with_cancellation(&self, cancellation: &Cancellation) -> Self {
         Self { runner: Runner::new(cancellation), ..self.clone() }
+    }
+
+    pub(crate) fn with_settings(self, change: impl FnOnce(&mut Settings)) -> Self {
+        self.map(|inner| inner.with(change))
     }
 
     fn map(self, change: impl FnOnce(AsyncHeadwater) -> AsyncHeadwater) -> Self {
@@ -253,10 +246,8 @@ impl Headwater {
 
     /// Like [`Headwater::request`], but without retries, and with bodies that are streamed.
     ///
-    /// It needs [`Headwater::with_agent`]. The agent keeps its own timeouts if it has
-    /// `timeout_per_read` and `http_status_as_error(false)`. For reads, it follows redirects as it
-    /// is configured; [`RawRequest::next_hop`] follows the others.
+    /// A read follows redirects. [`RawRequest::next_hop`] follows those of a write.
     pub fn raw(&self, method: Method, path: &str) -> RawRequest {
-        RawRequest { inner: self.inner.session.request(method, path), agent: self.agent.clone() }
+        RawRequest(self.inner.session.request(method, path))
     }
 }

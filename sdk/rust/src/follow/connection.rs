@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::Connections;
 use super::inbox::News;
 use super::roster::{Entry, Roster};
 use crate::error::HeadwaterError;
@@ -154,7 +155,8 @@ impl Task {
 
     /// In one step with the check, keeps further followers from joining.
     fn end_if(&self, holds: impl Fn(&Roster) -> bool) -> bool {
-        let mut routes = self.session.connections.0.lock();
+        let all = self.session.shared::<Connections>();
+        let mut routes = all.0.lock();
         if !holds(&self.connection.roster.lock()) {
             return false;
         }

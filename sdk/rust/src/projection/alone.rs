@@ -10,9 +10,10 @@ use crate::bucket::AsyncBucket;
 use crate::error::{Result, TRIMMED_CODE};
 use crate::items::Items;
 use crate::page::{Batch, ReadOptions};
-use crate::response::{Body, broken_off};
+use crate::response::broken_off;
 use crate::retry::{Failure, Kind};
 use crate::stream::AsyncStream;
+use crate::transport::Body;
 
 pub(super) struct OwnRead {
     pub(super) unread: Unread,

@@ -12,7 +12,7 @@ const MAX_DELAYED_STREAMS: usize = 10_000;
 
 /// The end and the length of the last delay, by the subscription's path and the stream's name.
 #[derive(Default)]
-pub(crate) struct Delays(Mutex<HashMap<String, (Instant, Duration)>>);
+pub(super) struct Delays(Mutex<HashMap<String, (Instant, Duration)>>);
 
 impl Delays {
     /// The end of the stream's delay, if that is in the future.

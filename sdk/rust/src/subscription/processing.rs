@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::delays::Delays;
 use super::lease::{Grant, Lease, is_lost};
 use super::options::Stop;
 use super::{AsyncSubscription, LinkedStream};
@@ -108,7 +109,7 @@ where
         lease: &Lease,
         linked: &LinkedStream,
     ) -> Processed {
-        let delays = &subscription.session.delays;
+        let delays = subscription.session.shared::<Delays>();
         let key = format!("{}/{}", subscription.path, linked.stream);
         let mut processed = Processed { retry_at: delays.end(&key), ..Processed::default() };
         if processed.retry_at.is_some() {

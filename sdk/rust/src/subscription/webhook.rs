@@ -12,6 +12,7 @@ use super::LinkedStream;
 use super::lease::Grant;
 use super::options::WorkOptions;
 use super::processing::{Delivery, Processor};
+use super::webhook_keys::WebhookKeys;
 use crate::client::AsyncHeadwater;
 use crate::error::{BoxError, HeadwaterError, Result};
 
@@ -54,7 +55,8 @@ impl AsyncHeadwater {
         if !time.parse().is_ok_and(|time| now.abs_diff(time) <= MAX_CLOCK_DIFFERENCE_SECONDS) {
             return Err(invalid("has a time that is more than five minutes away"));
         }
-        let key = self.session.webhook_keys.get(&self.session, key_id, body).await?;
+        let keys = self.session.shared::<WebhookKeys>();
+        let key = keys.get(&self.session, key_id, body).await?;
         let key =
             UnparsedPublicKey::new(&ED25519, key.ok_or_else(|| invalid("has an unknown key"))?);
         let signed = [time.as_bytes(), b".", body].concat();

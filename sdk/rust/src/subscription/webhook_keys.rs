@@ -24,7 +24,7 @@ const MAX_KEYS: usize = 1000;
 
 /// Each cluster behind a proxy has its own keys, so a request names the bucket of the webhook.
 #[derive(Default)]
-pub(crate) struct WebhookKeys {
+pub(super) struct WebhookKeys {
     cache: Mutex<HashMap<String, CachedKey>>,
     /// Held during a request. Known keys do not wait for it.
     misses: tokio::sync::Mutex<Vec<Miss>>,

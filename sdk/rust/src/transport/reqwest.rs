@@ -5,7 +5,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use http::{Request, Response};
 use http_body_util::BodyExt as _;
 
-use super::{HttpClient, ResponseFuture, failure};
+use super::failure::{of_io, to_io};
+use super::{HttpClient, ResponseFuture};
 use crate::error::HeadwaterError;
 
 impl HttpClient for reqwest::Client {
@@ -25,6 +26,6 @@ fn convert(error: reqwest::Error) -> HeadwaterError {
     if error.is_builder() {
         HeadwaterError::bad_connection(error)
     } else {
-        failure(&error, error.is_connect())
+        of_io(to_io(&error, error.is_connect()))
     }
 }

@@ -1,59 +1,35 @@
-//! The cryptography and the trusted certificates of the package's own HTTP clients.
+//! The cryptography and the trusted certificates of the default HTTP client.
 
+use std::io;
 use std::sync::{Arc, OnceLock};
 
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
+use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
-use crate::error::{HeadwaterError, Result};
+/// Makes the settings for the first connection with TLS. Until then, the application can still
+/// install a provider, and no certificate is read.
+pub(super) fn on_first_use() -> impl Fn() -> io::Result<Arc<ClientConfig>> {
+    let config = OnceLock::new();
+    move || {
+        let config = config.get_or_init(client_config).clone();
+        config.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+}
 
-/// The settings for hyper.
-pub(super) fn client_config() -> Result<ClientConfig> {
+fn client_config() -> Result<Arc<ClientConfig>, rustls::Error> {
     let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
     roots.add_parsable_certificates(system_roots().iter().cloned());
-    Ok(ClientConfig::builder_with_provider(provider()?)
-        .with_safe_default_protocol_versions()
-        .map_err(HeadwaterError::bad_connection)?
-        .with_root_certificates(roots)
-        .with_no_client_auth())
+    let provider = CryptoProvider::get_default().cloned().unwrap_or_else(|| Arc::new(built_in()));
+    let builder = ClientConfig::builder_with_provider(provider);
+    let builder = builder.with_safe_default_protocol_versions()?;
+    Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
 }
 
-/// The settings for ureq, which cannot combine Mozilla's roots with others.
-pub(super) fn agent_config() -> TlsConfig {
-    let roots = match system_roots() {
-        [] => RootCerts::WebPki,
-        roots => RootCerts::from(roots.iter().map(|root| Certificate::from_der(root))),
-    };
-    TlsConfig::builder().root_certs(roots).build()
-}
-
-/// The provider that the application has installed, or else a built-in one. That is not installed,
-/// so the application can still install its own.
-fn provider() -> Result<Arc<CryptoProvider>> {
-    let provider = CryptoProvider::get_default().cloned().or_else(|| built_in().map(Arc::new));
-    provider.ok_or_else(|| HeadwaterError::bad_connection("rustls has no crypto provider"))
-}
-
-/// ring or aws-lc, whichever the version of ureq has turned on. No `cfg` tells the features of
-/// another crate, so each name is a placeholder unless the wildcard import shadows it.
-#[expect(clippy::allow_attributes, reason = "the warnings depend on the build of rustls")]
-#[allow(dead_code, unused_imports, reason = "rustls can have both modules")]
-#[allow(deprecated, reason = "ring lacks post-quantum algorithms, but programs rely on it")]
-#[allow(clippy::useless_conversion, reason = "only a placeholder returns an `Option`")]
-fn built_in() -> Option<CryptoProvider> {
-    mod placeholder {
-        pub(super) fn default_provider() -> Option<super::CryptoProvider> {
-            None
-        }
-    }
-    use {placeholder as aws_lc_rs, placeholder as ring};
-    {
-        #[allow(clippy::wildcard_imports, reason = "a missing module is no error here")]
-        use tokio_rustls::rustls::crypto::*;
-        Option::from(ring::default_provider()).or_else(|| aws_lc_rs::default_provider().into())
-    }
+#[expect(clippy::allow_attributes, reason = "only newer versions of rustls warn")]
+#[allow(deprecated, reason = "ring lacks post-quantum algorithms, but builds faster than aws-lc")]
+fn built_in() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
 }
 
 /// They are read once in a process.

@@ -117,7 +117,7 @@ fn retry_for_limits_a_follower_and_a_feed_that_are_connected() -> Result<()> {
 fn a_token_source_runs_on_the_callers_thread_and_may_use_a_client() -> Result<()> {
     thread_local!(static TOKEN: RefCell<String> = const { RefCell::new(String::new()) });
     let (server, log) = (Server::new(), Log::default());
-    let client = server.client().with_agent(log.agent(|_| false));
+    let client = server.client().with_http_client(log.agent(|_| false));
     let stream = client.with_token_source(|| TOKEN.with_borrow(String::clone)).stream("demo/a")?;
     assert_eq!(stream.create().unwrap_err().code(), Some("UNAUTHORIZED"));
     TOKEN.set(ROOT_KEY.to_owned());

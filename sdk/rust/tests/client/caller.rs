@@ -40,6 +40,6 @@ impl HttpClient for AsCaller {
     }
 }
 
-fn network(error: impl std::error::Error) -> HeadwaterError {
+pub(crate) fn network(error: impl std::error::Error) -> HeadwaterError {
     HeadwaterError::Network(error.to_string())
 }

@@ -68,7 +68,7 @@ fn a_kept_state_is_neither_shown_to_nor_evicted_by_a_caller_who_may_not_read() -
     let server = Server::new();
     create(&server)?;
     let log = Log::default();
-    let client = server.client().with_agent(log.agent(|_| false));
+    let client = server.client().with_http_client(log.agent(|_| false));
     let uncached = client.clone().with_token_function(|| Ok(caller::token())).cache_token(false);
     for client in [uncached, client.with_token_source(caller::token)] {
         let handle = client.stream("demo/a")?.state::<Balance>();

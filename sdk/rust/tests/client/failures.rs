@@ -4,10 +4,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use headwater_client::{AppendOptions, Headwater, HeadwaterError, Message, Result, Start};
+use ureq::SendBody;
 use ureq::http::Request;
 use ureq::middleware::MiddlewareNext;
-use ureq::{Agent, SendBody};
 
+use crate::agent::Agent;
 use crate::server::{ROOT_KEY, Server, texts};
 
 /// Returns true and false in turn.
@@ -23,8 +24,8 @@ fn lost_answers_store_nothing_twice() -> Result<()> {
         let response = next.handle(request);
         if is_lost() { Err(ureq::Error::ConnectionFailed) } else { response }
     };
-    let agent = Agent::config_builder().middleware(lossy).build().into();
-    let stream = server.client().with_agent(agent).stream("demo/a")?;
+    let agent = Agent::with(lossy);
+    let stream = server.client().with_http_client(agent).stream("demo/a")?;
     stream.create()?;
     assert!(stream.append("1")?.duplicate);
     stream.writer().append("2")?;

@@ -1,10 +1,11 @@
 //! Streams that are deleted and created again.
 
 use headwater_client::{HeadwaterError, ListOptions, Result, Stream};
+use ureq::SendBody;
 use ureq::http::Request;
 use ureq::middleware::MiddlewareNext;
-use ureq::{Agent, SendBody};
 
+use crate::agent::Agent;
 use crate::server::{Server, code, on_each_surface, texts};
 use crate::state::Balance;
 
@@ -52,8 +53,8 @@ fn a_writer_does_not_repeat_its_first_append_on_a_new_stream() -> Result<()> {
         }
         Ok(response)
     };
-    let agent = Agent::config_builder().middleware(lossy).build().into();
-    let writer = server.client().with_agent(agent).stream("demo/a")?.writer();
+    let agent = Agent::with(lossy);
+    let writer = server.client().with_http_client(agent).stream("demo/a")?.writer();
     writer.append("1")?;
     assert_eq!(code(writer.flush()), "STREAM_REPLACED");
     assert_eq!(texts(stream.read("-1")), ["7"]);

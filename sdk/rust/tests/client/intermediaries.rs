@@ -81,11 +81,11 @@ fn a_page_is_not_the_answer_to_a_write_but_a_bare_201_is() -> Result<()> {
 }
 
 #[test]
-fn the_agent_of_a_raw_request_follows_a_redirect_only_for_a_read() {
+fn a_raw_request_follows_a_redirect_only_for_a_read() {
     let server = Server::new();
     for (method, status) in [(Method::GET, 200), (Method::DELETE, 301)] {
         let url = redirect_once(301, &format!("{}/-/healthz", server.url()));
-        let client = Headwater::new(&url, None).with_agent(ureq::agent());
+        let client = Headwater::new(&url, None);
         assert_eq!(client.raw(method, "/demo/a").send().unwrap().status(), status);
     }
 }

@@ -1,5 +1,6 @@
 //! The client against the server's binary.
 
+mod agent;
 mod answer;
 mod blocking;
 mod bucket;
@@ -9,6 +10,7 @@ mod failures;
 mod faults;
 mod incarnation;
 mod intermediaries;
+mod joining;
 mod methods;
 mod options;
 mod projection;

@@ -62,7 +62,7 @@ fn a_key_has_its_end_and_debug_output_hides_its_token() -> Result<()> {
 #[test]
 fn a_raw_request_has_the_credential_and_a_post_is_not_retried() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
-    let client = server.client().with_agent(log.agent(|line| line.starts_with("POST")));
+    let client = server.client().with_http_client(log.agent(|line| line.starts_with("POST")));
     let json = [("Content-Type", "application/json")];
     assert_eq!(client.request("PUT", "/demo/a", &json, b"[1]")?.status(), 201);
     assert!(matches!(

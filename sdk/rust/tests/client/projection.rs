@@ -12,9 +12,10 @@ use headwater_client::{
 };
 use http::{Request, Response};
 use serde_json::json;
+use ureq::SendBody;
 use ureq::middleware::MiddlewareNext;
-use ureq::{Agent, SendBody};
 
+use crate::agent::Agent;
 use crate::server::Server;
 use crate::support::{GUARD, Log, until};
 
@@ -60,8 +61,8 @@ fn with_short_listings(server: &Server, listing: &'static str) -> Result<Bucket>
         *request.uri_mut() = url.replace("streams?", listing).parse().expect("a URL");
         next.handle(request)
     };
-    let agent: Agent = Agent::config_builder().middleware(rewrite).build().into();
-    server.client().with_agent(agent).bucket("demo")
+    let agent = Agent::with(rewrite);
+    server.client().with_http_client(agent).bucket("demo")
 }
 
 #[test]
@@ -69,7 +70,7 @@ fn streams_share_requests_and_come_whole_from_small_pages() -> Result<()> {
     let server = Server::new();
     fill(&server, 1002, 20)?;
     let log = Log::default();
-    let bucket = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    let bucket = server.client().with_http_client(log.agent(|_| false)).bucket("demo")?;
     let mut expected: Vec<_> =
         (0..1002).map(|n| format!("s{n}{}", format!(" {n}").repeat(20))).collect();
     expected.sort();
@@ -86,7 +87,7 @@ fn snapshots_and_gaps_are_the_same_without_shared_requests() -> Result<()> {
     client.request("PUT", "/demo/s0/snapshot/2", &[], b"state")?;
     bucket.stream("s0")?.retain("2")?;
     client.request("PUT", "/demo/s3", &[("Content-Type", "text/plain")], b"text")?;
-    let unshared = client.with_agent(Log::default().agent(|line| line.contains("/-/read")));
+    let unshared = client.with_http_client(Log::default().agent(|line| line.contains("/-/read")));
     for bucket in [bucket, unshared.bucket("demo")?] {
         let error = bucket.follow([], DELETIONS).next().unwrap().unwrap_err();
         assert_eq!(error.code(), Some("OFFSET_TRIMMED"));
@@ -170,7 +171,8 @@ fn snapshots_are_read_at_the_same_time_and_come_in_order() -> Result<()> {
     });
     let options = BucketFollowOptions { bootstrap: true, ..DELETIONS };
     let saved = [("s13".to_owned(), Position { offset: "-1".to_owned(), incarnation: None })];
-    let mut batches = server.client().with_agent(agent).bucket("demo")?.follow(saved, options);
+    let mut batches =
+        server.client().with_http_client(agent).bucket("demo")?.follow(saved, options);
     assert_eq!(take(&mut batches, 2), ["s10 state", "s10 10"]);
     bucket.stream("s13")?.delete()?;
     assert_eq!(
@@ -193,7 +195,7 @@ fn snapshots_for_discarded_positions_are_read_ahead_too() -> Result<()> {
         bucket.stream(id)?.retain("2")?;
     }
     let saved = ids.map(|id| (id.to_owned(), Position { offset: "0".into(), incarnation: None }));
-    let bucket = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    let bucket = server.client().with_http_client(log.agent(|_| false)).bucket("demo")?;
     let batches = bucket.follow(saved, BucketFollowOptions { bootstrap: true, ..DELETIONS });
     assert_eq!(take(batches, 3), ["s10 state", "s10 10", "s11 state"]);
     assert_eq!(log.count("/bootstrap"), 3);
@@ -204,7 +206,7 @@ fn snapshots_for_discarded_positions_are_read_ahead_too() -> Result<()> {
 fn fewer_large_snapshots_are_read_at_once() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
     fill_with_snapshots(&server, 4, &vec![b'a'; 6 << 20])?;
-    let bucket = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    let bucket = server.client().with_http_client(log.agent(|_| false)).bucket("demo")?;
     take(bucket.follow([], BucketFollowOptions { bootstrap: true, ..DELETIONS }), 3);
     assert_eq!(log.count("/bootstrap"), 3);
     Ok(())
@@ -346,7 +348,7 @@ fn a_reader_learns_each_time_that_it_has_caught_up() -> Result<()> {
 fn changes_that_wait_for_a_slow_reader_are_read_together() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
     let bucket = fill(&server, 30, 1)?;
-    let slow = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    let slow = server.client().with_http_client(log.agent(|_| false)).bucket("demo")?;
     let (mut batches, mut feed) = (slow.follow([], DELETIONS), bucket.changes(None, ""));
     take(&mut batches, 30);
     let replaced = bucket.stream("s0")?;
@@ -370,7 +372,7 @@ fn a_group_outlasts_one_failure_and_dissolves_after_a_408() -> Result<()> {
     fill(&server, 20, 1)?;
     for (failures, status, requests) in [(1, 502, (2, 1)), (99, 502, (4, 20)), (99, 408, (1, 20))] {
         let log = Log::default();
-        let client = server.client().with_agent(log.failing("/-/read", failures, status));
+        let client = server.client().with_http_client(log.failing("/-/read", failures, status));
         assert_eq!(until_caught_up(client.bucket("demo")?.follow_with_progress([], DELETIONS)), 20);
         assert_eq!((log.count("/-/read"), log.count("/demo/s")), requests);
     }

@@ -84,7 +84,7 @@ fn create_without_the_inherited_rule_accepts_an_existing_stream() -> Result<()> 
 fn each_handle_protects_its_events_from_a_rule_with_one_request() -> Result<()> {
     let server = Server::new();
     let log = Log::default();
-    let stream = server.client().with_agent(log.agent(|_| false)).stream("demo/a")?;
+    let stream = server.client().with_http_client(log.agent(|_| false)).stream("demo/a")?;
     let options = CreateOptions { retention_rule: Some("max-messages=1"), ..Default::default() };
     let handle = stream.state().create_on_update(options);
     for _ in 0..3 {

@@ -91,7 +91,7 @@ fn named_and_pooled_writers_of_text_are_exact_through_lost_responses() -> Result
     let is_lost = move |line: &str| {
         line.starts_with("POST") && posts.fetch_add(1, Ordering::Relaxed).is_multiple_of(3)
     };
-    let bucket = server.client().with_agent(log.agent(is_lost)).bucket("demo")?;
+    let bucket = server.client().with_http_client(log.agent(is_lost)).bucket("demo")?;
     let mut writers = Vec::new();
     for number in 0..12 {
         let stream = bucket.stream(&number.to_string())?.with_content_type("text/plain");
@@ -116,7 +116,8 @@ fn named_and_pooled_writers_of_text_are_exact_through_lost_responses() -> Result
 #[test]
 fn a_follower_reads_alone_if_the_body_of_the_shared_request_does_not_arrive() -> Result<()> {
     let (server, log) = (Server::new(), Log::default());
-    let stream = server.client().with_agent(log.failing("/-/read", 3, 408)).stream("demo/a")?;
+    let stream =
+        server.client().with_http_client(log.failing("/-/read", 3, 408)).stream("demo/a")?;
     stream.create()?;
     let mut batches = stream.follow("-1");
     batches.next();

@@ -56,7 +56,7 @@ fn with_lost_response(
     let agent = Log::default().agent(move |line| {
         line.starts_with("POST") && is_first.swap(false, Ordering::Relaxed) && meanwhile().is_ok()
     });
-    server.client().with_agent(agent).stream("demo/a")
+    server.client().with_http_client(agent).stream("demo/a")
 }
 
 #[tokio::test]
@@ -64,7 +64,7 @@ async fn concurrent_updates_of_a_handle_take_one_request_each() -> Result<(), Bo
     let server = Server::new();
     let stream = create(&server)?;
     let log = Log::default();
-    let handle = server.client().with_agent(log.agent(|_| false)).stream("demo/a")?.state();
+    let handle = server.client().with_http_client(log.agent(|_| false)).stream("demo/a")?.state();
     let updates = (0..50).map(|_| {
         let handle = handle.clone();
         tokio::task::spawn_blocking(move || handle.update(None, book(1)))

@@ -10,7 +10,7 @@ use crate::support::Log;
 fn the_handles_that_were_used_last_keep_their_states() -> Result<()> {
     let server = Server::new();
     let log = Log::default();
-    let bucket = server.client().with_agent(log.agent(|_| false)).bucket("demo")?;
+    let bucket = server.client().with_http_client(log.agent(|_| false)).bucket("demo")?;
     let accounts = bucket
         .states(|stream| stream.state().create_on_update(CreateOptions::default()))
         .max_handles(2);

@@ -69,7 +69,7 @@ async fn waiting_updates_share_the_time_of_an_outage() -> Result<()> {
 fn a_short_outage_fails_only_the_updates_that_meet_it() -> Result<()> {
     let server = Server::new();
     create(&server)?;
-    let client = server.client().with_agent(Log::default().failing("POST", 1, 502));
+    let client = server.client().with_http_client(Log::default().failing("POST", 1, 502));
     let handle = client.retry_for(Duration::ZERO).stream("demo/a")?.state();
     thread::scope(|scope| {
         for _ in 0..20 {

@@ -7,9 +7,10 @@ use headwater_client::{
 };
 use http::Request;
 use serde::{Deserialize, Serialize};
+use ureq::SendBody;
 use ureq::middleware::MiddlewareNext;
-use ureq::{Agent, SendBody};
 
+use crate::agent::Agent;
 use crate::server::{Server, code, on_each_surface, texts};
 use crate::state::create;
 use crate::support::{Log, until};
@@ -165,8 +166,8 @@ fn a_snapshot_whose_type_is_hidden_is_neither_trusted_nor_replaced_blindly() -> 
         response.headers_mut().remove("stream-snapshot-content-type");
         Ok(response)
     };
-    let agent = Agent::config_builder().middleware(hide).build().into();
-    let proxied = server.client().with_agent(agent).stream("demo/a")?;
+    let agent = Agent::with(hide);
+    let proxied = server.client().with_http_client(agent).stream("demo/a")?;
     assert_eq!(publisher::<1>(&proxied).load()?.state.0, "x");
     write(&publisher::<1>(&proxied), THRESHOLD)?;
     assert_eq!(snapshot_offset(&stream)?, offset);
@@ -179,7 +180,7 @@ fn the_first_update_of_a_stream_without_a_snapshot_takes_two_requests() -> Resul
     let server = Server::new();
     create(&server)?;
     let log = Log::default();
-    let stream = server.client().with_agent(log.agent(|_| false)).stream("demo/a")?;
+    let stream = server.client().with_http_client(log.agent(|_| false)).stream("demo/a")?;
     write(&publisher::<1>(&stream), 4)?;
     assert_eq!(log.count(""), 2);
     Ok(())

@@ -59,7 +59,14 @@ fn a_key_that_is_stored_during_decide_is_found_despite_a_lost_response() -> Resu
         Err(no_funds())
     };
     assert_eq!(
-        server.client().with_agent(agent).stream("demo/a")?.state().update(KEY, overtaken)?.state.0,
+        server
+            .client()
+            .with_http_client(agent)
+            .stream("demo/a")?
+            .state()
+            .update(KEY, overtaken)?
+            .state
+            .0,
         7
     );
     Ok(())
@@ -95,7 +102,7 @@ fn a_stored_key_is_found_although_the_listing_fails() -> Result<()> {
     stream.state().update(KEY, book(-80))?;
     for (failures, status, events) in [(2, 502, vec![-80]), (99, 502, vec![]), (99, 404, vec![])] {
         let proxy = Log::default().failing("producers", failures, status);
-        let handle = server.client().with_agent(proxy).stream("demo/a")?.state();
+        let handle = server.client().with_http_client(proxy).stream("demo/a")?.state();
         let repeated = handle.update(KEY, book(-80))?;
         assert_eq!((repeated.duplicate, repeated.events), (true, events));
         assert_eq!(handle.update(Some("new"), book(-80)).err(), Some(no_funds()));
@@ -109,7 +116,7 @@ fn an_outage_during_the_lookup_is_no_refusal() -> Result<()> {
     create(&server)?;
     let log = Log::default();
     let proxy = log.clone().proxy(move |_| (log.count("producers") > 0).then_some(502));
-    let client = server.client().with_agent(proxy).retry_for(Duration::from_secs(1));
+    let client = server.client().with_http_client(proxy).retry_for(Duration::from_secs(1));
     let error = client.stream("demo/a")?.state().update(KEY, book(-1)).unwrap_err();
     assert_eq!(error.status(), Some(502));
     Ok(())

@@ -10,9 +10,10 @@ use futures_util::{StreamExt as _, stream};
 use headwater_client::{AsyncHeadwater, HttpClient, ResponseFuture};
 use http::{Request, Response};
 use parking_lot::Mutex;
+use ureq::SendBody;
 use ureq::middleware::MiddlewareNext;
-use ureq::{Agent, SendBody};
 
+use crate::agent::Agent;
 use crate::caller::AsCaller;
 use crate::server::{ROOT_KEY, Server};
 
@@ -55,7 +56,7 @@ impl Log {
             let response = next.handle(request);
             if is_lost(&line) { Err(ureq::Error::ConnectionFailed) } else { response }
         };
-        Agent::config_builder().middleware(record).build().into()
+        Agent::with(record)
     }
 
     /// An agent that writes to this log, and responds itself if `status` returns one.
@@ -68,7 +69,7 @@ impl Log {
             let Some(status) = status(&log.add(&request)) else { return next.handle(request) };
             Ok(Response::builder().status(status).body(ureq::Body::builder().data("no"))?)
         };
-        Agent::config_builder().middleware(pass).build().into()
+        Agent::with(pass)
     }
 
     /// A proxy at which the first `count` requests with `part` get `status`.

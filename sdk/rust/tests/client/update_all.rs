@@ -134,7 +134,7 @@ fn a_lost_response_stores_nothing_twice() -> Result<()> {
         let is_lost =
             move |line: &str| line.contains("/-/append") && is_first.swap(false, Ordering::Relaxed);
         let log = Log::default();
-        let client = server.client().with_agent(log.agent(is_lost)).multiplex(false);
+        let client = server.client().with_http_client(log.agent(is_lost)).multiplex(false);
         let [from, to] = update_all_blocking(accounts(&client)?, key, transfer(30))?;
         assert_eq!((from.state.0, to.state.0, from.duplicate), (70, 30, key.is_some()));
         assert_eq!((events(&server, "bob")?, log.count("/-/append")), (vec!["30".to_owned()], 2));

@@ -76,7 +76,7 @@ fn a_wake_is_processed_beyond_its_lease_and_only_once() -> Result<()> {
 #[test]
 fn keys_are_fetched_once_and_again_after_a_rotation_but_not_for_each_unknown_id() -> Result<()> {
     let (receiver, log) = (Receiver::new(GUARD)?, Log::default());
-    let client = receiver.server.client().with_agent(log.agent(|_| false));
+    let client = receiver.server.client().with_http_client(log.agent(|_| false));
     let deliver = || -> Result<_> {
         receiver.stream.append("1")?;
         let (body, signature) = receiver.receive();

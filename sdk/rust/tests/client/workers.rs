@@ -98,7 +98,7 @@ fn a_worker_without_a_lease_stops_in_an_outage() -> Result<()> {
     let server = Server::new();
     subscribe(&server, 1)?;
     let log = Log::default();
-    let client = server.client().with_agent(log.failing("/claim", usize::MAX, 503));
+    let client = server.client().with_http_client(log.failing("/claim", usize::MAX, 503));
     let stop = Cancellation::new();
     let worker = client.bucket("demo")?.subscription("jobs")?;
     let options = WorkOptions::default().until(stop.cancelled());

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use headwater_client::{BoxError, ResponseForm};
+use headwater_client::BoxError;
+use headwater_client::internal::ResponseForm;
 use http::{Method, Response};
 use serde::Deserialize;
 use serde_json::Value;

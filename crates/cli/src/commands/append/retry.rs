@@ -3,17 +3,13 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use headwater_client::Backoff;
+use headwater_client::internal::{Backoff, is_retryable};
 
 use super::producer::Producer;
 use super::{Appender, Args};
 use crate::client::retry::Notice;
 use crate::failure::Failure;
 use crate::input::Buffer;
-
-/// Bounds of the wait before a request is repeated.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// The refusals of a new producer by a server that may still take appends without one.
 const NO_ROOM: [&str; 2] = ["PRODUCER_LIMIT", "MEMORY_FULL"];
@@ -71,7 +67,7 @@ impl Appender<'_> {
     /// Makes one attempt. If it `may_be_short`, a dead connection does not use up the timeout.
     fn attempt<T>(&self, may_be_short: bool, request: impl FnOnce() -> T) -> T {
         if may_be_short && self.can_retry() {
-            self.client.connections.first_attempt(request)
+            self.client.first_attempt(request)
         } else {
             request()
         }
@@ -105,7 +101,7 @@ struct Outage<'a> {
 
 impl<'a> Outage<'a> {
     fn new(timeout: Duration, buffer: Option<&'a Buffer>) -> Self {
-        let backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+        let backoff = Backoff::default();
         let notice = Notice::default();
         Self { begun: Instant::now(), timeout, backoff, notice, failed_at: None, buffer }
     }
@@ -138,8 +134,7 @@ fn can_pass_during_job(failure: &Failure) -> bool {
     let Some(status) = failure.status() else { return false };
     match (status.as_u16(), failure.code()) {
         // A proxy without a backend answers 404, without a code.
-        (404, None) | (_, Some("DISK_FULL" | "BROKEN_BODY")) => true,
-        (501 | 505 | 507, _) | (_, Some("DATA_DAMAGED")) => false,
-        (status, _) => matches!(status, 408 | 421 | 425 | 429 | 500..=599),
+        (404, None) | (_, Some("BROKEN_BODY")) => true,
+        (status, code) => is_retryable(status, code),
     }
 }

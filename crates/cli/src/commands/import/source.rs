@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use headwater_client::ResponseForm;
+use headwater_client::internal::ResponseForm;
 use headwater_contract::member;
 use headwater_server::decode_path;
 use http::{Method, Uri};

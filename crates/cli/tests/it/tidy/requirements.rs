@@ -7,10 +7,6 @@ use serde_json::Value;
 
 use super::{nothing, root};
 
-/// Requirements with an upper bound of their own, each with its reason.
-const BOUNDED: [(&str, &str, &str); 1] =
-    [("headwater", "ureq", "a minor version may change `ureq::unversioned`")];
-
 #[test]
 fn a_program_can_take_each_compatible_version_of_our_dependencies() {
     let arguments = ["metadata", "--no-deps", "--format-version=1"];
@@ -24,8 +20,7 @@ fn a_program_can_take_each_compatible_version_of_our_dependencies() {
             let requirement = dependency["req"].as_str().expect("a requirement");
             let is_ours = dependency.get("path").is_some();
             let is_open = requirement.starts_with('^') && !requirement.contains(',');
-            let is_excepted = BOUNDED.iter().any(|bound| (bound.0, bound.1) == (user, name));
-            if !is_ours && !is_open && !is_excepted {
+            if !is_ours && !is_open {
                 violations.push(format!("{user} requires {name} {requirement}"));
             }
         }

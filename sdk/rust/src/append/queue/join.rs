@@ -1,0 +1,103 @@
+//! Makes one append of those that wait for the same JSON stream and have no condition.
+//!
+//! The joined append has its own producer, and is retried as a whole. Its callers drive it
+//! together, so it ends when the last of them is cancelled.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use tokio::sync::oneshot;
+
+use super::{Turn, Waiting};
+use crate::append::{Append, Appended, Content, Sender, Try};
+use crate::error::Result;
+use crate::message::{JSON, Message, is_type};
+
+/// The refusals of one message, which no attempt can have stored.
+const INVALID_MESSAGE_CODES: [&str; 2] = ["INVALID_JSON", "JSON_TOO_DEEP"];
+
+/// One caller's share of a joined append.
+pub(in crate::append) struct Part {
+    /// `None` if the parts have to be sent separately.
+    whole: Shared<BoxFuture<'static, Option<Result<Appended>>>>,
+    /// How far the offset moves for the parts after this one.
+    bytes_after: u64,
+}
+
+impl Part {
+    /// `None` if nothing was stored, and the cause may be another caller's message.
+    pub(in crate::append) async fn result(self) -> Option<Result<Appended>> {
+        let bytes_after = self.bytes_after;
+        Some(self.whole.await?.map(|whole| {
+            let end = whole.offset.parse::<u64>().ok().filter(|_| !whole.duplicate);
+            let end = end.and_then(|end| end.checked_sub(bytes_after));
+            let offset = end.map_or(whole.offset, |end| format!("{end:020}"));
+            let unplaced = Appended::duplicate(whole.incarnation);
+            Appended { offset, duplicate: whole.duplicate, ..unplaced }
+        }))
+    }
+}
+
+/// Whether the offsets of these messages follow from their lengths, and any attempt of another
+/// append would go to the same stream.
+pub(in crate::append) fn can_join(append: &Append) -> bool {
+    let Append { stream, content, .. } = append;
+    // The server does not store the whitespace around a message.
+    let is_trimmed = |Message(text): &Message| text.trim_ascii().len() == text.len();
+    is_type(&stream.content_type, JSON)
+        && (stream.pin.is_none() || stream.incarnation().is_some())
+        && content.messages.iter().all(is_trimmed)
+}
+
+/// The appends of a request, with one in place of all that can be joined for a stream.
+pub(super) fn by_stream(group: Vec<Waiting>) -> Vec<Waiting> {
+    let appends: Vec<_> = group.iter().map(|waiting| waiting.this.append.clone()).collect();
+    let mut runs: Vec<Vec<Waiting>> = Vec::with_capacity(group.len());
+    let mut run_of_stream = HashMap::new();
+    for (waiting, append) in group.into_iter().zip(&appends) {
+        let stream = &append.stream;
+        let key = (&stream.path.encoded, &stream.content_type, stream.incarnation());
+        let new = runs.len();
+        let index = if waiting.may_join { *run_of_stream.entry(key).or_insert(new) } else { new };
+        match runs.get_mut(index) {
+            Some(run) => run.push(waiting),
+            None => runs.push(vec![waiting]),
+        }
+    }
+    runs.into_iter().flat_map(join).collect()
+}
+
+fn join(members: Vec<Waiting>) -> Vec<Waiting> {
+    let [first, _, ..] = &members[..] else { return members };
+    let messages = members.iter().flat_map(|member| member.this.append.content.messages.iter());
+    let content = Content { messages: messages.cloned().collect(), ..Content::default() };
+    let mut bytes_after = stored_bytes(&content);
+    let Ok(mut sender) = first.this.append.stream.sender(content, None) else { return members };
+
+    let (reply, turn) = oneshot::channel();
+    sender.place_in_line = Some(turn);
+    let this = Try { append: Arc::clone(&sender.append), first_attempt: None };
+    let whole = send(sender).boxed().shared();
+    for member in members {
+        bytes_after -= stored_bytes(&member.this.append.content);
+        drop(member.reply.send(Turn::Joined(Part { whole: whole.clone(), bytes_after })));
+    }
+    vec![Waiting { this, reply, may_join: false }]
+}
+
+async fn send(mut sender: Sender) -> Option<Result<Appended>> {
+    let patience = sender.append.stream.session.patience();
+    let result = sender.send(patience).await;
+    let may_be_about_one_part = result.as_ref().is_err_and(|error| {
+        error.has_code(&INVALID_MESSAGE_CODES)
+            || (matches!(error.status(), Some(400 | 413)) && !sender.has_retried())
+    });
+    (!may_be_about_one_part).then_some(result)
+}
+
+/// Offsets count each message, and a separator after it.
+fn stored_bytes(content: &Content) -> u64 {
+    content.messages.iter().map(|message| message.0.len() as u64 + 1).sum()
+}

@@ -1,0 +1,40 @@
+//! What Headwater's command line needs beyond the public interface. Each version may change it.
+
+use headwater_connector::Connector;
+
+pub use crate::blocking::{Exchange, Hop, RawError, Sent};
+use crate::blocking::{Headwater, RawRequest, Redirects};
+pub use crate::form::ResponseForm;
+pub use crate::message::push_frame;
+pub use crate::pin::IncarnationPin;
+pub use crate::redirect::Redirect;
+use crate::redirect::Trust;
+pub use crate::retry::Backoff;
+use crate::retry::Kind;
+use crate::transport::Transport;
+pub use crate::transport::is_dead;
+
+/// `client` with the connections of `connector`. Its credential follows redirects to each port of
+/// its host.
+pub fn connect(client: Headwater, connector: Connector, max_idle_connections: usize) -> Headwater {
+    client.with_settings(|settings| {
+        settings.transport = Transport::pooled(connector, max_idle_connections);
+        settings.trust = Trust::Host;
+    })
+}
+
+/// Calls `send` for `request`, and for each redirect. A success must have `form`, and agree with the
+/// `json` that was sent, if any.
+pub fn exchange<E>(
+    request: &RawRequest,
+    form: ResponseForm,
+    json: &[u8],
+    send: impl FnMut(Hop) -> Result<Sent, E>,
+) -> Exchange<E> {
+    Exchange::run(&request.0, Redirects::Followed, send).checked(&request.0, form, json)
+}
+
+/// Whether an operation without a limit on retries is repeated after this refusal.
+pub fn is_retryable(status: u16, code: Option<&str>) -> bool {
+    Kind::of_refusal(status, code) != Kind::Final
+}

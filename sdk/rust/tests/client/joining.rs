@@ -1,0 +1,98 @@
+//! Concurrent appends to one stream, which the client joins.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::future::join_all;
+use headwater_client::{AppendOptions, Appended, AsyncHeadwater, AsyncStream, Result};
+use serde_json::Value;
+
+use crate::server::{Server, texts};
+use crate::support::Log;
+
+/// `demo/a`, of a client that has had a response to a shared request.
+async fn shared_stream(client: &AsyncHeadwater) -> Result<AsyncStream> {
+    let (other, stream) = (client.stream("demo/other")?, client.stream("demo/a")?);
+    other.create().await?;
+    stream.create().await?;
+    append_all(&other, &numbers(8)).await.into_iter().collect::<Result<Vec<_>>>()?;
+    Ok(stream)
+}
+
+fn numbers(count: u64) -> Vec<String> {
+    (0..count).map(|number| (number * number).to_string()).collect()
+}
+
+async fn append_all(stream: &AsyncStream, texts: &[String]) -> Vec<Result<Appended>> {
+    join_all(texts.iter().map(|text| stream.append(text.as_str()))).await
+}
+
+/// Each stored message, with the offset after it.
+fn stored(server: &Server) -> Result<Vec<(String, String)>> {
+    let mut end = 0;
+    let with_end = |text: String| {
+        end += text.len() + 1;
+        (text, format!("{end:020}"))
+    };
+    Ok(texts(server.client().stream("demo/a")?.read("-1")).into_iter().map(with_end).collect())
+}
+
+#[tokio::test]
+async fn each_joined_append_gets_the_offset_after_its_own_message() -> Result<()> {
+    let server = Server::new();
+    let client = server.async_client();
+    let stream = shared_stream(&client).await?;
+    let mut sent = numbers(40);
+    sent.extend(["[1, [2]]", "{\r\n\"é\": \"\\u00e9\"}", " 7 \n"].map(str::to_owned));
+    sent.rotate_right(10);
+    let results = append_all(&stream, &sent).await;
+    let stored = stored(&server)?;
+    assert_eq!(stored.len(), sent.len());
+    let value = |text: &str| serde_json::from_str::<Value>(text).unwrap();
+    for (text, appended) in sent.iter().zip(results) {
+        let Appended { offset, duplicate, .. } = appended?;
+        let found = stored.iter().find(|(_, end)| *end == offset).expect("the end of a message");
+        assert_eq!((value(&found.0), duplicate), (value(text), false));
+    }
+    let listing = client.request("GET", "/demo/a/producers", &[], b"").await?;
+    let listing: Value = serde_json::from_slice(listing.body()).unwrap();
+    assert!(listing["producers"].as_array().unwrap().len() < 10, "{listing}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_refused_message_or_condition_fails_only_its_own_append() -> Result<()> {
+    let server = Server::new();
+    let stream = shared_stream(&server.async_client()).await?;
+    let mut sent = numbers(20);
+    sent[10] = "[".repeat(200) + &"]".repeat(200);
+    let options =
+        AppendOptions { expect_offset: Some("99999999999999999999"), ..Default::default() };
+    let (results, conditional) =
+        tokio::join!(append_all(&stream, &sent), stream.append_with(["1"], options));
+    assert!(conditional.is_err());
+    for (index, result) in results.iter().enumerate() {
+        let code = result.as_ref().err().and_then(|error| error.code());
+        assert_eq!(code, (index == 10).then_some("JSON_TOO_DEEP"), "{result:?}");
+    }
+    assert_eq!(stored(&server)?.len(), 19);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_joined_append_whose_response_is_lost_is_stored_once() -> Result<()> {
+    let (server, is_armed) = (Server::new(), Arc::new(AtomicBool::new(false)));
+    let loses = Arc::clone(&is_armed);
+    let lossy = Log::default()
+        .agent(move |line| line.contains("/-/append") && loses.swap(false, Ordering::Relaxed));
+    let stream = shared_stream(&server.async_client().with_http_client(lossy)).await?;
+    is_armed.store(true, Ordering::Relaxed);
+    let mut sent = numbers(20);
+    let results = append_all(&stream, &sent).await.into_iter().collect::<Result<Vec<_>>>()?;
+    assert!(results.iter().filter(|appended| appended.duplicate).count() > 1);
+    let mut stored: Vec<_> = stored(&server)?.into_iter().map(|(text, _)| text).collect();
+    stored.sort();
+    sent.sort();
+    assert_eq!(stored, sent);
+    Ok(())
+}
