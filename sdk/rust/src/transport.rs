@@ -3,6 +3,7 @@
 mod body;
 mod failure;
 mod pool;
+mod provider;
 #[cfg(feature = "reqwest")]
 mod reqwest;
 mod tls;

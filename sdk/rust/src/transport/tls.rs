@@ -7,6 +7,8 @@ use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore};
 
+use super::provider::built_in;
+
 /// Makes the settings for the first connection with TLS. Until then, the application can still
 /// install a provider, and no certificate is read.
 pub(super) fn on_first_use() -> impl Fn() -> io::Result<Arc<ClientConfig>> {
@@ -24,12 +26,6 @@ fn client_config() -> Result<Arc<ClientConfig>, rustls::Error> {
     let builder = ClientConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions()?;
     Ok(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
-}
-
-#[expect(clippy::allow_attributes, reason = "only newer versions of rustls warn")]
-#[allow(deprecated, reason = "ring lacks post-quantum algorithms, but builds faster than aws-lc")]
-fn built_in() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
 }
 
 /// They are read once in a process.

@@ -2,8 +2,6 @@
 
 use std::env;
 
-use headwater_client::reexports::ureq::Agent;
-use headwater_client::reexports::ureq::tls::TlsConfig;
 use headwater_client::{BoxError, Headwater};
 use rustls::ClientConfig;
 use rustls::crypto::CryptoProvider;
@@ -14,12 +12,6 @@ fn connect(client: &Headwater) -> String {
         Ok(()) => "trusted".to_owned(),
         Err(error) => format!("{:?}", error.fault().expect("a fault")),
     }
-}
-
-/// It names no provider, and trusts any certificate.
-fn trusting_agent() -> Agent {
-    let tls = TlsConfig::builder().disable_verification(true).build();
-    Agent::config_builder().tls_config(tls).build().into()
 }
 
 /// Each handshake of this provider fails, which shows that it is used.
@@ -47,18 +39,14 @@ fn main() -> Result<(), BoxError> {
     // This fails if a dependency has selected an `idna_adapter` without Unicode.
     url::Url::parse("https://münchen.example/")?;
 
-    let through_hyper = connect(&Headwater::new(url, None));
-    // With a user in the URL, the package uses ureq instead of hyper.
-    let through_ureq = connect(&Headwater::new(&url.replace("//", "//user@"), None));
-    let own = trusting_agent().get(format!("{url}/-/version")).call();
-    let own_request = if own.is_ok() { "trusted" } else { "failed" };
-    let through_agent = connect(&Headwater::new(url, None).with_agent(trusting_agent()));
+    let plain = connect(&Headwater::new(url, None));
+    let with_user = connect(&Headwater::new(&url.replace("//", "//user@"), None));
     let state = if CryptoProvider::get_default().is_some() { "installed" } else { "free" };
     if installed == "selected" {
         // This panics if rustls has two providers, and none is installed.
         #[allow(deprecated)]
         drop(ClientConfig::builder());
     }
-    println!("{through_hyper} {through_ureq} {own_request} {through_agent} {state}");
+    println!("{plain} {with_user} {state}");
     Ok(())
 }

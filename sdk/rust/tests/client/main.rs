@@ -33,6 +33,7 @@ mod stored_key;
 mod stream;
 mod subscription;
 mod support;
+mod tls;
 mod update_all;
 mod warnings;
 mod webhook;
