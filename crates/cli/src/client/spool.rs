@@ -3,7 +3,7 @@
 //! What is not printed yet waits in memory, and beyond that in a temporary file. If the file is
 //! full or cannot be written, the rest arrives only as fast as it is printed. A warning says so.
 
-use std::io::{self, Cursor, Read};
+use std::io::{self, BufRead, Cursor, Read};
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::sync::{Arc, Once};
 use std::{env, thread};
@@ -65,12 +65,24 @@ impl Spool {
     }
 }
 
-impl Read for Spool {
-    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        let is_used_up = self.begun.position() == self.begun.get_ref().len() as u64;
-        if is_used_up && let Ok(piece) = self.pieces.recv() {
+impl BufRead for Spool {
+    fn fill_buf(&mut self) -> io::Result<&[u8]> {
+        if self.begun.fill_buf()?.is_empty()
+            && let Ok(piece) = self.pieces.recv()
+        {
             self.begun = Cursor::new(self.load(piece?)?);
         }
+        self.begun.fill_buf()
+    }
+
+    fn consume(&mut self, len: usize) {
+        self.begun.consume(len);
+    }
+}
+
+impl Read for Spool {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        self.fill_buf()?;
         self.begun.read(out)
     }
 }

@@ -1,6 +1,6 @@
 //! Splits a page into messages as it arrives. Some servers send a whole stream as one page.
 
-use std::io::{BufRead as _, BufReader, Read};
+use std::io::{BufRead, Read as _};
 
 use headwater_core::json::RawJson;
 
@@ -12,15 +12,12 @@ use crate::json::media_type;
 
 pub(super) type Each<'a> = &'a mut dyn FnMut(&[u8]) -> Outcome;
 
-/// The size of one read from a body.
-const READ_BYTES: usize = 64 << 10;
-
 /// The media types of pages that have one JSON message on each line.
 const LINES: [&str; 4] =
     ["application/x-ndjson", "application/ndjson", "application/jsonl", "application/x-jsonlines"];
 
 /// `into_body` is [`Response::into_reader`] or [`Response::into_spool`].
-pub(crate) fn frames<R: Read>(
+pub(crate) fn frames<R: BufRead>(
     response: Response,
     into_body: impl FnOnce(Response) -> R,
     each: Each<'_>,
@@ -31,7 +28,7 @@ pub(crate) fn frames<R: Read>(
             .hint("let the proxy pass on the headers Accept and Content-Type"));
     }
     let lost = response.on_lost();
-    each_frame(BufReader::with_capacity(READ_BYTES, into_body(response)), lost, each)
+    each_frame(into_body(response), lost, each)
 }
 
 pub(super) fn array(response: Response, each: Each<'_>) -> Outcome {
@@ -52,7 +49,7 @@ pub(super) fn lines(
 ) -> Result<u64, Failure> {
     let lost = response.on_lost();
     let too_long = response.protocol_error("a line is longer than 1 GiB");
-    let mut body = BufReader::new(response.into_reader());
+    let mut body = response.into_reader();
     let mut len = 0;
     loop {
         let room = (json_body::VALUE_BYTES_MAX - line.len()) as u64;
