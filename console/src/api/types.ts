@@ -185,6 +185,7 @@ export interface components {
             reserve_bytes: number | null;
             total_bytes: number | null;
         };
+        /** @description The responses with one error code, and the samples in which they began and ended. */
         ErrorCount: {
             /** @enum {string} */
             cause: "request" | "limit" | "server";
@@ -229,6 +230,7 @@ export interface components {
             offset: number;
             path: string | null;
         };
+        /** @description The result of one frame of a batch. */
         FrameResult: {
             code?: string;
             error?: string;
@@ -408,6 +410,7 @@ export interface components {
             /** @description For the type webhook. */
             webhook?: components["schemas"]["WebhookDestination"] | null;
         };
+        /** @description What a node has last reported about itself. */
         Node: {
             commit: string;
             /** Format: int64 */
@@ -427,6 +430,7 @@ export interface components {
             url: string;
             version: string;
         };
+        /** @description The body of error responses (RFC 9457). */
         Problem: {
             closed?: boolean;
             code: string;
@@ -603,6 +607,7 @@ export interface components {
         Refusals: {
             refusals: components["schemas"]["RefusedRequest"][];
         };
+        /** @description The requests with one method and path that got the same error code. */
         RefusedRequest: {
             code: string;
             /** Format: int64 */
@@ -620,6 +625,7 @@ export interface components {
             generation: number;
             wake_id: string;
         };
+        /** @description The interval that ends at at_ms. */
         Sample: {
             ack_p50_ms: number | null;
             ack_p99_ms: number | null;
