@@ -20,22 +20,22 @@ class Moment:
     clock: float
 
     @staticmethod
-    def now():
+    def now() -> "Moment":
         usage = resource.getrusage(resource.RUSAGE_CHILDREN)
         return Moment(_machine_seconds(), usage.ru_utime + usage.ru_stime, time.monotonic())
 
-    def cores_of_others_since(self, earlier):
+    def cores_of_others_since(self, earlier: "Moment") -> float:
         """How many cores, on average, were busy with anything but our children."""
         others = (self.machine - earlier.machine) - (self.children - earlier.children)
         return max(0.0, others / max(self.clock - earlier.clock, 1e-3))
 
 
-def say(text, end=""):
+def say(text: str, end: str = "") -> None:
     """Talk goes to stderr."""
     print(text, end=end, file=sys.stderr, flush=True)
 
 
-def wait_until_quiet(seconds_max):
+def wait_until_quiet(seconds_max: float) -> None:
     """Waits while others use the machine, but not for longer than `seconds_max`."""
     limit = time.monotonic() + seconds_max
     told = False
@@ -49,7 +49,7 @@ def wait_until_quiet(seconds_max):
             told = True
 
 
-def _machine_seconds():
+def _machine_seconds() -> float:
     """All CPU time but idle and waiting, and including what other virtual machines took from us."""
     with open("/proc/stat", encoding="ascii") as file:
         ticks = [int(field) for field in file.readline().split()[1:9]]

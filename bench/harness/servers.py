@@ -7,6 +7,7 @@ import socket
 import subprocess
 import tempfile
 import time
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -72,17 +73,17 @@ class NotThere(Exception):
 class Installation:
     """Where everything lies: our own builds below the target folder, rivals in the cache."""
 
-    def __init__(self, cache, before=None, binary=None):
+    def __init__(self, cache: Path, before: Path | None = None, binary: Path | None = None) -> None:
         self.binary = binary and binary.resolve()
         self.cache = cache.resolve()
         self.before = before and before.resolve()
         self.target = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 
     @property
-    def headwater(self):
+    def headwater(self) -> Path | None:
         return self.binary
 
-    def prepare(self, name):
+    def prepare(self, name: str) -> None:
         """Installs `name` if it is a rival and not there yet."""
         if name == "headwater-before" and self.before is None:
             raise NotThere("--before names no binary")
@@ -94,7 +95,7 @@ class Installation:
         elif name == "headwater-release":
             _run(["cargo", "build", "--release", "--locked", "--bin", "headwater"], cwd=ROOT)
 
-    def build(self, kind):
+    def build(self, kind: str) -> None:
         """Headwater, which is also the client of every measurement."""
         if self.binary is not None:
             return
@@ -106,7 +107,7 @@ class Installation:
             _build("headwater", kind)
             self.binary = self.target / kind / "headwater"
 
-    def command(self, name, port, data):
+    def command(self, name: str, port: int, data: Path) -> Sequence[object]:
         """The command line that serves `127.0.0.1:port` and keeps its data in `data`."""
         listen = f"127.0.0.1:{port}"
         serve = ["serve", "--listen", listen, "--data-dir", data, "--bucket", BUCKET]
@@ -127,17 +128,17 @@ class Installation:
         raise NotThere(f"no server is named {name}")
 
     @property
-    def _ds_rust(self):
+    def _ds_rust(self) -> Path:
         return self.cache / "bin" / "durable-streams-server"
 
-    def _install_ds_rust(self):
+    def _install_ds_rust(self) -> None:
         if not self._ds_rust.exists():
             crate = f"durable-streams@{DS_RUST_VERSION}"
             _run(["cargo", "install", crate, "--locked", "--root", self.cache])
 
 
 @contextmanager
-def home(name, folder):
+def home(name: str, folder: Path) -> Iterator[Path]:
     """A fresh directory below `folder` for what a server keeps and says."""
     path = Path(tempfile.mkdtemp(prefix=f"{name}-", dir=folder))
     try:
@@ -148,7 +149,13 @@ def home(name, folder):
 
 
 @contextmanager
-def serving(installation, name, path, *more, environment=None):
+def serving(
+    installation: Installation,
+    name: str,
+    path: Path,
+    *more: object,
+    environment: Mapping[str, str] | None = None,
+) -> Iterator[tuple[subprocess.Popen[bytes], str]]:
     """A server on the data in `path` and a free port, with `more` arguments: process and URL."""
     port = _free_port()
     command = [*installation.command(name, port, path / "data"), *more]
@@ -157,7 +164,7 @@ def serving(installation, name, path, *more, environment=None):
 
 
 @contextmanager
-def proxying(path, url, has_tls):
+def proxying(path: Path, url: str, has_tls: bool) -> Iterator[tuple[list[int], str]]:
     """nginx in front of the server at `url`: the process IDs of its workers, and its URL."""
     port = _free_port()
     if has_tls:
@@ -182,7 +189,13 @@ def version(name: str) -> str | None:
 
 
 @contextmanager
-def _running(name, command, port, output, environment=None):
+def _running(
+    name: str,
+    command: Sequence[object],
+    port: int,
+    output: Path,
+    environment: Mapping[str, str] | None = None,
+) -> Iterator[subprocess.Popen[bytes]]:
     with open(output, "wb") as file:
         words = [str(part) for part in command]
         try:
@@ -202,20 +215,20 @@ def _build(package: str, profile: str = "dist") -> None:
     _run(["cargo", "build", "--profile", profile, "--locked", "-p", package], cwd=ROOT)
 
 
-def _run(command, cwd=None):
+def _run(command: Sequence[object], cwd: Path | None = None) -> None:
     try:
         subprocess.run([str(part) for part in command], cwd=cwd, check=True)
     except (OSError, subprocess.CalledProcessError) as error:
         raise NotThere(str(error)) from error
 
 
-def _free_port():
+def _free_port() -> int:
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+        return int(probe.getsockname()[1])
 
 
-def _wait_until_ready(name, process, port, output):
+def _wait_until_ready(name: str, process: subprocess.Popen[bytes], port: int, output: Path) -> None:
     limit = time.monotonic() + START_SECONDS_MAX
     while time.monotonic() < limit:
         if process.poll() is not None:
@@ -229,7 +242,7 @@ def _wait_until_ready(name, process, port, output):
     raise NotThere(f"{name} does not start: {' / '.join(told) or 'it says nothing'}")
 
 
-def _stop(process):
+def _stop(process: subprocess.Popen[bytes]) -> None:
     process.terminate()
     try:
         process.wait(STOP_SECONDS_MAX)
