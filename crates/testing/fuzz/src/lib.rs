@@ -55,7 +55,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 21] = [
+pub const TARGETS: [Target; 20] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
