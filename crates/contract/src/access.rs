@@ -3,8 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::schema::skips_none;
-use crate::{JsonObject, Page};
+use crate::common::{JsonObject, Page, skips_none};
 
 #[derive(Serialize, JsonSchema)]
 pub struct Me {

@@ -10,6 +10,7 @@
 
 mod access;
 mod buckets;
+mod common;
 mod monitoring;
 mod multi;
 mod problem;
@@ -19,12 +20,9 @@ mod split;
 mod streams;
 mod subscriptions;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
-
 pub use self::access::*;
 pub use self::buckets::*;
+pub use self::common::{Either, JsonObject, Page};
 pub use self::monitoring::*;
 pub use self::multi::*;
 pub use self::problem::*;
@@ -32,32 +30,6 @@ pub use self::purge::*;
 pub use self::split::*;
 pub use self::streams::*;
 pub use self::subscriptions::*;
-
-pub type JsonObject = Map<String, Value>;
-
-// The end of a page of a listing.
-#[derive(Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default)]
-pub struct Page {
-    pub has_more: bool,
-    /// The parameter after of the next page.
-    pub next_cursor: Option<String>,
-}
-
-impl Page {
-    /// The last page has no cursor.
-    pub fn new(next_cursor: Option<String>) -> Self {
-        Self { has_more: next_cursor.is_some(), next_cursor }
-    }
-}
-
-#[derive(Serialize, JsonSchema)]
-#[serde(untagged)]
-#[schemars(inline)]
-pub enum Either<A, B> {
-    Left(A),
-    Right(B),
-}
 
 /// The name of a member, such as `member!(Usage.streams)`. It compiles only if the type has that
 /// field. Commands select with it what they print as the server has sent it.

@@ -7,8 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::schema::skips_none;
-use crate::{Either, ErrorDetails, JsonObject};
+use crate::common::{Either, JsonObject, skips_none};
+use crate::problem::ErrorDetails;
 
 #[derive(Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -3,8 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::JsonObject;
-use crate::schema::skips_none;
+use crate::common::{JsonObject, skips_none};
 
 /// The body of error responses (RFC 9457).
 #[derive(JsonSchema)]

@@ -8,7 +8,7 @@ use schemars::transform::RecursiveTransform;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::Value;
 
-use crate::JsonObject;
+use crate::common::JsonObject;
 
 /// The type of a body.
 #[derive(Clone, Copy)]
@@ -97,14 +97,6 @@ fn skipped_is_not_null(schema: &mut Schema) {
         {
             member.extend(not_null);
         }
-    }
-}
-
-/// For a response that is not written by serde: each `None` of the type is skipped.
-pub(crate) fn skips_none(schema: &mut Schema) {
-    let members = schema.get("properties").cloned().unwrap_or_default();
-    if let Some(Value::Array(required)) = schema.get_mut("required") {
-        required.retain(|name| name.as_str().is_none_or(|name| !members[name]["type"].is_array()));
     }
 }
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::{Either, JsonObject, Page};
+use crate::common::{Either, JsonObject, Page};
 
 // A message or an array of messages, or a snapshot. `allOf` restricts nothing here. It makes
 // generators declare a type, by which their code tells a body of JSON from one of bytes.

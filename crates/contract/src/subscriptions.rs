@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Page;
+use crate::common::Page;
 
 #[derive(Serialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]

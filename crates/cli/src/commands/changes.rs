@@ -4,6 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use headwater_client::internal::ResponseForm;
+use headwater_contract::member;
 use http::Method;
 use serde_json::Value;
 
@@ -56,6 +57,10 @@ Examples:
   headwater changes demo --after now --follow
   headwater changes demo --prefix order- --after \"$TOKEN\" --json";
 
+const NEXT: &str = member!(Changes.next);
+const COMPLETE: &str = member!(Changes.complete);
+const ENTRIES: &str = member!(Changes.streams);
+
 /// Rows that are kept in memory and aligned together.
 const ROWS_MAX: usize = 1000;
 /// Wait between two polls, so that frequent appends share a row.
@@ -101,14 +106,14 @@ impl Feed<'_> {
         let why = "something else has answered in place of the server: it has sent no token";
         let mut next = Err(response.protocol_error(why));
         let (mut rows, mut is_complete) = (Vec::new(), false);
-        json_body::members(response, "streams", |name, value| {
+        json_body::members(response, ENTRIES, |name, value| {
             match (name, value) {
-                ("next", Value::String(token)) => next = Ok(token),
-                ("complete", Value::Bool(true)) => {
+                (NEXT, Value::String(token)) => next = Ok(token),
+                (COMPLETE, Value::Bool(true)) => {
                     is_complete = true;
                     self.announce_all_streams(after)?;
                 }
-                ("streams", stream) => {
+                (ENTRIES, stream) => {
                     if rows.len() == ROWS_MAX {
                         self.table.print(&std::mem::take(&mut rows))?;
                     }

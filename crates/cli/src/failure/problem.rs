@@ -1,5 +1,6 @@
 //! Error bodies of the server.
 
+use headwater_contract::{member, members};
 use serde_json::Value;
 
 /// An error body (`protocol.md` §2.6). All members are optional.
@@ -22,10 +23,11 @@ impl Problem {
     pub(crate) fn parse(body: &[u8]) -> Self {
         let document: Value = serde_json::from_slice(body).unwrap_or_default();
         let text = |name: &str| document[name].as_str().map(str::to_owned);
-        let [title, detail, limit_name] = ["title", "detail", "limit_name"].map(text);
+        let [code, title, detail] = members!(Problem { code, title, detail }).map(text);
         // /-/readyz puts the reason into `status`.
-        let code = text("code").or_else(|| text("status"));
-        let limit = document["limit"].as_u64();
+        let code = code.or_else(|| text(member!(Readiness.status)));
+        let limit_name = text(member!(ErrorDetails.limit_name));
+        let limit = document[member!(ErrorDetails.limit)].as_u64();
         Self { code, title, detail, limit, limit_name, retained_offset: None }
     }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde_json::Value;
 
 use super::{BodyType, Schemas, settings};
-use crate::JsonObject;
+use crate::common::JsonObject;
 
 /// The schema of each type that was checked, without references.
 static SCHEMAS: Mutex<BTreeMap<&str, Arc<Value>>> = Mutex::new(BTreeMap::new());

@@ -3,6 +3,7 @@
 //! A read begins at a message, so the first page can have bytes before them. All positions count
 //! from the end that the stream had when the command began.
 
+use headwater_contract::Boundary;
 use http::Method;
 
 use crate::client::page::{OFFSET_DIGITS, Page, Pages};
@@ -122,7 +123,7 @@ fn page_at(pages: &Pages<'_>, boundary: u64) -> Result<Page, Failure> {
 fn boundary(pages: &Pages<'_>, position: u64) -> Result<u64, Failure> {
     let call = pages.client.stream_call(Method::GET, pages.stream, Some("boundary"), pages.what);
     let mut response = call.pinned(pages.pin).query("offset", position).send()?;
-    let found = response.json()?["offset"].as_u64().filter(|found| *found <= position);
+    let found = Some(response.parse::<Boundary>()?.offset).filter(|found| *found <= position);
     found.ok_or_else(|| response.protocol_error("the response names no start of a message"))
 }
 
