@@ -22,7 +22,7 @@ use crate::http::{Failure, HandlerResult, Head, Peer, RequestBody};
 pub(crate) struct Routing {
     peer: Option<Peer>,
     route: Option<RouteNo>,
-    /// Whether the request goes on after a failure of placement, and gets its audit record later.
+    /// Whether the request goes on after a failure of placement.
     is_forwarded_if_moved: bool,
 }
 
@@ -69,10 +69,8 @@ impl App {
 
         // The permit is free again while the record waits for the log.
         match record {
-            Some(record) if routing.is_final(&result) => {
-                Box::pin(record.close(self, head, result)).await
-            }
-            _ => result,
+            Some(record) => Box::pin(record.close(self, head, routing, result)).await,
+            None => result,
         }
     }
 
@@ -103,8 +101,8 @@ impl Routing {
         Self { route: Some(route), ..Self::default() }
     }
 
-    /// Whether the client gets `result`.
-    fn is_final(&self, result: &HandlerResult) -> bool {
-        !(self.is_forwarded_if_moved && result.as_ref().is_err_and(Failure::is_of_placement))
+    /// Whether the request has another attempt after `failure`, here or in another cluster.
+    fn goes_on_after(&self, failure: &Failure) -> bool {
+        self.is_forwarded_if_moved && failure.is_of_placement()
     }
 }

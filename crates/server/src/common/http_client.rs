@@ -231,6 +231,7 @@ mod tests {
         let url = format!("http://{}", silent.local_addr().unwrap());
         let limits = Limits { timeout: Some(Duration::from_millis(50)), ..LIMITS };
         let late = send(limits, Method::GET, &url).unwrap_err().to_string();
-        assert!(late.contains("deadline has elapsed"), "{late}");
+        // On a busy machine, the connection itself may be too late.
+        assert!(["timed out", "deadline has elapsed"].contains(&&*late), "{late}");
     }
 }

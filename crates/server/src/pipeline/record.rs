@@ -6,6 +6,7 @@ use std::sync::Arc;
 use headwater_core::wire::path::Target;
 use http::Extensions;
 
+use super::Routing;
 use crate::api::App;
 use crate::api::route::{Bound, Route};
 use crate::http::request::ids::RequestIds;
@@ -64,11 +65,14 @@ impl OpenRecord<'_> {
         self,
         app: &App,
         head: &Head,
+        routing: &Routing,
         result: HandlerResult,
     ) -> HandlerResult {
         let Self { owner, request } = self;
         match result {
             Ok(reply) => owner.record_success(head, &request).await.map(|()| reply),
+            // The attempt that ends the request records it.
+            Err(failure) if routing.goes_on_after(&failure) => Err(failure),
             Err(failure) => Err(owner.record_failure(&app.access, head, &request, failure).await),
         }
     }
