@@ -87,7 +87,7 @@ impl Transport {
             }
         };
         let response = timeout(head_limit, response).await.map_err(|_elapsed| self.silence())??;
-        Ok(response.map(|chunks| Body::new(chunks, limit, self.clone())))
+        Ok(Body::of(response, limit, self))
     }
 
     /// Sends `input` as the body, and fails after `limit` without progress. Reading `input` blocks,
@@ -108,7 +108,7 @@ impl Transport {
             return self.send(request.map(|_| whole.into()), head_limit, limit).await;
         };
         let response = upload::send(pool, request.map(drop), &mut input, length, limit).await?;
-        Ok(response.map(|chunks| Body::new(chunks, limit, self.clone())))
+        Ok(Body::of(response, limit, self))
     }
 
     fn silence(&self) -> io::Error {

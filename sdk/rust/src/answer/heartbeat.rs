@@ -19,7 +19,7 @@ use crate::request::Request;
 use crate::runtime;
 use crate::session::Session;
 use crate::stream::AsyncStream;
-use crate::transport::default_client;
+use crate::transport::Transport;
 use crate::writer::AsyncWriter;
 
 pub(super) const SUFFIX: &str = ".hw-alive";
@@ -87,7 +87,7 @@ impl Sender {
             {
                 // A connection stalls together with the runtime that has opened it.
                 let separate = separate.get_or_insert_with(|| {
-                    shared.changed(|settings| settings.http = default_client(&settings.url))
+                    shared.changed(|settings| settings.transport = Transport::default())
                 });
                 drop(timeout(INTERVAL, self.beat(separate)).await);
             }

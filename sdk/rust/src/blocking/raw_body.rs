@@ -33,6 +33,7 @@ impl RawBody {
                 return Err(io::Error::other(format!("the body has more than {limit} bytes")));
             }
             bytes.extend_from_slice(piece);
+            bytes.reserve(self.rest.expected_bytes().saturating_sub(bytes.len()));
             self.received = Bytes::new();
         }
     }

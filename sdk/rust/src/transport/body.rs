@@ -5,21 +5,39 @@ use std::{io, mem};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use http::Response;
+use http::header::CONTENT_LENGTH;
 use tokio::time::timeout;
 
 use super::failure::of_io;
 use super::{Chunks, Transport};
 use crate::error::Result;
 
+/// `Content-Length` may be wrong, so a longer body grows as it arrives.
+const MAX_RESERVED_BYTES: usize = 16 << 20;
+
 pub(crate) struct Body {
     chunks: Chunks,
+    expected_bytes: usize,
     limit: Duration,
     transport: Transport,
 }
 
 impl Body {
-    pub(super) fn new(chunks: Chunks, limit: Duration, transport: Transport) -> Self {
-        Self { chunks, limit, transport }
+    pub(super) fn of(
+        response: Response<Chunks>,
+        limit: Duration,
+        transport: &Transport,
+    ) -> Response<Self> {
+        let length = response.headers().get(CONTENT_LENGTH);
+        let length = length.and_then(|length| length.to_str().ok()?.parse().ok());
+        let expected_bytes = MAX_RESERVED_BYTES.min(length.unwrap_or_default());
+        response.map(|chunks| Self { chunks, expected_bytes, limit, transport: transport.clone() })
+    }
+
+    /// The room that is worth reserving for the whole body.
+    pub(crate) fn expected_bytes(&self) -> usize {
+        self.expected_bytes
     }
 
     /// Like [`Self::chunk`], with the error of the connection.
@@ -58,6 +76,7 @@ impl Body {
         while bytes.len() < length
             && let Some(chunk) = self.chunk().await?
         {
+            bytes.reserve(self.expected_bytes.min(length).saturating_sub(bytes.len()));
             bytes.extend_from_slice(&chunk);
         }
         Ok(bytes)

@@ -1,8 +1,8 @@
 //! The package's provider for rustls, against the one that rustls has for ring.
 
-use std::io;
 use std::sync::Arc;
 
+use headwater_client::BoxError;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex};
 use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
@@ -24,30 +24,27 @@ async fn connect(
     ours: CryptoProvider,
     signature: &'static rcgen::SignatureAlgorithm,
     is_trusted: bool,
-) -> io::Result<Ends> {
-    let key = rcgen::KeyPair::generate_for(signature).unwrap();
-    let names = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap();
-    let certificate = names.self_signed(&key).unwrap().der().clone();
-    let of_other_key = names.self_signed(&rcgen::KeyPair::generate_for(signature).unwrap());
+) -> Result<Ends, BoxError> {
+    let key = rcgen::KeyPair::generate_for(signature)?;
+    let names = rcgen::CertificateParams::new(["localhost".to_owned()])?;
+    let certificate = names.self_signed(&key)?.der().clone();
+    let of_other_key = names.self_signed(&rcgen::KeyPair::generate_for(signature)?)?;
     let mut roots = RootCertStore::empty();
-    roots
-        .add(if is_trusted { &certificate } else { of_other_key.as_ref().unwrap().der() }.clone())
-        .unwrap();
+    roots.add(if is_trusted { &certificate } else { of_other_key.der() }.clone())?;
     #[expect(deprecated, reason = "it is the reference")]
     let server = ServerConfig::builder_with_provider(crypto::ring::default_provider().into());
-    let server = server.with_protocol_versions(ALL_VERSIONS).unwrap().with_no_client_auth();
+    let server = server.with_protocol_versions(ALL_VERSIONS)?.with_no_client_auth();
     let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
-    let server =
-        TlsAcceptor::from(Arc::new(server.with_single_cert(vec![certificate], key).unwrap()));
+    let server = TlsAcceptor::from(Arc::new(server.with_single_cert(vec![certificate], key)?));
 
     let version = ours.cipher_suites[0].version();
     let client =
         ClientConfig::builder_with_provider(ours.into()).with_protocol_versions(&[version]);
-    let client = client.unwrap().with_root_certificates(roots).with_no_client_auth();
+    let client = client?.with_root_certificates(roots).with_no_client_auth();
     let client = TlsConnector::from(Arc::new(client));
     let (near, far) = duplex(1 << 20);
-    let name = "localhost".try_into().unwrap();
-    tokio::try_join!(client.connect(name, near), server.accept(far))
+    let name = "localhost".try_into()?;
+    Ok(tokio::try_join!(client.connect(name, near), server.accept(far))?)
 }
 
 #[tokio::test]
