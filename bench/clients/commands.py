@@ -1,4 +1,4 @@
-"""The tasks of the command line. Each has a line of shell for `headwater`, and one for its floor."""
+"""The tasks of the command line, each with a line of shell for `headwater` and for its floor."""
 
 import json
 import shlex

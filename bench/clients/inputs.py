@@ -13,7 +13,7 @@ from typing import Any
 Message = dict[str, Any]
 
 #: They take about 100 kB.
-MESSAGES_A_CHAT = 1000
+MESSAGES_A_CHAT = 1100
 DOCUMENT_CHARACTERS = 750_000
 EVENTS_A_DOCUMENT = 2000
 

@@ -7,7 +7,7 @@ from functools import partial
 from . import bundle, commands, packages, replays
 from .inputs import Inputs
 from .sides import Side, Stack, start_sides
-from .tasks import BUNDLE, PACKAGES, WITH_FLOOR, WITH_RIVAL, Task
+from .tasks import BUNDLE, PACKAGES, Task
 from .timing import Figures, Trial, interleave
 from .workers import start_worker
 
@@ -16,11 +16,6 @@ Prepare = Callable[[str, int], Trial]
 
 #: Before the rounds, each side does the task once in this size, which compiles and caches its code.
 WARM_UP_SIZE = "small"
-
-
-def sides_of(client: str, chosen: Sequence[str]) -> list[str]:
-    exists = {"rival": client in WITH_RIVAL, "floor": client in WITH_FLOOR}
-    return [side for side in chosen if exists.get(side, True)]
 
 
 @contextmanager
@@ -47,8 +42,8 @@ def measure_task(
     """Yields each size with its rounds."""
 
     def run(count: int, times: int) -> list[dict[str, Figures]]:
-        names = [name for name in sides if task.has_rival or name != "rival"]
-        return interleave({name: sides[name](task.name, count) for name in names}, times)
+        trials = {name: sides[name](task.name, count) for name in task.sides_among(sides)}
+        return interleave(trials, times) if trials else []
 
     if task == BUNDLE:
         rounds = 1

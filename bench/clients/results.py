@@ -26,6 +26,10 @@ class Row:
     def definition(self) -> Task:
         return next(task for task in TASKS[self.client] if task.name == self.task)
 
+    @property
+    def title(self) -> str:
+        return self.definition.title_in(self.size)
+
     def median(self, side: str, figure: str | None = None) -> float | None:
         figure = figure or self.definition.figure
         return middle(it[side][figure] for it in self.rounds if figure in it.get(side, {}))

@@ -82,7 +82,9 @@ class Streams:
         member = b'{"stream":%b,"create":true,"messages":[%b]}'
         members = [member % (encode(name), line) for name, line in zip(names, lines, strict=True)]
         for group in in_groups(members, APPENDS_A_REQUEST):
-            answer, _ = self.call("POST", f"/-/append/{self.bucket}", b'{"appends":%b}' % array(group))
+            answer, _ = self.call(
+                "POST", f"/-/append/{self.bucket}", b'{"appends":%b}' % array(group)
+            )
             if answer.count(b'"status":20') != len(group):
                 raise WrongResponse(f"an append has failed: {answer[:200]!r}")
 

@@ -1,5 +1,6 @@
 """What is timed, through which clients, and on how much input."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 PACKAGES = {
@@ -20,6 +21,11 @@ SIZES = {"tiny": 0.002, "small": 0.05, "large": 1.0, "huge": 5.0}
 PUBLISHED_SIZES = ("small", "large")
 
 
+def sides_of(client: str, chosen: Iterable[str]) -> list[str]:
+    exists = {"rival": client in WITH_RIVAL, "floor": client in WITH_FLOOR}
+    return [side for side in chosen if exists.get(side, True)]
+
+
 @dataclass(frozen=True)
 class Task:
     name: str
@@ -30,6 +36,9 @@ class Task:
     #: The result that sides are compared by: `seconds`, `cpu_seconds` or `bytes`.
     figure: str = "seconds"
     has_rival: bool = True
+
+    def sides_among(self, sides: Iterable[str]) -> list[str]:
+        return [side for side in sides if self.has_rival or side != "rival"]
 
     def count_in(self, size: str) -> int:
         return max(2, round(self.count * SIZES[size]))

@@ -14,6 +14,7 @@ import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -38,16 +39,20 @@ Job = Mapping[str, object]
 Report = dict[str, Any]
 
 
+@cache
 def install_typescript(checkout: Path) -> None:
     subprocess.check_call([checkout / "sdk/typescript/build"])
     if not (HERE / "typescript/node_modules").exists():
-        subprocess.check_call(["npm", "ci", "--silent", "--ignore-scripts"], cwd=HERE / "typescript")
+        subprocess.check_call(
+            ["npm", "ci", "--silent", "--ignore-scripts"], cwd=HERE / "typescript"
+        )
 
 
 def typescript_entry(checkout: Path) -> Path:
     return checkout / "sdk/typescript/dist/index.js"
 
 
+@cache
 def _build_rust(checkout: Path, version: str) -> Path:
     """Builds a copy of the worker with the package and the library versions of `checkout`."""
     project = BUILDS / f"rust-{version}"
@@ -69,7 +74,12 @@ def install(client: str, side: Side) -> list[str]:
     arguments = [kind, side.url, BUCKET]
     if language == "typescript":
         install_typescript(checkout)
-        return ["node", f"{HERE}/typescript/worker.mjs", *arguments, str(typescript_entry(checkout))]
+        return [
+            "node",
+            f"{HERE}/typescript/worker.mjs",
+            *arguments,
+            str(typescript_entry(checkout)),
+        ]
     if language == "python":
         python = ["env", f"PYTHONPATH={checkout}/sdk/python/src:{ROOT}", f"{ROOT}/.venv/bin/python"]
         return [*python, "-m", f"bench.clients.python.{style}_worker", *arguments]

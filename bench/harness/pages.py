@@ -5,12 +5,17 @@ from itertools import product
 
 from .chart import Bar, chart
 from .results import Measured, cpu_figure, middle
-from .servers import BUILD_NAMES, SERVERS
+from .servers import BUILD_NAMES, ROOT, SERVERS
 from .table import UNITS, number, row, spread
 from .works import MEMORY, WORKS, Work
 
 #: From here on other work on the machine may have changed the figures, and causes a warning.
 OTHERS_CORES_MAX = 0.3
+
+PAGE = ROOT / "docs" / "benchmarks.md"
+DETAILS_PAGE = ROOT / "docs" / "reference" / "benchmarks.md"
+#: From here on, `bench/interfaces` writes both pages.
+INTERFACES_HEADING = "## Packages and commands"
 
 BUSY_CLIENT = "none, its client is `bench/harness/busy_replay.py`"
 WORKS_HEADING = "| workload | rounds | arguments |\n| --- | ---: | --- |"
@@ -19,7 +24,8 @@ LEADING = """# Benchmarks
 
 How fast is it? This page compares Headwater's throughput and latency with those of its rivals, on
 the main workloads. [More results]({details}) cover other workloads and servers.
-Another page compares [event sourcing with PostgreSQL](reference/event-sourcing.md).
+The last section times the [packages and commands](#packages-and-commands), and another page
+compares [event sourcing with PostgreSQL](reference/event-sourcing.md).
 
 The speed-up says how many times better Headwater's result is; below 1, the rival wins. The range
 shows the lowest and highest speed-up of all rounds, and the CPU speed-up compares the CPU time per
@@ -116,6 +122,16 @@ def with_works(readme: str) -> str:
         client = BUSY_CLIENT if work.is_busy_replay else f"`{work.arguments}`{others}"
         rows.append(row(f"`{work.name}`", str(work.rounds), client))
     return "\n".join([readme[: readme.index(WORKS_HEADING)] + WORKS_HEADING, *rows, ""])
+
+
+def split_page(page: str) -> tuple[str, str]:
+    """The part that `bench/run` writes, and that of `bench/interfaces`."""
+    servers, heading, interfaces = page.partition(INTERFACES_HEADING)
+    return servers, heading + interfaces
+
+
+def join_page(servers: str, interfaces: str) -> str:
+    return f"{servers.rstrip()}\n\n{interfaces}".rstrip() + "\n"
 
 
 def _build(results: Sequence[Measured]) -> str:

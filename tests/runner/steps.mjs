@@ -867,6 +867,15 @@ const GROUPS = {
       run: ["need_history", "sdk/rust/test-dependencies"],
       needs: ["debug"],
     },
+    interfaces_bench: {
+      purpose: "each task of bench/interfaces works on each side; measures nothing",
+      // Nearly all of it is the first build of the rival's server and of the Rust worker.
+      seconds: 400,
+      run: "bench/clients/test",
+      needs: ["debug", "linters", "python_libraries", "typescript_package"],
+      programs: ["nginx"],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
     wallet: {
       purpose: "the wallet equals a model despite latency, dropped requests and kill -9",
       seconds: 120,

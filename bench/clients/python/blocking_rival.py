@@ -42,8 +42,7 @@ class Side:
             self._new_client() as client,
             stream(url, offset="-1", live="sse", client=client) as response,
         ):
-            for messages in response.iter_json_batches():
-                yield messages
+            yield from response.iter_json_batches()
 
     def close(self) -> None:
         self._shared.close()

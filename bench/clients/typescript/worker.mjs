@@ -80,7 +80,8 @@ const ACTIONS = {
       }
     }),
 
-  write: ({ streams, batch }, messages) => timed(() => side.open(streams[0]).write(messages, batch)),
+  write: ({ streams, batch }, messages) =>
+    timed(() => side.open(streams[0]).write(messages, batch)),
 
   async update({ streams }, messages) {
     const update = await side.open(streams[0]).loadState?.()
