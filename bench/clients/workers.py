@@ -81,7 +81,9 @@ def install(client: str, side: Side) -> list[str]:
             str(typescript_entry(checkout)),
         ]
     if language == "python":
-        python = ["env", f"PYTHONPATH={checkout}/sdk/python/src:{ROOT}", f"{ROOT}/.venv/bin/python"]
+        # With cached bytecode, as after an installation.
+        python = ["env", "-u", "PYTHONDONTWRITEBYTECODE", f"PYTHONPYCACHEPREFIX={BUILDS}/bytecode"]
+        python += [f"PYTHONPATH={checkout}/sdk/python/src:{ROOT}", f"{ROOT}/.venv/bin/python"]
         return [*python, "-m", f"bench.clients.python.{style}_worker", *arguments]
     binary = _build_rust(checkout, "before" if side.name == "before" else "ours")
     return [str(binary), style, *arguments]
