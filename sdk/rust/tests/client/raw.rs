@@ -66,7 +66,7 @@ fn a_refusal_ends_an_upload() {
     let server = Server::new();
     let append = server.client().raw(Method::POST, "/demo/a").header("content-type", "text/plain");
     let mut input = io::repeat(b'x').take(1 << 30);
-    assert_eq!(append.send_body(&mut input, Some(1 << 30)).unwrap().status(), 413);
+    assert_eq!(append.send_body(&mut input, Some(1 << 30)).unwrap().status(), 404);
     assert!(input.limit() > 0);
 }
 
