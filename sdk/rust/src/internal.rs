@@ -23,8 +23,8 @@ pub fn connect(client: Headwater, connector: Connector, max_idle_connections: us
     })
 }
 
-/// Calls `send` for `request`, and for each redirect. A success must have `form`, and agree with the
-/// `json` that was sent, if any.
+/// Calls `send` for `request`, and for each redirect. A success must have `form`, and agree with
+/// the `json` that was sent, if any.
 pub fn exchange<E>(
     request: &RawRequest,
     form: ResponseForm,

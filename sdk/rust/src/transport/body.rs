@@ -57,7 +57,8 @@ impl Body {
         Ok(bytes)
     }
 
-    /// Receives about `length` bytes, which can still be read afterwards. Returns whether that is all.
+    /// Receives about `length` bytes, which can still be read afterwards. Returns whether that is
+    /// all.
     pub(crate) async fn buffer_up_to(&mut self, length: usize) -> Result<bool> {
         let bytes = self.collect_up_to(length).await?;
         let is_whole = bytes.len() < length;

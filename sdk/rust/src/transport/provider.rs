@@ -1,7 +1,7 @@
 //! Connects rustls to the cryptography of ring, for an application that has installed no provider.
 //!
-//! rustls has such a provider behind its feature `ring`. But features are shared by a whole program,
-//! and `ClientConfig::builder()` panics if two providers are turned on. So this package turns on none.
+//! rustls has such a provider behind its feature `ring`. But a whole program shares its features,
+//! and `ClientConfig::builder()` panics if two providers are turned on (`docs/decisions/0037`).
 
 mod hashes;
 mod key_exchange;
