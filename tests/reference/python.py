@@ -3,6 +3,8 @@
 Fails if a public member has no docstring, or a type in a public signature cannot be imported.
 """
 
+import importlib
+import inspect
 import re
 import sys
 from collections.abc import Iterator
@@ -66,6 +68,8 @@ def main(package: Path, output: Path) -> int:
     sys.path.insert(0, str(package / "src"))
     files = sorted(package.glob("src/headwater_client/[a-z]*.py"))
     names = ["headwater_client", *(f"headwater_client.{file.stem}" for file in files)]
+    # pdoc misses the names that the package imports at their first use.
+    inspect.getmembers(importlib.import_module("headwater_client"))
     modules = [Module.from_name(name) for name in names]
     for module in modules:
         describe_aliases(module)

@@ -9,14 +9,9 @@ The examples assume a server at `url` that accepts `token`, a `client`, a `bucke
 `order-1` with the message `{"amount": 30}`.
 """
 
-from ._answers.functions import drain_answers, finish_interrupted, stop_answer, write_answer
-from ._blocking.bucket import Bucket
-from ._blocking.cancellation import Cancellation
-from ._blocking.client import Headwater
-from ._blocking.state import StateHandle
-from ._blocking.stream import Stream
-from ._blocking.subscription import Subscription
-from ._blocking.writer import Writer
+from importlib import import_module
+from typing import TYPE_CHECKING
+
 from ._bucket import AsyncBucket
 from ._client import AsyncHeadwater
 from ._errors import Cancelled, ClientClosed, Conflict, HeadwaterError
@@ -37,18 +32,28 @@ from ._results import (
     SubscriptionInfo,
     Wake,
 )
-from ._runs.format import EndReason, RunEnd, RunEvent
-from ._runs.run import AsyncRun
-from ._runs.store import AsyncRunStore
-from ._scopes.functions import write_scopes
-from ._scopes.message import Share
 from ._state.definition import Loaded, StateDefinition, Updated, UpdatedAll
 from ._state.handle import AsyncStateHandle
 from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription
-from ._update_all import update_all
 from ._write.create import CreateOptions
 from ._write.writer import AsyncWriter
+
+if TYPE_CHECKING:
+    from ._answers.functions import drain_answers, finish_interrupted, stop_answer, write_answer
+    from ._blocking.bucket import Bucket
+    from ._blocking.cancellation import Cancellation
+    from ._blocking.client import Headwater
+    from ._blocking.state import StateHandle
+    from ._blocking.stream import Stream
+    from ._blocking.subscription import Subscription
+    from ._blocking.writer import Writer
+    from ._runs.format import EndReason, RunEnd, RunEvent
+    from ._runs.run import AsyncRun
+    from ._runs.store import AsyncRunStore
+    from ._scopes.functions import write_scopes
+    from ._scopes.message import Share
+    from ._update_all import update_all
 
 __all__ = [
     "Appended",
@@ -101,3 +106,32 @@ __all__ = [
     "write_answer",
     "write_scopes",
 ]
+
+# A program starts faster without the modules that it does not use.
+_IMPORTED_ON_USE = {
+    "._answers.functions": ("drain_answers", "finish_interrupted", "stop_answer", "write_answer"),
+    "._blocking.bucket": ("Bucket",),
+    "._blocking.cancellation": ("Cancellation",),
+    "._blocking.client": ("Headwater",),
+    "._blocking.state": ("StateHandle",),
+    "._blocking.stream": ("Stream",),
+    "._blocking.subscription": ("Subscription",),
+    "._blocking.writer": ("Writer",),
+    "._runs.format": ("EndReason", "RunEnd", "RunEvent"),
+    "._runs.run": ("AsyncRun",),
+    "._runs.store": ("AsyncRunStore",),
+    "._scopes.functions": ("write_scopes",),
+    "._scopes.message": ("Share",),
+    "._update_all": ("update_all",),
+}
+
+if not TYPE_CHECKING:
+
+    def __getattr__(name: str) -> object:
+        for module, names in _IMPORTED_ON_USE.items():
+            if name in names:
+                return globals().setdefault(name, getattr(import_module(module, __name__), name))
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *__all__})

@@ -11,7 +11,7 @@ from ._http import Request, Response, Transport, json_request
 from ._http.credentials import AsyncToken, Credentials
 from ._http.listing import entries, pages
 from ._http.retries import NEVER
-from ._http.with_httpx import AsyncHttpxClient, HttpxTransport, is_async_client, pool_size
+from ._http.with_httpx import HttpxTransport, is_async_client, pool_size
 from ._messages import JSON, to_json
 from ._results import Key, SubscriptionInfo, Wake
 from ._revocation import revoke
@@ -25,6 +25,8 @@ from ._unset import UNSET
 
 if TYPE_CHECKING:
     import aiohttp
+
+    from ._http.httpx_types import AsyncHttpxClient
 
 IDEMPOTENT_METHODS = ("GET", "HEAD", "PUT", "DELETE")
 

@@ -1,7 +1,7 @@
 """A stream as the package's own modules use it."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from ._address import Address
 from ._http.retries import Retries
@@ -12,8 +12,7 @@ from ._session import Session
 from ._write.append import Append
 
 
-@dataclass(frozen=True)
-class Endpoint:
+class Endpoint(NamedTuple):
     session: Session
     address: Address
     content_type: str
@@ -27,7 +26,7 @@ class Endpoint:
         return self.pin or Pin()
 
     def pinned(self, incarnation: str | None = None) -> "Endpoint":
-        return replace(self, pin=Pin(incarnation) if incarnation else self.operation_pin())
+        return self._replace(pin=Pin(incarnation) if incarnation else self.operation_pin())
 
     def new_append(self, messages: Sequence[object]) -> Append:
         encoded = encode(messages, self.content_type)

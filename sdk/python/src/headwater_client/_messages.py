@@ -1,10 +1,14 @@
 """Messages as request bodies and as length-prefixed frames."""
 
 import json
-from collections.abc import Iterable, Sequence
+import marshal
+import struct
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
+
+import msgspec
 
 from ._errors import incomplete
 from ._models import json_value_of
@@ -13,9 +17,15 @@ JSON = "application/json"
 FRAMES = "application/vnd.headwater.frames"
 LENGTH_BYTES = 4
 
+_length = struct.Struct(">I")
+# Takes the place of a length between two values of an array.
+_SEPARATOR = int.from_bytes(b",   ", "big")
+
 _new_encoder = partial(json.JSONEncoder, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _encoder = _new_encoder()
 _content_encoder = _new_encoder(default=json_value_of)
+_encode_fast = msgspec.json.Encoder().encode
+_decode_fast = msgspec.json.Decoder().decode
 
 
 def media_type(content_type: str) -> str:
@@ -28,8 +38,27 @@ def to_json(value: object, encoder: json.JSONEncoder = _encoder) -> bytes:
 
 
 def content_to_json(value: object) -> bytes:
-    """The application's own values, which can also be models, dataclasses and their fields."""
+    """The application's own values, which can also be models, dataclasses and their fields.
+
+    msgspec is faster, but writes NaN as `null`, a set as a list, and dates in its own way. So its
+    text counts only if it means exactly the value.
+    """
+    try:
+        # Refuses all but the built-in types. A subclass of `dict` can have its own `items`.
+        marshal.dumps(value)
+        if _decode_fast(text := _encode_fast(value)) == value:
+            return text
+    except Exception:
+        pass
     return to_json(value, _content_encoder)
+
+
+def from_json(text: bytes | bytearray) -> Any:
+    """Like `json.loads`, which also takes what msgspec refuses, such as half an emoji."""
+    try:
+        return _decode_fast(text)
+    except (msgspec.DecodeError, ValueError):
+        return json.loads(text)
 
 
 def to_utf8(text: str) -> bytes:
@@ -40,10 +69,21 @@ def to_utf8(text: str) -> bytes:
         return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace").encode()
 
 
+def is_json_type(content_type: str) -> bool:
+    return content_type == JSON or media_type(content_type) == JSON
+
+
+def encoder_of(content_type: str) -> Callable[[object], bytes]:
+    """Returns the function that encodes one message."""
+    if is_json_type(content_type):
+        return content_to_json
+    return lambda message: encode([message], content_type)[0]
+
+
 def encode(messages: Sequence[object], content_type: str) -> list[bytes]:
     """The bytes of each message of one append."""
-    if content_type == JSON or media_type(content_type) == JSON:
-        return [content_to_json(message) for message in messages]
+    if is_json_type(content_type):
+        return list(map(content_to_json, messages))
     match messages:
         case [str(text)] if text:
             return [to_utf8(text)]
@@ -57,7 +97,24 @@ def json_array(values: Iterable[bytes]) -> bytes:
 
 
 def decode(frames: list[bytes], is_json: bool) -> list[Any]:
-    return json.loads(json_array(frames)) if is_json else frames
+    messages: list[Any] = from_json(json_array(frames)) if is_json else frames
+    return messages
+
+
+def frames_as_array(body: bytes) -> bytearray:
+    """Turns frames of JSON into one array, with no object for each frame."""
+    text, start, size = bytearray(body), 0, len(body)
+    read, write = _length.unpack_from, _length.pack_into
+    with suppress(struct.error):
+        while start < size:
+            (length,) = read(text, start)
+            write(text, start, _SEPARATOR)
+            start += LENGTH_BYTES + length
+    if start != size:
+        raise incomplete("it ends inside a message")
+    text[:1] = b"["
+    text += b"]"
+    return text
 
 
 def decode_readable(frames: list[bytes], is_json: bool, end: str | int) -> list[Any]:
@@ -100,7 +157,7 @@ class FrameParser:
         buffer, frames, start = self._buffer, [], 0
         buffer += chunk
         while (content := start + LENGTH_BYTES) <= len(buffer):
-            end = content + int.from_bytes(buffer[start:content], "big")
+            end = content + _length.unpack_from(buffer, start)[0]
             if end > len(buffer):
                 break
             frames.append(bytes(buffer[content:end]))

@@ -10,6 +10,8 @@ from contextvars import Context
 from typing import Any, Protocol, TypeVar
 from weakref import WeakSet
 
+from ._scheduler import Scheduler
+
 T = TypeVar("T")
 
 # The bounds of one pause after a source has blocked the event loop.
@@ -46,6 +48,12 @@ class Runtime:
     """Runs the application's code on the event loop."""
 
     can_interrupt = True
+
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return asyncio.get_running_loop()
+
+    def new_scheduler(self) -> Scheduler:
+        return Scheduler(self.loop())
 
     async def call(self, function: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
         """Calls a function for the operation that is running."""

@@ -2,9 +2,9 @@
 
 import asyncio
 import math
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Generator
 from contextvars import Context
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from ._errors import ClientClosed
 
@@ -14,13 +14,23 @@ T = TypeVar("T")
 GRACE_SECONDS = 2.0
 
 
+class Waiter(Protocol):
+    """The part of a future that one wait needs."""
+
+    def done(self) -> bool: ...
+
+    def set_result(self, result: None, /) -> None: ...
+
+    def __await__(self) -> Generator[Any, None, None]: ...
+
+
 class Signal:
     """Wakes the tasks that wait in `Scheduler.until`, so that they check their condition."""
 
     __slots__ = ("waiters",)
 
     def __init__(self) -> None:
-        self.waiters: list[asyncio.Future[None]] = []
+        self.waiters: list[Waiter] = []
 
     def notify(self, *_: object) -> None:
         for waiter in self.waiters:
@@ -28,12 +38,16 @@ class Signal:
 
 
 class Scheduler:
-    def __init__(self) -> None:
-        self.loop = asyncio.get_running_loop()
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
         self.is_closed = False
         self._tasks: set[asyncio.Task[Any]] = set()
         self._last_writes: set[asyncio.Task[Any]] = set()
-        self._waiters: set[asyncio.Future[None]] = set()
+        self._waiters: set[Waiter] = set()
+
+    def current_operation(self) -> object:
+        """Identifies the code that is running."""
+        return asyncio.current_task()
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task. Its exception is not logged: the caller handles it."""
@@ -59,7 +73,7 @@ class Scheduler:
                 return True
             if self.loop.time() >= deadline:
                 return False
-            waiter = self.loop.create_future()
+            waiter = self._new_waiter()
             timer = self.loop.call_at(deadline, _wake, waiter) if seconds < math.inf else None
             signal.waiters.append(waiter)
             self._waiters.add(waiter)
@@ -105,13 +119,19 @@ class Scheduler:
                 await asyncio.wait(self._last_writes, timeout=GRACE_SECONDS)
         finally:
             self.is_closed = True
-            for waiter in self._waiters:
-                _wake(waiter)
+            self._end_waits()
             tasks = self._tasks - {asyncio.current_task()}
             for task in tasks:
                 task.cancel()
         if tasks:
             await asyncio.wait(tasks, timeout=GRACE_SECONDS)
+
+    def _new_waiter(self) -> Waiter:
+        return self.loop.create_future()
+
+    def _end_waits(self) -> None:
+        for waiter in self._waiters:
+            _wake(waiter)
 
     def _forget(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
@@ -120,6 +140,6 @@ class Scheduler:
             task.exception()
 
 
-def _wake(waiter: asyncio.Future[None]) -> None:
+def _wake(waiter: Waiter) -> None:
     if not waiter.done():
         waiter.set_result(None)

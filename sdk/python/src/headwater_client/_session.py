@@ -36,9 +36,9 @@ SIGNED_LINK = "hwl_"
 class LoopState:
     """What belongs to one event loop in one process."""
 
-    def __init__(self, transport: Transport, max_long_polls: float) -> None:
+    def __init__(self, scheduler: Scheduler, transport: Transport, max_long_polls: float) -> None:
         self.pid = os.getpid()
-        self.scheduler = Scheduler()
+        self.scheduler = scheduler
         self.transport = transport
         self.producers = ProducerPool()
         self.request_slots = RequestSlots(self.scheduler)
@@ -115,11 +115,12 @@ class Session:
         """That of the running event loop. It is made at the first use."""
         if self.is_closed:
             raise ClientClosed
-        loop = asyncio.get_running_loop()
+        loop = self.runtime.loop()
         if not (state := self._states.get(loop)):
             for ended in filter(lambda each: each.is_closed(), list(self._states)):
                 self._states.pop(ended, None)
-            state = self._states[loop] = LoopState(self._new_transport(), self._max_long_polls)
+            scheduler, transport = self.runtime.new_scheduler(), self._new_transport()
+            state = self._states[loop] = LoopState(scheduler, transport, self._max_long_polls)
         return state
 
     @property
@@ -236,7 +237,10 @@ class Session:
         transport = self.state.transport
         if self._first_contact.has_response:
             return transport
-        return WatchedTransport(transport, self._first_contact, is_live="live" in request.query)
+        is_live = "live" in request.query
+        return WatchedTransport(
+            transport, self._first_contact, self.runtime.loop(), is_live=is_live
+        )
 
     def _context_of(self, request: Request) -> Context | None:
         """A shared request must not have the trace or the credential of one of its callers."""

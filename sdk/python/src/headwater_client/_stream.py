@@ -159,6 +159,7 @@ class AsyncStream:
         append = self._new_append(messages)
         append.expect_offset = expect_offset
         append.producer = None if key is None else named_producer(key)
+        append.can_join = key is None and expect_offset is None and not self._pin
         return await store(self._session, append)
 
     def state(

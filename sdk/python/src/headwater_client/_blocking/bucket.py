@@ -158,7 +158,7 @@ class Bucket:
             retry_for,
             on_caught_up,
         )
-        for batches in iterate(follower.batches()):
+        for batches in iterate(follower.batches(), as_task=True):
             yield from batches
 
     def subscription(self, subscription_id: str) -> Subscription:

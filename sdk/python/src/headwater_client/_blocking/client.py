@@ -7,7 +7,8 @@ from collections.abc import Callable, Generator, Mapping, Sequence
 from .._client import AsyncHeadwater
 from .._http import Response
 from .._http.credentials import Credentials
-from .._http.with_httpx import HttpxClient, is_client, pool_size
+from .._http.httpx_types import HttpxClient
+from .._http.with_httpx import is_client, pool_size
 from .._messages import JSON
 from .._results import Key, SubscriptionInfo, Wake
 from .._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
@@ -82,7 +83,7 @@ class Headwater:
             raise TypeError("http must be an httpx.Client, also of httpx2")
         if http and tls:
             raise ValueError("with http, set TLS on that client")
-        transport = BlockingTransport(http, tls)
+        transport = BlockingTransport(url, http, tls)
         runtime = BlockingRuntime()
         session = Session(
             url,
@@ -106,10 +107,10 @@ class Headwater:
         The next request calls the token function again, and live reads reconnect with its result.
         """
 
-        async def on_event_loop() -> None:
+        async def forget() -> None:
             self._client.forget_token()
 
-        run(on_event_loop(), is_cancellable=False)
+        run(forget(), is_cancellable=False)
 
     def bucket(self, bucket_id: str) -> Bucket:
         """Returns a handle of a bucket, and sends no request.
@@ -148,7 +149,7 @@ class Headwater:
             HeadwaterError: `INVALID_SIGNATURE`, unless this server has signed the body within the
                 last five minutes.
         """
-        return run(self._client.verify_webhook(body, signature))
+        return run(self._client.verify_webhook(body, signature), as_task=True)
 
     def process_wake(
         self,
@@ -168,7 +169,8 @@ class Headwater:
             on_error: As in `Subscription.work`.
             concurrency: As in `Subscription.work`.
         """
-        run(self._client.process_wake(wake, handler, on_error=on_error, concurrency=concurrency))
+        work = self._client.process_wake(wake, handler, on_error=on_error, concurrency=concurrency)
+        run(work, as_task=True)
 
     def create_key(
         self,
@@ -247,7 +249,7 @@ class Headwater:
         """
         # In the last finalizers, the threads have stopped and the writers have had their time.
         if not has_stopped():
-            run(self._client.close(), is_cancellable=False)
+            run(self._client.close(), as_task=True, is_cancellable=False)
 
     def __enter__(self) -> "Headwater":
         return self

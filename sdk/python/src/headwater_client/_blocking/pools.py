@@ -18,6 +18,8 @@ from .patching import Library, original, start_native_thread
 T = TypeVar("T")
 # Does the work, and returns the function that reports its result.
 Job = Callable[[], Callable[[], None]]
+# What a function has returned or raised.
+Outcome = tuple[Any, BaseException | None]
 
 IDLE_THREAD_SECONDS = 60.0
 # gevent raises `LoopExit` in a greenlet that waits for another thread without a timeout.
@@ -26,27 +28,23 @@ GREEN_WAIT_SECONDS = 3600.0
 
 class Pool(ABC):
     async def call(self, function: Callable[..., T], *arguments: object) -> T:
-        """Calls a function with the caller's context variables. Cancelling only ends the wait."""
-        loop = asyncio.get_running_loop()
-        outcome: asyncio.Future[tuple[Any, BaseException | None]] = loop.create_future()
+        """Calls a function for a task. Cancelling only ends the wait."""
+        outcome: asyncio.Future[Outcome] = asyncio.Future()
+        self.submit(partial(function, *arguments), partial(settle, outcome))
+        result: T = result_of(await outcome)
+        return result
+
+    def submit(self, function: Callable[[], object], report: Callable[[Outcome], None]) -> None:
+        """Calls a function with the present context variables, and then `report`."""
         context = contextvars.copy_context()
 
         def job() -> Callable[[], None]:
             try:
-                result: tuple[Any, BaseException | None] = context.run(function, *arguments), None
+                return partial(report, (context.run(function), None))
             except BaseException as error:
-                result = None, error
-            return lambda: settle(outcome, result)
+                return partial(report, (None, error))
 
         self._submit(job)
-        value: T
-        value, error = await outcome
-        if isinstance(error, Exception):
-            raise error
-        if error is not None:
-            # `SystemExit` would end the event loop of all clients.
-            raise RuntimeError(f"the function has raised {error!r}") from error
-        return value
 
     def start(self, function: Callable[[], object]) -> None:
         """Calls a function from any thread, and ignores its result and its exceptions."""
@@ -152,6 +150,16 @@ class _EventletCalls:
             self._receiver.recv(4096)
             while self._calls:
                 self._calls.popleft()()
+
+
+def result_of(outcome: Outcome) -> Any:
+    value, error = outcome
+    if isinstance(error, Exception):
+        raise error
+    if error is not None:
+        # `SystemExit` would end the event loop of all clients.
+        raise RuntimeError(f"the function has raised {error!r}") from error
+    return value
 
 
 def settle(future: asyncio.Future[T], result: T) -> None:

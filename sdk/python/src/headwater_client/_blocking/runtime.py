@@ -8,10 +8,12 @@ from contextvars import Context
 from typing import TypeVar, cast
 
 from .._runtime import Runtime, Sink
-from .._scheduler import GRACE_SECONDS
-from .calls import application_pool, call_in_caller, empty_context, run, start_for_caller
+from .._scheduler import GRACE_SECONDS, Scheduler
+from .callers import application_pool, call_in_caller, empty_context, start_for_caller
+from .calls import run
 from .cancellation import watch_stop
 from .pools import settle
+from .scheduler import BlockingScheduler
 from .threads import has_stopped, threads
 
 T = TypeVar("T")
@@ -19,6 +21,12 @@ T = TypeVar("T")
 
 class BlockingRuntime(Runtime):
     can_interrupt = False
+
+    def loop(self) -> asyncio.AbstractEventLoop:
+        return threads().loop
+
+    def new_scheduler(self) -> Scheduler:
+        return BlockingScheduler(threads().loop)
 
     async def call(self, function: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
         return _not_awaitable(await call_in_caller(function, *arguments))

@@ -109,4 +109,7 @@ class Subscription:
             concurrency: How many streams are processed side by side, each in its own order. Above
                 1, the blocking client calls the handler in other threads.
         """
-        run(self._subscription.work(handler, on_error=on_error, name=name, concurrency=concurrency))
+        work = self._subscription.work(
+            handler, on_error=on_error, name=name, concurrency=concurrency
+        )
+        run(work, as_task=True)

@@ -5,7 +5,6 @@ loop would be the running loop of the application's thread, and would go on afte
 Locks that these threads share with the application come from `_thread`, whose RLock is native.
 """
 
-import asyncio
 import atexit
 import os
 import sys
@@ -17,10 +16,11 @@ from functools import partial
 from typing import TypeVar
 
 from .exit_guard import ExitGuard
+from .loop import SharedLoop
 from .patching import green_library, original, patched_by, start_native_thread
 from .pools import GreenletPool, Pool, ThreadPool
 
-Runnable = TypeVar("Runnable", asyncio.SelectorEventLoop, GreenletPool)
+Runnable = TypeVar("Runnable", SharedLoop, GreenletPool)
 
 STOP_SECONDS = 5.0
 
@@ -29,17 +29,19 @@ class Threads:
     def __init__(self) -> None:
         self.has_stopped = False
         self._stopped: SimpleQueue[None] = SimpleQueue()
-        self.loop = self._run_in_thread("headwater-loop", asyncio.SelectorEventLoop)
+        self.loop = self._run_in_thread("headwater-loop", SharedLoop)
         self.exit_guard = ExitGuard()
         self._local = original("_thread", "_local")()
         self._pool: Pool | None = None
+        # A late patch of eventlet replaces each RLock by one that only works within a thread.
+        self._pool_lock = original("_thread", "allocate_lock")()
         self.pool()
 
     def pool(self) -> Pool:
         """For requests. Patched sockets work in only one thread, so they get greenlets there."""
         library = patched_by("socket")
         if library and not isinstance(self._pool, GreenletPool):
-            with _lock:
+            with self._pool_lock:
                 if not isinstance(self._pool, GreenletPool):
                     self._pool = self._run_in_thread("headwater-io", partial(GreenletPool, library))
         self._pool = self._pool or ThreadPool()
@@ -50,7 +52,7 @@ class Threads:
             return None
         if not hasattr(self._local, "pool"):
             self._local.pool = GreenletPool(library)
-            # Not left to the event loop, which cannot wait for a lock that eventlet has replaced.
+            # Not left to the event loop, which would block while the pool's thread starts.
             self.pool()
         pool: GreenletPool = self._local.pool
         return pool

@@ -1,4 +1,4 @@
-"""Sends requests with `httpx.Client` in the threads of the pool."""
+"""Sends requests with `httpx.Client`: in the calling thread if possible, or else in the pool."""
 
 import _socket
 import socket
@@ -7,76 +7,65 @@ from _thread import RLock
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from contextvars import ContextVar
+from functools import partial
 from typing import Any, TypeVar
 
 import httpx
 
 from .._errors import incomplete
-from .._http import Prepared, Response
-from .._http.with_httpx import build, network_errors
-from .calls import application_pool
+from .._http import OpenResponse, Prepared, Response
+from .._http.with_httpx import Headers, build, network_errors
+from .callers import application_pool
+from .connections import Connection, Connections
+from .patching import green_library
 from .pools import Pool
 from .threads import threads
 
 T = TypeVar("T")
 
-MAX_IDLE_CONNECTIONS = 20
-
 _sending: ContextVar["_Exchange | None"] = ContextVar("sending", default=None)
-
-
-def _new_http(tls: ssl.SSLContext | None) -> httpx.Client:
-    # With a limit on connections, followers that long-poll would block writers.
-    limits = httpx.Limits(max_connections=None, max_keepalive_connections=MAX_IDLE_CONNECTIONS)
-    return httpx.Client(verify=tls or True, limits=limits)
 
 
 class BlockingTransport:
     """With `http`, it uses the application's client."""
 
-    def __init__(self, http: httpx.Client | None, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, url: str, http: httpx.Client | None, tls: ssl.SSLContext | None) -> None:
         self.may_add_credentials = http is not None
         self._http = http
-        self._tls = tls
-        # A fork or a patch changes the pool, and the connections of the former one cannot be used.
-        self._clients: dict[Pool, httpx.Client] = {}
-        # Loading the certificates takes long, so it is done here and not on the event loop.
-        self._client()
+        self._connections = Connections(tls)
+        if not http:
+            # Loading the certificates takes long, so it is done here and not on the event loop.
+            self._connections.give_back(self._connections.take(url, threads().pool()))
 
     async def send(self, request: Prepared) -> Response:
-        exchange = _Exchange(*self._client(), request)
+        exchange = self._new_exchange(request)
         try:
-            return await exchange.step(exchange.send)
+            return await exchange.call(exchange.send)
         finally:
             exchange.close()
 
     async def open(self, request: Prepared) -> "_Exchange":
-        exchange = _Exchange(*self._client(), request)
+        exchange = self._new_exchange(request)
         try:
-            await exchange.step(exchange.start)
+            await exchange.call(exchange.start)
         except BaseException:
             exchange.close()
             raise
         return exchange
 
     async def close(self) -> None:
-        pool = threads().pool()
-        if http := self._clients.pop(pool, None):
-            await pool.call(http.close)
+        await self._connections.close(threads().pool())
 
-    def _client(self) -> tuple[httpx.Client, Pool]:
+    def _new_exchange(self, request: Prepared) -> "_Exchange":
         if self._http:
-            return self._http, application_pool()
-        pool = threads().pool()
-        if pool not in self._clients:
-            self._clients[pool] = _new_http(self._tls)
-        return self._clients[pool], pool
+            return _Exchange(self._http, application_pool(), request)
+        return _OwnExchange(self._connections, request)
 
 
-class _Exchange:
+class _Exchange(OpenResponse):
     """A request and its response.
 
-    httpx cannot cancel a request, so `close` shuts down the socket on which a thread waits.
+    httpx cannot cancel a request, so `abort` shuts down the socket on which a thread waits.
     That works for HTTP/1.1. On HTTP/2, the thread waits until the response or the timeout.
     """
 
@@ -86,48 +75,88 @@ class _Exchange:
         self._http = http
         self._pool = pool
         self._request = request
+        self._loop = threads().loop
         self._response: httpx.Response | None = None
         self._chunks: Iterator[bytes] | None = None
         self._lock = RLock()
         self._socket: socket.socket | None = None
         self._is_busy = self._is_closed = False
 
-    async def step(self, function: Callable[[], T]) -> T:
-        return await self._pool.call(self._run_step, function)
+    async def call(self, function: Callable[[], T]) -> T:
+        """Calls a function that uses the connection."""
+        using = partial(self._use, function)
+        if not (caller := self._loop.caller):
+            return await self._pool.call(using)
+        if self._can_abort():
+            return await caller.block(using, self.abort)
+        return await caller.call_in(self._pool, using)
 
     def send(self) -> Response:
-        response = self.start()
-        return Response(response.status_code, response.headers, response.read())
+        body = self.start().read()
+        return Response(self.status, self.headers, body)
 
     def start(self) -> httpx.Response:
-        request = build(self._http, self._request)
-        request.extensions["trace"] = self._trace
         try:
             response = self._response = self._http.send(
-                request, stream=True, follow_redirects=False
+                self._build(), stream=True, follow_redirects=False
             )
         finally:
             _sending.set(None)
-        self.status, self.headers = response.status_code, response.headers
+        self.status, self.headers = response.status_code, Headers(response.headers)
         if response.http_version == "HTTP/1.1" and not response.is_closed:
             # For a connection that the application has opened.
             self._attach(response.extensions.get("network_stream"))
         return response
 
     async def read(self) -> bytes:
-        assert self._response
-        chunks = self._chunks = self._chunks or self._response.iter_bytes()
-        return await self.step(lambda: next(chunks, b""))
+        return await self.call(self._next_chunk)
+
+    async def read_into(self, receive: Callable[[bytes], bool]) -> None:
+        """The thread that has read a chunk also passes it on, so the event loop can sleep."""
+        if green_library():
+            # A greenlet that always finds more data would let no other one run.
+            return await super().read_into(receive)
+
+        def pass_on(chunk: bytes) -> bool:
+            return not self._is_closed and receive(chunk)
+
+        def read_all() -> None:
+            while (chunk := self._next_chunk()) and self._loop.step(None, pass_on, chunk):
+                pass
+
+        await self.call(read_all)
 
     def close(self) -> None:
+        self.abort()
+
+    def abort(self) -> None:
+        """Works in any thread, without the lock of the event loop."""
         with self._lock:
             self._is_closed = True
             if self._is_busy and self._socket:
                 _shut_down(self._socket)
-            elif not self._is_busy and self._response and not self._response.is_closed:
-                self._pool.start(self._response.close)
+            elif not self._is_busy:
+                self._release()
 
-    def _run_step(self, function: Callable[[], T]) -> T:
+    def _build(self) -> httpx.Request:
+        request = build(self._http, self._request)
+        request.extensions["trace"] = self._trace
+        return request
+
+    def _can_abort(self) -> bool:
+        """Whether `abort` ends any wait. The application's client can wait for anything."""
+        return False
+
+    def _release(self) -> None:
+        if self._response and not self._response.is_closed:
+            self._pool.start(self._response.close)
+
+    def _next_chunk(self) -> bytes:
+        assert self._response
+        self._chunks = self._chunks or self._response.iter_bytes()
+        return next(self._chunks, b"")
+
+    def _use(self, function: Callable[[], T]) -> T:
         with self._lock:
             if self._is_closed:
                 raise incomplete("the response is closed")
@@ -139,13 +168,13 @@ class _Exchange:
             with self._lock:
                 self._is_busy = False
                 if self._is_closed:
-                    self.close()
+                    self._release()
 
     def _attach(self, stream: Any) -> None:
         with self._lock:
             self._socket = stream.get_extra_info("socket") if stream else None
             if self._is_closed:
-                self.close()
+                self.abort()
 
     def _trace(self, event: str, info: dict[str, Any]) -> None:
         if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
@@ -156,6 +185,42 @@ class _Exchange:
             # The connection returns to httpx's pool.
             with self._lock:
                 self._socket = None
+
+
+class _OwnExchange(_Exchange):
+    """One on a connection of the package."""
+
+    def __init__(self, connections: Connections, request: Prepared) -> None:
+        self._connections = connections
+        self._connection: Connection = connections.take(request.url, threads().pool())
+        self._has_connection = True
+        super().__init__(self._connection.http, self._connection.pool, request)
+
+    def close(self) -> None:
+        with self._lock:
+            response = self._response
+            if self._has_connection and response and response.is_closed and not self._is_busy:
+                self._has_connection = False
+                self._connection.stream = response.extensions.get("network_stream")
+                self._connections.give_back(self._connection)
+        self.abort()
+
+    def _build(self) -> httpx.Request:
+        request = self._connection.build(self._request)
+        if self._connection.is_established():
+            self._attach(self._connection.stream)
+        else:
+            request.extensions["trace"] = self._trace
+        return request
+
+    def _can_abort(self) -> bool:
+        """Nothing ends the lookup of a name, or the wait for a new connection."""
+        return bool(self._socket) or (not self._response and self._connection.is_established())
+
+    def _release(self) -> None:
+        if self._has_connection:
+            self._has_connection = False
+            self._pool.start(self._http.close)
 
 
 def _shut_down(connection: socket.socket) -> None:

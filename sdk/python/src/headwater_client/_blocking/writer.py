@@ -1,7 +1,6 @@
 """Appends in the background, in batches."""
 
 from .._errors import Cancelled
-from .._messages import encode
 from .._write.writer import WriterPosition
 from .calls import run
 
@@ -16,8 +15,7 @@ class Writer(WriterPosition):
 
     def append(self, message: object) -> None:
         """Queues a message. Waits while 4,096 messages or 1 MiB are queued."""
-        data = encode([message], self._outbox.content_type)[0]
-        if not self._outbox.offer(data):
+        if not self._outbox.offer(data := self._encode(message)):
             run(self._outbox.put(data))
 
     def flush(self) -> None:

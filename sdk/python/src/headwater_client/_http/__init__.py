@@ -2,13 +2,13 @@
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from http.client import responses
 from typing import Any, NamedTuple, Protocol
 
 from .._errors import HeadwaterError, incomplete, refusal, replaced, without_offset
-from .._messages import JSON, media_type, to_json
+from .._messages import JSON, from_json, media_type, to_json
 
 PROBLEM = "application/problem+json"
 # A refusal of the server has this text within its first `PROBLEM_TYPE_BYTES`.
@@ -55,7 +55,7 @@ class Response:
         if not media_type(self.headers.get("Content-Type", "")).endswith("+json"):
             require_type(self, JSON)
         try:
-            return json.loads(self.body)
+            return from_json(self.body)
         except (json.JSONDecodeError, UnicodeDecodeError):
             raise incomplete("the JSON breaks off") from None
 
@@ -83,6 +83,11 @@ class OpenResponse(Protocol):
 
     async def read(self) -> bytes:
         """The next bytes, or none at the end."""
+
+    async def read_into(self, receive: Callable[[bytes], bool]) -> None:
+        """Passes on each chunk, until the body ends or `receive` returns false."""
+        while (chunk := await self.read()) and receive(chunk):
+            pass
 
     def close(self) -> None:
         """Frees the connection. It can be called again, and during a read."""

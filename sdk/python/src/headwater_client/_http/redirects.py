@@ -3,11 +3,14 @@
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-
-from httpx import URL, InvalidURL
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from .._errors import HeadwaterError
 from . import OpenResponse, Prepared, Response, Transport
+
+if TYPE_CHECKING:
+    from httpx import URL
 
 MAX_REDIRECTS = 10
 MAX_SNAPSHOT_ATTEMPTS = 20
@@ -63,11 +66,14 @@ class Redirects:
 
     def _has_found_snapshot(self) -> bool:
         """Whether the server has redirected to a snapshot, which a publish can replace."""
-        if not self._count or not URL(self._first.url).path.endswith("/snapshot"):
+        if not self._count or not urlsplit(self._first.url).path.endswith("/snapshot"):
             return False
-        return re.search(r"/snapshot/\d+$", URL(self._request.url).path) is not None
+        return re.search(r"/snapshot/\d+$", urlsplit(self._request.url).path) is not None
 
     def _follow(self, response: Response | OpenResponse) -> None:
+        # The import takes long, and the asynchronous client does not need it otherwise.
+        from httpx import URL, InvalidURL
+
         source = URL(self._request.url)
         try:
             target = source.join(response.headers["Location"])
@@ -84,7 +90,7 @@ class Redirects:
             target = self._target.copy_remove_param("token")
         self._request = self._request._replace(url=str(target), headers=headers)
 
-    def _obstacle(self, status: int, source: URL, target: URL) -> str | None:
+    def _obstacle(self, status: int, source: "URL", target: "URL") -> str | None:
         if self._request.method not in ("GET", "HEAD") and status not in (307, 308):
             return "a write follows only 307 and 308"
         if self._count > MAX_REDIRECTS:

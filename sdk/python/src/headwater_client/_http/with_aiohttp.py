@@ -12,7 +12,7 @@ import aiohttp
 from yarl import URL
 
 from .._errors import incomplete
-from . import SLOWEST_UPLOAD_BYTES, Prepared, Response
+from . import SLOWEST_UPLOAD_BYTES, OpenResponse, Prepared, Response
 
 NETWORK_ERRORS = (
     aiohttp.ClientError,
@@ -80,7 +80,7 @@ class AiohttpTransport:
         return await starting
 
 
-class _OpenResponse:
+class _OpenResponse(OpenResponse):
     def __init__(self, response: aiohttp.ClientResponse) -> None:
         self.status = response.status
         self.headers: Mapping[str, str] = response.headers

@@ -1,27 +1,47 @@
 """The transport for an application's client of httpx, or of httpx2, which has its interface."""
 
+from __future__ import annotations
+
 import asyncio
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, TypeGuard
-
-import httpx
+from typing import TYPE_CHECKING, Any, TypeGuard
 
 from .._errors import incomplete
-from . import Prepared, Response
+from . import OpenResponse, Prepared, Response
 
 if TYPE_CHECKING:
-    import httpx2
-
-    HttpxClient = httpx.Client | httpx2.Client
-    AsyncHttpxClient = httpx.AsyncClient | httpx2.AsyncClient
-else:
-    HttpxClient = httpx.Client
-    AsyncHttpxClient = httpx.AsyncClient
+    # The import takes long, and the asynchronous client needs it only for a redirect.
+    import httpx
 
 MAX_CONNECT_SECONDS = 10
 DEFAULT_POOL_SIZE = 100
+
+
+class Headers(Mapping[str, str]):
+    """Those of httpx search through all names for each lookup."""
+
+    def __init__(self, headers: httpx.Headers) -> None:
+        self._values = dict(headers.items())
+
+    def __getitem__(self, name: str) -> str:
+        return self._values[name.lower()]
+
+    def __contains__(self, name: Any) -> bool:
+        return name.lower() in self._values
+
+    def get(self, name: str, default: Any = None) -> Any:
+        return self._values.get(name.lower(), default)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._values)
+
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def __repr__(self) -> str:
+        return repr(self._values)
 
 
 class HttpxTransport:
@@ -35,7 +55,7 @@ class HttpxTransport:
             response = await self._http.send(build(self._http, request), follow_redirects=False)
         return Response(response.status_code, response.headers, response.content)
 
-    async def open(self, request: Prepared) -> "_OpenResponse":
+    async def open(self, request: Prepared) -> _OpenResponse:
         with network_errors():
             built = build(self._http, request)
             response = await self._http.send(built, stream=True, follow_redirects=False)
@@ -45,7 +65,7 @@ class HttpxTransport:
         await asyncio.gather(*self._closing, return_exceptions=True)
 
 
-class _OpenResponse:
+class _OpenResponse(OpenResponse):
     def __init__(self, response: httpx.Response, closing: set[asyncio.Task[None]]) -> None:
         self.status = response.status_code
         self.headers: Mapping[str, str] = response.headers
@@ -73,9 +93,9 @@ def is_async_client(http: object) -> TypeGuard[httpx.AsyncClient]:
 
 
 def _classes(name: str) -> tuple[type, ...]:
-    """An object of httpx2 exists only if the application has imported that."""
-    own = getattr(httpx, name)
-    return own, getattr(sys.modules.get("httpx2"), name, own)
+    """An object of a library exists only after its import."""
+    found = (getattr(sys.modules.get(library), name, None) for library in ("httpx", "httpx2"))
+    return tuple(filter(None, found))
 
 
 def pool_size(http: object) -> float:
@@ -85,13 +105,15 @@ def pool_size(http: object) -> float:
     return size if isinstance(size, int) else DEFAULT_POOL_SIZE
 
 
-def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:
-    # To connect, read, write, and wait for the pool. Each library takes only its own `Timeout`.
+def timeouts(request: Prepared) -> tuple[float, float, float, float]:
+    """To connect, read, write, and wait for the pool. Each library takes only its own `Timeout`."""
     seconds = request.timeout
-    timeout = min(seconds, MAX_CONNECT_SECONDS), seconds, seconds, seconds
-    return http.build_request(
-        request.method, request.url, headers=request.headers, content=request.body, timeout=timeout
-    )
+    return min(seconds, MAX_CONNECT_SECONDS), seconds, seconds, seconds
+
+
+def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:
+    method, url, headers, body, _ = request
+    return http.build_request(method, url, headers=headers, content=body, timeout=timeouts(request))
 
 
 @contextmanager

@@ -78,7 +78,7 @@ class SnapshotReads:
             await ahead.receive(max_bytes)
 
 
-class ReadAhead:
+class ReadAhead(OpenResponse):
     """A response whose beginning is received before its stream's turn."""
 
     def __init__(self, response: OpenResponse, stall_seconds: float) -> None:

@@ -1,10 +1,10 @@
 """Server-sent events whose data is JSON."""
 
-import json
 from collections.abc import Callable
 from typing import Any
 
 from .._http import Request, require_type
+from .._messages import from_json
 from .._session import Session
 
 FIRST_EVENT_SECONDS = 5.0
@@ -32,15 +32,40 @@ async def _read_events(session: Session, request: Request, receive: Callable[[An
     response = await session.open(request)
     try:
         require_type(response, EVENT_STREAM)
-        buffer = bytearray()
-        while chunk := await response.read():
-            searched = max(len(buffer) - 1, 0)
-            buffer += chunk
-            while (end := buffer.find(b"\n\n", searched)) >= 0:
-                data = [line[5:] for line in buffer[:end].split(b"\n") if line.startswith(b"data:")]
-                del buffer[: end + 2]
-                searched = 0
-                if data and not receive(json.loads(b"\n".join(data))):
-                    return
+        parser = EventParser()
+        await response.read_into(
+            lambda chunk: all(receive(from_json(data)) for data in parser.feed(chunk))
+        )
     finally:
         response.close()
+
+
+class EventParser:
+    """Splits a body that arrives in chunks. A line ends with LF, CRLF or CR."""
+
+    def __init__(self) -> None:
+        # The pieces of the line that has not ended yet.
+        self._line: list[bytes] = []
+        self._data: list[bytes] = []
+        self._follows_cr = False
+
+    def feed(self, chunk: bytes) -> list[bytes]:
+        """The data of each event that ends in this chunk, which is not empty."""
+        if self._follows_cr:
+            chunk = chunk.removeprefix(b"\n")
+        self._follows_cr = chunk.endswith(b"\r")
+        if b"\r" in chunk:
+            chunk = chunk.replace(b"\r\n", b"\n").replace(b"\r", b"\n")
+        *lines, rest = chunk.split(b"\n")
+        if lines and self._line:
+            lines[0], self._line = b"".join([*self._line, lines[0]]), []
+        if rest:
+            self._line.append(rest)
+        events = []
+        for line in lines:
+            if line.startswith(b"data:"):
+                self._data.append(line[5:])
+            elif not line and self._data:
+                events.append(b"\n".join(self._data))
+                self._data = []
+        return events

@@ -1,6 +1,5 @@
 """Reads a stream: pages until it is up to date, then the shared connection or long-polls."""
 
-import json
 import math
 import time
 from collections.abc import Mapping
@@ -11,7 +10,15 @@ from .._address import Address
 from .._errors import HeadwaterError, history_lost, incomplete, without_offset
 from .._http import Request, Response, next_offset
 from .._http.retries import Retries
-from .._messages import FRAMES, FrameParser, decode_readable, json_array, size_of
+from .._messages import (
+    FRAMES,
+    FrameParser,
+    decode_readable,
+    frames_as_array,
+    from_json,
+    json_array,
+    size_of,
+)
 from .._pin import INCARNATION, Pin
 from .._results import Batch, Gap
 from .._scheduler import Scheduler
@@ -22,6 +29,10 @@ from .shared_reads import KEEP_ALIVE_SECONDS, Connection, SharedReads
 OLDEST = "oldest"
 # A reader that gets no connection for a long-poll asks for new messages at this interval.
 POLL_SECONDS = 1.0
+# The messages of a larger page outlive the caches of the processor, and several runs of the garbage
+# collector. Long messages have few objects, so their pages grow up to the server's limit.
+MIN_PAGE_BYTES = 512 << 10
+PAGE_MESSAGES = 1024
 RECORDS = "application/vnd.durable-stream-records+ndjson"
 
 
@@ -63,6 +74,7 @@ class Reader:
         self._skip_gaps = skips_gaps(start, skip_gaps)
         self._times = times
         self._cursor: str | None = None
+        self._page_bytes = MIN_PAGE_BYTES
         self._next_record: int | None = None
         # The first request never waits: a repeated wait at `now` would skip messages.
         self._waits = False
@@ -127,6 +139,8 @@ class Reader:
             request.headers |= self._session.prefer_wait
             if self._cursor:
                 request.query["cursor"] = self._cursor
+        else:
+            request.query["max_bytes"] = str(self._page_bytes)
         response = await self._session.send(request, self._pin)
         offset = start.get("offset", "")
         try:
@@ -139,6 +153,9 @@ class Reader:
             wanted = self._position.get("offset", "")
             batch = replace(batch, gap=gap_before(wanted, response.headers, self._skip_gaps))
         self._cursor = response.headers.get("Stream-Cursor")
+        if batch.messages:
+            message_bytes = len(response.body) // len(batch.messages)
+            self._page_bytes = max(MIN_PAGE_BYTES, PAGE_MESSAGES * message_bytes)
         return batch
 
     async def _readable_records(self, record: str) -> Batch:
@@ -168,10 +185,10 @@ def parse_page(response: Response, offset: str, has_times: bool) -> Batch:
     rest: list[bytes] = []
     if response.status == 200 and has_times:
         messages, times = _parse_records(response)
+    elif response.status == 200 and "Stream-Record-Next" in headers:
+        messages, rest = _parse_json(response, end)
     elif response.status == 200:
-        frames = _parse_frames(response, offset)
-        messages = decode_readable(frames, "Stream-Record-Next" in headers, end)
-        rest = frames[len(messages) :]
+        messages = _parse_bytes(response, offset)
     # A route can drop that header, and only the end of a stream gives no progress.
     up_to_date = "Stream-Up-To-Date" in headers or end == offset
     closed = "Stream-Closed" in headers
@@ -194,18 +211,31 @@ def gap_before(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap 
     return Gap(f"{position:020}", retained)
 
 
-def _parse_frames(response: Response, offset: str) -> list[bytes]:
-    """A response without a length can break off and look complete, so the messages are counted."""
+def _parse_json(response: Response, end: str) -> tuple[list[Any], list[bytes]]:
+    """The messages, and the frames from the first one that Python cannot hold.
+
+    A response without a length can break off and look complete, so the messages are counted.
+    """
+    text = frames_as_array(response.body)
+    try:
+        messages, rest = from_json(text), []
+    except ValueError:
+        frames = FrameParser().feed(response.body)
+        _count_records(response.headers, len(frames))
+        messages = decode_readable(frames, True, end)
+        rest = frames[len(messages) :]
+    _count_records(response.headers, len(messages) + len(rest))
+    return messages, rest
+
+
+def _parse_bytes(response: Response, offset: str) -> list[bytes]:
     headers, parser = response.headers, FrameParser()
     frames = parser.feed(response.body)
     parser.end()
-    if "Stream-Record-Next" in headers:
-        _count_records(headers, len(frames))
-    else:
-        known = {"-1": "0", OLDEST: headers.get("Stream-Retained-Offset", "0")}
-        start, end = known.get(offset, offset), next_offset(headers)
-        if start.isdecimal() and int(start) + sum(map(len, frames)) < int(end):
-            raise incomplete("messages are missing")
+    known = {"-1": "0", OLDEST: headers.get("Stream-Retained-Offset", "0")}
+    start, end = known.get(offset, offset), next_offset(headers)
+    if start.isdecimal() and int(start) + sum(map(len, frames)) < int(end):
+        raise incomplete("messages are missing")
     return frames
 
 
@@ -214,7 +244,7 @@ def _parse_records(response: Response) -> tuple[list[Any], list[int | None]]:
         raise HeadwaterError("only messages of JSON streams have times", 400, "RECORDS_NEED_JSON")
     lines = response.body.split(b"\n")[:-1]
     _count_records(response.headers, len(lines))
-    records = json.loads(json_array(lines))
+    records = from_json(json_array(lines))
     return [record["value"] for record in records], [record.get("time_ms") for record in records]
 
 

@@ -1,6 +1,5 @@
 """Lets the updates of a handle run one at a time, in the order of their calls."""
 
-import asyncio
 from collections import OrderedDict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -25,7 +24,7 @@ class Turns:
 
     @asynccontextmanager
     async def take(self, handle: object) -> AsyncIterator[Outage]:
-        task = asyncio.current_task()
+        task = self._scheduler.current_operation()
         queue, outage = self._queues.setdefault(handle, (OrderedDict(), Outage(self._retries)))
         if task in queue:
             raise nested_update()

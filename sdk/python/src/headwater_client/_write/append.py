@@ -27,6 +27,8 @@ class Append:
     expect_offset: str | None = None
     closes: bool = False
     numbers_each: bool = False
+    # It has no condition and the usual retries, so it can become part of another append.
+    can_join: bool = False
     # When the first attempt began.
     sent_at: float | None = None
     # `append-batch` uses a producer number for each message, `/-/append` one for all.

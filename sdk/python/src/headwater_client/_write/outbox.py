@@ -152,9 +152,10 @@ class Outbox:
         return not self._queue or (fits and len(self._queue) < MAX_QUEUED_MESSAGES)
 
     async def _wait(self, condition: Callable[[], bool], seconds: float = math.inf) -> None:
-        # Ctrl-C can interrupt `offer` before it has started the task.
-        self._start()
         scheduler = self._session.scheduler
+        if not self._task:
+            # Ctrl-C can interrupt `offer` before it has had the task started.
+            scheduler.loop.call_soon(self._start)
         await scheduler.until(self._changed, lambda: self.error or condition(), seconds)
         self._check()
 

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections import deque
+from copy import copy
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,10 +13,11 @@ from .._http.retries import Retries, is_temporary
 from .._http.suspensions import Suspensions
 from .._messages import FRAMES, join_frames, to_json
 from .._results import Appended
-from .._scheduler import Signal
 from .._session import Session
 from .append import Append
-from .spacing import STALLED_REQUESTS, spacing_seconds
+from .joined import JoinedAppend, JoinedFailure, groups_of, is_refusal
+from .spacing import MAX_SECONDS, STALLED_REQUESTS, spacing_seconds
+from .tickets import Ticket, carry
 
 MAX_SHARED_APPEND_BYTES = 256 << 10
 MAX_REQUEST_APPENDS = 1000
@@ -23,39 +25,16 @@ MAX_REQUEST_BYTES = 2 << 20
 
 
 async def store(session: Session, append: Append, retries: Retries | None = None) -> Appended:
-    """Stores an append once. Without a producer, it gets a temporary one."""
-    appends, producers = session.part(SharedAppends), session.state.producers
-    if append.producer:
-        return await session.retry(lambda: appends.attempt(append), retries)
-    append.producer = producers.take(append.address)
+    """Stores an append once. Without a producer, it gets a temporary one when it is sent."""
+    appends, own_producer = session.part(SharedAppends), append.producer
     try:
-        return await session.retry(lambda: appends.attempt(append), retries)
+        return await session.retry(lambda: appends.attempt(Ticket(append)), retries)
+    except JoinedFailure as failure:
+        error = failure.error
     finally:
-        producers.give_back(append.address, append.producer)
-
-
-@dataclass(slots=True, eq=False)
-class _Ticket:
-    """An attempt in a queue. If it is done without a result or an error, it is sent alone."""
-
-    append: Append
-    changed: Signal = field(default_factory=Signal)
-    is_done: bool = False
-    result: dict[str, Any] | None = None
-    error: BaseException | None = None
-    # The number of the token with which the result was obtained.
-    token_number: int = 0
-    request: "_SharedRequest | None" = None
-
-    def finish(self) -> None:
-        self.is_done = True
-        self.changed.notify()
-
-
-@dataclass(slots=True)
-class _SharedRequest:
-    task: asyncio.Task[None]
-    waiting: int
+        if not own_producer:
+            appends.give_back_producer(append)
+    raise (copy(error) if isinstance(error, HeadwaterError) else error) from error.__cause__
 
 
 @dataclass(slots=True)
@@ -65,7 +44,7 @@ class _Queue:
     appends_in_flight: int = 0
     # When the newest request began.
     sent_at: float = 0
-    tickets: deque[_Ticket] = field(default_factory=deque)
+    tickets: deque[Ticket] = field(default_factory=deque)
     timer: asyncio.TimerHandle | None = None
 
 
@@ -76,58 +55,94 @@ class SharedAppends:
         # Only for buckets with a request in flight.
         self._queues: dict[str, _Queue] = {}
         self._refused = Suspensions()
+        self._producers = session.state.producers
+        # The tickets that are done, and whose callers have not run since.
+        self._resuming: set[Ticket] = set()
+        self._finished_at = 0.0
 
-    async def attempt(self, append: Append) -> Appended:
-        bucket = append.address.bucket
-        if not append.must_share and not self._can_share(append):
-            return await append.send_alone(self._session)
-        queue = self._queue(bucket)
-        if append.must_share or queue.tickets or self._rest_of_pause(queue):
-            rechecks = self._session.credentials.rechecks
-            ticket = await self._wait(queue, _Ticket(append))
-            if ticket.error:
-                raise ticket.error
-            if ticket.result and not await self._can_use_other_token(ticket, rechecks):
-                return append.shared_result(ticket.result)
+    async def attempt(self, ticket: Ticket) -> Appended:
+        append, bucket = ticket.append, ticket.append.address.bucket
+        if not ticket.is_queued:
+            if not append.must_share and not self._can_share(ticket):
+                return await self._numbered(append).send_alone(self._session)
             queue = self._queue(bucket)
+            if append.must_share or queue.tickets or self._rest_of_pause(queue):
+                self._enqueue(queue, ticket)
+        if ticket.is_queued and (appended := await self._result_of(ticket)):
+            return appended
+        queue = self._queue(bucket)
         self._begin_request(queue, 1)
         try:
-            return await append.send_alone(self._session)
+            return await self._numbered(append).send_alone(self._session)
         finally:
             self._end_request(queue, 1)
 
-    async def _can_use_other_token(self, ticket: _Ticket, rechecks: int) -> bool:
-        if ticket.result is None or ticket.result["status"] != 403:
-            return False
-        return await self._session.has_other_token_than(ticket.token_number, rechecks)
+    def give_back_producer(self, append: Append) -> None:
+        if append.producer:
+            self._producers.give_back(append.address, append.producer)
 
-    def _can_share(self, append: Append) -> bool:
+    def _numbered(self, append: Append) -> Append:
+        append.producer = append.producer or self._producers.take(append.address)
+        return append
+
+    def _can_share(self, ticket: Ticket) -> bool:
+        append = ticket.append
         if not self._session.shares_appends or append.address.bucket in self._refused:
             return False
         if append.must_go_alone or (append.numbers_each and append.is_batch):
             return False
-        return bool(append.messages) and append.size <= MAX_SHARED_APPEND_BYTES
+        return bool(append.messages) and ticket.size <= MAX_SHARED_APPEND_BYTES
 
     def _queue(self, bucket: str) -> _Queue:
         return self._queues.get(bucket) or self._queues.setdefault(bucket, _Queue(bucket))
 
-    async def _wait(self, queue: _Queue, ticket: _Ticket) -> _Ticket:
+    def _enqueue(self, queue: _Queue, ticket: Ticket) -> None:
+        ticket.is_queued = True
         queue.tickets.append(ticket)
         if not queue.timer:
             self._schedule(queue)
+
+    async def _result_of(self, ticket: Ticket) -> Appended | None:
+        """None if the append has to be sent alone."""
+        session = self._session
+        rechecks = session.credentials.rechecks
         try:
             await self._scheduler.until(ticket.changed, lambda: ticket.is_done)
         except BaseException:
-            ticket.is_done = True
-            if request := ticket.request:
-                request.waiting -= 1
-                if not request.waiting:
-                    request.task.cancel()
+            ticket.abandon()
             raise
-        return ticket
+        finally:
+            self._note_resumed(ticket)
+        if ticket.error:
+            raise ticket.error
+        if not (result := ticket.result):
+            return ticket.appended
+        if result["status"] == 403 and await session.has_other_token_than(
+            ticket.token_number, rechecks
+        ):
+            return None
+        return ticket.append.shared_result(result)
+
+    def _finish(self, ticket: Ticket) -> None:
+        ticket.is_done = True
+        if ticket.changed.waiters:
+            self._resuming.add(ticket)
+            self._finished_at = self._scheduler.loop.time()
+            ticket.changed.notify()
+
+    def _note_resumed(self, ticket: Ticket) -> None:
+        if ticket in self._resuming:
+            self._resuming.remove(ticket)
+            if not self._resuming:
+                for queue in self._queues.values():
+                    if queue.tickets:
+                        self._schedule(queue)
 
     def _rest_of_pause(self, queue: _Queue) -> float:
         ends_at = queue.sent_at + spacing_seconds(queue.in_flight, queue.appends_in_flight)
+        if self._resuming:
+            # The callers of one response tend to append again, and can share the next request.
+            ends_at = max(ends_at, self._finished_at + MAX_SECONDS)
         return max(0, ends_at - self._scheduler.loop.time())
 
     def _schedule(self, queue: _Queue) -> None:
@@ -157,7 +172,7 @@ class SharedAppends:
             # A single append begins its request only when its task runs again.
             queue.sent_at = self._scheduler.loop.time()
             if len(tickets) == 1 and not tickets[0].append.must_share:
-                tickets[0].finish()
+                self._finish(tickets[0])
             else:
                 self._start(queue, tickets)
             if queue.tickets and queue.in_flight >= STALLED_REQUESTS:
@@ -166,33 +181,38 @@ class SharedAppends:
         if not queue.in_flight and self._queues.get(queue.bucket) is queue:
             del self._queues[queue.bucket]
 
-    def _start(self, queue: _Queue, tickets: list[_Ticket]) -> None:
+    def _start(self, queue: _Queue, tickets: list[Ticket]) -> None:
+        count = len(tickets)
         task = self._scheduler.spawn(self._send(queue.bucket, tickets))
-        request = _SharedRequest(task, len(tickets))
-        for ticket in tickets:
-            ticket.request = request
-        self._begin_request(queue, len(tickets))
+        carry(task, tickets)
+        self._begin_request(queue, count)
 
         def end(_: object) -> None:
-            for ticket in tickets:
-                ticket.request = None
-                if not ticket.is_done:
-                    is_cut = task.cancelled()
-                    ticket.error = incomplete("it was cancelled") if is_cut else task.exception()
-                    ticket.finish()
-            self._end_request(queue, len(tickets))
+            self._finish_all(tickets, _error_of(task))
+            self._end_request(queue, count)
 
         task.add_done_callback(end)
 
-    async def _send(self, bucket: str, tickets: list[_Ticket]) -> None:
+    def _finish_all(self, tickets: list[Ticket], error: BaseException | None) -> None:
+        for ticket in tickets:
+            ticket.carrier = None
+            if not ticket.is_done:
+                ticket.error = error
+                self._finish(ticket)
+
+    async def _send(self, bucket: str, tickets: list[Ticket]) -> None:
+        """Changes `tickets` into those of the request's elements."""
         session = self._session
         await session.credentials.get(self._scheduler, session.timeout)
         token_number = session.credentials.number
-        # An append that is cancelled by now has given back its producer.
-        if not (tickets := [ticket for ticket in tickets if not ticket.is_done]):
+        groups = groups_of([ticket for ticket in tickets if not ticket.is_done])
+        tickets[:] = [self._join(group) if len(group) > 1 else group[0] for group in groups]
+        if not tickets or not (task := asyncio.current_task()):
             return
+        carry(task, tickets)
         try:
-            frames = [to_json({"appends": [ticket.append.shared_entry() for ticket in tickets]})]
+            entries = [self._numbered(ticket.append).shared_entry() for ticket in tickets]
+            frames = [to_json({"appends": entries})]
         except (TypeError, ValueError):
             # Each append goes alone, so that a wrong argument fails only its own call.
             return
@@ -202,27 +222,53 @@ class SharedAppends:
         request = Request("POST", path, {}, headers, join_frames(frames), is_shared=True)
         try:
             results = (await session.send(request)).json()["results"]
-        except HeadwaterError as error:
-            if is_temporary(error):
+        except Exception as error:
+            if isinstance(error, HeadwaterError) and is_temporary(error):
                 raise
-            if error.status not in (400, 413) and error._refused_token is None:
-                self._refused.add(bucket)
-        except Exception:
-            # A hook of the application's HTTP client can need the context of a caller.
-            self._refused.add(bucket)
+            self._note_failure(bucket, tickets, error)
         else:
             for ticket, result in zip(tickets, results, strict=True):
-                ticket.result = result
-                ticket.token_number = token_number
-                ticket.finish()
+                ticket.result, ticket.token_number = result, token_number
+            self._finish_all(tickets, None)
+
+    def _note_failure(self, bucket: str, tickets: list[Ticket], error: Exception) -> None:
+        """The error can be that of a hook of the application's client, which needs a caller."""
+        is_refused = isinstance(error, HeadwaterError) and is_refusal(error)
+        for ticket in tickets:
+            ticket.is_in_doubt = not is_refused
+        if not isinstance(error, HeadwaterError) or (
+            error.status not in (400, 413) and error._refused_token is None
+        ):
+            self._refused.add(bucket)
+
+    def _join(self, tickets: list[Ticket]) -> Ticket:
+        """Starts an append in the place of these, and returns the ticket of its first attempt."""
+        joined = JoinedAppend(tickets)
+        first = Ticket(joined.append)
+        first.is_queued = True
+        task = self._scheduler.spawn(joined.store(self._session, first, self.attempt))
+        carry(task, tickets)
+
+        def end(_: object) -> None:
+            first.abandon()
+            self.give_back_producer(joined.append)
+            error = _error_of(task)
+            self._finish_all(tickets, error and JoinedFailure(error))
+
+        task.add_done_callback(end)
+        return first
 
 
-def _take(waiting: deque[_Ticket]) -> list[_Ticket]:
+def _error_of(task: asyncio.Task[Any]) -> BaseException | None:
+    return incomplete("it was cancelled") if task.cancelled() else task.exception()
+
+
+def _take(waiting: deque[Ticket]) -> list[Ticket]:
     """The tickets of the next request, without the cancelled ones."""
-    tickets: list[_Ticket] = []
+    tickets: list[Ticket] = []
     size = 0
     while waiting and len(tickets) < MAX_REQUEST_APPENDS and size < MAX_REQUEST_BYTES:
         if not (ticket := waiting.popleft()).is_done:
             tickets.append(ticket)
-            size += ticket.append.size
+            size += ticket.size
     return tickets

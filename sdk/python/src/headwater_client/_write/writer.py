@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from .._messages import JSON, decode, encode, media_type
+from .._messages import decode, encoder_of, is_json_type
 from .outbox import Outbox
 
 
@@ -12,6 +12,7 @@ class WriterPosition:
     def __init__(self, outbox: Outbox) -> None:
         """@private"""
         self._outbox = outbox
+        self._encode = encoder_of(outbox.content_type)
 
     @property
     def offset(self) -> str | None:
@@ -33,7 +34,7 @@ class WriterPosition:
         After a failure, a new writer can send them. The server may have stored the first ones, if
         their response was lost.
         """
-        return decode(self._outbox.unsent(), media_type(self._outbox.content_type) == JSON)
+        return decode(self._outbox.unsent(), is_json_type(self._outbox.content_type))
 
 
 class AsyncWriter(WriterPosition):
@@ -46,7 +47,8 @@ class AsyncWriter(WriterPosition):
 
     async def append(self, message: object) -> None:
         """Queues a message. Waits while 4,096 messages or 1 MiB are queued."""
-        await self._outbox.put(encode([message], self._outbox.content_type)[0])
+        if not self._outbox.offer(data := self._encode(message)):
+            await self._outbox.put(data)
 
     async def flush(self) -> None:
         """Waits until all queued messages are on the server's disk."""

@@ -1,0 +1,132 @@
+"""Operations of the blocking client that run in the calling thread."""
+
+import asyncio
+import signal
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater
+from support import GUARD_SECONDS
+from test_stream import messages
+
+CREATED = b"HTTP/1.1 201 Created\r\nContent-Length: 0\r\nSet-Cookie: user=1\r\n\r\n"
+
+
+@pytest.fixture
+def path(name):
+    return f"demo/{name}"
+
+
+@pytest.fixture
+def pool():
+    with ThreadPoolExecutor() as pool:
+        yield pool
+
+
+@pytest.fixture
+def connected(silent, pool, monkeypatch):
+    """A client that has had a response, and the server's end of its connection."""
+    monkeypatch.setattr("headwater_client._blocking.connections.MAX_IDLE_SECONDS", GUARD_SECONDS)
+    with Headwater(silent.url) as client:
+        creating = pool.submit(client.stream("demo/a").create)
+        connection = silent.next_request()
+        connection.sendall(CREATED)
+        creating.result(GUARD_SECONDS)
+        yield client, connection
+
+
+def test_only_a_request_that_has_to_connect_needs_another_thread(server, path, monkeypatch):
+    send, senders = httpx.HTTPTransport.handle_request, []
+
+    def record(transport, request):
+        senders.append(threading.current_thread())
+        return send(transport, request)
+
+    monkeypatch.setattr("headwater_client._blocking.connections.MAX_IDLE_SECONDS", GUARD_SECONDS)
+    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", record)
+    with Headwater(server.url, server.token) as client:
+        stream = client.stream(path)
+        stream.create()
+        stream.append(1)
+        assert messages(stream.read()) == [1]
+    assert [each is threading.current_thread() for each in senders] == [False, True, True]
+
+
+@pytest.mark.parametrize("error", [Cancelled, ClientClosed])
+def test_another_thread_ends_the_wait_for_a_response(connected, pool, error):
+    (client, connection), cancellation = connected, Cancellation()
+
+    def head():
+        with cancellation:
+            client.stream("demo/a").head()
+
+    waiting = pool.submit(head)
+    assert b"cookie" not in connection.recv(1 << 16).lower()
+    (cancellation.cancel if error is Cancelled else client.close)()
+    assert type(waiting.exception(GUARD_SECONDS)) is error
+    assert connection.recv(1) == b""
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, ClientClosed])
+def test_a_signal_handler_ends_the_wait_for_a_response(connected, pool, error):
+    client, connection = connected
+    has_ended, signals = threading.Event(), []
+
+    def handle(*_):
+        signals.append(1)
+        if len(signals) == 1 and error is KeyboardInterrupt:
+            raise KeyboardInterrupt
+        client.close()
+
+    def interrupt():
+        connection.recv(1 << 16)
+        # A signal that arrives just before the system call does not end it.
+        for _ in range(GUARD_SECONDS * 10):
+            if has_ended.wait(0.1) or signals:
+                return
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+    previous = signal.signal(signal.SIGUSR1, handle)
+    try:
+        interrupting = pool.submit(interrupt)
+        with pytest.raises(error):
+            client.stream("demo/a").head()
+    finally:
+        has_ended.set()
+        interrupting.result(GUARD_SECONDS)
+        signal.signal(signal.SIGUSR1, previous)
+    assert connection.recv(1) == b""
+
+
+def test_code_that_runs_inside_an_operation_can_use_the_client(stream):
+    class Model:
+        def model_dump(self, **_):
+            with stream.writer() as writer:
+                writer.append(1)
+            return 2
+
+    stream.append(Model())
+    assert messages(stream.read()) == [1, 2]
+
+
+def test_an_interrupt_inside_an_operation_leaves_the_client_usable(stream):
+    class Model:
+        def model_dump(self, **_):
+            raise KeyboardInterrupt
+
+    with pytest.raises(KeyboardInterrupt):
+        stream.append(Model())
+    stream.append(1)
+    assert messages(stream.read()) == [1]
+
+
+def test_a_follower_outlives_an_event_loop_of_its_thread(stream):
+    async def begin():
+        next(batches)
+
+    batches = stream.follow()
+    asyncio.run(begin())
+    stream.close(1)
+    assert messages(batches) == [1]
