@@ -126,7 +126,8 @@ impl Page {
         let body = self.response.bytes(PAGE_BYTES_MAX)?;
         if self.is_array() {
             // The brackets replace the last separator. Any other length takes a look at the JSON.
-            let is_whole = matches!(self.length, Some(Length::Bytes(len)) if len > 0 && len + 1 == body.len() as u64);
+            let fits = |len: u64| len > 0 && len + 1 == body.len() as u64;
+            let is_whole = matches!(self.length, Some(Length::Bytes(len)) if fits(len));
             return if is_whole { Ok(body) } else { self.response.whole_json(body) };
         }
         if self.is_framed {

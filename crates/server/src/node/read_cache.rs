@@ -1,6 +1,6 @@
 //! What bootstraps and replays have sent lately: snapshots with their compressed form, and pages as
-//! they were sent. All workers of a node share them, so each is read and compressed once for all its
-//! readers.
+//! they were sent. All workers of a node share them, so each is read and compressed once for all
+//! its readers.
 //!
 //! A key names bytes that never change, so an entry is never stale. A request gets its key from the
 //! current metadata of its stream, after its permission was checked.

@@ -59,7 +59,7 @@ impl EngineHandle {
     }
 }
 
-/// A copy of `body` in long pieces. Each piece of `body` returns its memory before the next is made.
+/// A copy of `body` in long pieces. Each of its own returns its memory before the next is made.
 async fn joined(body: Body) -> io::Result<Vec<Bytes>> {
     let mut all = Vec::new();
     let append = |piece: Bytes| {
