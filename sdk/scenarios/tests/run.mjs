@@ -10,6 +10,7 @@ import credentials from "./credentials.mjs"
 import { startDriver } from "./driver.mjs"
 import following from "./following.mjs"
 import intermediaries from "./intermediaries.mjs"
+import joining from "./joining.mjs"
 import methods from "./methods.mjs"
 import { newCertificate } from "./nginx.mjs"
 import positions from "./positions.mjs"
@@ -28,6 +29,7 @@ const TABLE = {
   retries,
   following,
   appending,
+  joining,
   writers,
   workers,
   transactions,
