@@ -12,6 +12,7 @@ export default defineConfig({
     license: { fileName: "LICENSES.md" },
     rolldownOptions: {
       output: {
+        codeSplitting: false,
         entryFileNames: "console.js",
         assetFileNames: "console.css",
         postBanner: GENERATED,

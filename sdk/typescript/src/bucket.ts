@@ -1,73 +1,22 @@
-import { formatOffset } from "./codec.js"
 import { ignore } from "./errors.js"
 import type { CallOptions, Request } from "./http/connection.js"
-import { listingPages } from "./http/listing.js"
+import type { Changes, ChangesOptions, ListOptions, StreamEntry } from "./management/listings.js"
+import { loadManagement } from "./management/load.js"
+import type { SubscriptionInfo } from "./management/subscriptions.js"
+import { onDemand, unlessStopped } from "./on-demand.js"
 import { encodeSegment, textOfName } from "./path.js"
-import type { WireChanges, WireEntry, WirePage } from "./projection/feed.js"
-import { type BucketBatch, BucketFollower, type BucketFollowOptions } from "./projection/follow.js"
-import { type LiveOptions, live } from "./read/live.js"
+import type { BucketBatch, BucketFollowOptions } from "./projection/follow.js"
+import { live } from "./read/live.js"
 import type { Session } from "./session.js"
 import type { AnyStateDefinition } from "./state/definition.js"
 import type { StateHandle } from "./state/handle.js"
 import { keptHandles, type StatesOptions } from "./state/handles.js"
 import { Stream, type StreamOptions } from "./stream.js"
-import {
-  listSubscriptions,
-  Subscription,
-  type SubscriptionInfo,
-} from "./subscriptions/subscription.js"
+import { routeOf, Subscription } from "./subscriptions/subscription.js"
 
-/** A stream in a listing or in a change feed. */
-export interface StreamEntry {
-  /** The stream's name within its bucket. */
-  id: string
-  /** The tail. */
-  offset: string
-  /** Tells this stream from others that have had its name: see `Stream.withIncarnation`. */
-  incarnation?: string
-  /** Whether the stream refuses further appends. */
-  closed: boolean
-  /** The content type with which the stream was created. */
-  contentType: string
-  /** When the stream was created, in Unix milliseconds. */
-  createdAtMs: number
-  /** When the stream was last written, in Unix milliseconds. */
-  lastWriteAtMs: number
-  /** Only in `list({ attrs: true })`. */
-  attrs?: Record<string, unknown>
-}
+const loadProjection = onDemand(() => import("./projection/follow.js"))
 
-/** One result of `Bucket.changes`. */
-export interface Changes {
-  /** The streams that were created or have changed. */
-  streams: StreamEntry[]
-  /** The ids of the streams that were deleted or have expired. */
-  deleted: string[]
-  /** `streams` has all selected streams: any other one is deleted. */
-  complete: boolean
-  /** Pass it as `after` to continue. */
-  next: string
-}
-
-/** The options of `Bucket.list`. */
-export interface ListOptions extends CallOptions {
-  /** Lists only the streams whose ids begin with this text. */
-  prefix?: string
-  /** Adds each stream's attributes to its entry. */
-  attrs?: boolean
-  /** Sorts by the last write instead of by id. */
-  newestFirst?: boolean
-  /** How many streams one request fetches at most. */
-  pageSize?: number
-}
-
-/** The options of `Bucket.changes`. */
-export interface ChangesOptions extends LiveOptions {
-  /** Reports only the streams whose ids begin with this text. */
-  prefix?: string
-  /** `next` of earlier changes, or `now`. Without it, the first result has all streams. */
-  after?: string
-}
+export type { Changes, ChangesOptions, ListOptions, StreamEntry }
 
 /** A named group of streams, from `Headwater.bucket`. */
 export class Bucket {
@@ -127,8 +76,9 @@ export class Bucket {
   }
 
   /** Yields the subscriptions of this bucket. */
-  subscriptions(options: CallOptions = {}): AsyncGenerator<SubscriptionInfo, void> {
-    return listSubscriptions(this.#connection, this.#path, options)
+  async *subscriptions(options: CallOptions = {}): AsyncGenerator<SubscriptionInfo, void> {
+    const { listSubscriptions } = await loadManagement(this.#connection, options)
+    yield* listSubscriptions(this.#connection, routeOf(this.#path), options)
   }
 
   /**
@@ -140,12 +90,8 @@ export class Bucket {
    * ```
    */
   async *list(options: ListOptions = {}): AsyncGenerator<StreamEntry, void> {
-    const { prefix, attrs, newestFirst, pageSize, signal } = options
-    const query = { prefix, attrs, order: newestFirst && "last_write", limit: pageSize }
-    const path = `${this.#path}/streams`
-    for await (const page of listingPages<WirePage>(this.#connection, path, { query, signal })) {
-      yield* page.streams.map(toEntry)
-    }
+    const { listStreams } = await loadManagement(this.#connection, options)
+    yield* listStreams(this.#connection, this.#path, options)
   }
 
   /**
@@ -171,7 +117,9 @@ export class Bucket {
   async *follow<T = unknown>(
     options: BucketFollowOptions = {},
   ): AsyncGenerator<BucketBatch<T>, void> {
-    const follower = new BucketFollower<T>(this.#connection, this.#path, options)
+    const code = await unlessStopped(loadProjection, this.#connection, options)
+    if (!code) return
+    const follower = new code.BucketFollower<T>(this.#connection, this.#path, options)
     for await (const batches of follower.batches()) {
       for (const batch of batches) {
         if (options.signal?.aborted) return
@@ -180,35 +128,8 @@ export class Bucket {
     }
   }
 
-  async *#changes({ prefix, after }: ChangesOptions, request: Request) {
-    const path = `/-/changes${this.#path}`
-    const current = () => ({ ...request, query: { prefix, after } })
-    for await (const feed of this.#connection.live.answers<WireChanges>(path, current)) {
-      after = feed.next
-      yield toChanges(feed)
-    }
-  }
-}
-
-function toEntry(entry: WireEntry): StreamEntry {
-  return {
-    id: entry.stream_id,
-    offset: formatOffset(entry.tail_offset),
-    incarnation: entry.incarnation,
-    closed: entry.status === "Closed",
-    contentType: entry.content_type,
-    createdAtMs: entry.created_at_ms,
-    lastWriteAtMs: entry.last_write_at_ms,
-    attrs: entry.attrs,
-  }
-}
-
-function toChanges(feed: WireChanges): Changes {
-  const isDeleted = (entry: WireEntry) => entry.status === "Deleted"
-  return {
-    streams: feed.streams.filter((entry) => !isDeleted(entry)).map(toEntry),
-    deleted: feed.streams.filter(isDeleted).map((entry) => entry.stream_id),
-    complete: feed.complete,
-    next: feed.next,
+  async *#changes(options: ChangesOptions, request: Request) {
+    const { followChanges } = await loadManagement(this.#connection, request)
+    yield* followChanges(this.#connection, this.#path, options, request)
   }
 }

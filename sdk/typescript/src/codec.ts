@@ -13,6 +13,24 @@ export const utf8 = (text: string): Bytes => encoder.encode(text)
 export const parseJson = <T>(bytes: Uint8Array): T => JSON.parse(decoder.decode(bytes))
 export const formatOffset = (position: number): string => String(position).padStart(20, "0")
 
+/** A buffer for each short message would cost more than its JSON, so they share one of this size. */
+const SHARED_BUFFER_BYTES = 16 << 10
+/** UTF-8 takes up to three bytes for each unit of a string. */
+const MAX_BYTES_PER_UNIT = 3
+let unusedBuffer = new Uint8Array()
+
+/** Like `utf8`, but the result's `buffer` can hold other messages, and must not leave the package. */
+function sharedUtf8(text: string): Bytes {
+  const maxBytes = MAX_BYTES_PER_UNIT * text.length
+  // Polyfills can lack `encodeInto`.
+  if (maxBytes > SHARED_BUFFER_BYTES / 2 || !encoder.encodeInto) return utf8(text)
+  if (maxBytes > unusedBuffer.length) unusedBuffer = new Uint8Array(SHARED_BUFFER_BYTES)
+  const { written } = encoder.encodeInto(text, unusedBuffer)
+  const bytes = unusedBuffer.subarray(0, written)
+  unusedBuffer = unusedBuffer.subarray(written)
+  return bytes
+}
+
 /** Also decodes base64url. */
 export function fromBase64(text: string): Bytes {
   const binary = atob(text.replaceAll("-", "+").replaceAll("_", "/"))
@@ -22,7 +40,8 @@ export function fromBase64(text: string): Bytes {
 }
 
 export function jsonBody(value: unknown) {
-  return { headers: { "content-type": JSON_TYPE }, body: new Codec(JSON_TYPE).encode(value) }
+  const body = new Codec(JSON_TYPE).encode(value).slice()
+  return { headers: { "content-type": JSON_TYPE }, body }
 }
 
 /** JSON for a header value, which has to be ASCII. */
@@ -57,7 +76,7 @@ export class Codec<T> {
       if (!this.isJson && message.length > 0) return new Uint8Array(message)
     } else {
       const text = this.isJson ? toJson(message) : message
-      if (typeof text === "string" && text !== "") return utf8(text)
+      if (typeof text === "string" && text !== "") return (this.isJson ? sharedUtf8 : utf8)(text)
     }
     throw new TypeError(`the message is empty, or does not fit ${this.contentType}`)
   }

@@ -5,7 +5,7 @@ export type Bytes = Uint8Array<ArrayBuffer>
 
 export const FRAMES_TYPE = "application/vnd.headwater.frames"
 
-const PREFIX_BYTES = 4
+export const PREFIX_BYTES = 4
 
 export function byteLength(parts: readonly Uint8Array[]): number {
   return parts.reduce((sum, part) => sum + part.length, 0)
@@ -21,36 +21,36 @@ export function concat(parts: readonly Uint8Array[]): Bytes {
   return joined
 }
 
+export const viewOf = ({ buffer, byteOffset, length }: Bytes) =>
+  new DataView(buffer, byteOffset, length)
+
 /** Puts the length in front of a message, in four big-endian bytes. */
 export function frame(message: Uint8Array): Bytes {
-  const framed = concat([new Uint8Array(PREFIX_BYTES), message])
-  new DataView(framed.buffer).setUint32(0, message.length)
+  return frameAll([message])
+}
+
+export function frameAll(messages: readonly Uint8Array[]): Bytes {
+  const framed = new Uint8Array(byteLength(messages) + PREFIX_BYTES * messages.length)
+  const view = viewOf(framed)
+  let position = 0
+  for (const message of messages) {
+    view.setUint32(position, message.length)
+    framed.set(message, position + PREFIX_BYTES)
+    position += PREFIX_BYTES + message.length
+  }
   return framed
 }
 
-/** Reverses `frame`: splits chunks of any size into messages. */
-export class Unframer {
-  #chunks: Uint8Array[] = []
-  #missing = PREFIX_BYTES
-
-  /** Returns the messages that this chunk completes. */
-  push(chunk: Uint8Array): Bytes[] {
-    this.#chunks.push(chunk)
-    this.#missing -= chunk.length
-    if (this.#missing > 0) return []
-    const messages = []
-    let rest = concat(this.#chunks)
-    for (let size = frameSize(rest); size <= rest.length; size = frameSize(rest)) {
-      messages.push(rest.slice(PREFIX_BYTES, size))
-      rest = rest.subarray(size)
-    }
-    this.#chunks = [rest]
-    this.#missing = frameSize(rest) - rest.length
-    return messages
+/** Calls `visit` with the bounds of each complete message. Returns where the last one ends. */
+export function eachMessage(frames: Bytes, visit?: (start: number, end: number) => void): number {
+  const view = viewOf(frames)
+  let position = 0
+  while (position + PREFIX_BYTES <= frames.length) {
+    const start = position + PREFIX_BYTES
+    const end = start + view.getUint32(position)
+    if (end > frames.length) break
+    visit?.(start, end)
+    position = end
   }
-}
-
-function frameSize(bytes: Bytes): number {
-  if (bytes.length < PREFIX_BYTES) return PREFIX_BYTES
-  return PREFIX_BYTES + new DataView(bytes.buffer, bytes.byteOffset).getUint32(0)
+  return position
 }

@@ -1,16 +1,19 @@
 import { Bucket } from "./bucket.js"
 import type { CallOptions, ClientOptions, RequestOptions } from "./http/connection.js"
 import type { Token } from "./http/credential.js"
-import { toResponse } from "./http/incoming.js"
 import { Keys } from "./keys.js"
+import { loadManagement } from "./management/load.js"
+import { onDemand } from "./on-demand.js"
 import { Session } from "./session.js"
-import { throwIfAborted, unlessAborted } from "./signals.js"
+import { unlessAborted } from "./signals.js"
 import { Stream, type StreamOptions } from "./stream.js"
 import { Subscription } from "./subscriptions/subscription.js"
 import type { Wake } from "./subscriptions/wake.js"
-import { WebhookVerifier } from "./subscriptions/webhook.js"
+import type { WebhookVerifier } from "./subscriptions/webhook.js"
 
 export type { RequestOptions }
+
+const loadWebhooks = onDemand(() => import("./subscriptions/webhook.js"))
 
 /**
  * A client for one server. Create it once and share it. In a backend, a token function can return
@@ -29,7 +32,7 @@ export class Headwater {
   /** Creates, lists and revokes API keys. */
   readonly keys: Keys
   readonly #connection: Session
-  readonly #webhooks: WebhookVerifier
+  #webhooks?: WebhookVerifier
 
   /**
    * Sends no request. In a browser, `url` can be relative, such as `/hw`. A server without `--auth`
@@ -38,7 +41,6 @@ export class Headwater {
   constructor(url: string | URL, token?: Token | null, options: ClientOptions = {}) {
     this.#connection = new Session(url, token, options)
     this.keys = new Keys(this.#connection)
-    this.#webhooks = new WebhookVerifier(this.#connection)
   }
 
   /** Returns a handle for a bucket, without a request. */
@@ -65,13 +67,13 @@ export class Headwater {
    */
   forgetToken(): void {
     this.#connection.forgetToken()
-    this.#connection.unsent.onForgetToken()
-    this.#connection.edited.clear()
+    this.#connection.unsent?.onForgetToken()
+    this.#connection.edited?.clear()
   }
 
   /** The number of events from `useStreamState` that wait for a response, on all streams. */
   get unsent(): number {
-    return this.#connection.unsent.events
+    return this.#connection.unsent?.events ?? 0
   }
 
   /**
@@ -80,8 +82,8 @@ export class Headwater {
    * Like `forgetToken`, it also drops the states that the client keeps of edited streams.
    */
   discardUnsent(): void {
-    this.#connection.unsent.discard()
-    this.#connection.edited.clear()
+    this.#connection.unsent?.discard()
+    this.#connection.edited?.clear()
   }
 
   /**
@@ -94,7 +96,8 @@ export class Headwater {
     signature?: string | null,
     { signal }: CallOptions = {},
   ): Promise<Wake> {
-    throwIfAborted(signal)
+    const { WebhookVerifier } = await loadWebhooks(this.#connection, { signal })
+    this.#webhooks ??= new WebhookVerifier(this.#connection)
     return unlessAborted(this.#webhooks.verify(body, signature ?? ""), signal)
   }
 
@@ -112,6 +115,8 @@ export class Headwater {
     if (!/^\/[^?#]*$/.test(path)) throw new TypeError("expected a path like /-/me, without a query")
     const isRead = /^(GET|HEAD)$/i.test(options.method ?? "GET")
     const request = { retryForMs: isRead ? undefined : 0, ...options, isRaw: true }
-    return this.#connection.open(path, request, async (incoming) => toResponse(incoming))
+    return loadManagement(this.#connection, request).then(({ toResponse }) =>
+      this.#connection.open(path, request, async (incoming) => toResponse(incoming)),
+    )
   }
 }

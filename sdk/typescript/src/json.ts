@@ -1,6 +1,6 @@
 /** JSON of an application's values. It refuses those that would silently lose their content. */
 
-import { isObject, tagOf } from "./state/values.js"
+import { isObject, tagOf } from "./kinds.js"
 
 /** Objects of these kinds are stored even if they have no members. */
 const KEPT_TAGS = ["Object", "Error", "Number", "Boolean", "String"]

@@ -1,9 +1,7 @@
 import { blake3 } from "@noble/hashes/blake3.js"
 import { utf8 } from "./codec.js"
+import { LINK_PREFIX, LINK_SECONDS } from "./http/credential.js"
 import { parsePath } from "./path.js"
-
-export const LINK_PREFIX = "hwl_"
-export const LINK_SECONDS = 900
 
 /**
  * Signs a token that reads one stream, by default for 15 minutes. It sends no request.

@@ -22,6 +22,9 @@ export function isBackend(): boolean {
 /** Also true for Node.js with a global DOM, which is a test of a web page or a backend. */
 export const mayBeBackend = () => isBackend() || isNode()
 
+/** Deno and Cloudflare Workers can also report a version of Node.js. */
+export const hasNodeFetch = () => isNode() && !needsEndOfBody && !hasFewConnections()
+
 /** Some libraries give Node.js an `XMLHttpRequest`. An Electron window has that of a browser. */
 function isNode(): boolean {
   const { node, electron } = Reflect.get(globalThis, "process")?.versions ?? {}

@@ -1,7 +1,5 @@
 /** Waits that end with an `AbortSignal`. */
 
-import { Timeout, unreachable } from "./errors.js"
-
 const listeners = new WeakMap<AbortSignal, Set<() => void>>()
 
 /**
@@ -76,22 +74,6 @@ export function unlessAborted<T>(step: Promise<T>, signal?: AbortSignal): Promis
     const settled = step.then(resolve, reject)
     void settled.then(onAbort(signal, () => reject(reasonOf(signal))))
   })
-}
-
-/** Gives `call` a signal that also aborts after `ms`, with `UNREACHABLE`. */
-export async function withDeadline<R>(
-  ms: number,
-  parent: AbortSignal | undefined,
-  call: (signal: AbortSignal) => Promise<R>,
-): Promise<R> {
-  const controller = childController(parent)
-  const timer = setTimeout(() => controller.abort(unreachable(new Timeout())), ms)
-  try {
-    return await call(controller.signal)
-  } finally {
-    clearTimeout(timer)
-    controller.abort()
-  }
 }
 
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {

@@ -3,7 +3,8 @@ import { type Endpoint, nextOffset, pinned } from "./endpoint.js"
 import { ignore } from "./errors.js"
 import { STREAM_CLOSED_HEADER } from "./headers.js"
 import type { CallOptions, Request } from "./http/connection.js"
-import { LINK_SECONDS } from "./link.js"
+import type { Link, LinkOptions } from "./management/links.js"
+import { loadManagement } from "./management/load.js"
 import { encodeSegment, parsePath, textOfName } from "./path.js"
 import { incarnationOf, Pin } from "./pin.js"
 import { live } from "./read/live.js"
@@ -12,10 +13,12 @@ import { recordIn } from "./read/records.js"
 import { hasPlaceholder } from "./read/retention.js"
 import type { Session } from "./session.js"
 import type { AnyStateDefinition } from "./state/definition.js"
-import { StateHandle, type StateOptions } from "./state/handle.js"
+import { StateHandle } from "./state/handle.js"
+import type { StateOptions } from "./state/options.js"
 import { snapshotBody } from "./state/snapshot-body.js"
 import { append } from "./write/append.js"
 import { type CreateOptions, configuration, create } from "./write/create.js"
+import { appendOrJoin } from "./write/joined-append.js"
 import { keyed } from "./write/producer.js"
 import { Writer, type WriterOptions } from "./write/writer.js"
 
@@ -25,7 +28,7 @@ export interface StreamOptions {
   contentType?: string
 }
 
-export type { CreateOptions }
+export type { CreateOptions, Link, LinkOptions }
 
 /** The options of `Stream.fork`. */
 export interface ForkOptions extends Omit<CreateOptions, "inheritRule" | "ifMissing"> {
@@ -71,22 +74,6 @@ export interface StreamHead {
   retainedOffset: string | null
   /** The stream's retention rule, such as `max-age=7d`. */
   retentionRule: string | null
-}
-
-/** The options of `Stream.link`. */
-export interface LinkOptions extends CallOptions {
-  /** How long the link is valid. Default: 900. */
-  expiresInSeconds?: number
-}
-
-/** A signed link, with which anybody can read one stream until it expires. */
-export interface Link {
-  /** The stream's URL, with the token in its query. */
-  url: string
-  /** A token for `new Headwater()`. It is null on a server without `--auth`. */
-  token: string | null
-  /** In Unix milliseconds. It is null on a server without `--auth`. */
-  expiresAtMs: number | null
 }
 
 const encodeOffset = (offset: string) => encodeSegment(textOfName(offset, "an offset"))
@@ -215,8 +202,7 @@ export class Stream<T = unknown> {
     if (!Array.isArray(messages)) throw new TypeError("append takes an array of messages")
     const { expectOffset, expectRecord, key, signal } = options
     const encoded = messages.map((message) => this.#endpoint.codec.encode(message))
-    const request = { expectOffset, expectRecord, signal }
-    return (await append(this.#endpoint, encoded, request, keyed(key))).offset
+    return appendOrJoin(this.#endpoint, encoded, { expectOffset, expectRecord, signal }, keyed(key))
   }
 
   /**
@@ -318,14 +304,9 @@ export class Stream<T = unknown> {
   }
 
   /** Has the server sign a link that reads this stream. */
-  async link({ expiresInSeconds = LINK_SECONDS, signal }: LinkOptions = {}): Promise<Link> {
-    const { connection, path } = this.#endpoint
-    const request = jsonBody({ path: path.encoded, expires_in_seconds: expiresInSeconds })
-    const { body } = await connection.send("/-/links", { method: "POST", ...request, signal })
-    const link = parseJson<{ url: string; token: string | null; expires_at_ms: number | null }>(
-      body,
-    )
-    return { url: link.url, token: link.token, expiresAtMs: link.expires_at_ms }
+  async link(options: LinkOptions = {}): Promise<Link> {
+    const { createLink } = await loadManagement(this.#endpoint.connection, options)
+    return createLink(this.#endpoint, options)
   }
 
   /** Closes the stream, in one step with the message `last`. */

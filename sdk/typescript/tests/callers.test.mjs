@@ -11,6 +11,9 @@ const NOWHERE = "http://127.0.0.1:1"
 const caller = new AsyncLocalStorage()
 const stored = () => new Response(null, { status: 204, headers: { "stream-next-offset": "2" } })
 
+// The first such request loads the code that limits them, which takes more than a turn.
+await new Headwater(NOWHERE, null, { fetch: async () => stored() }).stream("demo/a").append([1])
+
 /** A client whose requests stay open until a test calls their `respond`. */
 function heldClient(t, token, options) {
   t.mock.timers.enable({ apis: ["setTimeout", "setInterval"] })

@@ -1,6 +1,7 @@
 /** Reads the output of a model or an agent, and waits for the end of its code. */
 
-import { unlessAborted, withDeadline } from "../signals.js"
+import { withDeadline } from "../deadline.js"
+import { unlessAborted } from "../signals.js"
 
 /** How long the `finally` of a stopped source is awaited. */
 const CLEANUP_MS = 2000

@@ -3,10 +3,11 @@
 import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse, HeadwaterError, hasCode, hasStatus } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
-import { protectFromRule } from "../read/retention.js"
+import { bootstrap } from "../read/bootstrap.js"
 import { childController, onAbort } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES, page } from "../write/page-exit.js"
+import { protectFromRule } from "../write/protection.js"
 import { CLOSE_TIMEOUT_MS, unsentError, type Writer, type WriterOptions } from "../write/writer.js"
 import type { Binding } from "./binding.js"
 import { createIfMissing } from "./creation.js"
@@ -301,7 +302,7 @@ export class SharedLog<T> {
         if (!signal.aborted) throw error
       })
     }
-    const options = { bootstrap: true, skipGaps, signal, onState }
+    const options = { bootstrap: true, bootstrapWith: bootstrap, skipGaps, signal, onState }
     for await (const batch of this.#stream.follow(options)) {
       this.#incarnation = batch.incarnation ?? this.#incarnation
       this.#binding.merge(batch)

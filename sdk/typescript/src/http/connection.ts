@@ -3,9 +3,12 @@
 import { addNote, ForeignResponse, hasCode, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { PRODUCER_ID_HEADER } from "../headers.js"
-import { LINK_PREFIX } from "../link.js"
+import { tagOf } from "../kinds.js"
+import { loadManagement } from "../management/load.js"
+import { onDemand } from "../on-demand.js"
 import type { Pin } from "../pin.js"
 import {
+  hasNodeFetch,
   hasResponseStreams,
   isBackend,
   isolatesRequests,
@@ -13,15 +16,17 @@ import {
   requireStandardUrl,
 } from "../runtime.js"
 import { sleep, throwIfAborted } from "../signals.js"
-import { tagOf } from "../state/values.js"
-import { Credential, type MaybeToken, type Token, TokenFailure } from "./credential.js"
+import { Credential, LINK_PREFIX, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange } from "./exchange.js"
 import { FirstContact } from "./first-contact.js"
-import { type Form, formOf, isWrite, routeOf } from "./forms.js"
 import { frameworkRefusalIn } from "./framework-signals.js"
 import { type Incoming, readAll } from "./incoming.js"
-import { RequestLimit } from "./request-limit.js"
+import type { Route } from "./redirects.js"
+import type { RequestLimit } from "./request-limit.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
+import { type Form, isWrite, routeOf, streamFormOf } from "./routes.js"
+
+export const loadLimit = onDemand(() => import("./request-limit.js"))
 
 /** A live reader fails when the server has refused so many new tokens in a row. */
 const MAX_REFUSED_TOKENS = 3
@@ -96,6 +101,8 @@ export interface Request extends RequestOptions {
   firstChunkMs?: number
   /** Proxies and other servers may lack this route, so its 404 is not an outage. */
   isOptional?: boolean
+  /** It is an append that the server stores once, however often it arrives. */
+  isRepeatable?: boolean
   /** Replaces the form of the route. */
   form?: Form
   /** The application gets the response as it is. */
@@ -126,9 +133,11 @@ export class Connection {
   readonly #options: ClientOptions
   readonly #credential: Credential
   readonly #firstContact: FirstContact
-  readonly #limit?: RequestLimit
+  #limit?: RequestLimit
   /** Breaks the connections of the live reads that have the client's credential. */
   readonly #liveRequests = new Set<() => void>()
+  /** Only for the `fetch` of Node.js, which is faster if it need not expect a redirect. */
+  readonly #appendRoute?: Route
   /** Until then, the URL may be wrong. */
   #hasAnswered = false
 
@@ -141,6 +150,7 @@ export class Connection {
     this.retryForMs = options.retryForMs ?? 60_000
     this.timeoutMs = options.timeoutMs ?? 40_000
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
+    if (!options.fetch && hasNodeFetch()) this.#appendRoute = {}
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs, options.cacheToken)
     this.#firstContact = new FirstContact(origin)
@@ -149,7 +159,6 @@ export class Connection {
     this.credentialVaries = this.#credential.isPerRequest
       ? mayBeBackend()
       : leavesItToOptions && isBackend()
-    if (!this.sharesAppends && !isolatesRequests) this.#limit = new RequestLimit(this.timeoutMs)
   }
 
   /** Whether the credential lets the appends of different calls share a request. */
@@ -198,13 +207,15 @@ export class Connection {
   async attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
     const send = (token: MaybeToken) => this.#exchange(path, request, token)
     // A live read stays open, so a limit would keep further readers out.
-    const limit = request.query?.live ? undefined : (request.limit ?? this.#limit)
+    const isLimited =
+      !request.query?.live && (request.limit || !(this.sharesAppends || isolatesRequests))
     try {
       // A token function can be slow or use this client, so it runs before the request is counted.
-      const result = limit
-        ? await this.#withToken(request, (token) =>
-            limit.run(path, { ...request, token }, () => send(token).then(consume)),
-          )
+      const result = isLimited
+        ? await this.#withToken(request, async (token) => {
+            const limit = request.limit ?? this.#limit ?? (await this.#ownLimit(request))
+            return limit.run(path, { ...request, token }, () => send(token).then(consume))
+          })
         : await consume(await this.#withToken(request, send))
       this.#hasAnswered = true
       return result
@@ -214,6 +225,12 @@ export class Connection {
       }
       throw error
     }
+  }
+
+  async #ownLimit({ signal }: Request): Promise<RequestLimit> {
+    const { RequestLimit } = await loadLimit(this, { signal })
+    this.#limit ??= new RequestLimit(this.timeoutMs)
+    return this.#limit
   }
 
   #withToken<R>(request: Request, send: (token: MaybeToken) => Promise<R>): Promise<R> {
@@ -270,6 +287,11 @@ export class Connection {
 
   async #exchange(path: string, request: Request, token?: string | null) {
     const { method, body, keepalive, signal, pin, firstChunkMs } = request
+    const route = routeOf(method ?? "GET", path)
+    const form =
+      request.form ??
+      streamFormOf(route) ??
+      (await loadManagement(this, { signal, retryForMs: 0 })).formOf(route)
     const query = Object.fromEntries(present(request.query))
     if (pin?.incarnation) query.incarnation = pin.incarnation
     const headers = new Headers(present(this.#options.headers))
@@ -282,10 +304,11 @@ export class Connection {
       this.hasStreamingFetch = isStreamed
     }
     const openRequests = query.live && !request.token ? this.#liveRequests : undefined
-    const route = routeOf(method ?? "GET", path)
-    const { form = formOf(route), isRaw } = request
+    const { isRaw } = request
     const { timeoutMs } = this
-    const checks = { route, form, isRaw, pin, body, hasProducer: headers.has(PRODUCER_ID_HEADER) }
+    const hasProducer = headers.has(PRODUCER_ID_HEADER)
+    const appendRoute = request.isRepeatable ? this.#appendRoute : undefined
+    const checks = { route, form, isRaw, pin, body, hasProducer, appendRoute }
     // In Node.js 20, new members behind a leading spread are slow.
     const options = { fetch, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
     const init = { method, headers, body, keepalive, signal }

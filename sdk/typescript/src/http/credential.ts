@@ -18,6 +18,10 @@ type Source = Exclude<Token, string>
 type Held = { token: MaybeToken; receivedAt: number }
 type Send<R> = (token: MaybeToken) => Promise<R>
 
+/** The beginning of a signed link's token, and its default lifetime. */
+export const LINK_PREFIX = "hwl_"
+export const LINK_SECONDS = 900
+
 /** RFC 6750. Anything else is likely the error page of the token endpoint. */
 const BEARER_TOKEN = /^[\w.~+/-]*=*$/
 

@@ -5,7 +5,7 @@ import { type Pin, replaced } from "../pin.js"
 import { mayBeBackend } from "../runtime.js"
 import { type Call, isProblem, requireOwnSuccess } from "./foreign.js"
 import type { Incoming } from "./incoming.js"
-import { type Fetch, type Init, Redirects } from "./redirects.js"
+import { type Fetch, type Init, Redirects, type Route } from "./redirects.js"
 import { Transfer, type TransferOptions } from "./transfer.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
@@ -16,6 +16,7 @@ const MAX_SNAPSHOT_ATTEMPTS = 20
 interface ExchangeOptions extends Call, TransferOptions {
   fetch: Fetch
   pin?: Pin
+  appendRoute?: Route
 }
 
 export async function exchange(url: URL, init: Init, options: ExchangeOptions): Promise<Incoming> {
@@ -24,7 +25,7 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
   const { cancel, timed } = transfer
 
   const uncached: Init = { cache: cacheMode(init.method), ...init, signal: transfer.signal }
-  const redirects = new Redirects(fetch, url, uncached)
+  const redirects = new Redirects(fetch, url, uncached, options.appendRoute)
   const send = () => redirects.send()
   const uploadMs = (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS
 

@@ -1,13 +1,11 @@
 /** Tells the server's success from a foreign one, by the response alone (docs/clients.md). */
 
-import { parseJson } from "../codec.js"
 import { ForeignResponse } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { PRODUCER_SEQ_HEADER, STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "../headers.js"
 import { incarnationOf } from "../pin.js"
-import { isObject } from "../state/values.js"
-import { changesSettings, type Form, isWrite, type JsonForm } from "./forms.js"
 import { type Incoming, keepBody, parseComplete } from "./incoming.js"
+import { type Form, isWrite, type JsonForm } from "./routes.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3
@@ -15,10 +13,6 @@ const MIN_PAGE_BYTES = 3
 const PROBLEM_TYPE = /urn:headwater:error:(\w*)/
 const BODY_BYTES = 1024
 const ZERO_OFFSET = /^[0_]{20,}$/
-const UNUSED_DESTINATION: Record<string, string> = {
-  webhook: "wake_stream",
-  "pull-wake": "webhook",
-}
 export const ANSWER_TO_GET = "is that to a GET, not to the write"
 
 /** What a response has to fit. */
@@ -50,7 +44,7 @@ async function faultOfWrite(incoming: Incoming, call: Call): Promise<string | un
   if (typeof form === "object" && body.length > 0 && !(await jsonMismatch(form, incoming))) {
     const { json } = incoming.whole ?? {}
     if (PROBLEM_TYPE.test(Object(json).type)) return describe(incoming)
-    return contradicts(call, json) ? ANSWER_TO_GET : undefined
+    return call.body && form.contradicts?.(call.body, json) ? ANSWER_TO_GET : undefined
   }
   const isOfStream = headers.has(STREAM_OFFSET_HEADER) || incarnationOf(headers) !== undefined
   // A stream can have the content type of refusals.
@@ -109,32 +103,6 @@ async function jsonMismatch({ members }: JsonForm, incoming: Incoming) {
   const { json } = incoming.whole
   const fits = members?.some((member) => member in Object(json)) ?? !Array.isArray(json)
   return fits ? undefined : "has other JSON than this route"
-}
-
-/** Whether the result of a subscription or of limits has another value than the write has set. */
-function contradicts({ route, body }: Call, result: unknown): boolean {
-  if (!body || !changesSettings(route)) return false
-  let sent: Record<string, unknown>
-  try {
-    sent = Object(parseJson(body))
-  } catch {
-    // The server refuses a body that is not JSON.
-    return true
-  }
-  const ignored = ["bucket_id", "defaults", UNUSED_DESTINATION[String(sent.type)]]
-  const isSet = ([name, value]: [string, unknown]) =>
-    !ignored.includes(name) && !(route.endsWith("subscription") && (value ?? "") === "")
-  return differs(Object.fromEntries(Object.entries(sent).filter(isSet)), result)
-}
-
-/** A result has lists in another form, and names without slashes at their ends. */
-function differs(sent: unknown, got: unknown): boolean {
-  if (got === undefined || Array.isArray(sent)) return false
-  if (isObject(sent) && isObject(got)) {
-    return Object.entries(sent).some(([name, value]) => differs(value, Reflect.get(got, name)))
-  }
-  const trimmed = (value: unknown) => String(value).replace(/^\/+|\/+$/g, "")
-  return trimmed(sent) !== trimmed(got)
 }
 
 type Head = Pick<Response, "status" | "headers">

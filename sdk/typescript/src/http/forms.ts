@@ -1,26 +1,19 @@
 /** The form of each route's success, which tells the server's response from a foreign one. */
 
-export type Form =
-  /** A write that needs only the confirmation that `foreign.ts` describes. */
-  | "no result"
-  /** Messages or a snapshot, which can have any content type. */
-  | "content"
-  | "not a page"
-  | "any"
-  | JsonForm
+import { parseJson } from "../codec.js"
+import type { Bytes } from "../frames.js"
+import { isObject } from "../kinds.js"
+import { type Form, streamFormOf } from "./routes.js"
 
-/** JSON with one of these members. `or` is another form or status that the route can have. */
-export type JsonForm = { members?: string[]; or?: "no result" | "content" | 202 | 204 }
+export { type Form, isWrite, routeOf } from "./routes.js"
 
-/** The first match counts. The packages for Python and Rust have the same routes. */
+const UNUSED_DESTINATION: Record<string, string> = {
+  webhook: "wake_stream",
+  "pull-wake": "webhook",
+}
+
+/** The first match counts, after those of `routes.ts`. Python and Rust have the same routes. */
 const FORMS: [RegExp, Form][] = [
-  [/^(PUT|POST) stream$/, "no result"],
-  [/^(GET|HEAD) stream(\/bootstrap|\/snapshot(\/.+)?)?$/, "content"],
-  [/^POST \/-\/append(\/|$)/, { members: ["results"] }],
-  [/^POST stream\/append-batch$/, { members: ["0"], or: 204 }],
-  [/^(POST \/-\/read|GET \/-\/changes)(\/|$)/, { members: ["streams"], or: "content" }],
-  [/^DELETE (stream|bucket|subscription|\/-\/(keys|limits)\/)/, "no result"],
-  [/^PUT (stream\/(attrs|snapshot|retention)|\/-\/retention-rule\/)/, "no result"],
   [/^POST subscription\/(seek|streams|release)$/, "no result"],
   [/^POST subscription\/claim$/, { members: ["wake_id", "streams"] }],
   [/^POST subscription\/(ack|callback)$/, { members: ["next_wake"], or: "no result" }],
@@ -52,28 +45,36 @@ const FORMS: [RegExp, Form][] = [
   [/^(GET|HEAD) \/($|-\/(console|app)(\/|$))/, "any"],
 ]
 
-/** The beginnings of paths that have names in them. The first match counts. */
-const RESOURCES: [RegExp, string][] = [
-  [/^\/(-\/subscriptions\/[^/]+|v1\/stream\/__ds\/subscriptions)\/[^/]+/, "subscription"],
-  [/^\/(-\/subscriptions\/[^/]+|v1\/stream\/__ds\/subscriptions)$/, "subscriptions"],
-  [/^\/v1\/stream\/(?!__ds\/).+?(\/~(?=\/)|$)/, "stream"],
-  [/^(\/ds)?\/[^/]{4,}(?=(\/streams)?$)/, "bucket"],
-  [/^(\/ds)?\/[^/]{4,}\/[^/]+/, "stream"],
-]
-
-/** A request without its names, such as `PUT stream/attrs`. */
-export function routeOf(method: string, path: string): string {
-  const resource = RESOURCES.find(([pattern]) => pattern.test(path))
-  return `${method.toUpperCase()} ${resource ? path.replace(...resource) : path}`
-}
-
 export function formOf(route: string): Form {
-  return FORMS.find(([pattern]) => pattern.test(route))?.[1] ?? "not a page"
+  const form =
+    streamFormOf(route) ?? FORMS.find(([pattern]) => pattern.test(route))?.[1] ?? "not a page"
+  // The result of such a write repeats the values of its JSON.
+  const changesSettings = /^(PUT|PATCH) (subscription$|\/-\/limits\/)/.test(route)
+  if (!changesSettings || typeof form !== "object") return form
+  return { ...form, contradicts: (body, result) => contradicts(route, body, result) }
 }
 
-export const isWrite = (route: string): boolean => !/^(GET |HEAD |POST \/-\/read(\/|$))/.test(route)
+/** Whether the result of a subscription or of limits has another value than the write has set. */
+function contradicts(route: string, body: Bytes, result: unknown): boolean {
+  let sent: Record<string, unknown>
+  try {
+    sent = Object(parseJson(body))
+  } catch {
+    // The server refuses a body that is not JSON.
+    return true
+  }
+  const ignored = ["bucket_id", "defaults", UNUSED_DESTINATION[String(sent.type)]]
+  const isSet = ([name, value]: [string, unknown]) =>
+    !ignored.includes(name) && !(route.endsWith("subscription") && (value ?? "") === "")
+  return differs(Object.fromEntries(Object.entries(sent).filter(isSet)), result)
+}
 
-/** Whether the result of this write repeats the values of its JSON. */
-export function changesSettings(route: string): boolean {
-  return /^(PUT|PATCH) (subscription$|\/-\/limits\/)/.test(route)
+/** A result has lists in another form, and names without slashes at their ends. */
+function differs(sent: unknown, got: unknown): boolean {
+  if (got === undefined || Array.isArray(sent)) return false
+  if (isObject(sent) && isObject(got)) {
+    return Object.entries(sent).some(([name, value]) => differs(value, Reflect.get(got, name)))
+  }
+  const trimmed = (value: unknown) => String(value).replace(/^\/+|\/+$/g, "")
+  return trimmed(sent) !== trimmed(got)
 }

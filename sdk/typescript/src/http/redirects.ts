@@ -14,21 +14,31 @@ export type Init = RequestInit & { body?: Bytes }
 const STATUSES = [301, 302, 303, 307, 308]
 /** How Node.js, Deno, Bun and workerd report a loop. */
 const LOOP = /redirect count|(number of|too many) redirects|redirected too many/i
+/** How they report a redirect that the request has not allowed. */
+const UNEXPECTED = /unexpected ?redirect|encountered redirect/i
 
 /** Each `fetch` that can send a body again only if that is a `Blob`, like that of Node.js 20. */
 const needsBlob = new WeakSet<Fetch>()
+
+/** What the appends of a client have shown. After a redirect, it stays false. */
+export interface Route {
+  isDirect?: boolean
+}
 
 export class Redirects {
   readonly #fetch: Fetch
   readonly #url: URL
   readonly #init: Init
   readonly #method: string
+  readonly #route?: Route
   /** The last known target. */
   #target?: string
   /** Browsers hide the status of a redirect. */
   #hasSeenStatus = false
 
-  constructor(fetch: Fetch, url: URL, init: Init) {
+  /** Only a write that is safe to repeat has a `route`. */
+  constructor(fetch: Fetch, url: URL, init: Init, route?: Route) {
+    this.#route = route
     this.#fetch = fetch
     this.#url = url
     this.#init = init
@@ -39,10 +49,14 @@ export class Redirects {
   async send(): Promise<Response> {
     // A page that is closing has time for one request only.
     if (this.#isRead || (this.#init.keepalive && globalThis.document)) return this.#follow()
-    const response = await this.#send({ redirect: "manual" })
+    const route = this.#route
+    const direct = route?.isDirect && (await this.#sendDirectly(route))
+    const response = direct || (await this.#send({ redirect: "manual" }))
     const { status, headers, type } = response
     const location = STATUSES.includes(status) && headers.get("location")
-    if (!location && type !== "opaqueredirect") return response
+    const isDirect = !location && type !== "opaqueredirect"
+    if (route && route.isDirect !== false) route.isDirect = isDirect
+    if (isDirect) return response
     discard(response)
     this.#target = location ? shown(location, this.#url) : "a URL that the browser hides"
     this.#hasSeenStatus = Boolean(location)
@@ -82,13 +96,27 @@ export class Redirects {
     return this.#method === "GET" || this.#method === "HEAD"
   }
 
+  /**
+   * Node.js copies a request and its body unless redirects are errors, which takes a quarter of the
+   * time of an append. Returns nothing at a redirect, so that the write is sent again to see it.
+   */
+  async #sendDirectly(route: Route): Promise<Response | undefined> {
+    try {
+      return await this.#send({ redirect: "error" })
+    } catch (error) {
+      route.isDirect &&= undefined
+      if (!UNEXPECTED.test(textOf(error))) throw error
+      return undefined
+    }
+  }
+
   async #follow(): Promise<Response> {
     const { body } = this.#init
     const isBlob = body && needsBlob.has(this.#fetch)
     try {
       return await this.#send({ body: isBlob ? new Blob([body]) : body })
     } catch (error) {
-      const text = `${error} ${(error as Error | undefined)?.cause}`
+      const text = textOf(error)
       if (LOOP.test(text)) throw new ForeignResponse("is a loop of redirects", 300)
       if (!body || isBlob || !text.includes("detached")) throw error
       needsBlob.add(this.#fetch)
@@ -121,6 +149,8 @@ function shown(location: string, base: URL): string {
     return "an invalid URL"
   }
 }
+
+const textOf = (error: unknown) => `${error} ${(error as Error | undefined)?.cause}`
 
 const answerToGet = () => new ForeignResponse(ANSWER_TO_GET)
 

@@ -4,7 +4,7 @@
  */
 
 import { ForeignResponse, Timeout, unreachable } from "../errors.js"
-import { needsEndOfBody } from "../runtime.js"
+import { hasNodeFetch, needsEndOfBody } from "../runtime.js"
 import { onAbort, standardController } from "../signals.js"
 import { frameworkSignalIn } from "./framework-signals.js"
 
@@ -60,6 +60,8 @@ export class Transfer {
   ): AsyncGenerator<Uint8Array, void> {
     let missingBytes = bodyLength(headers)
     try {
+      // Most writes get an empty body, which is slow to read in Node.js.
+      if (missingBytes === 0 && hasNodeFetch()) return
       for (;;) {
         const { done, value } = await this.timed(reader.read())
         missingBytes = done ? 0 : missingBytes - value.length

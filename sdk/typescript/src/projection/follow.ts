@@ -2,9 +2,10 @@
 
 import { formatOffset } from "../codec.js"
 import { addNote, hasCode, STREAM_ENDED } from "../errors.js"
+import type { Batch } from "../read/batch.js"
+import { openBootstrap } from "../read/bootstrap.js"
 import { type LiveOptions, live } from "../read/live.js"
 import { type Position, Positions } from "../read/positions.js"
-import { type Batch, openBootstrap } from "../read/reader.js"
 import { gapBetween } from "../read/retention.js"
 import type { Session } from "../session.js"
 import { childController } from "../signals.js"

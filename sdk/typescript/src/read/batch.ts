@@ -1,5 +1,7 @@
 /** What a read takes, and what it yields. */
 
+import type { Endpoint } from "../endpoint.js"
+import type { Request } from "../http/connection.js"
 import type { Incoming } from "../http/incoming.js"
 import type { Gap } from "./retention.js"
 
@@ -60,8 +62,12 @@ export interface ReadOptions {
   onBootstrap?: (headers: Headers, snapshotBytes: number) => void
   /** @internal Called with the headers of each page. */
   onPage?: (headers: Headers) => void
-  /** @internal The first bootstrap may share a request with those of other streams. */
-  sharesLoad?: boolean
+  /** @internal Makes each bootstrap, so that the reader need not load the code for it. */
+  bootstrapWith?: <T>(
+    endpoint: Endpoint<T>,
+    options: ReadOptions,
+    request: Request,
+  ) => AsyncIterable<Batch<T>>
   /** @internal A result of `openBootstrap`, in place of the first request. It needs `bootstrap`. */
   opened?: Incoming
 }

@@ -1,30 +1,34 @@
 /** Reads a stream in batches: from pages, the shared connection and bootstraps. */
 
-import { BYTES_CODEC, formatOffset, fromBase64 } from "../codec.js"
+import { BYTES_CODEC, fromBase64 } from "../codec.js"
 import { type Endpoint, nextOffset, pinned } from "../endpoint.js"
-import { hasCode, ignore, refusal, unreachable } from "../errors.js"
-import { type Bytes, concat, FRAMES_TYPE, Unframer } from "../frames.js"
+import { hasCode, refusal } from "../errors.js"
+import { type Bytes, FRAMES_TYPE } from "../frames.js"
 import { STREAM_CLOSED_HEADER, STREAM_CURSOR_HEADER, STREAM_UP_TO_DATE_HEADER } from "../headers.js"
 import type { Fields, Request } from "../http/connection.js"
-import { type Incoming, readJson } from "../http/incoming.js"
+import type { Incoming } from "../http/incoming.js"
 import type { RequestLimit } from "../http/request-limit.js"
-import { isTemporary } from "../http/retry.js"
+import { onDemand } from "../on-demand.js"
 import { incarnationOf } from "../pin.js"
-import { sleep, throwIfAborted, unlessAborted } from "../signals.js"
+import { sleep } from "../signals.js"
 import type { Batch, ReadOptions } from "./batch.js"
-import { CharacterJoiner, MAX_PARTIAL_BYTES } from "./characters.js"
 import type { Entry } from "./follower.js"
 import type { LiveOptions } from "./live.js"
-import { lengthInStream, type Page, RECORDS_TYPE, readPage, requireType } from "./page.js"
+import { type Page, RECORDS_TYPE, readPage } from "./page.js"
 import type { Position } from "./positions.js"
-import { readBefore } from "./range.js"
 import { numbered, recordIn } from "./records.js"
-import { gapBetween, hasPlaceholder, historyLost, retainedOffset } from "./retention.js"
+import { gapBetween, historyLost, retainedOffset } from "./retention.js"
 
 export type { Batch, ReadOptions }
 
+const loadBootstrap = onDemand(() => import("./bootstrap.js"))
+const loadText = onDemand(() => import("./text.js"))
+const loadRanges = onDemand(() => import("./range.js"))
+
 /** How often a reader asks for a missing stream if it has no shared connection. */
 const CREATION_POLL_MS = 1000
+/** The values of a larger page of JSON outlast the young generation of the garbage collector. */
+const JSON_PAGE_BYTES = 1 << 20
 
 /** The options of `Stream.follow`. */
 export interface FollowOptions extends Omit<ReadOptions, "before">, LiveOptions {
@@ -36,7 +40,10 @@ export interface FollowOptions extends Omit<ReadOptions, "before">, LiveOptions 
 export async function* read<T>(endpoint: Endpoint<T>, options: ReadOptions, base: Request = {}) {
   const { before, signal } = options
   const request = { ...base, signal }
-  if (before != null) return yield* readBefore(endpoint, before, options, request)
+  if (before != null) {
+    const { readBefore } = await loadRanges(endpoint.connection, request)
+    return yield* readBefore(endpoint, before, options, request)
+  }
   for await (const batch of batches(endpoint, options, request)) {
     yield batch
     if (batch.upToDate) return
@@ -58,33 +65,11 @@ export function batches<T>(
 }
 
 async function* textBatches(endpoint: Endpoint<Bytes>, options: FollowOptions, base: Request) {
-  const joiner = new CharacterJoiner((position) => bytesBefore(endpoint, position, base))
+  const { joinerOf } = await loadText(endpoint.connection, base)
+  const joiner = joinerOf(endpoint, base, (offset) => storedBatches(endpoint, { offset }, base))
   for await (const batch of storedBatches(endpoint, options, base)) {
     yield { ...batch, messages: await joiner.decode(batch) }
   }
-}
-
-/** The last few bytes before `end`. None if they are discarded, or if a proxy hides them. */
-async function bytesBefore(endpoint: Endpoint<Bytes>, end: number, base: Request): Promise<Bytes> {
-  const { connection, path, pin } = endpoint
-  const query = { offset: Math.max(end - MAX_PARTIAL_BYTES, 0) }
-  const request = { ...base, query, pin, isOptional: true }
-  try {
-    const boundary = await connection
-      .open(`${path.resources}/boundary`, request, readJson<{ offset: number }>)
-      .catch(ignore("OFFSET_TRIMMED"))
-    const offset = boundary ? formatOffset(boundary.offset) : "oldest"
-    let bytes = new Uint8Array()
-    for await (const batch of storedBatches(endpoint, { offset }, base)) {
-      bytes = concat([bytes.subarray(-MAX_PARTIAL_BYTES), ...batch.messages])
-      const excess = Number(batch.offset) - end
-      if (excess >= 0) return bytes.subarray(0, Math.max(bytes.length - excess, 0))
-    }
-  } catch (error) {
-    throwIfAborted(base.signal)
-    if (isTemporary(error)) throw error
-  }
-  return new Uint8Array()
 }
 
 /** Decodes each message by itself. */
@@ -157,8 +142,9 @@ async function* bootstrapAndPages<T>(
   request: Request,
 ) {
   let offset = "-1"
-  const shared = await sharedBootstrap(endpoint, options, request)
-  for await (const batch of shared ? [shared] : bootstrap(endpoint, options, request)) {
+  const bootstrap =
+    options.bootstrapWith ?? (await loadBootstrap(endpoint.connection, request)).bootstrap
+  for await (const batch of bootstrap(endpoint, options, request)) {
     offset = batch.offset
     yield batch
     if (batch.closed) return
@@ -198,7 +184,9 @@ async function* pages<T>(
     const limit = nextLimit
     nextLimit = undefined
     const isReconnect = !isFirst && base.retryForMs === Infinity
-    const request: Request = { ...base, limit, isReconnect, query: { ...base.query, ...query } }
+    const max_bytes = codec.isJson && !upToDate && JSON_PAGE_BYTES
+    const fields = { ...base.query, ...query, max_bytes }
+    const request: Request = { ...base, limit, isReconnect, query: fields }
     const page: Page<T> = await (upToDate && !limit
       ? connection.live.poll(path.encoded, request, consume)
       : connection.open(path.encoded, request, consume))
@@ -268,72 +256,4 @@ export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry):
     upToDate: Boolean(entry.up_to_date),
     closed: Boolean(entry.closed),
   }
-}
-
-/** The first batch of a stream without a snapshot, if a shared request has returned it. */
-async function sharedBootstrap<T>(
-  endpoint: Endpoint<T>,
-  { offset, sharesLoad, onBootstrap }: ReadOptions,
-  { pin, signal }: Request,
-): Promise<Batch<T> | undefined> {
-  const { connection, path, codec } = endpoint
-  if (!sharesLoad || !connection.sharesLoads || offset || !codec.isJson) return undefined
-  const entry = await unlessAborted(connection.loads.firstPage(path), signal)
-  if (!entry || !pin?.matches(entry.incarnation)) return undefined
-  const rule = entry.retention_rule ?? "none"
-  onBootstrap?.(new Headers({ "stream-snapshot-offset": "-1", "stream-retention": rule }), 0)
-  return toBatch(endpoint, { ...entry, record_next: undefined })
-}
-
-/** One attempt. The caller has to read or cancel the response. */
-export function openBootstrap<T>({ connection, path, pin }: Endpoint<T>, signal: AbortSignal) {
-  const request = { headers: { accept: FRAMES_TYPE }, pin, signal }
-  return connection.attempt(`${path.resources}/bootstrap`, request, async (incoming) => incoming)
-}
-
-/** Yields a batch for each chunk. Ends early if the connection breaks behind the snapshot. */
-async function* bootstrap<T>(
-  endpoint: Endpoint<T>,
-  { offset: wanted, onBootstrap, opened }: ReadOptions,
-  request: Request,
-): AsyncGenerator<Batch<T>, void> {
-  const { connection, path, codec } = endpoint
-  const start =
-    (opened && (await readSnapshot(opened).catch(opened.cancel))) ||
-    (await connection.open(`${path.resources}/bootstrap`, request, readSnapshot))
-  const { headers, chunks, unframer } = start
-  const snapshotOffset = Number(headers.get("stream-snapshot-offset"))
-  let position = Math.max(snapshotOffset, retainedOffset(headers))
-  // An empty snapshot at offset 0 only makes a retention rule wait.
-  const hasState = (snapshotOffset > 0 || start.snapshot.length > 0) && !hasPlaceholder(headers)
-  const snapshot = hasState ? start.snapshot : undefined
-  const gap = snapshot ? undefined : gapBetween(wanted, position)
-  const batch = (frames: Bytes[]): Batch<T> => {
-    position += lengthInStream(frames, headers)
-    const offset = formatOffset(position)
-    const upToDate = offset === nextOffset(headers)
-    const closed = upToDate && headers.has(STREAM_CLOSED_HEADER)
-    const messages = frames.map((bytes) => codec.decode(bytes))
-    return { messages, offset, incarnation: incarnationOf(headers), upToDate, closed }
-  }
-  try {
-    onBootstrap?.(headers, start.snapshot.length)
-    yield { ...batch(start.frames), snapshot, ...(gap && { gap }) }
-    for await (const chunk of chunks) yield batch(unframer.push(chunk))
-  } catch (error) {
-    if (!hasCode(error, "UNREACHABLE")) throw error
-  } finally {
-    await chunks.return()
-  }
-}
-
-async function readSnapshot(incoming: Incoming) {
-  const { headers, chunks } = incoming
-  requireType(incoming, FRAMES_TYPE)
-  const unframer = new Unframer()
-  for (let chunk = await chunks.next(); !chunk.done; chunk = await chunks.next()) {
-    const [snapshot, ...frames] = unframer.push(chunk.value)
-    if (snapshot) return { headers, chunks, unframer, snapshot, frames }
-  }
-  throw unreachable("the response ended inside the snapshot")
 }

@@ -1,12 +1,17 @@
 /** Concurrent loads of states share a request, `POST /-/read`, in place of a bootstrap each. */
 
 import { jsonBody } from "../codec.js"
-import type { Connection } from "../http/connection.js"
+import type { Endpoint } from "../endpoint.js"
+import type { Connection, Request } from "../http/connection.js"
 import { readJson } from "../http/incoming.js"
 import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { afterPendingIo } from "../runtime.js"
+import { unlessAborted } from "../signals.js"
+import type { Batch, ReadOptions } from "./batch.js"
+import { bootstrap } from "./bootstrap.js"
 import type { Entry } from "./follower.js"
+import { toBatch } from "./reader.js"
 
 /** The streams share one page, so more of them would each need a second request. */
 const MAX_STREAMS = 100
@@ -19,7 +24,38 @@ type Group = Map<string, (entry?: Entry) => void>
 
 const suspensionOf = (scope: string): string => `/-/read${scope} for loads`
 
-export class SharedLoads {
+/** The session does not hold them, so that only a page with states has this code. */
+const loadsOf = new WeakMap<Connection, SharedLoads>()
+
+/** Like `bootstrap`, but may take its batch from a request for several streams. */
+export async function* sharedBootstrap<T>(
+  endpoint: Endpoint<T>,
+  options: ReadOptions,
+  request: Request,
+) {
+  const shared = await sharedFirstBatch(endpoint, options, request)
+  yield* shared ? [shared] : bootstrap(endpoint, options, request)
+}
+
+/** The first batch of a stream without a snapshot, if a shared request has returned it. */
+async function sharedFirstBatch<T>(
+  endpoint: Endpoint<T>,
+  { offset, onBootstrap }: ReadOptions,
+  { pin, signal }: Request,
+): Promise<Batch<T> | undefined> {
+  const { connection, path, codec } = endpoint
+  const mayShare = connection.sharesLoads && !connection.credentialVaries
+  if (!mayShare || offset || !codec.isJson) return undefined
+  const loads = loadsOf.get(connection) ?? new SharedLoads(connection, connection.suspended)
+  loadsOf.set(connection, loads)
+  const entry = await unlessAborted(loads.firstPage(path), signal)
+  if (!entry || !pin?.matches(entry.incarnation)) return undefined
+  const rule = entry.retention_rule ?? "none"
+  onBootstrap?.(new Headers({ "stream-snapshot-offset": "-1", "stream-retention": rule }), 0)
+  return toBatch(endpoint, { ...entry, record_next: undefined })
+}
+
+class SharedLoads {
   readonly #connection: Connection
   readonly #suspended: Suspensions
   /** By scope, the group that further loads can join. */

@@ -3,9 +3,9 @@
 import { jsonBody } from "../codec.js"
 import { copy } from "../copy.js"
 import { hasStatus } from "../errors.js"
-import type { Connection, Request } from "../http/connection.js"
+import { type Connection, loadLimit, type Request } from "../http/connection.js"
 import type { LiveRequests } from "../http/live-requests.js"
-import { RequestLimit } from "../http/request-limit.js"
+import type { RequestLimit } from "../http/request-limit.js"
 import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { isolatesRequests } from "../runtime.js"
@@ -34,15 +34,12 @@ export class SharedReads {
   readonly #groups = new Map<string, Group[]>()
   /** Each reader gets a group of its own, whose requests all start in that reader's context. */
   readonly #separatesReaders: boolean
-  readonly #afterFailure: RequestLimit
+  readonly #connection: Connection
+  #afterFailure?: RequestLimit
 
-  constructor(
-    live: LiveRequests,
-    suspended: Suspensions,
-    { credentialVaries, timeoutMs }: Connection,
-  ) {
-    this.#separatesReaders = credentialVaries || isolatesRequests
-    this.#afterFailure = new RequestLimit(timeoutMs, MAX_REQUESTS_AFTER_FAILURE)
+  constructor(live: LiveRequests, suspended: Suspensions, connection: Connection) {
+    this.#separatesReaders = connection.credentialVaries || isolatesRequests
+    this.#connection = connection
     this.#live = live
     this.#suspended = suspended
   }
@@ -67,7 +64,15 @@ export class SharedReads {
     try {
       group.join(path.id, position, follower)
       yield* follower.entries(signal)
-      if (follower.hasFailed && !this.#separatesReaders) onFailure?.(this.#afterFailure)
+      if (!follower.hasFailed || this.#separatesReaders) return
+      const connection = this.#connection
+      const { RequestLimit } = await loadLimit(connection, {
+        signal,
+        onRetry,
+        retryForMs: Infinity,
+      })
+      this.#afterFailure ??= new RequestLimit(connection.timeoutMs, MAX_REQUESTS_AFTER_FAILURE)
+      onFailure?.(this.#afterFailure)
     } finally {
       remove()
       follower.release()

@@ -1,7 +1,8 @@
 /** Loads the snapshot of `stateProtocolRows` and the later messages. */
 
-import { byteLength, FRAMES_TYPE, Unframer } from "../frames.js"
+import { byteLength, FRAMES_TYPE } from "../frames.js"
 import { parseLabel, SNAPSHOT_TYPE_HEADER } from "../state/label.js"
+import { Unframer } from "../unframer.js"
 import { parseArray } from "./events.js"
 import { eventsOfRow, stateProtocolRows } from "./rows.js"
 

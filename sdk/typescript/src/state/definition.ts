@@ -6,14 +6,8 @@ import { HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { Reducer, StateOrigin } from "./fold.js"
 import { detacherOf } from "./initial.js"
-import {
-  explainOwner,
-  type Label,
-  labelOf,
-  nameOf,
-  parseLabel,
-  SNAPSHOT_TYPE_HEADER,
-} from "./label.js"
+import { explainOwner, type Label, labelOf, parseLabel, SNAPSHOT_TYPE_HEADER } from "./label.js"
+import { nameOf, requireValidDefinition } from "./validation.js"
 import { clone, findDifference } from "./values.js"
 
 // biome-ignore lint/suspicious/noExplicitAny: as from `JSON.parse`
@@ -85,11 +79,8 @@ export function originOf<T, S>(
 }
 
 export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T, S> {
-  const { version, initial } = definition
-  if (!Number.isSafeInteger(version) || version < 1) {
-    throw new TypeError("the version of a state is a whole number from 1")
-  }
-  if (typeof definition.fold !== "function") throw new TypeError("a state needs a function fold")
+  requireValidDefinition(definition)
+  const { initial } = definition
   const label = labelOf(definition)
   const copy = copierOf(definition)
   const isFactory = typeof initial === "function"

@@ -6,6 +6,7 @@ import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { type Batch, batches } from "../read/reader.js"
 import { retainedOffset } from "../read/retention.js"
+import { sharedBootstrap } from "../read/shared-load.js"
 import { annotate, describeEvent } from "./fold-error.js"
 
 /** The state after the events before `offset`. */
@@ -131,7 +132,7 @@ async function* foldFrom<T, S>(
     offset: from?.offset,
     bootstrap: true,
     skipGaps: false,
-    sharesLoad: !endpoint.connection.credentialVaries,
+    bootstrapWith: sharedBootstrap,
     onBootstrap,
   }
   for await (const batch of batches(endpoint, options, request)) {

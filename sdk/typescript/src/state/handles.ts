@@ -1,6 +1,6 @@
 /** The state handles that a backend keeps between its requests. */
 
-import type { StateOptions } from "./handle.js"
+import type { StateOptions } from "./options.js"
 
 const MAX_HANDLES = 1000
 

@@ -1,6 +1,6 @@
 /** Structural sharing: gives the unchanged parts of a copied state their earlier identity. */
 
-import { isObject, tagOf } from "./values.js"
+import { isObject, tagOf } from "../kinds.js"
 
 /** A hash covers only the beginning of a part, which tells the items of a list apart. */
 const HASHED_LEVELS = 3

@@ -1,6 +1,7 @@
 /** A fold can return `initial` or a shallow copy for one event, and change it for the next. */
 
-import { clone, isObject } from "./values.js"
+import { isObject } from "../kinds.js"
+import { clone } from "./values.js"
 
 /** A shallow copy shows in these first members, so a large `initial` does not slow each event. */
 const MAX_CHECKED_MEMBERS = 32

@@ -1,6 +1,7 @@
 /** The name and version that say which definition a snapshot or a result belongs to. */
 
 import { JSON_TYPE, utf8 } from "../codec.js"
+import { nameOf } from "./validation.js"
 
 export const SNAPSHOT_TYPE_HEADER = "stream-snapshot-content-type"
 /** A longer name is cut, so that the server accepts the content type. */
@@ -10,14 +11,6 @@ export interface Label {
   /** Percent-encoded. A stored snapshot can lack a name, and then has an empty one. */
   name: string
   version: number
-}
-
-export function nameOf(definition: { name?: unknown }): string {
-  const { name } = definition
-  // A class with static members also has a built-in name, which a minifier changes.
-  const isBuiltIn = typeof definition === "function" && !Object.keys(definition).includes("name")
-  if (typeof name === "string" && name && !isBuiltIn) return name
-  throw new TypeError('a state needs a name: add one to its definition, such as name: "balance"')
 }
 
 export function labelOf(definition: { name?: unknown; version: number }): Label {

@@ -10,6 +10,7 @@ import type { Session } from "../session.js"
 import { childController } from "../signals.js"
 import { type AnyStateDefinition, reducerOf } from "./definition.js"
 import { firstOf, type Loaded, type Reducer, states } from "./fold.js"
+import { editedOf } from "./hook-session.js"
 import type { UseStreamStateOptions, UseStreamStateResult } from "./live-state.js"
 import { Outbox, type Subscriber } from "./outbox.js"
 import { Overlay } from "./overlay.js"
@@ -278,7 +279,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     try {
       for await (const loaded of live({ signal, onState }, (request) => this.#states(request))) {
         if (signal.aborted) return
-        reader.client.edited.hasServer = true
+        editedOf(reader.client).hasServer = true
         this.#followed = loaded
         this.#takenFrom = undefined
         report("live")

@@ -13,6 +13,7 @@ import { childController, sleep, unlessAborted } from "../signals.js"
 import { append } from "../write/append.js"
 import { unsentError } from "../write/writer.js"
 import type { EditedStream } from "./edited-streams.js"
+import { editedOf, unsentOf } from "./hook-session.js"
 import { LastStates } from "./last-states.js"
 import type { Call, OwnCommand, Span } from "./own-events.js"
 import {
@@ -82,7 +83,7 @@ export class Outbox<T> implements EditedStream {
   /** The outbox that has a component or an unsent call. */
   static find<T>(endpoint: Endpoint<T>): Outbox<T> | undefined {
     // After a change of the client, its calls can wait in the outbox of the previous one.
-    for (const call of endpoint.connection.unsent.calls as Set<Queued<T>>) {
+    for (const call of unsentOf(endpoint.connection).calls as Set<Queued<T>>) {
       const isSameName = call.endpoint.path.name === endpoint.path.name
       if (isSameName && keyOf(call.endpoint) === keyOf(endpoint)) return call.outbox
     }
@@ -109,7 +110,7 @@ export class Outbox<T> implements EditedStream {
 
   /** Whether `states` and `calls` have own events that another state of the stream can lack. */
   get hasEdits(): boolean {
-    return this.calls.size > 0 || this.#client.edited.has(this)
+    return this.calls.size > 0 || editedOf(this.#client).has(this)
   }
 
   /** The calls that have had their response, and that a component still has to read. */
@@ -177,12 +178,12 @@ export class Outbox<T> implements EditedStream {
       this.calls.add(call)
       this.#bytes += byteLength(call.encoded)
       this.#unsent.add(queued)
-      call.endpoint.connection.unsent.calls.add(queued)
+      unsentOf(call.endpoint.connection).calls.add(queued)
       for (const subscriber of this.#subscribers) subscriber.setRefusal(undefined)
       if (!this.#isSending) void this.#sendAll()
       // The sign-out of another client's user would not reach what is kept here.
-      if (call.endpoint.connection === this.#client) this.#client.edited.add(this)
-      else this.#client.edited.delete(this)
+      if (call.endpoint.connection === this.#client) editedOf(this.#client).add(this)
+      else editedOf(this.#client).delete(this)
       this.refresh()
     })
   }
@@ -290,7 +291,7 @@ export class Outbox<T> implements EditedStream {
 
   #closeSpan({ span, endpoint }: Call<T>, end: number): void {
     if (span) span.end = end
-    endpoint.connection.edited.hasServer = true
+    editedOf(endpoint.connection).hasServer = true
     this.onReached(endpoint.pin?.incarnation, end)
   }
 
@@ -338,7 +339,7 @@ export class Outbox<T> implements EditedStream {
   }
 
   #dequeue(call: Queued<T>): boolean {
-    call.endpoint.connection.unsent.calls.delete(call)
+    unsentOf(call.endpoint.connection).calls.delete(call)
     return this.#unsent.delete(call)
   }
 
@@ -358,13 +359,13 @@ export class Outbox<T> implements EditedStream {
     this.#leavers.clear()
     this.#remove(...this.settledCalls.filter((call) => this.#failed.has(call)))
     const isSmall = this.calls.size <= MAX_KEPT_CALLS && this.#bytes <= MAX_KEPT_BYTES
-    if (isSmall && this.#client.edited.hasServer && this.#client.edited.has(this)) {
+    if (isSmall && editedOf(this.#client).hasServer && editedOf(this.#client).has(this)) {
       for (const call of this.calls) this.#ofEarlierVisits.add(call)
       if (hasUnreadCommand) this.#catchUp(leavers)
       return
     }
     this.#catchingUp?.abort()
-    this.#client.edited.delete(this)
+    editedOf(this.#client).delete(this)
     this.#remove(...this.calls)
     const ofClient = outboxes.get(this.#client)
     if (ofClient?.get(this.#key) === this) ofClient.delete(this.#key)

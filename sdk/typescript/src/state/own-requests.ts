@@ -1,5 +1,6 @@
 /** The requests for a page's appends and commands. */
 
+import { withDeadline } from "../deadline.js"
 import { type Endpoint, nextOffset } from "../endpoint.js"
 import {
   HeadwaterError,
@@ -13,7 +14,7 @@ import { byteLength } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { frameworkSignalIn } from "../http/framework-signals.js"
 import { isFromProxy, isTemporary } from "../http/retry.js"
-import { childController, onAbort, unlessAborted, withDeadline } from "../signals.js"
+import { childController, onAbort, unlessAborted } from "../signals.js"
 import { randomId, TEMPORARY_PREFIX } from "../write/producer.js"
 import { type Call, isAbsentAt, type OwnCommand } from "./own-events.js"
 

@@ -1,12 +1,12 @@
 /** Publishes the snapshots of a state handle. It replaces only a snapshot whose label it knows. */
 
+import { withDeadline } from "../deadline.js"
 import type { Endpoint } from "../endpoint.js"
 import { hasCode, hasStatus } from "../errors.js"
 import type { Request } from "../http/connection.js"
 import { readJson } from "../http/incoming.js"
 import { Pin } from "../pin.js"
 import { hasPlaceholder } from "../read/retention.js"
-import { withDeadline } from "../signals.js"
 import { type SnapshotRule, snapshotThreshold } from "../snapshot-rule.js"
 import { type AnyStateDefinition, encodeSnapshot, reducerOf } from "./definition.js"
 import { type Folded, firstOf, states } from "./fold.js"

@@ -4,7 +4,7 @@ import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse, hasStatus } from "../errors.js"
 import type { Request } from "../http/connection.js"
 import { readJson } from "../http/incoming.js"
-import { discardsMessages, publishEmptySnapshot } from "../read/retention.js"
+import { discardsMessages, publishEmptySnapshot } from "../write/protection.js"
 
 interface Info {
   retention_rule?: string | null

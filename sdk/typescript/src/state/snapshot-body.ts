@@ -3,7 +3,7 @@
 import { jsonBody } from "../codec.js"
 import type { Request } from "../http/connection.js"
 import { lostContent } from "../json.js"
-import { isObject, tagOf } from "./values.js"
+import { isObject, tagOf } from "../kinds.js"
 
 export function snapshotBody(state: unknown): Pick<Request, "headers" | "body"> {
   const bytes = bytesOf(state)

@@ -1,5 +1,6 @@
 /** Finds the messages that an earlier append with an idempotency key has stored. */
 
+import { withDeadline } from "../deadline.js"
 import type { Endpoint } from "../endpoint.js"
 import { HeadwaterError, hasCode, ignore, isTimeout, STREAM_ENDED } from "../errors.js"
 import { FRAMES_TYPE } from "../frames.js"
@@ -8,7 +9,7 @@ import type { Request } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
 import { read } from "../read/reader.js"
-import { childController, throwIfAborted, withDeadline } from "../signals.js"
+import { childController, throwIfAborted } from "../signals.js"
 import { encodeId } from "../write/producer.js"
 import type { Appended } from "../write/shared-append.js"
 

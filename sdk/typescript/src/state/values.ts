@@ -1,16 +1,12 @@
 /** Copies and compares the values of an application's state. */
 
+import { isObject, tagOf } from "../kinds.js"
+
 type Members = Record<string, unknown>
 type Copies = Map<object, unknown>
 
 /** V8 spreads an object with so many members at half the speed of a loop. */
 const MIN_DICTIONARY_MEMBERS = 128
-
-export const isObject = (value: unknown): value is object =>
-  typeof value === "object" && value !== null
-
-/** Such as `Map`, or `Object` for an application's class. Unlike `instanceof`, it suits jsdom. */
-export const tagOf = (value: unknown): string => Object.prototype.toString.call(value).slice(8, -1)
 
 /** Unlike `copy`, it also copies dates, bytes, and instances of the application's classes. */
 export function clone<V>(value: V, copies?: Copies): V {

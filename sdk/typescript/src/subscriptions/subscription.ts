@@ -2,75 +2,33 @@
 
 import { jsonBody } from "../codec.js"
 import type { CallOptions } from "../http/connection.js"
-import { readJson } from "../http/incoming.js"
-import { listingPages } from "../http/listing.js"
+import { loadManagement } from "../management/load.js"
+import type { SubscriptionInfo, SubscriptionOptions } from "../management/subscriptions.js"
+import { onDemand, unlessStopped } from "../on-demand.js"
 import { encodeSegment } from "../path.js"
 import type { Session } from "../session.js"
-import { type Cursor, toCursor, type Wake, type WireCursor } from "./wake.js"
-import { type Handler, type ProcessOptions, Worker, type WorkOptions } from "./worker.js"
+import type { Cursor, Wake } from "./wake.js"
+import type { Address, Handler, ProcessOptions, WorkOptions } from "./worker.js"
 
-/** Which streams a subscription covers, and how the server wakes its consumer. */
-export interface SubscriptionOptions extends CallOptions {
-  /** Selects streams by id. `*` matches within a segment, and `**` any number of segments. */
-  pattern?: string
-  /** The ids of streams to cover, in addition to those that match `pattern`. */
-  streams?: string[]
-  /** For `work`: the id of an existing JSON stream, to which the server appends each wake. */
-  wakeStream?: string
-  /** Instead of `wakeStream`: the URL to which the server sends each wake. */
-  webhookUrl?: string
-  /** How long a wake stays reserved for a consumer that has gone silent. Default: 30,000. */
-  leaseMs?: number
-  /** A text for operators. */
-  description?: string
-}
+const loadWorker = onDemand(() => import("./worker.js"))
 
-/** The configuration and the status of a subscription. */
-export interface SubscriptionInfo {
-  /** The subscription's id in its bucket. */
-  id: string
-  /** The pattern that selects its streams. */
-  pattern: string | null
-  /** The id of the stream that gets its wakes. Null for a webhook. */
-  wakeStream: string | null
-  /** The URL that gets its wakes. Null if it has a wake stream. */
-  webhookUrl: string | null
-  /** How long a wake stays reserved for a consumer that has gone silent. */
-  leaseMs: number
-  /** `failed` means that deliveries fail, or that the subscription is at its limit of streams. */
-  status: "active" | "paused" | "failed"
-  /** Why the status is `failed`, or at which stream a lease has expired. */
-  lastError: string | null
-  /** The number of streams with messages that are not acknowledged. */
-  pendingStreams: number
-}
-
-interface WireSubscription {
-  id: string
-  pattern: string | null
-  wake_stream: string | null
-  webhook: { url: string } | null
-  lease_ttl_ms: number
-  status: SubscriptionInfo["status"]
-  last_error?: string | null
-  pending_streams: number
-}
+export type { SubscriptionInfo, SubscriptionOptions }
 
 /** `scope` is `/demo`, or empty for streams below `/v1/stream`. */
-const routeOf = (scope: string) =>
+export const routeOf = (scope: string) =>
   scope ? `/-/subscriptions${scope}` : "/v1/stream/__ds/subscriptions"
 
 /** A durable consumer: the server stores its offsets, and wakes it when there are new messages. */
 export class Subscription {
   readonly #connection: Session
   readonly #path: string
-  readonly #worker: Worker
+  readonly #address: Address
 
   /** @internal */
   constructor(connection: Session, scope: string, id: string) {
     this.#connection = connection
     this.#path = `${routeOf(scope)}/${encodeSegment(id)}`
-    this.#worker = new Worker(connection, { path: this.#path, bucket: scope.slice(1), id })
+    this.#address = { path: this.#path, bucket: scope.slice(1), id }
   }
 
   /**
@@ -85,31 +43,21 @@ export class Subscription {
    * @throws `SUBSCRIPTION_ALREADY_EXISTS` if it has another configuration.
    */
   async create(options: SubscriptionOptions): Promise<this> {
-    const { pattern, streams, wakeStream, webhookUrl, leaseMs, description } = options
-    await this.#send("PUT", "", options, {
-      type: webhookUrl === undefined ? "pull-wake" : "webhook",
-      webhook: webhookUrl && { url: webhookUrl },
-      wake_stream: wakeStream,
-      lease_ttl_ms: leaseMs,
-      pattern,
-      streams,
-      description,
-    })
+    const { createSubscription } = await loadManagement(this.#connection, options)
+    await createSubscription(this.#connection, this.#path, options)
     return this
   }
 
   /** Returns the configuration and the status. */
-  async info({ signal }: CallOptions = {}): Promise<SubscriptionInfo> {
-    const request = { query: { limit: 1 }, signal, form: { members: INFO_MEMBERS } }
-    return toInfo(await this.#connection.open(this.#path, request, readJson<WireSubscription>))
+  async info(options: CallOptions = {}): Promise<SubscriptionInfo> {
+    const { subscriptionInfo } = await loadManagement(this.#connection, options)
+    return subscriptionInfo(this.#connection, this.#path, options)
   }
 
   /** Yields the consumer's position in each stream. */
-  async *cursors({ signal }: CallOptions = {}): AsyncGenerator<Cursor, void> {
-    type Cursors = { streams: WireCursor[] }
-    for await (const page of listingPages<Cursors>(this.#connection, this.#path, { signal })) {
-      yield* page.streams.map(toCursor)
-    }
+  async *cursors(options: CallOptions = {}): AsyncGenerator<Cursor, void> {
+    const { listCursors } = await loadManagement(this.#connection, options)
+    yield* listCursors(this.#connection, this.#path, options)
   }
 
   /** Stops the wakes. New messages stay pending until `resume`. */
@@ -155,8 +103,9 @@ export class Subscription {
    * await bucket.subscription("mailer").work(({ id, messages }) => console.log(id, messages))
    * ```
    */
-  work<T = unknown>(handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
-    return this.#worker.work(handler, options)
+  async work<T = unknown>(handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
+    const code = await unlessStopped(loadWorker, this.#connection, options)
+    if (code) await new code.Worker(this.#connection, this.#address).work(handler, options)
   }
 
   /**
@@ -174,48 +123,14 @@ export class Subscription {
    * ```
    * @throws `TypeError` if the wake belongs to another subscription.
    */
-  process<T = unknown>(wake: Wake, handler: Handler<T>, options: ProcessOptions = {}) {
-    return this.#worker.processWebhook(wake, handler, options)
+  async process<T = unknown>(wake: Wake, handler: Handler<T>, options: ProcessOptions = {}) {
+    // Even after an abort, the worker has to release the wake.
+    const { Worker } = await loadWorker(this.#connection, {})
+    await new Worker(this.#connection, this.#address).processWebhook(wake, handler, options)
   }
 
   #send(method: string, resource: string, { signal }: CallOptions, body?: object) {
     const request = { method, signal, ...(body && jsonBody(body)) }
     return this.#connection.send(this.#path + resource, request)
-  }
-}
-
-export async function* listSubscriptions(
-  connection: Session,
-  scope: string,
-  { signal }: CallOptions,
-) {
-  type Subscriptions = { subscriptions: WireSubscription[] }
-  for await (const page of listingPages<Subscriptions>(connection, routeOf(scope), { signal })) {
-    yield* page.subscriptions.map(toInfo)
-  }
-}
-
-/** A response with none of these has nothing for `toInfo`. */
-const INFO_MEMBERS = [
-  "id",
-  "pattern",
-  "wake_stream",
-  "webhook",
-  "lease_ttl_ms",
-  "status",
-  "last_error",
-  "pending_streams",
-]
-
-function toInfo(wire: WireSubscription): SubscriptionInfo {
-  return {
-    id: wire.id,
-    pattern: wire.pattern,
-    wakeStream: wire.wake_stream,
-    webhookUrl: wire.webhook?.url ?? null,
-    leaseMs: wire.lease_ttl_ms,
-    status: wire.status,
-    lastError: wire.last_error ?? null,
-    pendingStreams: wire.pending_streams,
   }
 }

@@ -1,6 +1,7 @@
 /** Processes the wakes of a subscription: claim, read, call the handler, acknowledge. */
 
 import { Codec, JSON_TYPE, jsonBody } from "../codec.js"
+import { withDeadline } from "../deadline.js"
 import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse, hasCode, ignore, STREAM_ENDED } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
@@ -10,7 +11,7 @@ import { parsePath } from "../path.js"
 import { Pin } from "../pin.js"
 import { type Batch, batches, read } from "../read/reader.js"
 import type { Session } from "../session.js"
-import { childController, sleep, unlessAborted, withDeadline } from "../signals.js"
+import { childController, sleep, unlessAborted } from "../signals.js"
 import { randomId } from "../write/producer.js"
 import { HandlerSignal } from "./handler-signal.js"
 import { sharedAcks } from "./shared-acks.js"
@@ -53,7 +54,7 @@ export interface WorkOptions extends Omit<ProcessOptions, "leaseMs"> {
 }
 
 /** `bucket` is empty for streams below `/v1/stream`. */
-type Address = { path: string; bucket: string; id: string }
+export type Address = { path: string; bucket: string; id: string }
 type Claim = WireWake & { token: string; lease_ttl_ms: number }
 type Ack = { stream: string; offset: string; incarnation?: string }
 

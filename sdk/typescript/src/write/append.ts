@@ -1,9 +1,8 @@
 /** An append of encoded messages, with its retries. */
 
-import { utf8 } from "../codec.js"
 import { type Endpoint, nextOffset } from "../endpoint.js"
 import { ForeignResponse, refusal } from "../errors.js"
-import { type Bytes, byteLength, concat, frame } from "../frames.js"
+import { type Bytes, byteLength, frameAll } from "../frames.js"
 import {
   PRODUCER_EPOCH_HEADER,
   PRODUCER_ID_HEADER,
@@ -12,7 +11,8 @@ import {
 } from "../headers.js"
 import type { Request } from "../http/connection.js"
 import { type Incoming, readAll, readJson } from "../http/incoming.js"
-import { replaced } from "../pin.js"
+import { jsonArray } from "../json-array.js"
+import { incarnationOf, replaced } from "../pin.js"
 import { encodeId, type Producer } from "./producer.js"
 import { type Appended, MAX_SHARED_BYTES } from "./shared-append.js"
 
@@ -29,6 +29,10 @@ export interface AppendRequest
   close?: boolean
   /** Shares no request, so that its numbers of the producer are known in advance. */
   alone?: boolean
+  /** Called just before each request is built. Until then, JSON messages may be added or removed. */
+  beforeSend?: () => void
+  /** Whether it has several calls. They use the shared route, which a proxy can refuse. */
+  isJoined?: () => boolean
 }
 
 /** One append of a request for several streams. */
@@ -100,7 +104,8 @@ class Append<T> {
       messages: this.#messages,
       element: () => this.#element(),
       alone: () => this.#sendAlone(),
-      keepsSharedForm: this.#form === "shared",
+      keepsSharedForm: () => this.#form === "shared" || this.#request.isJoined?.() === true,
+      hasProducer: this.#producer !== null,
       onShared: () => {
         this.#keep("shared")
         this.#wasShared = true
@@ -140,6 +145,7 @@ class Append<T> {
   }
 
   #element(): object {
+    this.#request.beforeSend?.()
     const { expectOffset, close } = this.#request
     const producer = this.#producer && {
       ...this.#producer,
@@ -151,6 +157,7 @@ class Append<T> {
   }
 
   async #sendAlone(): Promise<Appended> {
+    this.#request.beforeSend?.()
     const { connection, path, codec, pin } = this.#endpoint
     const { expectOffset, expectRecord, close, signal, keepalive, retryForMs } = this.#request
     const [producer, messages] = [this.#producer, this.#messages]
@@ -170,10 +177,20 @@ class Append<T> {
         return retryAgeMs()
       },
     }
-    const post = { method: "POST", headers, query, pin, signal, keepalive, retryForMs }
+    const isRepeatable = producer !== null
+    const post = {
+      method: "POST",
+      headers,
+      query,
+      pin,
+      signal,
+      keepalive,
+      retryForMs,
+      isRepeatable,
+    }
     this.#keep("alone")
     if (this.isBatch) {
-      const batch = { ...post, body: concat(messages.map(frame)) }
+      const batch = { ...post, body: frameAll(messages) }
       const consume = (incoming: Incoming) => readBatch(incoming, this.#wasShared)
       return connection.attempt(`${path.resources}/append-batch`, batch, consume)
     }
@@ -207,17 +224,12 @@ export function elementOf<T>(
 
 const isShortText = (text: unknown) => typeof text === "string" && text.length <= MAX_SHARED_TEXT
 
-export function jsonArray(elements: Bytes[]): Bytes {
-  const comma = utf8(",")
-  const separated = elements.flatMap((element) => [comma, element]).slice(1)
-  return concat([utf8("["), ...separated, utf8("]")])
-}
-
 async function readAppended(incoming: Incoming): Promise<Appended> {
   const { headers } = await readAll(incoming)
   const record = (name: string) => Number(headers.get(`stream-record-${name}`) ?? NaN)
   return {
     offset: nextOffset(headers),
+    incarnation: incarnationOf(headers),
     isDuplicate: incoming.status === 204 && headers.has(PRODUCER_SEQ_HEADER),
     sequence: Number(headers.get(PRODUCER_SEQ_HEADER) ?? NaN),
     records: { start: record("start"), next: record("next") },

@@ -6,7 +6,7 @@ import { hasCode } from "../errors.js"
 import { STREAM_TTL_HEADER } from "../headers.js"
 import type { CallOptions } from "../http/connection.js"
 import { type Incoming, readAll } from "../http/incoming.js"
-import { jsonArray } from "./append.js"
+import { jsonArray } from "../json-array.js"
 
 /** The options of `stream.create`. */
 export interface CreateOptions extends CallOptions {

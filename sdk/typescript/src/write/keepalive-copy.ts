@@ -5,10 +5,10 @@
  */
 
 import type { Endpoint } from "../endpoint.js"
-import { type Bytes, concat, frame } from "../frames.js"
+import { type Bytes, frameAll } from "../frames.js"
 import { PRODUCER_EPOCH_HEADER, PRODUCER_ID_HEADER, PRODUCER_SEQ_HEADER } from "../headers.js"
 import { readJson } from "../http/incoming.js"
-import { jsonArray } from "./append.js"
+import { jsonArray } from "../json-array.js"
 import { page } from "./page-exit.js"
 import { encodeId, type Producer } from "./producer.js"
 
@@ -52,7 +52,7 @@ export async function sendCopy<T>(
   const appends = batches.flatMap(({ messages }) =>
     codec.isJson ? [jsonArray(messages)] : messages,
   )
-  const body = concat(appends.map(frame))
+  const body = frameAll(appends)
   const request = { method: "POST", headers, body, pin, signal, keepalive: true, retryForMs: 0 }
   for (const batch of batches) batch.outlivesPage = batch.isCopied = true
   const url = `${path.resources}/append-batch`

@@ -2,7 +2,7 @@
 
 import { utf8 } from "../codec.js"
 import { ForeignResponse, hasStatus, refusal } from "../errors.js"
-import { type Bytes, byteLength, concat, FRAMES_TYPE, frame } from "../frames.js"
+import { type Bytes, byteLength, FRAMES_TYPE, frameAll } from "../frames.js"
 import type { Connection } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
@@ -45,8 +45,9 @@ export interface Attempt {
   element: () => object
   /** Sends it to the stream's own URL. It must not throw, because no caller is on the stack. */
   alone: () => Promise<Appended>
-  /** It goes alone only if the server refuses the shared request. */
-  keepsSharedForm: boolean
+  /** Whether it goes alone only if the server refuses the shared request. */
+  keepsSharedForm: () => boolean
+  hasProducer: boolean
   /** Called if a shared request may have stored it. */
   onShared: () => void
   signal?: AbortSignal
@@ -144,7 +145,7 @@ export class SharedAppends {
   #sendBatch(route: string, batch: Waiting[]): Promise<unknown> {
     let response: Promise<Results> | undefined
     const results = batch.map((attempt, index) => {
-      if (batch.length === 1 && !attempt.keepsSharedForm) return attempt.alone()
+      if (batch.length === 1 && !attempt.keepsSharedForm()) return attempt.alone()
       response ??= this.#request(route, batch)
       return resultOf(attempt, response, index)
     })
@@ -154,7 +155,8 @@ export class SharedAppends {
 
   async #request(route: string, batch: Attempt[]): Promise<Results> {
     const body = framedBody({ appends: batch.map(({ element }) => element()) }, batch)
-    const request = { method: "POST", headers: { "content-type": FRAMES_TYPE }, body }
+    const isRepeatable = batch.every(({ hasProducer }) => hasProducer)
+    const request = { method: "POST", headers: { "content-type": FRAMES_TYPE }, body, isRepeatable }
     const hasOtherTokenThan = this.#connection.prepareForRefusal()
     const consume = async (incoming: Incoming) => ({
       results: (await readJson<{ results: Result[] }>(incoming)).results,
@@ -174,7 +176,7 @@ export class SharedAppends {
 /** The body of `POST /-/append`: its JSON object, and then the messages of all appends. */
 export function framedBody(head: object, appends: { messages: Bytes[] }[]): Bytes {
   const messages = appends.flatMap((append) => append.messages)
-  return concat([utf8(JSON.stringify(head)), ...messages].map(frame))
+  return frameAll([utf8(JSON.stringify(head)), ...messages])
 }
 
 async function resultOf(attempt: Attempt, response: Promise<Results>, index: number) {

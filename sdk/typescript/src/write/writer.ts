@@ -3,13 +3,15 @@ import { HeadwaterError, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { STREAM_OFFSET_HEADER } from "../headers.js"
 import type { Request } from "../http/connection.js"
+import { onDemand } from "../on-demand.js"
 import { childController, requireSignal } from "../signals.js"
 import { type AppendRequest, append } from "./append.js"
-import { endOfDuplicate } from "./duplicate.js"
 import { type Batch, costOf, sendCopy } from "./keepalive-copy.js"
 import { KEEPALIVE_BYTES, page } from "./page-exit.js"
 import type { Producer } from "./producer.js"
 import type { Appended } from "./shared-append.js"
+
+const loadLookup = onDemand(() => import("./duplicate.js"))
 
 const BATCH_MESSAGES = 4096
 const BATCH_BYTES = 1 << 20
@@ -264,12 +266,20 @@ export class Writer<T> {
     batch.outlivesPage ||= keepalive
     const request = { ...base, keepalive, alone }
     const appended = await append(this.#endpoint, messages, request, producer && { ...producer })
-    const duplicate = { messages, nextRecord: appended.records?.next, knownEnd: this.#knownEnd }
     const end = appended.isDuplicate
-      ? await endOfDuplicate(this.#endpoint, duplicate, base.signal)
+      ? await this.#endOfDuplicate(batch, appended, base)
       : appended.offset
     if (this.#isNamed && this.#repeatsEarlierWriter(batch, appended, end)) throw reusedEpoch()
     return end
+  }
+
+  async #endOfDuplicate({ messages }: Batch, { records }: Appended, { signal }: AppendRequest) {
+    const duplicate = { messages, nextRecord: records?.next, knownEnd: this.#knownEnd }
+    // The messages are stored, so no failure of the lookup may fail the writer.
+    const code = await loadLookup(this.#endpoint.connection, { signal, retryForMs: 0 }).catch(
+      () => {},
+    )
+    return code?.endOfDuplicate(this.#endpoint, duplicate, signal)
   }
 
   get #isNamed(): boolean {

@@ -1,0 +1,106 @@
+/** The listing and the change feed of a bucket. */
+
+import { formatOffset } from "../codec.js"
+import type { CallOptions, Request } from "../http/connection.js"
+import { listingPages } from "../http/listing.js"
+import type { WireChanges, WireEntry, WirePage } from "../projection/feed.js"
+import type { LiveOptions } from "../read/live.js"
+import type { Session } from "../session.js"
+
+/** A stream in a listing or in a change feed. */
+export interface StreamEntry {
+  /** The stream's name within its bucket. */
+  id: string
+  /** The tail. */
+  offset: string
+  /** Tells this stream from others that have had its name: see `Stream.withIncarnation`. */
+  incarnation?: string
+  /** Whether the stream refuses further appends. */
+  closed: boolean
+  /** The content type with which the stream was created. */
+  contentType: string
+  /** When the stream was created, in Unix milliseconds. */
+  createdAtMs: number
+  /** When the stream was last written, in Unix milliseconds. */
+  lastWriteAtMs: number
+  /** Only in `list({ attrs: true })`. */
+  attrs?: Record<string, unknown>
+}
+
+/** One result of `Bucket.changes`. */
+export interface Changes {
+  /** The streams that were created or have changed. */
+  streams: StreamEntry[]
+  /** The ids of the streams that were deleted or have expired. */
+  deleted: string[]
+  /** `streams` has all selected streams: any other one is deleted. */
+  complete: boolean
+  /** Pass it as `after` to continue. */
+  next: string
+}
+
+/** The options of `Bucket.list`. */
+export interface ListOptions extends CallOptions {
+  /** Lists only the streams whose ids begin with this text. */
+  prefix?: string
+  /** Adds each stream's attributes to its entry. */
+  attrs?: boolean
+  /** Sorts by the last write instead of by id. */
+  newestFirst?: boolean
+  /** How many streams one request fetches at most. */
+  pageSize?: number
+}
+
+/** The options of `Bucket.changes`. */
+export interface ChangesOptions extends LiveOptions {
+  /** Reports only the streams whose ids begin with this text. */
+  prefix?: string
+  /** `next` of earlier changes, or `now`. Without it, the first result has all streams. */
+  after?: string
+}
+
+export async function* listStreams(connection: Session, bucketPath: string, options: ListOptions) {
+  const { prefix, attrs, newestFirst, pageSize, signal } = options
+  const query = { prefix, attrs, order: newestFirst && "last_write", limit: pageSize }
+  const path = `${bucketPath}/streams`
+  for await (const page of listingPages<WirePage>(connection, path, { query, signal })) {
+    yield* page.streams.map(toEntry)
+  }
+}
+
+export async function* followChanges(
+  connection: Session,
+  bucketPath: string,
+  { prefix, after }: ChangesOptions,
+  request: Request,
+) {
+  const path = `/-/changes${bucketPath}`
+  const current = () => ({ ...request, query: { prefix, after } })
+  for await (const feed of connection.live.answers<WireChanges>(path, current)) {
+    after = feed.next
+    yield toChanges(feed)
+  }
+}
+
+function toEntry(entry: WireEntry): StreamEntry {
+  return {
+    id: entry.stream_id,
+    offset: formatOffset(entry.tail_offset),
+    incarnation: entry.incarnation,
+    closed: entry.status === "Closed",
+    contentType: entry.content_type,
+    createdAtMs: entry.created_at_ms,
+    lastWriteAtMs: entry.last_write_at_ms,
+    attrs: entry.attrs,
+  }
+}
+
+function toChanges(feed: WireChanges): Changes {
+  const isDeleted = (entry: WireEntry) => entry.status === "Deleted"
+  return {
+    streams: feed.streams.filter((entry) => !isDeleted(entry)).map(toEntry),
+    deleted: feed.streams.filter(isDeleted).map((entry) => entry.stream_id),
+    complete: feed.complete,
+    next: feed.next,
+  }
+}

@@ -1,0 +1,114 @@
+/** What the methods of a state handle do. The handle loads this module at its first call. */
+
+import type { Endpoint } from "../endpoint.js"
+import { type LiveOptions, live } from "../read/live.js"
+import { create } from "../write/create.js"
+import { StateCache } from "./cache.js"
+import {
+  Command,
+  type Decide,
+  type Decision,
+  type Outcome,
+  type Updated,
+  type UpdateOptions,
+} from "./command.js"
+import { type AnyStateDefinition, reducerOf } from "./definition.js"
+import type { Folded, Loaded } from "./fold.js"
+import type { StateOptions } from "./options.js"
+import type { Context } from "./participant.js"
+import { Publisher } from "./publisher.js"
+import { Results } from "./results.js"
+import { RuleGuard } from "./rule-guard.js"
+import { addToAll, UpdateQueue } from "./update-queue.js"
+
+export class StateOperations<T, S> {
+  readonly #context: Context<T, S>
+  readonly #results: Results<T, S>
+  readonly #updates: UpdateQueue
+
+  constructor(endpoint: Endpoint<T>, definition: AnyStateDefinition<T, S>, options: StateOptions) {
+    const publisher = publisherOf(endpoint, definition, options)
+    const guard = new RuleGuard(endpoint)
+    const onBootstrap = (headers: Headers, snapshotBytes: number) => {
+      guard.onBootstrap(headers)
+      publisher?.onBootstrap(headers, snapshotBytes)
+    }
+    const cache = new StateCache(endpoint, { ...reducerOf(definition), onBootstrap })
+    this.#context = { cache, guard, publisher, create: creatorOf(endpoint, options) }
+    this.#results = new Results(endpoint, definition)
+    this.#updates = new UpdateQueue(endpoint.connection)
+  }
+
+  async load(signal?: AbortSignal): Promise<Loaded<S>> {
+    const folded = await this.#context.cache.load({ signal })
+    await this.#publish(folded, signal)
+    return this.#results.of(folded)
+  }
+
+  async update(decide: Decide<T, S>, options: UpdateOptions): Promise<Updated<T, S>> {
+    const [updated] = await StateOperations.run([this], decisionOf(decide), options)
+    return updated as Updated<T, S>
+  }
+
+  static async run<T, S>(
+    handles: readonly StateOperations<T, S>[],
+    decide: Decision<T, S>,
+    options: UpdateOptions,
+  ): Promise<Updated<T, S>[]> {
+    const { signal } = options
+    const contexts = handles.map((handle) => handle.#context)
+    const queues = handles.map((handle) => handle.#updates)
+    const outcomes = await addToAll(queues, new Command(contexts, decide, options), signal)
+    const resultOf = async (handle: StateOperations<T, S>, index: number) => {
+      const { after, ...outcome } = outcomes[index] as Outcome<T, S>
+      await handle.#publish(after, signal)
+      return Object.assign(handle.#results.deferred(after), outcome)
+    }
+    return Promise.all(handles.map(resultOf))
+  }
+
+  async *follow(options: LiveOptions): AsyncGenerator<Loaded<S>, void> {
+    let offset: string | undefined
+    for await (const folded of live(options, (request) => this.#context.cache.follow(request))) {
+      if (folded.offset === offset) continue
+      offset = folded.offset
+      await this.#publish(folded, options.signal)
+      yield this.#results.of(folded)
+    }
+  }
+
+  /** Waits for a snapshot that is due, so that a job can exit after any call. */
+  async #publish(folded: Folded<S>, signal?: AbortSignal): Promise<void> {
+    const { guard, publisher } = this.#context
+    await publisher?.protectFromRule(guard, folded, signal)
+    await publisher?.publishIfDue(folded, signal)
+  }
+}
+
+function decisionOf<T, S>(decide: Decide<T, S>): Decision<T, S> {
+  return async (copies) => {
+    const [state] = ignoresArguments(decide) ? [] : copies()
+    const events = await decide(state as S)
+    if (!Array.isArray(events)) throw new TypeError("decide returns an array of events")
+    return events.length === 0 ? [] : [events]
+  }
+}
+
+/** True for `() => …`. Other functions of length 0 can have rest parameters, or use `arguments`. */
+const ignoresArguments = (decide: Decide<unknown, never>): boolean =>
+  decide.length === 0 && /^(async\s*)?\(\)\s*=>/.test(Function.prototype.toString.call(decide))
+
+function publisherOf<T, S>(
+  endpoint: Endpoint<T>,
+  definition: AnyStateDefinition<T, S>,
+  options: StateOptions,
+) {
+  const { snapshotEvery, snapshots = snapshotEvery !== undefined, onError } = options
+  return snapshots ? new Publisher(endpoint, definition, snapshotEvery, onError) : undefined
+}
+
+function creatorOf<T>(endpoint: Endpoint<T>, options: StateOptions) {
+  if (!options.create) return undefined
+  const settings = options.create === true ? {} : options.create
+  return (signal?: AbortSignal) => create(endpoint, { ...settings, ifMissing: true, signal })
+}
