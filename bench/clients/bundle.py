@@ -1,6 +1,9 @@
-"""The gzipped size of a browser bundle that only appends and follows."""
+"""The gzipped size of the code that a page loads if it only appends and follows."""
 
 import gzip
+import json
+import tempfile
+from pathlib import Path
 
 from .sides import Side
 from .timing import Figures, run_to_end
@@ -28,5 +31,13 @@ def measure(side: Side) -> Figures:
     install_typescript(checkout)
     is_rival = side.name == "rival"
     page, folder = (RIVAL, HERE / "typescript") if is_rival else (OURS, checkout / "sdk/typescript")
-    bundle = run_to_end([str(ESBUILD), "--bundle", "--minify", "--format=esm"], page, folder)
-    return {"bytes": len(gzip.compress(bundle))}
+    with tempfile.TemporaryDirectory() as out:
+        flags = ["--bundle", "--minify", "--format=esm", "--splitting", "--log-level=error"]
+        run_to_end([str(ESBUILD), *flags, f"--outdir={out}", f"--metafile={out}/m"], page, folder)
+        outputs = json.loads(Path(out, "m").read_text())["outputs"]
+        (entry,) = (name for name, it in outputs.items() if it.get("entryPoint") == "<stdin>")
+        # An entry point of esbuild imports each chunk that it needs at its start.
+        imports = outputs[entry]["imports"]
+        names = [entry, *(it["path"] for it in imports if it["kind"] == "import-statement")]
+        files = (Path(out, Path(name).name) for name in names)
+        return {"bytes": sum(len(gzip.compress(file.read_bytes())) for file in files)}
