@@ -17,6 +17,7 @@ use crate::failure::hint::shell;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::json::{elements, is_json, media_type};
 use crate::output::screen::{print, say};
+use crate::parallel::pipeline;
 use crate::source::point_in_time::time;
 
 /// Read a stream up to its current end.
@@ -151,7 +152,7 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
     // must be beyond it; any other is an old response from a cache.
     let first_end = page.response.promised("stream-next-offset")?.to_owned();
     let tail = LazyCell::new(|| pages.tail().filter(|tail| !reaches(&first_end, tail)));
-    loop {
+    let read_pages = |print_array: &dyn Fn(Vec<u8>) -> Outcome| loop {
         let next = page.response.promised("stream-next-offset")?.to_owned();
         let mut is_last = page.response.flag("stream-up-to-date");
         let mut compare_with_tail =
@@ -163,19 +164,17 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
         } else if is_array {
             let body = page.receive(true)?;
             compare_with_tail();
-            let inner = elements(&body).ok_or_else(|| {
-                page.response.protocol_error("a page of a JSON stream is not an array")
-            })?;
-            if !inner.is_empty() {
-                print(if has_begun { b"," } else { b"[" })?;
-                print(inner)?;
-                has_begun = true;
+            if elements(&body).is_none() {
+                return Err(page
+                    .response
+                    .protocol_error("a page of a JSON stream is not an array"));
             }
+            print_array(body)?;
         } else {
             page.print_after(compare_with_tail)?;
         }
         if is_last {
-            break;
+            return Ok(());
         }
         page = pages.request(&[("offset", &next)])?;
         let response = &page.response;
@@ -186,7 +185,13 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
             return Err(response
                 .protocol_error(format_args!("the server returned no progress at offset {next}")));
         }
-    }
+    };
+    pipeline(read_pages, |array| {
+        let Some(inner) = elements(&array).filter(|inner| !inner.is_empty()) else { return Ok(()) };
+        print(if has_begun { b"," } else { b"[" })?;
+        has_begun = true;
+        print(inner)
+    })?;
     if let Some(mut joiner) = joiner {
         chat.map_or(Ok(()), |chat| chat.print_changes(&mut joiner))?;
         joiner.finish()?;

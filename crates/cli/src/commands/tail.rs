@@ -26,6 +26,7 @@ use crate::failure::{Exit, Failure, Outcome, unless_missing};
 use crate::interrupt;
 use crate::json::{array_to_lines, is_json, push_line};
 use crate::output::screen::{end_line, print, say};
+use crate::parallel::pipeline;
 use crate::units::SizeArg;
 
 /// Follow a stream: print what is appended, as it is appended.
@@ -134,7 +135,7 @@ fn start(client: Client, args: Args) -> Result<Follower, Failure> {
         position,
         cursor: None,
     };
-    follower.note_next_command();
+    follower.output(Vec::new()).print()?;
     interrupt::exit_on_sigint()?;
     if at_snapshot {
         follower.print_snapshot()?;
@@ -194,16 +195,35 @@ enum Printed {
     Last,
 }
 
+/// Bytes for stdout, and the command that continues after them.
+#[derive(Default)]
+struct Output {
+    bytes: Vec<u8>,
+    next_command: Option<String>,
+}
+
+/// Prints on another thread, once the previous output is complete.
+type Printer<'a> = &'a dyn Fn(Output) -> Outcome;
+
+impl Output {
+    fn print(self) -> Outcome {
+        print(&self.bytes)?;
+        self.next_command.into_iter().for_each(interrupt::set_exit_note);
+        Ok(())
+    }
+}
+
 impl Follower {
     fn run(&mut self) -> Outcome {
-        loop {
+        let follow = |printer: Printer<'_>| loop {
             let begun = Instant::now();
-            match retry::while_unavailable(None, || self.step())? {
+            match retry::while_unavailable(None, || self.step(printer))? {
                 Printed::Page => {}
                 Printed::All => thread::sleep(POLL_INTERVAL.saturating_sub(begun.elapsed())),
-                Printed::Last => break,
+                Printed::Last => return Ok(()),
             }
-        }
+        };
+        pipeline(follow, Output::print)?;
         if let Some(joiner) = &mut self.joiner {
             return joiner.finish();
         }
@@ -230,11 +250,14 @@ impl Follower {
     }
 
     /// Prints the next page, or the snapshot in its place.
-    fn step(&mut self) -> Result<Printed, Failure> {
+    fn step(&mut self, printer: Printer<'_>) -> Result<Printed, Failure> {
         match self.ask() {
-            Ok(part) => self.print(part),
+            Ok(part) => self.print(part, printer),
             Err(failure) if failure.retained_offset().is_none() => Err(failure),
-            Err(_discarded) if self.bootstrap => self.print_snapshot().map(|()| Printed::All),
+            Err(_discarded) if self.bootstrap => {
+                printer(Output::default())?;
+                self.print_snapshot().map(|()| Printed::All)
+            }
             Err(discarded) => Err(discarded.hint(format!(
                 "`headwater tail {} --bootstrap` prints the snapshot and continues after it",
                 shell(&self.stream.to_string())
@@ -286,13 +309,12 @@ impl Follower {
             print(&if self.json { snapshot_line(&body, is_json) } else { body })?;
         }
         self.position = Position::Next(offset);
-        self.note_next_command();
-        Ok(())
+        self.output(Vec::new()).print()
     }
 
     /// Prints a response after it was received completely. A response that was cut off is not
     /// printed but requested again.
-    fn print(&mut self, part: Part) -> Result<Printed, Failure> {
+    fn print(&mut self, part: Part, printer: Printer<'_>) -> Result<Printed, Failure> {
         let Part { mut page, skipped_len } = part;
         let response = &page.response;
         let mut next = response.promised("stream-next-offset")?.to_owned();
@@ -323,10 +345,15 @@ impl Follower {
                 page.response.protocol_error("a page of a JSON stream is not an array")
             })?;
         }
-        print(body.get(skipped_len..).unwrap_or_default())?;
-        self.position = Position::Next(next);
-        self.note_next_command();
-        self.cursor = cursor;
+        body.drain(..skipped_len.min(body.len()));
+        (self.position, self.cursor) = (Position::Next(next), cursor);
+        // While the stream has more pages, the next one arrives during the output of this one.
+        if at_end || self.joiner.is_some() {
+            printer(Output::default())?;
+            self.output(body).print()?;
+        } else {
+            printer(self.output(body))?;
+        }
         Ok(match (closed, at_end) {
             (true, _) => Printed::Last,
             (false, true) => Printed::All,
@@ -334,15 +361,17 @@ impl Follower {
         })
     }
 
-    fn note_next_command(&self) {
-        let Position::Next(offset) = &self.position else { return };
+    /// The output of `bytes` that end at the current position.
+    fn output(&self, bytes: Vec<u8>) -> Output {
+        let Position::Next(offset) = &self.position else {
+            return Output { bytes, next_command: None };
+        };
         let stream = shell(&self.stream.to_string());
         let pin = self.pin.incarnation().map(|id| format!(" --incarnation {}", shell(id)));
         let pin = pin.unwrap_or_default();
         let join = if self.joiner.is_some() { " --join" } else { "" };
-        interrupt::set_exit_note(format!(
-            "next: headwater tail {stream} --offset {offset}{pin}{join}"
-        ));
+        let next = format!("next: headwater tail {stream} --offset {offset}{pin}{join}");
+        Output { bytes, next_command: Some(next) }
     }
 }
 
