@@ -29,17 +29,6 @@ pub(crate) fn elements(array: &[u8]) -> Option<&[u8]> {
     Some(array.strip_prefix(b"[")?.strip_suffix(b"]")?.trim_ascii())
 }
 
-/// The body that appends the same messages as all `bodies`. Each is valid, and has a message.
-pub(crate) fn join(bodies: &[&[u8]]) -> Vec<u8> {
-    let mut array = Vec::with_capacity(bodies.iter().map(|body| body.len() + 1).sum::<usize>() + 1);
-    for body in bodies {
-        array.push(if array.is_empty() { b'[' } else { b',' });
-        array.extend_from_slice(elements(body).unwrap_or(body.trim_ascii()));
-    }
-    array.push(b']');
-    array
-}
-
 /// Whether `text` is only the beginning of an array or an object.
 pub(crate) fn is_cut(text: &[u8]) -> bool {
     match text.trim_ascii() {

@@ -16,22 +16,30 @@ pub(crate) const PREFIX_BYTES: usize = 4;
 /// The most bytes that a request has before the frames of its messages.
 const HEAD_BYTES_MAX: usize = 8192;
 
-/// The messages for one request, as frames.
+/// The messages for one request of a copy. The first batch has at most [`FRAMES_MAX`], so that the
+/// server can begin early, and a small bucket is not filled far beyond its limit.
 #[derive(Default)]
-pub(crate) struct Batch(Vec<u8>);
+pub(crate) struct Batch {
+    frames: Vec<u8>,
+    count: usize,
+    is_later: bool,
+}
 
 impl Batch {
     /// Adds `message`. If that does not fit, it begins a new batch, and the full one is returned.
     pub(crate) fn push(&mut self, message: &[u8]) -> Option<Self> {
-        let len = HEAD_BYTES_MAX + self.0.len() + PREFIX_BYTES + message.len();
-        let is_full = len > BYTES_MAX && !self.0.is_empty();
-        let full = is_full.then(|| std::mem::replace(self, Self(Vec::with_capacity(BYTES_MAX))));
-        push_frame(&mut self.0, message);
+        let len = HEAD_BYTES_MAX + self.frames.len() + PREFIX_BYTES + message.len();
+        let is_full =
+            (len > BYTES_MAX && self.count > 0) || (self.count == FRAMES_MAX && !self.is_later);
+        let next = || Self { frames: Vec::with_capacity(BYTES_MAX), count: 0, is_later: true };
+        let full = is_full.then(|| std::mem::replace(self, next()));
+        push_frame(&mut self.frames, message);
+        self.count += 1;
         full
     }
 
     pub(crate) fn messages(&self) -> Vec<&[u8]> {
-        let mut frames = self.0.as_slice();
+        let mut frames = self.frames.as_slice();
         std::iter::from_fn(|| take_frame(&mut frames)).collect()
     }
 }

@@ -266,6 +266,17 @@ fn can_split(args: &Args, data: &[u8], is_json: bool) -> bool {
         && (!is_json || Checked::new("", args.keep_arrays).messages(data).wrong.is_none())
 }
 
+/// The fields for the result of an append in an atomic request.
+fn receipt(AppendResult { outcome, .. }: AppendResult, duplicate: bool) -> Vec<Field> {
+    vec![
+        ("next_offset", outcome.details.next_offset.into()),
+        ("record_start", outcome.record_start.into()),
+        ("record_next", outcome.record_next.into()),
+        ("closed", outcome.details.closed.unwrap_or(false).into()),
+        ("duplicate", duplicate.into()),
+    ]
+}
+
 /// Sends appends one after the other and counts them.
 struct Appender<'a> {
     client: Client,
@@ -365,7 +376,7 @@ impl<'a> Appender<'a> {
             lines = rest;
         }
         let sent = self.send_lines(|appender| {
-            appender.atomic(lines).map_or(Ok(None), |request| request.send(&appender.what))
+            if lines.len() > 1 { appender.send_atomic(lines, 1) } else { Ok(None) }
         });
         let results = match sent {
             Ok(Some(results)) => results,
@@ -379,33 +390,34 @@ impl<'a> Appender<'a> {
         }
         self.count(results.len() as u64);
         results.into_iter().try_for_each(|result| {
-            let (duplicate, outcome) = (is_duplicate(&result), result.outcome);
-            self.appended(vec![
-                ("next_offset", outcome.details.next_offset.into()),
-                ("record_start", outcome.record_start.into()),
-                ("record_next", outcome.record_next.into()),
-                ("closed", outcome.details.closed.unwrap_or(false).into()),
-                ("duplicate", duplicate.into()),
-            ])
+            let duplicate = is_duplicate(&result);
+            self.appended(receipt(result, duplicate))
         })
     }
 
-    /// The request for several lines, if the server may have its route.
-    fn atomic(&self, lines: &[&[u8]]) -> Option<AtomicAppend<'_>> {
+    /// Sends one append for every `count` lines. Returns `None` if the server lacks the route.
+    fn send_atomic(
+        &self,
+        lines: &[&[u8]],
+        count: usize,
+    ) -> Result<Option<Vec<AppendResult>>, Failure> {
         let Args { stream, pin, .. } = self.args;
         let request = AtomicAppend::new(&self.client, stream, pin, &self.content_type);
-        let mut request = request.filter(|_| lines.len() > 1)?;
-        for (line, index) in lines.iter().zip(0..) {
-            let append = if json::is_json(&self.content_type) {
-                request.push(&json::messages(line).ok()?)
-            } else {
-                request.push(&[line])
-            };
-            if let Some(producer) = &self.producer {
-                append.producer = Some(producer.stamp(index));
+        let Some(mut request) = request else { return Ok(None) };
+        let is_json = json::is_json(&self.content_type);
+        for (lines, index) in lines.chunks(count).zip(0..) {
+            let mut messages = Vec::with_capacity(lines.len());
+            for &line in lines {
+                if is_json && json::is_array(line) {
+                    let Ok(elements) = json::messages(line) else { return Ok(None) };
+                    messages.extend(elements);
+                } else {
+                    messages.push(line);
+                }
             }
+            request.push(&messages).producer = self.producer.as_ref().map(|it| it.stamp(index));
         }
-        Some(request)
+        request.send(&self.what)
     }
 
     /// Sends many appends in one request. If one is refused, the server still processes the later

@@ -224,6 +224,19 @@ fn lines_are_joined_up_to_the_limit_of_the_server() {
 }
 
 #[test]
+fn lines_stop_where_they_have_filled_the_bucket() {
+    let input = numbered(20, |n| format!("{n:099}"));
+    for flag in ["--lines", "--batch"] {
+        let directory = Directory::new();
+        let server = Server::start(&directory, &["--bucket=demo", "--max-bucket-size=1KiB"]);
+        server.run(&["create", "demo/a", "--content-type=text/plain"]).ok();
+        let error = server.run(&["append", "demo/a", flag, &input]).fails_with(6);
+        assert!(error.contains("11 appends") && error.contains("BUCKET_BYTES_LIMIT"), "{error}");
+        assert_eq!(server.run(&["read", "demo/a"]).ok(), input[..1100]);
+    }
+}
+
+#[test]
 fn joined_lines_that_may_be_stored_are_not_sent_in_another_form() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
