@@ -6,11 +6,12 @@ pub use crate::blocking::{Exchange, Hop, RawError, Sent};
 use crate::blocking::{Headwater, RawRequest, Redirects};
 pub use crate::form::ResponseForm;
 pub use crate::message::push_frame;
+pub use crate::page::{PageLength, offset_number};
 pub use crate::pin::IncarnationPin;
 pub use crate::redirect::Redirect;
 use crate::redirect::Trust;
-pub use crate::retry::Backoff;
 use crate::retry::Kind;
+pub use crate::retry::{Backoff, Patience, Schedule};
 use crate::transport::Transport;
 pub use crate::transport::is_dead;
 

@@ -1,11 +1,13 @@
 //! The response to a read of one stream.
 
+mod length;
 mod raw_message;
 
 use http::header::CONTENT_LENGTH;
-use http::{HeaderMap, Response, StatusCode};
+use http::{HeaderMap, Response};
 use serde::Deserialize;
 
+pub use self::length::{PageLength, offset_number};
 pub(crate) use self::raw_message::RawMessage;
 use crate::error::Result;
 use crate::message::{Message, split_frame};
@@ -130,9 +132,7 @@ impl Batch {
             }
         }
         // Without a length, a response that breaks off between two messages looks complete.
-        let may_be_cut =
-            response.status() == StatusCode::OK && !headers.contains_key(CONTENT_LENGTH);
-        if may_be_cut && batch.lacks_messages(headers, start) == Some(true) {
+        if !headers.contains_key(CONTENT_LENGTH) && batch.lacks_messages(response, start) {
             return Err(broken_off());
         }
         let next_record = header::<u64>(headers, "stream-record-next");
@@ -140,19 +140,12 @@ impl Batch {
         Ok(batch)
     }
 
-    /// `None` if the headers do not say what the page has.
-    fn lacks_messages(&self, headers: &HeaderMap, start: Option<&str>) -> Option<bool> {
-        if let Some(first) = header::<u64>(headers, "stream-record-start") {
-            let next: u64 = header(headers, "stream-record-next")?;
-            return Some((self.messages.len() as u64) < next.checked_sub(first)?);
-        }
-        let start: u64 = match start? {
-            "-1" => 0,
-            OLDEST => header(headers, "stream-retained-offset").unwrap_or_default(),
-            digits => digits.parse().ok()?,
-        };
-        let bytes: usize = self.messages.iter().map(|message| message.0.len()).sum();
-        Some((bytes as u64) < self.offset.parse::<u64>().ok()?.checked_sub(start)?)
+    fn lacks_messages(&self, response: &Response<Vec<u8>>, start: Option<&str>) -> bool {
+        // JSON messages are counted, since they arrive without their separators.
+        let start = start.filter(|_| !response.headers().contains_key("stream-record-start"));
+        let bytes = self.messages.iter().map(|message| message.0.len() as u64).sum();
+        PageLength::of(response.status(), response.headers(), start)
+            .is_some_and(|length| length.check(bytes, self.messages.len() as u64).is_err())
     }
 }
 

@@ -1,14 +1,15 @@
 //! Which failures are retried, after which delay, and for how long.
 
+mod schedule;
+
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
+pub use self::schedule::{Backoff, Patience, Schedule};
+pub(crate) use self::schedule::{FIRST_DELAY, MAX_DELAY};
 use crate::error::{HeadwaterError, Result};
 
-pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
-pub(crate) const MAX_DELAY: Duration = Duration::from_secs(2);
-const MAX_RETRY_AFTER: Duration = Duration::from_mins(1);
 /// An operation without a limit on retries fails at this refused token in a row.
 const MAX_REFUSED_TOKENS: u32 = 3;
 
@@ -74,51 +75,9 @@ impl HeadwaterError {
     }
 }
 
-/// How long an operation is retried.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Patience {
-    /// From its first failure on.
-    For(Duration),
-    Unlimited,
-}
-
-impl Patience {
-    pub(crate) const NONE: Self = Self::For(Duration::ZERO);
-}
-
-/// Delays that double, less up to half at random.
-#[derive(Debug, Clone)]
-pub struct Backoff {
-    next: Duration,
-    max: Duration,
-}
-
-impl Default for Backoff {
-    /// The delays between the attempts of a request.
-    fn default() -> Self {
-        Self::new(FIRST_DELAY, MAX_DELAY)
-    }
-}
-
-impl Backoff {
-    /// Delays from `first` to `max`.
-    pub fn new(first: Duration, max: Duration) -> Self {
-        Self { next: first, max }
-    }
-
-    /// The delay before the next attempt.
-    pub fn next_delay(&mut self) -> Duration {
-        let delay = self.next / 100 * (51 + getrandom::u32().unwrap_or_default() % 50);
-        self.next = self.max.min(self.next.saturating_mul(2));
-        delay
-    }
-}
-
-/// The failures in a row of one operation.
+/// Decides by their kind which failures of one operation are retried.
 pub(crate) struct Retry {
-    patience: Patience,
-    backoff: Backoff,
-    failed_at: Option<Instant>,
+    schedule: Schedule,
     renewals_left: u32,
 }
 
@@ -126,10 +85,10 @@ impl Retry {
     pub(crate) fn new(patience: Patience, has_stored_token: bool) -> Self {
         let renewals_left = match patience {
             // Without a stored token, the first attempt already has a new one.
-            Patience::For(_) => has_stored_token.into(),
+            Patience::Retries(_) | Patience::For(_) => has_stored_token.into(),
             Patience::Unlimited => MAX_REFUSED_TOKENS - 1,
         };
-        Self { patience, backoff: Backoff::default(), failed_at: None, renewals_left }
+        Self { schedule: Schedule::new(patience, Backoff::default()), renewals_left }
     }
 
     /// Waits until the next attempt is due, or returns the error that ends the operation.
@@ -143,15 +102,13 @@ impl Retry {
             HeadwaterError::Refused { retry_after: Some(asked), .. } => *asked,
             _ => Duration::ZERO,
         };
-        let backoff = self.backoff.next_delay();
-        let elapsed = self.failed_at.get_or_insert_with(Instant::now).elapsed();
-        match (kind, self.patience) {
-            (Kind::TokenRefused, _) if self.renewals_left > 0 => self.renewals_left -= 1,
-            (Kind::Temporary | Kind::Lasting, Patience::Unlimited) => {}
-            (Kind::Temporary, Patience::For(limit))
-                if asked.saturating_add(backoff) <= limit.saturating_sub(elapsed) => {}
+        let (delay, is_in_time) = self.schedule.after_failure(asked);
+        match kind {
+            Kind::TokenRefused if self.renewals_left > 0 => self.renewals_left -= 1,
+            Kind::Lasting if self.schedule.is_unlimited() => {}
+            Kind::Temporary if is_in_time => {}
             _ => return Err(error),
         }
-        Ok(asked.min(MAX_RETRY_AFTER) + backoff)
+        Ok(delay)
     }
 }

@@ -1,13 +1,13 @@
 //! Requests one page of a stream, for the commands that print it.
-//!
-//! A proxy can end a response early without an error, so each page is compared with its headers.
 
 use std::io::{self, BufRead, Read as _};
 
-use http::{Method, StatusCode};
+use headwater_client::internal::PageLength;
+pub(crate) use headwater_client::internal::offset_number;
+use http::Method;
 
 use super::incarnation::Pin;
-use super::{Client, EARLIEST, Response, batch};
+use super::{Client, Response, batch};
 use crate::address::StreamAddress;
 use crate::failure::{Exit, Failure, Outcome, hint};
 use crate::json::{self, media_type};
@@ -28,8 +28,6 @@ pub(crate) const PAGE_BYTES_MAX: u64 = 1 << 30;
 
 /// The length of Headwater's offsets.
 pub(crate) const OFFSET_DIGITS: usize = 20;
-/// The offsets of the official servers have this prefix before their number.
-const FIRST_GENERATION: &str = "0000000000000000_";
 
 /// The pages of one stream.
 pub(crate) struct Pages<'a> {
@@ -47,15 +45,7 @@ pub(crate) struct Page {
     pub(crate) response: Response,
     is_framed: bool,
     /// `None` if the headers do not show it, as with the offsets of other servers.
-    length: Option<Length>,
-}
-
-/// How much a page has.
-#[derive(Clone, Copy)]
-enum Length {
-    /// As offsets count them, with a separator behind each JSON message.
-    Bytes(u64),
-    Records(u64),
+    length: Option<PageLength>,
 }
 
 /// How much of a page has arrived.
@@ -82,7 +72,7 @@ impl Pages<'_> {
         // Only Headwater and Ursula identify a stream, and the offsets of both count bytes.
         let counts_bytes = is_framed || self.pin.identity().is_some();
         let start = query.iter().find(|(name, _)| *name == "offset" && counts_bytes);
-        let length = Length::of(&response, start.map(|(_, offset)| *offset));
+        let length = PageLength::of(response.status(), response.headers(), start.map(|it| it.1));
         Ok(Page { response, is_framed, length })
     }
 
@@ -127,7 +117,7 @@ impl Page {
         if self.is_array() {
             // The brackets replace the last separator. Any other length takes a look at the JSON.
             let fits = |len: u64| len > 0 && len + 1 == body.len() as u64;
-            let is_whole = matches!(self.length, Some(Length::Bytes(len)) if fits(len));
+            let is_whole = matches!(self.length, Some(PageLength::Bytes(len)) if fits(len));
             return if is_whole { Ok(body) } else { self.response.whole_json(body) };
         }
         if self.is_framed {
@@ -179,23 +169,6 @@ impl Page {
     }
 }
 
-impl Length {
-    /// `start` is the requested offset, if the offsets of the server count bytes.
-    fn of(response: &Response, start: Option<&str>) -> Option<Self> {
-        if response.status() != StatusCode::OK {
-            return None;
-        }
-        let number = |name| response.number(name).as_u64();
-        let bytes = || {
-            let start = offset_number(start?)?.max(number("stream-retained-offset").unwrap_or(0));
-            let end = response.header("stream-next-offset")?;
-            offset_number(end).filter(|_| end.len() == OFFSET_DIGITS)?.checked_sub(start)
-        };
-        let records = || number("stream-record-next")?.checked_sub(number("stream-record-start")?);
-        bytes().map(Self::Bytes).or_else(|| records().map(Self::Records))
-    }
-}
-
 impl Received {
     /// Counts a piece of bytes or lines.
     fn add(&mut self, piece: &[u8]) {
@@ -203,30 +176,13 @@ impl Received {
         self.records += memchr::memchr_iter(b'\n', piece).count() as u64;
     }
 
-    fn check(&self, expected: Option<Length>) -> io::Result<()> {
-        let why = match expected {
-            Some(Length::Bytes(all)) if self.bytes < all => {
-                format!("it has {} of the {all} bytes between its offsets", self.bytes)
-            }
-            Some(Length::Records(all)) if self.records < all => {
-                format!("it has {} of its {all} records", self.records)
-            }
-            _ => return Ok(()),
-        };
-        Err(io::Error::new(io::ErrorKind::UnexpectedEof, why))
+    fn check(&self, expected: Option<PageLength>) -> io::Result<()> {
+        expected.map_or(Ok(()), |length| length.check(self.bytes, self.records))
     }
 }
 
 pub(crate) fn has_frames(response: &Response) -> bool {
     response.header("content-type").map(media_type) == Some(FRAMES)
-}
-
-/// The number in an offset. It need not count bytes.
-pub(crate) fn offset_number(offset: &str) -> Option<u64> {
-    if offset == EARLIEST {
-        return Some(0);
-    }
-    offset.strip_prefix(FIRST_GENERATION).unwrap_or(offset).parse().ok()
 }
 
 /// Whether `offset` is at or after `tail`. Offsets of equal length sort as text on all servers.

@@ -1,65 +1,52 @@
-//! Repeats requests that can succeed later.
+//! Which failures the commands retry, and for how long. The package's [`Schedule`] repeats them.
 
 use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use headwater_client::internal::Backoff;
+use headwater_client::internal::{Backoff, Patience, Schedule};
 use http::StatusCode;
 
 use crate::failure::Failure;
 use crate::interrupt;
 use crate::output::screen::say;
 
-/// Retries while the server gets too many requests, and the wait before each.
-const REPEATS_MAX: usize = 120;
-const REPEAT_AFTER: Duration = Duration::from_millis(500);
+const SHORT_DELAY: Duration = Duration::from_millis(100);
+const POLL_DELAY: Duration = Duration::from_millis(500);
+const MINUTE: Patience = Patience::For(Duration::from_mins(1));
 
-/// Bounds of the wait before reconnecting.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(7);
-/// A request that lasted this long had reached a working server, so its end resets the backoff.
-const LIFE_MIN: Duration = Duration::from_secs(1);
+/// For a server whose answers lag behind one of its reads.
+const LAGGING: Schedule = Schedule::new(MINUTE, Backoff::new(SHORT_DELAY, POLL_DELAY));
+/// For a copy whose source was trimmed or got another snapshot meanwhile.
+const STALE: Schedule = Schedule::new(Patience::Retries(3), Backoff::new(SHORT_DELAY, SHORT_DELAY));
+const RATE_LIMITED: Schedule = Schedule::new(MINUTE, Backoff::new(POLL_DELAY, POLL_DELAY));
+const DEAD_CONNECTION: Schedule =
+    Schedule::new(Patience::Retries(1), Backoff::new(SHORT_DELAY, SHORT_DELAY));
+const RECONNECTING: Backoff = Backoff::new(SHORT_DELAY, Duration::from_secs(7));
 
-/// Retries of a copy whose source was trimmed or got another snapshot meanwhile.
-const STALE_RETRIES_MAX: usize = 3;
-
-/// How long the answers of a server may lag behind one of its reads.
-const LAG_MAX: Duration = Duration::from_mins(1);
-
-/// Repeats `ask` until it has a result. Returns `None` after [`LAG_MAX`].
+/// Repeats `ask` until it has a result. Returns `None` after a minute.
 pub(crate) fn while_lagging<T>(
     ask: impl Fn() -> Result<Option<T>, Failure>,
 ) -> Result<Option<T>, Failure> {
-    let begun = Instant::now();
-    let mut backoff = Backoff::new(BACKOFF_MIN, REPEAT_AFTER);
-    loop {
-        match ask()? {
-            None if begun.elapsed() < LAG_MAX => thread::sleep(backoff.next_delay()),
-            result => return Ok(result),
-        }
-    }
+    LAGGING.repeat(ask, |answer| matches!(answer, Ok(None)))
 }
 
 /// Repeats `copy` if a retained offset or a snapshot has changed between two of its requests.
 pub(crate) fn while_stale<T>(copy: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
-    repeat(copy, Failure::is_stale, STALE_RETRIES_MAX, BACKOFF_MIN)
+    STALE.repeat(copy, |copied| copied.as_ref().is_err_and(Failure::is_stale))
 }
 
 /// Sends a request, and repeats it while the server gets too many. The retries begin anew if other
 /// threads of the command were served meanwhile, since those use up the same limit.
 pub(crate) fn while_rate_limited<T>(send: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
     static SERVED: AtomicU64 = AtomicU64::new(0);
+    let is_limited = |sent: &Result<T, _>| sent.as_ref().is_err_and(Failure::is_rate_limited);
     loop {
         let served = SERVED.load(Ordering::Relaxed);
-        match repeat(&send, Failure::is_rate_limited, REPEATS_MAX, REPEAT_AFTER) {
-            Err(failure)
-                if failure.is_rate_limited() && SERVED.load(Ordering::Relaxed) > served => {}
-            sent => {
-                SERVED.fetch_add(u64::from(sent.is_ok()), Ordering::Relaxed);
-                return sent;
-            }
+        let sent = RATE_LIMITED.repeat(&send, is_limited);
+        if !is_limited(&sent) || SERVED.load(Ordering::Relaxed) == served {
+            SERVED.fetch_add(u64::from(sent.is_ok()), Ordering::Relaxed);
+            return sent;
         }
     }
 }
@@ -67,22 +54,8 @@ pub(crate) fn while_rate_limited<T>(send: impl Fn() -> Result<T, Failure>) -> Re
 /// Sends a request that does no harm if the server gets it twice. Repeats it while the server gets
 /// too many, and once on a new connection if its connection is dead.
 pub(crate) fn repeatable<T>(send: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
-    repeat(|| while_rate_limited(&send), Failure::is_dead_connection, 1, BACKOFF_MIN)
-}
-
-fn repeat<T>(
-    mut send: impl FnMut() -> Result<T, Failure>,
-    is_retryable: fn(&Failure) -> bool,
-    retries_max: usize,
-    delay: Duration,
-) -> Result<T, Failure> {
-    for _ in 0..retries_max {
-        match send() {
-            Err(failure) if is_retryable(&failure) => thread::sleep(delay),
-            sent => return sent,
-        }
-    }
-    send()
+    let is_dead = |sent: &Result<T, _>| sent.as_ref().is_err_and(Failure::is_dead_connection);
+    DEAD_CONNECTION.repeat(|| while_rate_limited(&send), is_dead)
 }
 
 /// Tells the user why a request is repeated.
@@ -110,21 +83,13 @@ pub(crate) fn while_unavailable<T>(
     retries_max: Option<u64>,
     mut read: impl FnMut() -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let shortest = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
-    let (mut retries, mut backoff) = (0, shortest.clone());
+    let patience = retries_max.map_or(Patience::Unlimited, Patience::Retries);
     let mut notice = Notice::default();
-    loop {
-        interrupt::check()?;
-        let begun = Instant::now();
-        let failure = match read() {
-            Err(failure) if failure.is_transient() && retries_max != Some(retries) => failure,
-            done => return done,
-        };
-        notice.before_retry(&failure);
-        if begun.elapsed() >= LIFE_MIN {
-            backoff = shortest.clone();
-        }
-        thread::sleep(backoff.next_delay());
-        retries += 1;
-    }
+    Schedule::new(patience, RECONNECTING).repeat(
+        || interrupt::check().and_then(|()| read()),
+        |result| {
+            let failure = result.as_ref().err().filter(|failure| failure.is_transient());
+            failure.inspect(|failure| notice.before_retry(failure)).is_some()
+        },
+    )
 }

@@ -1,0 +1,111 @@
+//! When the attempts of an operation are due, and when they end.
+
+use std::thread;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
+pub(crate) const MAX_DELAY: Duration = Duration::from_secs(2);
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(1);
+/// A blocking attempt that lasted this long had reached a working server.
+const LONG_ATTEMPT: Duration = Duration::from_secs(1);
+
+/// How long an operation is retried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Patience {
+    /// This many times.
+    Retries(u64),
+    /// From its first failure on.
+    For(Duration),
+    /// Until it succeeds, or fails for good.
+    Unlimited,
+}
+
+impl Patience {
+    pub(crate) const NONE: Self = Self::For(Duration::ZERO);
+}
+
+/// Delays that double, less up to half at random.
+#[derive(Debug, Clone)]
+pub struct Backoff {
+    next: Duration,
+    max: Duration,
+}
+
+impl Default for Backoff {
+    /// The delays between the attempts of a request.
+    fn default() -> Self {
+        Self::new(FIRST_DELAY, MAX_DELAY)
+    }
+}
+
+impl Backoff {
+    /// Delays from `first` to `max`.
+    pub const fn new(first: Duration, max: Duration) -> Self {
+        Self { next: first, max }
+    }
+
+    /// The delay before the next attempt.
+    pub fn next_delay(&mut self) -> Duration {
+        let delay = self.next / 100 * (51 + getrandom::u32().unwrap_or_default() % 50);
+        self.next = self.max.min(self.next.saturating_mul(2));
+        delay
+    }
+}
+
+/// The failures in a row of one operation, and the delays between them.
+#[derive(Debug)]
+pub struct Schedule {
+    patience: Patience,
+    backoff: Backoff,
+    failed_at: Option<Instant>,
+    failures: u64,
+}
+
+impl Schedule {
+    /// That of an operation which has not failed yet.
+    pub const fn new(patience: Patience, backoff: Backoff) -> Self {
+        Self { patience, backoff, failed_at: None, failures: 0 }
+    }
+
+    pub(super) fn is_unlimited(&self) -> bool {
+        self.patience == Patience::Unlimited
+    }
+
+    /// Counts a failure with which the server has `asked` for a wait. Returns the delay before the
+    /// next attempt, and whether the patience lasts for it.
+    pub(super) fn after_failure(&mut self, asked: Duration) -> (Duration, bool) {
+        let backoff = self.backoff.next_delay();
+        let elapsed = self.failed_at.get_or_insert_with(Instant::now).elapsed();
+        self.failures += 1;
+        let is_in_time = match self.patience {
+            Patience::Retries(max) => self.failures <= max,
+            Patience::For(limit) => asked.saturating_add(backoff) <= limit.saturating_sub(elapsed),
+            Patience::Unlimited => true,
+        };
+        (asked.min(MAX_RETRY_AFTER) + backoff, is_in_time)
+    }
+
+    /// Calls `attempt` on this thread, and again after each result for which `retries` is true.
+    /// That is not asked about the last attempt.
+    pub fn repeat<T>(
+        mut self,
+        mut attempt: impl FnMut() -> T,
+        mut retries: impl FnMut(&T) -> bool,
+    ) -> T {
+        let shortest = self.backoff.clone();
+        loop {
+            let begun = Instant::now();
+            let result = attempt();
+            if begun.elapsed() >= LONG_ATTEMPT {
+                self.backoff = shortest.clone();
+            }
+            let (delay, is_in_time) = self.after_failure(Duration::ZERO);
+            if !is_in_time || !retries(&result) {
+                return result;
+            }
+            thread::sleep(delay);
+        }
+    }
+}
