@@ -37,7 +37,7 @@ def to_json(value: object, encoder: json.JSONEncoder = _encoder) -> bytes:
     return encoder.encode(value).encode(errors="backslashreplace")
 
 
-def content_to_json(value: object) -> bytes:
+def content_to_json(value: Any) -> bytes:
     """The application's own values, which can also be models, dataclasses and their fields.
 
     msgspec is faster, but writes NaN as `null`, a set as a list, and dates in its own way. So its

@@ -15,7 +15,7 @@ import httpx
 from .._errors import incomplete
 from .._http import OpenResponse, Prepared, Response
 from .._http.with_httpx import Headers, build, network_errors
-from .callers import application_pool
+from .callers import application_pool, direct_caller
 from .connections import Connection, Connections
 from .patching import green_library
 from .pools import Pool
@@ -85,7 +85,7 @@ class _Exchange(OpenResponse):
     async def call(self, function: Callable[[], T]) -> T:
         """Calls a function that uses the connection."""
         using = partial(self._use, function)
-        if not (caller := self._loop.caller):
+        if not (caller := direct_caller(self._loop)):
             return await self._pool.call(using)
         if self._can_abort():
             return await caller.block(using, self.abort)
