@@ -1,7 +1,6 @@
 // Bundles the package into few files, because each one adds to the start of a program in Node.js.
 
 import { readFileSync } from "node:fs"
-import { defineConfig } from "rolldown"
 
 /** @param {string} path */
 const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8")
@@ -22,19 +21,17 @@ const tested = [
 ]
 const external = Object.keys({ ...dependencies, ...peerDependencies })
 
-/**
- * `signLink` is synchronous, so its hash function cannot load on demand, and is bundled.
- * @type {import("rolldown").Plugin}
- */
+/** `signLink` is synchronous, so its hash function cannot load on demand, and is bundled. */
 const licences = {
   name: "licences",
+  /** @this {{ emitFile(file: object): string }} */
   generateBundle() {
     const source = `# @noble/hashes\n\n${read("node_modules/@noble/hashes/LICENSE")}`
     this.emitFile({ type: "asset", fileName: "LICENSES.md", source })
   },
 }
 
-export default defineConfig({
+export default {
   input: Object.fromEntries([...entryPoints, ...tested].map((name) => [name, `src/${name}.ts`])),
   external: [/^node:/, ...external.map((name) => new RegExp(`^${name}(/|$)`))],
   // The entry point for React does keep its "use client".
@@ -52,4 +49,4 @@ export default defineConfig({
     minifyInternalExports: false,
     sourcemap: true,
   },
-})
+}

@@ -184,7 +184,7 @@ async function* pages<T>(
     const limit = nextLimit
     nextLimit = undefined
     const isReconnect = !isFirst && base.retryForMs === Infinity
-    const max_bytes = codec.isJson && !upToDate && JSON_PAGE_BYTES
+    const max_bytes = codec.isJson && !upToDate && query.offset != null && JSON_PAGE_BYTES
     const fields = { ...base.query, ...query, max_bytes }
     const request: Request = { ...base, limit, isReconnect, query: fields }
     const page: Page<T> = await (upToDate && !limit
