@@ -17,6 +17,7 @@ use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::proxy::matcher::Intercept;
+use percent_encoding::percent_decode_str;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 use tower_service::Service;
@@ -173,7 +174,8 @@ fn is_https(url: &Uri) -> bool {
 fn split_credentials(url: &Uri) -> Option<(Uri, HeaderValue)> {
     let (user_info, host) = url.authority()?.as_str().rsplit_once('@')?;
     let colon = if user_info.contains(':') { "" } else { ":" };
-    let encoded = BASE64_STANDARD.encode([user_info, colon].concat());
+    let decoded: Vec<u8> = percent_decode_str(user_info).chain(colon.bytes()).collect();
+    let encoded = BASE64_STANDARD.encode(decoded);
     let mut credentials = HeaderValue::try_from(format!("Basic {encoded}")).ok()?;
     credentials.set_sensitive(true);
     let mut parts = url.clone().into_parts();

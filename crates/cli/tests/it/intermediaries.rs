@@ -318,6 +318,16 @@ fn a_loop_of_redirects_ends_without_showing_the_query() {
 }
 
 #[test]
+fn the_user_and_the_password_of_a_url_are_percent_decoded_once() {
+    let proxy = listen(|request| {
+        // a@b:c/d %41+
+        let is_right = format!("{:?}", request.headers).contains("Basic YUBiOmMvZCAlNDEr");
+        answer(if is_right { "204 No Content" } else { "401 Unauthorized" }, "", "").into()
+    });
+    run_at(&proxy.replace("://", "://a%40b:c%2Fd%20%2541+@"), "close demo/a").ok();
+}
+
+#[test]
 fn the_password_of_a_url_is_sent_and_never_printed() {
     let with_password = |url: &str| url.replace("://", "://ada:secret@");
     let proxy = listen(|request| {
