@@ -232,6 +232,15 @@ pub(crate) struct Sender {
 
 impl Sender {
     pub(crate) async fn send(&mut self, patience: Patience) -> Result<Appended> {
+        self.send_with(patience, |_| {}).await
+    }
+
+    /// Lets `before_retry` replace the append with one of the same producer.
+    async fn send_with(
+        &mut self,
+        patience: Patience,
+        mut before_retry: impl FnMut(&mut Arc<Append>),
+    ) -> Result<Appended> {
         let mut retry = self.append.stream.session.retry(patience);
         let began = Instant::now();
         loop {
@@ -240,6 +249,7 @@ impl Sender {
                 Err(failure) => retry.wait(failure).await?,
             }
             self.first_attempt = Some(began);
+            before_retry(&mut self.append);
         }
     }
 

@@ -102,9 +102,13 @@ impl Transport {
         let mut input = input.take(length.unwrap_or(u64::MAX));
         let Self::Pool(pool) = self else {
             let mut whole = Vec::new();
-            let length = input.read_to_end(&mut whole)?;
-            request.headers_mut().insert(CONTENT_LENGTH, length.into());
-            let head_limit = with_time_to_send(limit, length);
+            let read = input.read_to_end(&mut whole)?;
+            if length.is_some_and(|length| (read as u64) < length) {
+                let why = "the body is shorter than its length";
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, why));
+            }
+            request.headers_mut().insert(CONTENT_LENGTH, read.into());
+            let head_limit = with_time_to_send(limit, read);
             return self.send(request.map(|_| whole.into()), head_limit, limit).await;
         };
         let response = upload::send(pool, request.map(drop), &mut input, length, limit).await?;

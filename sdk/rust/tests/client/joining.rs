@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::join_all;
 use headwater_client::{AppendOptions, Appended, AsyncHeadwater, AsyncStream, Result};
 use serde_json::Value;
+use tokio::sync::{Notify, watch};
 
 use crate::server::{Server, texts};
 use crate::support::Log;
@@ -94,5 +95,45 @@ async fn a_joined_append_whose_response_is_lost_is_stored_once() -> Result<()> {
     stored.sort();
     sent.sort();
     assert_eq!(stored, sent);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_retry_leaves_out_the_cancelled_calls() -> Result<()> {
+    let (server, is_joined) = (Server::new(), Arc::new(Notify::new()));
+    let (outage, is_away) = watch::channel(false);
+    let joined = Arc::clone(&is_joined);
+    // Holds each request that arrives during the outage, and refuses it at the end.
+    let proxy = Log::default().proxy(move |line| {
+        let mut is_away = is_away.clone();
+        if !*is_away.borrow() {
+            return None;
+        }
+        if line.contains("/-/append") {
+            joined.notify_one();
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        runtime.block_on(is_away.wait_for(|is_away| !is_away)).ok().map(|_| 503)
+    });
+    let stream = shared_stream(&server.async_client().with_http_client(proxy)).await?;
+    outage.send_replace(true);
+    let calls = numbers(20).into_iter().map(|text| {
+        let stream = stream.clone();
+        tokio::spawn(async move { (stream.append(text.as_str()).await, text) })
+    });
+    let mut calls: Vec<_> = calls.collect();
+    is_joined.notified().await;
+    for cancelled in calls.drain(10..15) {
+        cancelled.abort();
+        assert!(cancelled.await.is_err());
+    }
+    outage.send_replace(false);
+    let mut expected = Vec::new();
+    for call in calls {
+        let (appended, text) = call.await.unwrap();
+        expected.push((text, appended?.offset));
+    }
+    expected.sort_by(|a, b| a.1.cmp(&b.1));
+    assert_eq!(stored(&server)?, expected);
     Ok(())
 }

@@ -71,6 +71,17 @@ fn a_refusal_ends_an_upload() {
 }
 
 #[test]
+fn a_body_that_is_shorter_than_its_length_is_not_stored() {
+    let server = Server::new();
+    let own = server.client().with_http_client(Log::default().agent(|_| false));
+    for client in [server.client(), own] {
+        let create = client.raw(Method::PUT, "/demo/a").header("content-type", "text/plain");
+        assert!(create.send_body(&mut &b"half"[..], Some(8)).is_err());
+        assert_eq!(client.raw(Method::HEAD, "/demo/a").send().unwrap().status(), 404);
+    }
+}
+
+#[test]
 fn a_pinned_raw_request_fails_on_a_replaced_stream() {
     let server = Server::new();
     let (client, path) = (server.client(), "/demo/a");

@@ -1,10 +1,11 @@
 //! Makes one append of those that wait for the same JSON stream and have no condition.
 //!
-//! The joined append has its own producer, and is retried as a whole. Its callers drive it
-//! together, so it ends when the last of them is cancelled.
+//! The joined append has its own producer. Its callers drive it together, so it ends when the last
+//! of them is cancelled. A retry leaves out the cancelled ones: with the same producer, the server
+//! stores only one attempt, whatever each contains.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
@@ -21,21 +22,28 @@ const INVALID_MESSAGE_CODES: [&str; 2] = ["INVALID_JSON", "JSON_TOO_DEEP"];
 /// One caller's share of a joined append.
 pub(in crate::append) struct Part {
     /// `None` if the parts have to be sent separately.
-    whole: Shared<BoxFuture<'static, Option<Result<Appended>>>>,
-    /// How far the offset moves for the parts after this one.
-    bytes_after: u64,
+    whole: Shared<BoxFuture<'static, Option<Result<Whole>>>>,
+    index: usize,
+}
+
+/// A stored joined append.
+#[derive(Clone)]
+struct Whole {
+    appended: Appended,
+    /// For each part, how far the offset moves for the parts after it.
+    bytes_after: Arc<[u64]>,
 }
 
 impl Part {
     /// `None` if nothing was stored, and the cause may be another caller's message.
     pub(in crate::append) async fn result(self) -> Option<Result<Appended>> {
-        let bytes_after = self.bytes_after;
-        Some(self.whole.await?.map(|whole| {
-            let end = whole.offset.parse::<u64>().ok().filter(|_| !whole.duplicate);
-            let end = end.and_then(|end| end.checked_sub(bytes_after));
-            let offset = end.map_or(whole.offset, |end| format!("{end:020}"));
-            let unplaced = Appended::duplicate(whole.incarnation);
-            Appended { offset, duplicate: whole.duplicate, ..unplaced }
+        let index = self.index;
+        Some(self.whole.await?.map(|Whole { appended, bytes_after }| {
+            let end = appended.offset.parse::<u64>().ok().filter(|_| !appended.duplicate);
+            let end = end.and_then(|end| end.checked_sub(*bytes_after.get(index)?));
+            let offset = end.map_or(appended.offset, |end| format!("{end:020}"));
+            let unplaced = Appended::duplicate(appended.incarnation);
+            Appended { offset, duplicate: appended.duplicate, ..unplaced }
         }))
     }
 }
@@ -71,30 +79,51 @@ pub(super) fn by_stream(group: Vec<Waiting>) -> Vec<Waiting> {
 
 fn join(members: Vec<Waiting>) -> Vec<Waiting> {
     let [first, _, ..] = &members[..] else { return members };
-    let messages = members.iter().flat_map(|member| member.this.append.content.messages.iter());
-    let content = Content { messages: messages.cloned().collect(), ..Content::default() };
-    let mut bytes_after = stored_bytes(&content);
+    let parts: Vec<_> = members.iter().map(|member| Arc::downgrade(&member.this.append)).collect();
+    let (content, bytes_after) = concatenate(&parts);
     let Ok(mut sender) = first.this.append.stream.sender(content, None) else { return members };
 
     let (reply, turn) = oneshot::channel();
     sender.place_in_line = Some(turn);
     let this = Try { append: Arc::clone(&sender.append), first_attempt: None };
-    let whole = send(sender).boxed().shared();
-    for member in members {
-        bytes_after -= stored_bytes(&member.this.append.content);
-        drop(member.reply.send(Turn::Joined(Part { whole: whole.clone(), bytes_after })));
+    let whole = send(sender, parts, bytes_after).boxed().shared();
+    for (index, member) in members.into_iter().enumerate() {
+        drop(member.reply.send(Turn::Joined(Part { whole: whole.clone(), index })));
     }
     vec![Waiting { this, reply, may_join: false }]
 }
 
-async fn send(mut sender: Sender) -> Option<Result<Appended>> {
+/// The messages of the parts whose callers still wait, and [`Whole::bytes_after`].
+fn concatenate(parts: &[Weak<Append>]) -> (Content, Arc<[u64]>) {
+    let parts: Vec<_> = parts.iter().map(Weak::upgrade).collect();
+    let messages = parts.iter().flatten().flat_map(|part| part.content.messages.iter());
+    let content = Content { messages: messages.cloned().collect(), ..Content::default() };
+    let mut rest = stored_bytes(&content);
+    let bytes_after = parts.iter().map(|part| {
+        rest -= part.as_ref().map_or(0, |part| stored_bytes(&part.content));
+        rest
+    });
+    (content, bytes_after.collect())
+}
+
+async fn send(
+    mut sender: Sender,
+    parts: Vec<Weak<Append>>,
+    mut bytes_after: Arc<[u64]>,
+) -> Option<Result<Whole>> {
     let patience = sender.append.stream.session.patience();
-    let result = sender.send(patience).await;
+    let leave_out_cancelled = |append: &mut Arc<Append>| {
+        let content;
+        (content, bytes_after) = concatenate(&parts);
+        let (stream, producer) = (append.stream.clone(), append.producer.clone());
+        *append = Arc::new(Append { stream, content, producer });
+    };
+    let result = sender.send_with(patience, leave_out_cancelled).await;
     let may_be_about_one_part = result.as_ref().is_err_and(|error| {
         error.has_code(&INVALID_MESSAGE_CODES)
             || (matches!(error.status(), Some(400 | 413)) && !sender.has_retried())
     });
-    (!may_be_about_one_part).then_some(result)
+    (!may_be_about_one_part).then(|| result.map(|appended| Whole { appended, bytes_after }))
 }
 
 /// Offsets count each message, and a separator after it.
