@@ -4,6 +4,9 @@ import { unreachable } from "./errors.js"
 import { mayBeBackend } from "./runtime.js"
 import { unlessAborted } from "./signals.js"
 
+/** A download that fails so often in a row while the page is online is gone, as after a deploy. */
+const MAX_FAILURES = 30
+
 /** What a loader needs of a request and of a connection, which itself has a loader. */
 export interface Call {
   signal?: AbortSignal
@@ -22,10 +25,12 @@ export type Loader<M> = (connection: Retrier, call: Call) => Promise<M>
  */
 export function onDemand<M>(load: () => Promise<M>): Loader<M> {
   let loading: Promise<M> | undefined
+  let failures = 0
   const attempt = (signal?: AbortSignal) => {
     loading ??= load().catch((cause) => {
       loading = undefined
-      throw mayBeBackend() ? cause : unreachable(cause)
+      failures = globalThis.navigator?.onLine === false ? 0 : failures + 1
+      throw mayBeBackend() || failures > MAX_FAILURES ? cause : unreachable(cause)
     })
     // Both take one step, so that a call without a signal overtakes no other.
     return signal ? unlessAborted(loading, signal) : loading.then()

@@ -15,7 +15,7 @@ const SUM = { name: "sum", version: 1, initial: 0, fold: (sum, amount) => sum + 
 
 const PAGE = `
   import { Headwater } from "headwater-client"
-  export const open = (url, path) => new Headwater(url).stream(path)
+  export const open = (url, path, options) => new Headwater(url, null, options).stream(path)
   export async function appendAndFollow(stream) {
     await stream.append([1])
     const writer = stream.writer()
@@ -82,6 +82,29 @@ test("a call fails if its code is missing, and the next one loads it", async (t)
   await assert.rejects(sum.load(), { code: "ERR_MODULE_NOT_FOUND" })
   for (const file of later) renameSync(`${file}.away`, file)
   assert.equal((await sum.load()).state, 0)
+})
+
+test("a page retries missing code while it is offline, and otherwise gives up", async (t) => {
+  const { later, page } = await bundlePage(t)
+  for (const file of later) rmSync(file)
+  const navigator = { product: "ReactNative", onLine: false }
+  for (const [name, value] of Object.entries({ navigator, XMLHttpRequest: class {} })) {
+    const original = Object.getOwnPropertyDescriptor(globalThis, name)
+    t.after(() => {
+      if (original) Object.defineProperty(globalThis, name, original)
+      else delete globalThis[name]
+    })
+    Object.defineProperty(globalThis, name, { value, configurable: true })
+  }
+  const sum = page.open(server.url, newPath(), { retryForMs: 0 }).state(SUM)
+  const retriable = async (count) => {
+    for (let call = 0; call < count; call++)
+      await assert.rejects(sum.load(), { code: "UNREACHABLE" })
+  }
+  await retriable(40)
+  navigator.onLine = true
+  await retriable(30)
+  await assert.rejects(sum.follow().next(), { code: "ERR_MODULE_NOT_FOUND" })
 })
 
 test("the entry point for React is marked as code for the browser", () => {
