@@ -313,7 +313,7 @@ impl Exit {
             (404 | 410, _) => Self::NotFound,
             (409 | 412, _) => Self::Conflict,
             (401 | 403, _) => Self::Auth,
-            (408 | 429 | 502 | 503 | 504 | 507, _) => Self::Unavailable,
+            (407 | 408 | 429 | 502 | 503 | 504 | 507, _) => Self::Unavailable,
             _ => Self::Failed,
         }
     }

@@ -362,7 +362,13 @@ impl<'a> Appender<'a> {
             return Ok(count);
         }
         let is_batch = self.args.pieces.batch;
-        let count_max = if is_batch { batch::FRAMES_MAX } else { APPENDS_MAX };
+        // The first response names the incarnation, with which the later lines can be joined.
+        let is_first = self.sent == 0 && self.args.pin.incarnation().is_none();
+        let count_max = match (is_batch, is_first) {
+            (true, _) => batch::FRAMES_MAX,
+            (false, true) => 1,
+            (false, false) => APPENDS_MAX,
+        };
         let lines = batch::first(lines, count_max, SEPARATE_BYTES_MAX);
         if is_batch { self.batch(lines) } else { self.each(lines) }.map(|()| lines.len())
     }

@@ -224,6 +224,19 @@ fn lines_are_joined_up_to_the_limit_of_the_server() {
 }
 
 #[test]
+fn lines_are_joined_without_a_request_for_the_content_type() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.run(&["create", "demo/a", "--content-type=text/plain"]).ok();
+    let input = numbered(300, |n| format!("{n}"));
+    server.run(&["append", "demo/a", "--lines", &input, "--content-type=text/plain"]).ok();
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), input);
+    // Each append after the first line takes a number of the command's producer.
+    let producer = server.run(&["producers", "demo/a", "--json"]).ok();
+    assert!(producer.contains("\"seq\":1,") || producer.contains("\"seq\":1}"), "{producer}");
+}
+
+#[test]
 fn lines_stop_where_they_have_filled_the_bucket() {
     let input = numbered(20, |n| format!("{n:099}"));
     for flag in ["--lines", "--batch"] {

@@ -318,6 +318,12 @@ fn a_loop_of_redirects_ends_without_showing_the_query() {
 }
 
 #[test]
+fn a_proxy_that_refuses_its_credentials_makes_the_server_unavailable() {
+    let proxy = listen(|_| answer("407 Proxy Authentication Required", "", "").into());
+    run_at(&proxy, "close demo/a").fails_with(6);
+}
+
+#[test]
 fn the_user_and_the_password_of_a_url_are_percent_decoded_once() {
     let proxy = listen(|request| {
         // a@b:c/d %41+
