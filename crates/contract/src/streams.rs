@@ -3,9 +3,9 @@
 use schemars::{JsonSchema, Schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use serde_json::value::RawValue;
 
 use crate::common::{Either, JsonObject, Page};
+use crate::json_text::JsonText;
 
 // A message or an array of messages, or a snapshot. `allOf` restricts nothing here. It makes
 // generators declare a type, by which their code tells a body of JSON from one of bytes.
@@ -57,7 +57,7 @@ pub struct StreamEntry {
     // Attributes stay as they were sent, also numbers of any length.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "JsonObject")]
-    pub attrs: Option<Box<RawValue>>,
+    pub attrs: Option<JsonText>,
 }
 
 #[derive(Serialize, JsonSchema)]

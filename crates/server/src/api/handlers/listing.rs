@@ -3,11 +3,10 @@
 mod pager;
 
 use bytes::Bytes;
-use headwater_contract::{self as contract, StreamEntry, StreamListing};
+use headwater_contract::{self as contract, JsonText, StreamEntry, StreamListing};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::query::{self, ListingQuery, StreamListingQuery};
 use headwater_engine::Ranked;
-use serde_json::value::RawValue;
 
 use self::pager::{Page, Pager};
 use crate::api::stream::metadata;
@@ -46,7 +45,7 @@ pub(crate) async fn list(
 
     let steps = owner.clock_steps().await?;
     let entries = streams.iter().map(|Ranked { stream, .. }| StreamEntry {
-        attrs: options.with_attributes.then(|| raw(stream.attributes.as_deref())).flatten(),
+        attrs: options.with_attributes.then(|| as_stored(stream.attributes.as_deref())),
         ..metadata::entry(owner, principal(head), stream, &steps)
     });
     // These show a client that the parameters were applied.
@@ -64,7 +63,7 @@ pub(crate) async fn list(
     Ok(encode::whole_listing(encoders, head, respond::json_text(&listing)))
 }
 
-/// The attributes of a stream as they are stored.
-fn raw(attributes: Option<&[u8]>) -> Option<Box<RawValue>> {
-    RawValue::from_string(String::from_utf8_lossy(attributes.unwrap_or(b"{}")).into_owned()).ok()
+/// The attributes of a stream, which were checked when they were set.
+fn as_stored(attributes: Option<&[u8]>) -> JsonText {
+    JsonText(String::from_utf8_lossy(attributes.unwrap_or(b"{}")).into_owned())
 }
