@@ -92,8 +92,9 @@ pub(crate) struct Progress {
 impl Progress {
     /// Counts further bytes. The bar reads the clock, so it does not hear of each small message.
     pub(crate) fn add(&mut self, bytes: u64) {
+        let is_first = self.bytes == 0;
         self.bytes += bytes;
-        if self.bytes % PROGRESS_STEP_BYTES < bytes {
+        if is_first || self.bytes % PROGRESS_STEP_BYTES < bytes {
             self.bar.set_position(self.bytes);
         }
     }
