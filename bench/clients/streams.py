@@ -89,8 +89,14 @@ class Streams:
                 raise WrongResponse(f"an append has failed: {answer[:200]!r}")
 
     def read(self, name: str) -> bytes:
-        """Both servers answer with the whole stream."""
-        return self.call("GET", f"{self.path(name)}?offset=-1")[0]
+        """All messages as one array. An earlier version can send them in pages."""
+        pages, offset = [], "-1"
+        while True:
+            page, headers = self.call("GET", f"{self.path(name)}?offset={offset}")
+            pages.append(page[1:-1])
+            if "Stream-Up-To-Date" in headers or offset == headers["Stream-Next-Offset"]:
+                return array([page for page in pages if page])
+            offset = headers["Stream-Next-Offset"]
 
 
 def streams_at(url: str, bucket: str = BUCKET) -> "closing[Streams]":

@@ -22,7 +22,8 @@ export const connect = (origin, bucket) => ({
       async read(take) {
         /** @type {StreamResponse<Message>} */
         const response = await stream({ url, live: false })
-        take(await response.json())
+        // Its `json()` overflows the stack above about 120,000 messages.
+        take(JSON.parse(await response.text()))
       },
       async follow(take) {
         /** @type {StreamResponse<Message>} */
