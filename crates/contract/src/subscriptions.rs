@@ -11,6 +11,7 @@ use crate::common::Page;
 pub enum SubscriptionType {
     Webhook,
     PullWake,
+    Pool,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -83,6 +84,9 @@ pub struct SubscriptionEntry {
     pub paused: bool,
     pub generation: u64,
     pub holder: Option<String>,
+    /// Only for a pool.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leased_streams: Option<usize>,
     pub pending_streams: usize,
     pub pending_since: Option<String>,
     pub next_attempt_at: Option<String>,
@@ -128,6 +132,15 @@ pub struct LinkedStream {
     pub incarnation: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub discarded: Option<DiscardedRange>,
+    /// When a pool is shown: the worker that has the lease of this stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub holder: Option<Option<String>>,
+    /// When a pool is shown: the time of that worker's claim.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leased_since: Option<Option<String>>,
+    /// When a pool is shown: 1 plus the stalls since the cursor has moved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -179,6 +192,10 @@ pub struct Cursor {
 #[derive(Serialize, JsonSchema)]
 pub struct Claim {
     pub worker: String,
+    /// The most wakes. A pool requires it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 500))]
+    pub limit: Option<usize>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -189,6 +206,63 @@ pub struct Lease {
     pub token: String,
     pub streams: Vec<LinkedStream>,
     pub lease_ttl_ms: u64,
+}
+
+/// The response to a claim on a pool. It has no wakes after the timeout.
+#[derive(Serialize, JsonSchema)]
+pub struct PoolWakes {
+    pub wakes: Vec<PoolWake>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct PoolWake {
+    #[serde(flatten)]
+    pub wake: Lease,
+    /// 1 plus the stalls since the cursor has moved.
+    pub attempt: u64,
+    /// For the header Stream-Lease, and for ack and release.
+    pub lease: String,
+}
+
+/// One wake of a pool, or several.
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+#[schemars(inline)]
+pub enum OneOrMoreWakes<T> {
+    One(T),
+    More { wakes: Vec<T> },
+}
+
+/// The ack of a pool's wake.
+#[derive(Serialize, JsonSchema)]
+pub struct LeaseAck {
+    pub lease: String,
+    pub acks: Option<Vec<Cursor>>,
+    pub done: Option<bool>,
+}
+
+/// The release of a pool's wake.
+#[derive(Serialize, JsonSchema)]
+pub struct LeaseRelease {
+    pub lease: String,
+}
+
+/// The response to a request with the member wakes, in its order.
+#[derive(Serialize, JsonSchema)]
+pub struct WakeResults {
+    pub results: Vec<WakeResult>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct WakeResult {
+    /// The status of the same request for this wake alone.
+    pub status: u16,
+    #[serde(flatten)]
+    pub result: AckResult,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub code: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub detail: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]

@@ -28,7 +28,7 @@ use crate::stream::retention::Retain;
 use crate::stream::rule::{self, ApplyRule};
 use crate::stream::snapshot::Publish;
 use crate::subscription::{SubscriptionCommand, Verb, add_webhook_key};
-use crate::values::Secret;
+use crate::values::{LeaseName, Secret};
 
 /// All operations that can change a shard.
 #[derive(Debug, Clone)]
@@ -159,6 +159,18 @@ impl Command {
             Self::If(conditional) => &conditional.command,
             command => command,
         }
+    }
+
+    /// The lease without which it may change nothing.
+    #[inline]
+    pub fn lease(&self) -> Option<&LeaseName> {
+        let conditions = match self {
+            Self::If(conditional) => &conditional.conditions,
+            Self::Publish(publish) => &publish.conditions,
+            Self::Retain(retain) => &retain.conditions,
+            _ => return None,
+        };
+        conditions.lease.as_deref()
     }
 
     /// The first shard that the decision needs. [`Undecided::Widen`] names the others.

@@ -17,7 +17,7 @@ use crate::limits::BucketLimits;
 use crate::retention_rule::RetentionRule;
 use crate::values::{
     ClockStep, Definition, Life, Origin, Placement, ProducerStamp, Progress, Properties, Snapshot,
-    StoredUsage, Tail, WebhookKey,
+    StoredUsage, StreamLease, Tail, WebhookKey,
 };
 
 pub(crate) mod encoding;
@@ -226,6 +226,10 @@ pub enum SubscriptionChange {
     Progressed(Progress),
     /// The worker of the current wake gets these streams.
     Announced(Vec<Tail>),
+    /// A worker has claimed streams of a pool.
+    LeasesBegun(Vec<StreamLease>),
+    /// The leases of a pool with these generations have ended.
+    LeasesEnded(Vec<u64>),
 }
 
 impl SubscriptionChange {
@@ -234,6 +238,8 @@ impl SubscriptionChange {
         match self {
             Self::Linked(names) => names.is_empty(),
             Self::CursorsSet(cursors) => cursors.is_empty(),
+            Self::LeasesBegun(leases) => leases.is_empty(),
+            Self::LeasesEnded(generations) => generations.is_empty(),
             _ => false,
         }
     }

@@ -18,7 +18,7 @@ use crate::stream::append::Append;
 use crate::stream::condition::Conditions;
 pub use crate::stream::create::NewStream;
 use crate::stream::create::{Create, Demands};
-use crate::values::Properties;
+use crate::values::{LeaseName, Properties};
 
 /// The appends of one request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -29,6 +29,8 @@ pub struct MultiAppend {
     pub appends: Vec<StreamAppend>,
     /// Whether one refusal refuses all.
     pub is_atomic: bool,
+    /// `Stream-Lease`, which covers all appends.
+    pub lease: Option<Box<LeaseName>>,
 }
 
 /// One append of a [`MultiAppend`].

@@ -115,6 +115,8 @@ pub enum Refusal {
     ProducerForgotten,
     /// An atomic multi-stream append repeats a producer's batch, and would store another append.
     AtomicRepetition,
+    /// The lease in `Stream-Lease` has ended.
+    LeaseEnded,
     /// `Stream-Seq` is not greater than the last one.
     StreamSeq {
         /// The last accepted value.
@@ -345,6 +347,7 @@ impl Refusal {
             Self::AtomicRepetition => {
                 (409, "ATOMIC_REPETITION", "A part of the atomic request was stored before")
             }
+            Self::LeaseEnded => (409, "FENCED", "The lease has ended"),
             Self::StreamSeq { .. } => {
                 (409, "STREAM_SEQ_CONFLICT", "Stream-Seq is not greater than the last one")
             }

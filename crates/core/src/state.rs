@@ -220,7 +220,10 @@ impl State {
     /// The streams that the current wakes of this shard's subscriptions name.
     pub fn announced_streams(&self) -> impl Iterator<Item = StreamId> {
         let subscriptions = self.buckets.values().flat_map(|bucket| bucket.subscriptions.values());
-        subscriptions.flat_map(|subscription| &subscription.announced).map(|tail| tail.stream)
+        let tails = subscriptions.flat_map(|subscription| {
+            subscription.announced.iter().chain(subscription.leases.all().map(|it| &it.tail))
+        });
+        tails.map(|tail| tail.stream)
     }
 
     /// The number of incarnations in this shard, without the audit log.

@@ -7,9 +7,11 @@
 //!   └────────────────┴──────────────────┘ done, release, or a deadline passes
 //! ```
 //! What is pending is not stored: it follows from tails and cursors, so a crash loses no wake.
+//! A pool has one such wake for each stream, which begins with its claim (`pool.rs`).
 
 mod keys;
 mod links;
+mod pool;
 mod position;
 mod progress;
 mod retry;
@@ -22,6 +24,7 @@ use std::sync::Arc;
 
 pub(crate) use self::keys::add as add_webhook_key;
 pub use self::links::{Link, LinkPage, LinkType, PageSize};
+pub use self::pool::{LEASES_MAX, is_failing, stall_delay_ms};
 pub use self::position::Position;
 pub use self::progress::{Backlog, Due, SHARED_PERIOD_MS};
 pub use self::retry::{Failure, Retry};
@@ -34,7 +37,7 @@ use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
 use crate::limits::{EffectiveLimit, Limit};
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::state::{Bucket, Now, State, View};
-use crate::values::{Definition, Stall, Subscription, Tail};
+use crate::values::{Definition, Stall, Subscription, Tail, WakeId};
 
 /// A command on one subscription.
 #[derive(Debug, Clone)]
@@ -106,6 +109,12 @@ pub enum Verb {
     Ack(Ack<Position>, BTreeSet<StreamId>),
     /// `POST …/release`.
     Release(Fence),
+    /// `POST …/claim` on a pool by a worker, with distinct streams and the ids for their wakes.
+    BeginLeases(String, Vec<(WakeId, Tail)>),
+    /// `POST …/ack` and `POST …/release` on a pool. A release is `done` without offsets.
+    AckLeases(Vec<Ack<Position>>),
+    /// Ends the leases of a pool with these generations, at their deadline or after a restore.
+    EndLeases(Vec<u64>),
 }
 
 impl SubscriptionCommand {
@@ -151,6 +160,11 @@ impl SubscriptionCommand {
                 subscription.ack(ack, incidental, self.links, self.random, now.node)?
             }
             Verb::Release(fence) => subscription.release(fence, self.random, now.node)?,
+            Verb::BeginLeases(worker, streams) => {
+                subscription.begin_leases(worker, streams, now)?
+            }
+            Verb::AckLeases(acks) => subscription.ack_leases(acks)?,
+            Verb::EndLeases(generations) => vec![subscription.end_leases(generations)],
         };
         Ok(self.write(changes, event))
     }
@@ -206,6 +220,12 @@ impl State {
         })
     }
 
+    /// Whether a subscription of this shard is a pool.
+    pub fn has_pool(&self) -> bool {
+        let mut all = self.buckets.values().flat_map(|bucket| bucket.subscriptions.values());
+        all.any(|subscription| subscription.definition.config.is_pool())
+    }
+
     pub(crate) fn apply_subscription(
         &mut self,
         name: &SubscriptionName,
@@ -228,6 +248,12 @@ impl State {
             }
             (Change::CursorRemoved(stream), Some(found)) => drop(found.cursors.remove(stream)),
             (Change::Announced(tails), Some(found)) => found.announced.clone_from(tails),
+            (Change::LeasesBegun(leases), Some(found)) => found.apply_leases_begun(leases),
+            (Change::LeasesEnded(generations), Some(found)) => {
+                for generation in generations {
+                    found.leases.remove(*generation);
+                }
+            }
             (Change::Progressed(progress), Some(found)) => {
                 found.progress = progress.clone();
                 if progress.wake.is_none() {

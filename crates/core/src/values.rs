@@ -1,6 +1,7 @@
 //! Values that are parts of entries and of the state.
 
 mod clock;
+mod lease;
 mod life;
 mod placement;
 mod rule;
@@ -15,13 +16,14 @@ use crate::ids::{
     BlobId, Boundary, Lineage, NodeTime, Offset, Record, StreamId, StreamName, WallTime,
 };
 pub use clock::{ClockStep, Uptime, wall_at};
+pub use lease::{LeaseName, Leases, StreamLease, Tail, WakeId};
 pub use life::{Deadline, Grace, Life};
 pub use placement::{Cluster, Placement, Received, Split, SplitPhase};
 pub(crate) use rule::PublishTimes;
 pub use rule::{RuleState, TimeMark, WaitsFor};
 pub use subscription::{
-    Definition, Destination, Progress, Secret, Stall, Subscription, SubscriptionConfig, Tail, Wake,
-    WakeEvent, WakeId, WebhookKey,
+    Definition, Destination, Progress, Secret, Stall, Subscription, SubscriptionConfig,
+    SubscriptionType, Wake, WakeEvent, WebhookKey,
 };
 
 /// The maximum number of streams in a chain of forks.

@@ -37,7 +37,14 @@ impl Engine {
     /// then include all appends that were acknowledged before this call.
     pub fn settle_pending(&self, name: &SubscriptionName) -> impl FnMut() -> bool {
         self.distribute_changes();
-        self.subscriptions.settle_pending(name)
+        self.subscriptions.settle_pending(Some(name))
+    }
+
+    /// Like [`Self::settle_pending`] for all subscriptions, but without the streams that only a scan
+    /// finds, which can take seconds after a start.
+    pub fn settle_changes(&self) -> impl FnMut() -> bool {
+        self.distribute_changes();
+        self.subscriptions.settle_pending(None)
     }
 
     /// Submits the deletion of a bucket, and frees what the engine keeps for it outside the shards.

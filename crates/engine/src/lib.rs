@@ -27,6 +27,7 @@ mod durable;
 mod early_compaction;
 mod error;
 mod expiry;
+mod features;
 mod feed;
 mod fork_holds;
 mod inspect;
@@ -96,8 +97,9 @@ pub use snapshot_upload::{SnapshotUpload, UploadedSnapshot};
 pub use split::{SplitDriver, SplitPlan, SplitProgress, SplitRequest};
 pub use submit::{MultiOutcome, Recording, SubmitOptions, Writer};
 pub use subscriptions::{
-    Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
-    SubscriptionStats, SubscriptionStatus, Subscriptions, Unlocated,
+    Acknowledged, Delivery, DeliveryCounts, Lease, PoolStats, PoolStream, PoolWake,
+    SubscriptionCounts, SubscriptionLimits, SubscriptionStats, SubscriptionStatus, Subscriptions,
+    Unlocated, WaitingClaim,
 };
 pub use usage::{MEMORY_WARNING_PERCENT, MemoryQuota, OtherMemory, Quotas, Usage};
 pub use warning_limit::WarningLimit;

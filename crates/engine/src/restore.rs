@@ -7,6 +7,7 @@ use headwater_core::command::Command;
 use headwater_core::ids::{ShardNo, SubscriptionName};
 use headwater_core::state::State;
 use headwater_core::subscription::{Quota, SubscriptionCommand, Verb};
+use headwater_core::values::Subscription;
 
 pub use self::activity::Activity;
 use crate::{Engine, EngineError};
@@ -23,11 +24,11 @@ impl Engine {
             }
             // Their workers could acknowledge offsets that the restored streams give to new
             // messages.
-            for name in self.with_state(shard, leased) {
+            for (name, verb) in self.with_state(shard, ends_of_leases) {
                 let unused = Quota { used: 0, limit: 0 };
                 drop(self.submit(&Command::Subscription(Box::new(SubscriptionCommand {
                     name,
-                    verb: Verb::Cancel,
+                    verb,
                     random: 0,
                     subscriptions: unused,
                     links: unused,
@@ -50,11 +51,16 @@ impl Engine {
     }
 }
 
-/// The subscriptions whose wake has a lease.
-fn leased(state: &State) -> Vec<SubscriptionName> {
-    let has_lease = |name: &SubscriptionName| {
-        let wake = state.subscription(name).ok().and_then(|it| it.progress.wake.as_ref());
-        wake.is_some_and(|wake| wake.lease_until.is_some())
+/// The subscriptions that have leases, each with the command that ends them.
+fn ends_of_leases(state: &State) -> Vec<(SubscriptionName, Verb)> {
+    let with_end = |name: SubscriptionName| {
+        let Subscription { progress, leases, .. } = state.subscription(&name).ok()?;
+        let verb = if leases.count() > 0 {
+            Verb::EndLeases(leases.all().map(|lease| lease.generation).collect())
+        } else {
+            progress.lease_until().map(|_| Verb::Cancel)?
+        };
+        Some((name, verb))
     };
-    state.subscription_names().filter(has_lease).collect()
+    state.subscription_names().filter_map(with_end).collect()
 }

@@ -10,7 +10,7 @@ use headwater_core::ids::{BucketId, Lsn, Offset, ShardNo, StreamId, StreamName, 
 use headwater_core::needed;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Now, State, Stream};
-use headwater_core::values::{Placement, Subscription, Tail};
+use headwater_core::values::{LeaseName, Placement, Subscription, Tail};
 use headwater_storage::NeededData;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use smallvec::{SmallVec, smallvec};
@@ -60,6 +60,15 @@ impl Locked<'_> {
         self.view(|view| command.touched(view))
     }
 
+    /// The refusal of a write whose lease has ended. The lease's bucket must be locked, and the
+    /// refusal depends on the whole log.
+    #[inline]
+    pub(super) fn refuse_ended(&self, lease: Option<&LeaseName>) -> Option<Refusal> {
+        let lease = lease?;
+        let state = self.get(lease.pool.bucket().shard());
+        state.map_or(Err(Refusal::LeaseEnded), |state| state.check_lease(lease)).err()
+    }
+
     pub(super) fn get(&self, no: ShardNo) -> Option<&State> {
         self.position(no).map(|at| &self.0[at].1.state)
     }
@@ -68,6 +77,14 @@ impl Locked<'_> {
 pub(super) fn add(needed: &mut Needed, shard: ShardNo) {
     if let Err(at) = needed.binary_search(&shard) {
         needed.insert(at, shard);
+    }
+}
+
+/// Adds the shard that [`Locked::refuse_ended`] needs.
+#[inline]
+pub(super) fn add_for_lease(needed: &mut Needed, lease: Option<&LeaseName>) {
+    if let Some(lease) = lease {
+        add(needed, lease.pool.bucket().shard());
     }
 }
 

@@ -35,7 +35,7 @@ use super::clock::NodeClock;
 use super::deletions::OldestDeletion;
 use super::log::{Log, PostCommit};
 use super::shard::Shard;
-use super::shards::{Locked, Needed, Shards, add};
+use super::shards::{Locked, Needed, Shards, add, add_for_lease};
 use super::usage::MemoryUse;
 use super::{
     AccessLog, BlobUses, Durable, EngineError, Outcome, PendingOutcome, Usage, WarningLimit,
@@ -186,6 +186,8 @@ impl Writer {
     ) -> Result<PendingOutcome, EngineError> {
         let SubmitOptions { recording, metering } = options;
         let mut needed: Needed = smallvec![command.shard()];
+        let lease = command.lease();
+        add_for_lease(&mut needed, lease);
         let mut attempts = 0;
         loop {
             let mut locked = self.shards.lock(&needed);
@@ -227,7 +229,7 @@ impl Writer {
                         }
                         _ => None,
                     };
-                    if let Some(refusal) = refusal {
+                    if let Some(refusal) = locked.refuse_ended(lease).or(refusal) {
                         drop((until_counted, locked));
                         if self.frees_memory(&refusal, memory_use(&receipt), &mut attempts) {
                             continue;

@@ -3,8 +3,9 @@
 //! cursors. All commands on subscriptions pass through it. It is locked before any shard.
 //!
 //! ```text
-//! commit ─► changed streams ─► pending.rs ─► timer ─► advance ─┬─► event in the wake stream
-//!                                                              └─► queue.rs ─► webhook request
+//! commit ─► changed streams ─► pending.rs ─┬─► timer ─► advance ─┬─► event in the wake stream
+//!                                          │                     └─► queue.rs ─► webhook request
+//!                                          └─► pool_queue.rs ─► waiting claim
 //! ```
 
 mod delivery;
@@ -14,6 +15,9 @@ mod failing;
 mod links;
 mod patterns;
 mod pending;
+mod pool;
+mod pool_queue;
+mod pool_views;
 mod positions;
 mod queue;
 mod requests;
@@ -24,6 +28,7 @@ mod wake_streams;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 
 use headwater_core::command::Command;
 use headwater_core::ids::{
@@ -39,12 +44,14 @@ use tokio::sync::Notify;
 pub use self::delivery::Delivery;
 use self::discarded::EndedCursors;
 use self::failing::FailingWebhooks;
-pub use self::links::Lease;
+pub use self::links::{Acknowledged, Lease};
 use self::patterns::PatternIndex;
 use self::pending::{FanOut, Pending};
+use self::pool::Pool;
+pub use self::pool::{PoolWake, WaitingClaim};
+pub use self::pool_views::{PoolStats, PoolStream};
 pub use self::positions::Unlocated;
 use self::queue::DeliveryQueue;
-pub use self::requests::Acknowledged;
 use self::retries::Deferral;
 use self::scan::Scans;
 pub use self::views::{SubscriptionStats, SubscriptionStatus};
@@ -93,6 +100,7 @@ pub struct Subscriptions {
     signal: Arc<Notify>,
     tracker: Mutex<Tracker>,
     incoming: Arc<Incoming>,
+    waiting_claims: Arc<AtomicUsize>,
 }
 
 /// The number of one incarnation of a subscription, within this process.
@@ -102,6 +110,7 @@ struct SubscriptionNo(u64);
 struct Tracker {
     shards: Arc<Shards>,
     clock: Arc<NodeClock>,
+    log: Arc<Log>,
     writer: Arc<Writer>,
     usage: Arc<Usage>,
     incoming: Arc<Incoming>,
@@ -149,6 +158,7 @@ struct Tracked {
     /// What [`OtherMemory`] has counted for its stored state.
     memory_bytes: usize,
     pending: Pending,
+    pool: Option<Box<Pool>>,
     /// The generation of the newest webhook request, while that waits for its response.
     in_flight: Option<u64>,
     deferral: Option<Box<Deferral>>,
@@ -171,6 +181,12 @@ pub struct SubscriptionCounts {
     pub webhooks: DeliveryCounts,
     /// Appends to wake streams.
     pub wake_events: DeliveryCounts,
+    /// Leases that pools have begun.
+    pub leases: u64,
+    /// Those that have expired.
+    pub expired_leases: u64,
+    /// Those that have ended as stalls.
+    pub stalls: u64,
     /// Pending bytes that retention has discarded, once for each subscription.
     pub trimmed_bytes: u64,
     /// The same for streams that were deleted or have expired.
@@ -201,6 +217,7 @@ impl Subscriptions {
         let tracker = Mutex::new(Tracker {
             shards: Arc::clone(&shards),
             clock: Arc::clone(&clock),
+            log: Arc::clone(&log),
             writer,
             usage,
             incoming: Arc::clone(&incoming),
@@ -221,7 +238,7 @@ impl Subscriptions {
             ended_cursors: EndedCursors::default(),
             counts: SubscriptionCounts::default(),
         });
-        Self { shards, clock, log, signal, tracker, incoming }
+        Self { shards, clock, log, signal, tracker, incoming, waiting_claims: Arc::default() }
     }
 
     pub(super) fn add(&self, changes: ChangeSet, position: Lsn) {
@@ -322,7 +339,7 @@ impl Tracker {
     fn track(&mut self, name: &SubscriptionName) -> SubscriptionNo {
         self.untrack(name);
         self.last_no.0 += 1;
-        let no = self.last_no;
+        let (no, now) = (self.last_no, self.clock.now().node);
         let tracked = self.shards.with_subscription(name, |subscription| Tracked {
             name: name.clone(),
             definition: Arc::clone(&subscription.definition),
@@ -331,6 +348,7 @@ impl Tracker {
             stored_links: 0,
             memory_bytes: 0,
             pending: Pending::default(),
+            pool: Pool::of(subscription, &self.usage, now).map(Box::new),
             in_flight: None,
             deferral: None,
             last_response: None,
@@ -351,6 +369,9 @@ impl Tracker {
         }
         if let Some(stream) = tracked.definition.config.wake_stream() {
             self.wake_streams.add(stream);
+        }
+        if tracked.pool.is_some() {
+            self.timers.set(no, NodeTime(0));
         }
         self.tracked.insert(no, tracked);
         self.refresh(name);
@@ -377,6 +398,7 @@ impl Tracker {
         match &config.destination {
             Destination::Webhook(url) => self.queue.remove(name.bucket(), url, no),
             Destination::WakeStream(stream) => self.wake_streams.remove(stream),
+            Destination::Pool => {}
         }
         if let Some(event) = tracked.unclaimed {
             self.wake_streams.unclaimed.remove(&event);
@@ -490,10 +512,14 @@ impl Tracker {
 
     /// Does what is due for a subscription, or sets its timer.
     fn advance(&mut self, no: SubscriptionNo) {
-        if self.remove_stale_cursors(no).is_none()
-            || self.store_expiry(no).is_none()
-            || self.advance_retry(no).is_break()
-        {
+        if self.remove_stale_cursors(no).is_none() {
+            return;
+        }
+        if self.pool(no).is_some() {
+            self.advance_pool(no);
+            return;
+        }
+        if self.store_expiry(no).is_none() || self.advance_retry(no).is_break() {
             return;
         }
         let Some(tracked) = self.tracked.get(&no) else { return };
@@ -515,6 +541,7 @@ impl Tracker {
             (Due::EndUnclaimed(stall), _) => Verb::EndUnclaimed(stall),
             (Due::Reset, _) => Verb::Reset,
             (Due::Wait(until), _) => return self.wait(no, until),
+            (Due::Deliver, Destination::Pool) => return,
             (Due::Deliver, Destination::WakeStream(_)) => {
                 self.append_wake_event(no);
                 return;

@@ -112,7 +112,8 @@ impl Node {
             StreamAppend::new(append, Conditions::default(), Some(NewStream::default()))
         };
         let appends = streams.map(append).collect();
-        let request = MultiAppend { bucket: BucketId::base(), appends, is_atomic: true };
+        let request =
+            MultiAppend { bucket: BucketId::base(), appends, is_atomic: true, lease: None };
         self.engine.writer.submit_multi(&request)?;
         while self.engine.commit()? {}
         Ok(())

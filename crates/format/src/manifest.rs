@@ -2,8 +2,12 @@
 //! segments. A new one is written and synced first, and then replaces the old one by a rename. A
 //! damaged manifest is never replaced by an older one.
 
+mod features;
+
 use headwater_core::ids::{Lsn, NodeTime, SHARD_COUNT, StreamId};
 
+use self::features::VERSION_WITH_FLAGS;
+pub use self::features::{Features, VERSION, VERSION_MAX};
 use crate::codec::{self, Cursor};
 use crate::disk::Disk;
 use crate::error::{Error, Kind, Result};
@@ -20,25 +24,10 @@ pub const PATH: &str = names::MANIFEST;
 pub const NEXT_PATH: &str = names::NEXT_MANIFEST;
 
 const MAGIC: [u8; 8] = *b"HWATRMAN";
-/// The version that is written before a split. `docs/format.md` says what each version has added.
-pub const VERSION: u32 = 7;
-/// The newest version that can be read.
-pub const VERSION_MAX: u32 = 8;
-/// The version that a split writes. Readers ask [`has_split`].
-pub const VERSION_WITH_SPLITS: u32 = 8;
 /// The version without segments, which can still be read.
 const VERSION_WITHOUT_SEGMENTS: u32 = 1;
 /// The first version with [`Deletions`].
 const VERSION_WITH_DELETIONS: u32 = 7;
-
-/// Whether a split has begun in a data directory of this version.
-pub const fn has_split(version: u32) -> bool {
-    const _: () = assert!(
-        matches!((VERSION_WITH_SPLITS, VERSION_MAX), (8, 8)),
-        "version 8 means a split for ever, and a later version needs a flag for each feature"
-    );
-    version == VERSION_WITH_SPLITS
-}
 
 /// Whether `disk` has a data directory.
 pub fn is_data_directory(disk: &dyn Disk) -> Result<bool> {
@@ -109,8 +98,10 @@ pub struct StoredPurge {
 /// The whole manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
-    /// The version that was read. No manifest is written in a version before [`VERSION`].
+    /// The version that was read. A manifest is written in the version of its features.
     pub version: u32,
+    /// What the directory may have that older programs cannot read.
+    pub features: Features,
     /// The random id of the data directory.
     pub directory_id: u128,
     /// When the manifest was written, all entries up to this one were durable.
@@ -142,6 +133,7 @@ impl Manifest {
     pub fn new(directory_id: u128) -> Self {
         Self {
             version: VERSION,
+            features: Features::NONE,
             directory_id,
             lsn: Lsn::ZERO,
             newest_time: NodeTime(0),
@@ -212,7 +204,10 @@ impl Manifest {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         let count = |len: usize| u32::try_from(len).expect("fewer than 2^32 files and shards");
-        out.extend_from_slice(&self.version.max(VERSION).to_le_bytes());
+        out.extend_from_slice(&self.features.version().to_le_bytes());
+        if self.features.version() == VERSION_WITH_FLAGS {
+            out.extend_from_slice(&self.features.flags().to_le_bytes());
+        }
         out.extend_from_slice(&self.floor.to_le_bytes());
         out.extend_from_slice(&self.directory_id.to_le_bytes());
         let (lsn, time) = (self.lsn.0, self.newest_time.0);
@@ -270,12 +265,19 @@ impl Manifest {
             return Err(Error::format(PATH, detail));
         }
         let intact = codec::check_crc(bytes).ok_or_else(damaged)?;
-        Self::decode_intact(intact, version).ok_or_else(damaged)
+        let mut cursor = Cursor::new(intact);
+        cursor.take(12).ok_or_else(damaged)?;
+        let features = if version == VERSION_WITH_FLAGS {
+            let flags = cursor.u32().ok_or_else(damaged)?;
+            let unknown = || format!("manifest features {flags:#b}, which need a newer program");
+            Features::of_flags(flags).ok_or_else(|| Error::format(PATH, unknown()))?
+        } else {
+            Features::of_version(version)
+        };
+        Self::decode_fields(cursor, version, features).ok_or_else(damaged)
     }
 
-    fn decode_intact(bytes: &[u8], version: u32) -> Option<Self> {
-        let mut cursor = Cursor::new(bytes);
-        cursor.take(12)?;
+    fn decode_fields(mut cursor: Cursor<'_>, version: u32, features: Features) -> Option<Self> {
         let floor = cursor.u32()?;
         let directory_id = cursor.u128()?;
         let floor_lsn = Lsn(cursor.u64()?);
@@ -313,6 +315,7 @@ impl Manifest {
         let sane = cursor.is_at_end() && shards.len() == SHARD_COUNT && rising && below;
         let manifest = Self {
             version,
+            features,
             directory_id,
             lsn,
             newest_time,
@@ -429,8 +432,21 @@ mod tests {
     }
 
     #[test]
-    fn only_version_8_means_a_split() {
-        assert!((0..=VERSION_MAX + 1).filter(|version| has_split(*version)).eq([8]));
+    fn each_set_of_features_is_written_in_the_oldest_version_that_has_it() {
+        for (flags, version) in [(0, 7), (1, 8), (2, 9), (3, 9)] {
+            let features = Features::of_flags(flags).unwrap();
+            let read = Manifest::decode(&Manifest { features, ..example() }.encode()).unwrap();
+            assert_eq!(read, Manifest { version, features, ..example() });
+        }
+    }
+
+    #[test]
+    fn an_unknown_feature_is_a_format_error() {
+        let mut bytes = Manifest { features: Features::POOLS, ..example() }.encode();
+        bytes[12] |= 64;
+        bytes.truncate(bytes.len() - 4);
+        codec::put_crc(&mut bytes);
+        assert_eq!(Manifest::decode(&bytes).unwrap_err().kind, Kind::Format);
     }
 
     #[test]

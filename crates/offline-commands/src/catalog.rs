@@ -359,6 +359,8 @@ fn kind(entry: &Entry) -> &'static str {
             SubscriptionChange::CursorRemoved(_) => "cursor removed",
             SubscriptionChange::Progressed(_) => "progressed",
             SubscriptionChange::Announced(_) => "announced",
+            SubscriptionChange::LeasesBegun(_) => "leases begun",
+            SubscriptionChange::LeasesEnded(_) => "leases ended",
         },
     }
 }

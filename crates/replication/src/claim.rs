@@ -75,7 +75,7 @@ pub(crate) fn after(
             kept_for_ms: millis(client.delete_after()),
             ..history
         }),
-        data_format: newest.map_or(manifest::VERSION, |newest| newest.data_format),
+        data_features: newest.map_or(manifest::Features::NONE, |newest| newest.data_features),
         origin: newest.and_then(|newest| newest.origin.clone()),
         has_segment_lists: newest.is_some_and(|newest| newest.has_segment_lists),
     }
@@ -271,7 +271,7 @@ mod tests {
             tail: Vec::new(),
             crashes: 0,
             history: None,
-            data_format: manifest::VERSION,
+            data_features: manifest::Features::NONE,
             origin: None,
             has_segment_lists: false,
         }

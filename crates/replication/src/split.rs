@@ -26,6 +26,7 @@ use std::sync::atomic::Ordering;
 
 use headwater_core::ids::Lsn;
 use headwater_format::error::Result;
+use headwater_format::manifest::Features;
 
 pub use self::cut::Cut;
 pub use self::follower::Follower;
@@ -43,10 +44,9 @@ impl Owner {
         self.uploader.keeps_garbage.store(keeps, Ordering::SeqCst);
     }
 
-    /// Whether the newest manifest version has the format of a store with a split.
-    pub fn allows_splits(&self) -> bool {
-        let newest = self.uploader.published();
-        newest.is_some_and(|(version, ..)| version.has_split())
+    /// The features that the newest manifest version declares.
+    pub fn data_features(&self) -> Features {
+        self.uploader.published().map_or(Features::NONE, |(version, ..)| version.data_features)
     }
 
     /// The first group that a failover from the newest manifest version would replay.

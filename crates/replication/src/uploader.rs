@@ -295,14 +295,14 @@ impl Uploader {
             let next_file = self.disk.inventory.lock().file_after(*last_lsn);
             let tail = vec![next.log.tail_after(*last_lsn, next_file)];
             let (body, history) = (Some(name), Some(history));
-            let data_format = before.data_format.max(manifest.version);
+            let data_features = before.data_features.with(manifest.features);
             let has_segment_lists = before.has_segment_lists || !next.full.lists.is_empty();
             Version {
                 number: name.version,
                 body,
                 tail,
                 history,
-                data_format,
+                data_features,
                 has_segment_lists,
                 ..before.clone()
             }

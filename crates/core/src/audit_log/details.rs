@@ -133,6 +133,7 @@ impl AuditRecord {
                 self.add("wake_stream_digest", stream_digest(name));
                 self.add_with_names("wake_stream", name.local());
             }
+            Destination::Pool => self.add("pool", true),
         }
         self.add_with_names("pattern", config.pattern.as_ref().map(Glob::as_str));
         self.add_streams(config.streams.iter().collect());

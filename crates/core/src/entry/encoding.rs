@@ -66,9 +66,11 @@ const LIMITS_SET: u8 = 35;
 const USAGE_ADDED: u8 = 36;
 const NO_OP: u8 = 37;
 const PLACEMENT_SET: u8 = 38;
+const LEASES_BEGUN: u8 = 39;
+const LEASES_ENDED: u8 = 40;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = PLACEMENT_SET;
+pub const KIND_MAX: u8 = LEASES_ENDED;
 
 impl Entry {
     /// Encodes the entry.
@@ -221,9 +223,11 @@ impl Entry {
             NO_OP => Self::NoOp,
             PLACEMENT_SET => Self::PlacementSet(placement::take_placement(&mut d)?),
             WEBHOOK_KEY_ADDED => Self::WebhookKeyAdded(subscription::take_webhook_key(&mut d)?),
-            kind @ (SUBSCRIPTION_CREATED..=ANNOUNCED | PROGRESSED | SUBSCRIPTION_UPDATED) => {
-                subscription::take_entry(&mut d, kind)?
-            }
+            kind @ (SUBSCRIPTION_CREATED..=ANNOUNCED
+            | PROGRESSED
+            | SUBSCRIPTION_UPDATED
+            | LEASES_BEGUN
+            | LEASES_ENDED) => subscription::take_entry(&mut d, kind)?,
             PROPERTIES_SET => {
                 Self::PropertiesSet { id: take_id(&mut d)?, properties: take_properties(&mut d)? }
             }

@@ -44,6 +44,10 @@ impl fmt::Display for Refusal {
                  safely, give only its first append a producer: this error then means that the \
                  producer's id and number were used before.",
             ),
+            Self::LeaseEnded => f.write_str(
+                "The lease in Stream-Lease has ended, so another worker may have its stream. \
+                 Nothing was changed. Stop working on that stream.",
+            ),
             Self::StreamReplaced => f.write_str(
                 "The request is for another incarnation than the stream that has this name \
                  now. Nothing was changed. Read the new stream first.",

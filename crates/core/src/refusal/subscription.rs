@@ -22,7 +22,7 @@ pub enum SubscriptionRefusal {
     Paused,
     /// The wake stream would be linked.
     OwnWakeStream,
-    /// A request for pull-wake subscriptions was sent to a webhook subscription.
+    /// The request of a worker that pulls was sent to a webhook subscription.
     NotPullWake,
     /// The token is missing, or was not issued for this subscription.
     TokenInvalid,
@@ -53,6 +53,16 @@ pub enum SubscriptionRefusal {
         /// The maximum.
         limit: usize,
     },
+    /// The pool has the maximum number of leases.
+    LeaseLimit {
+        /// The maximum.
+        limit: usize,
+    },
+    /// A node of the cluster runs a version without pools.
+    OlderNode {
+        /// That version.
+        version: String,
+    },
     /// Too many signing keys are still published.
     KeyLimit {
         /// The maximum.
@@ -79,6 +89,8 @@ impl SubscriptionRefusal {
             Self::Offset { .. } => (409, code::INVALID_OFFSET, "Invalid request"),
             Self::Limit(_) => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
             Self::LinkLimit { .. } => (409, "SUBSCRIPTION_LINK_LIMIT", "Too many linked streams"),
+            Self::LeaseLimit { .. } => (429, "LEASE_LIMIT", "The pool has too many leases"),
+            Self::OlderNode { .. } => (409, "UPGRADE_INCOMPLETE", "An older node is running"),
             Self::KeyLimit { .. } => (409, "WEBHOOK_KEY_LIMIT", "Too many signing keys"),
         }
     }
@@ -86,7 +98,9 @@ impl SubscriptionRefusal {
     pub(super) fn limit(&self) -> Option<u64> {
         match self {
             Self::Limit(limit) => Some(limit.value),
-            Self::LinkLimit { limit } | Self::KeyLimit { limit } => Some(*limit as u64),
+            Self::LinkLimit { limit } | Self::LeaseLimit { limit } | Self::KeyLimit { limit } => {
+                Some(*limit as u64)
+            }
             _ => None,
         }
     }
@@ -114,12 +128,13 @@ impl fmt::Display for SubscriptionRefusal {
                 "A subscription cannot link its wake_stream: each wake would cause the next one.",
             ),
             Self::NotPullWake => f.write_str(
-                "Only pull-wake subscriptions have claim, ack and release. The receiver of a \
-                 webhook uses its callback_url.",
+                "Only pools and pull-wake subscriptions have claim, ack and release. The receiver \
+                 of a webhook uses its callback_url.",
             ),
             Self::TokenInvalid => f.write_str(
                 "Send Authorization: Bearer and the token of a webhook or claim of this \
-                 subscription. The token of a claim ends with the credential of that claim.",
+                 subscription. The token of a claim ends with the credential of that claim. A pool \
+                 also accepts a credential that may claim.",
             ),
             Self::TokenExpired | Self::Fenced => f.write_str(
                 "This wake was finished or released, or its lease has ended. No cursor was moved. \
@@ -146,6 +161,15 @@ impl fmt::Display for SubscriptionRefusal {
                 f,
                 "The subscriptions of a bucket may link {limit} streams. Delete subscriptions or \
                  streams first."
+            ),
+            Self::LeaseLimit { limit } => {
+                write!(f, "A pool has at most {limit} leases. Claim again when some have ended.")
+            }
+            Self::OlderNode { version } => write!(
+                f,
+                "The first pool raises the stored format, and a node of this cluster still runs \
+                 version {}, which cannot read that. Finish the upgrade first.",
+                shown(version)
             ),
             Self::KeyLimit { limit } => {
                 write!(f, "{limit} signing keys are still published. Try again in 10 minutes.")

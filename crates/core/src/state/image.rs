@@ -32,14 +32,13 @@ use crate::values::{RuleState, TimeMark};
 pub const VERSION: u8 = 6;
 
 /// The newest version that can be read.
-pub const VERSION_MAX: u8 = 7;
+pub const VERSION_MAX: u8 = VERSION_WITH_POOLS;
+
+/// The version for a shard with a pool. It ends with an optional placement.
+const VERSION_WITH_POOLS: u8 = 8;
 
 /// The version for the one shard that stores a placement, which follows all else.
 const VERSION_WITH_PLACEMENT: u8 = 7;
-const _: () = assert!(
-    matches!((VERSION_WITH_PLACEMENT, VERSION_MAX), (7, 7)),
-    "version 7 means a placement for ever, and a later version needs a flag for each feature"
-);
 
 /// The version without limits, usage and the starts of copies.
 const VERSION_WITHOUT_USAGE: u8 = 5;
@@ -109,7 +108,11 @@ impl State {
     pub fn begin_image(&self) -> PendingImage {
         let mut e = Encoder::default();
         let placement = self.stored_placement();
-        let version = if placement.is_some() { VERSION_WITH_PLACEMENT } else { VERSION };
+        let version = match placement {
+            _ if self.has_pool() => VERSION_WITH_POOLS,
+            Some(_) => VERSION_WITH_PLACEMENT,
+            None => VERSION,
+        };
         e.byte(version).byte(self.shard.0).number(self.next_stream);
         e.list(self.buckets.iter(), |e, (id, bucket)| {
             e.text(id.as_str()).number(bucket.created_at.0);
@@ -130,6 +133,9 @@ impl State {
         let before_keys = std::mem::take(&mut e);
         e.list(self.clock_steps.iter(), put_clock_step);
         e.list(self.webhook_keys.iter(), put_webhook_key);
+        if version == VERSION_WITH_POOLS {
+            e.flag(placement.is_some());
+        }
         if let Some(placement) = placement {
             put_placement(&mut e, placement);
         }
@@ -179,7 +185,9 @@ impl State {
         if version > VERSION_WITHOUT_SUBSCRIPTIONS {
             self.webhook_keys = d.collect("webhook keys", take_webhook_key)?;
         }
-        if version == VERSION_WITH_PLACEMENT {
+        if version == VERSION_WITH_PLACEMENT
+            || (version == VERSION_WITH_POOLS && d.flag("placement")?)
+        {
             self.placement = Some(take_placement(d)?);
         }
         Ok(())

@@ -13,6 +13,7 @@ pub use crate::position::ReadTag;
 use crate::refusal::Refusal;
 use crate::state::{Snapshot, Stream};
 use crate::stream::append;
+use crate::values::LeaseName;
 
 /// The conditions of a write. A request without such headers has none.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +27,8 @@ pub struct Conditions {
     pub if_none_match: Option<IfMatch>,
     /// `Stream-Expected-Offset`: the offset at which the stream must end.
     pub expected_offset: Option<Offset>,
+    /// `Stream-Lease`. The engine checks it after all else, under the lock of the bucket's shard.
+    pub lease: Option<Box<LeaseName>>,
 }
 
 /// The value of `If-Match` or `If-None-Match`.

@@ -9,7 +9,9 @@ use crate::entry::SubscriptionChange as Change;
 use crate::ids::{BucketId, Offset, StreamId, StreamName};
 use crate::refusal::SubscriptionRefusal;
 use crate::state::{Bucket, Stream};
-use crate::values::{Definition, Destination, Progress, Subscription, SubscriptionConfig, Tail};
+use crate::values::{
+    Definition, Destination, Leases, Progress, Subscription, SubscriptionConfig, Tail,
+};
 
 /// Why a stream is linked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,8 +96,13 @@ impl SubscriptionConfig {
     pub fn wake_stream(&self) -> Option<&StreamName> {
         match &self.destination {
             Destination::WakeStream(name) => Some(name),
-            Destination::Webhook(_) => None,
+            Destination::Webhook(_) | Destination::Pool => None,
         }
+    }
+
+    /// Whether each stream has its own lease.
+    pub fn is_pool(&self) -> bool {
+        self.destination == Destination::Pool
     }
 
     /// Whether the pattern links a stream. The wake stream is never linked, since each wake would
@@ -115,6 +122,7 @@ impl Subscription {
             cursors: BTreeMap::new(),
             progress: Progress::default(),
             announced: Vec::new(),
+            leases: Leases::default(),
         }
     }
 
@@ -176,7 +184,7 @@ impl Subscription {
         LinkPage { names, next: last.filter(|_| has_more).map(|last| last.local().to_owned()) }
     }
 
-    /// Links streams at their tails. Those that are linked already keep their cursors.
+    /// Links streams at the offsets in `tails`. Those that are linked already keep their cursors.
     pub(super) fn link(
         &self,
         names: &[StreamName],
@@ -206,6 +214,16 @@ impl Subscription {
 }
 
 impl Stream {
+    /// Where a new link puts its cursor: at the tail, or in a pool at the oldest message, since
+    /// queued work would otherwise never run. `None` if it needs no cursor.
+    pub fn first_cursor(&self, config: &SubscriptionConfig) -> Option<Tail> {
+        let tail = self.current_tail()?;
+        if !config.is_pool() {
+            return Some(tail);
+        }
+        Some(Tail { offset: self.retained(), ..tail }).filter(|it| it.offset > Offset::ZERO)
+    }
+
     /// The tail as evidence for a subscription. `None` if the stream is soft-deleted.
     pub fn current_tail(&self) -> Option<Tail> {
         let tail = || Tail { name: self.name.clone(), stream: self.id, offset: self.tail };

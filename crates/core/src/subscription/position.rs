@@ -39,7 +39,7 @@ impl Subscription {
         Ok(link)
     }
 
-    /// Sets all cursors, or none. The current wake ends, so that its acks cannot undo this.
+    /// Sets all cursors, or none. The wakes of their streams end, so that no ack can undo this.
     pub(super) fn seek(
         &self,
         positions: &[Position],
@@ -52,6 +52,8 @@ impl Subscription {
             new_links += usize::from(link.kind == LinkType::Glob && link.acked.is_none());
         }
         quota.check_links(new_links)?;
-        Ok(vec![Change::CursorsSet(cursors), self.reset()])
+        let is_pool = self.definition.config.is_pool();
+        let end = if is_pool { self.end_leases_at(positions) } else { self.reset() };
+        Ok(vec![Change::CursorsSet(cursors), end])
     }
 }

@@ -20,7 +20,7 @@ const CLAIM_WAIT_MS_MAX: u64 = 3_600_000;
 
 /// From this many stalls in a row on, the next wake is delayed. After a single one, such as the
 /// release by a worker that shuts down, another worker takes over at once.
-const STALLS_DELAYED: u64 = 2;
+pub(super) const STALLS_DELAYED: u64 = 2;
 
 /// The longest error that is stored, in bytes.
 const ERROR_BYTES_MAX: usize = 512;

@@ -9,7 +9,7 @@ use crate::glob::Glob;
 use crate::ids::{NodeTime, StreamName};
 use crate::refusal::SubscriptionRefusal;
 use crate::state::Now;
-use crate::values::{Definition, Destination, Subscription};
+use crate::values::{Definition, Destination, Subscription, SubscriptionType};
 use crate::webhook_url::WebhookUrl;
 
 /// The body of the request. What is `None` stays as it is.
@@ -27,7 +27,7 @@ pub struct Update {
     pub retry_now: bool,
     /// `type`. This and the following members cannot change. They are accepted so that a client can
     /// send its whole configuration.
-    pub is_webhook: Option<bool>,
+    pub subscription_type: Option<SubscriptionType>,
     /// `pattern`.
     pub pattern: Option<Glob>,
     /// `streams`.
@@ -76,13 +76,15 @@ impl Subscription {
     }
 
     fn check_unchanged(&self, update: &Update) -> Result<(), SubscriptionRefusal> {
-        let Update { url, is_webhook, pattern, streams, wake_stream, .. } = update;
+        let Update { url, subscription_type, pattern, streams, wake_stream, .. } = update;
         let config = &self.definition.config;
-        let is_pull_wake = config.wake_stream().is_some();
-        let member = if *is_webhook == Some(is_pull_wake) {
+        let stored_type = config.destination.subscription_type();
+        let member = if subscription_type.is_some_and(|asked| asked != stored_type) {
             "type"
-        } else if is_pull_wake && url.is_some() {
+        } else if stored_type == SubscriptionType::PullWake && url.is_some() {
             "webhook of a pull-wake subscription"
+        } else if stored_type == SubscriptionType::Pool && url.is_some() {
+            "webhook of a pool"
         } else if pattern.is_some() && *pattern != config.pattern {
             "pattern"
         } else if streams.as_ref().is_some_and(|streams| *streams != config.streams) {

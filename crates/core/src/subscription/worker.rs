@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::{LinkType, Position, Quota};
+use super::{Link, LinkType, Position, Quota};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{NodeTime, Offset, StreamId, StreamName};
 use crate::refusal::{Refusal, SubscriptionRefusal};
@@ -78,7 +78,7 @@ impl Subscription {
         positions.iter().filter(move |at| self.skips(at, announced.get(&at.name).copied()))
     }
 
-    fn skips(&self, position: &Position, announced: Option<&Tail>) -> bool {
+    pub(super) fn skips(&self, position: &Position, announced: Option<&Tail>) -> bool {
         let Position { name, offset, tail, .. } = position;
         match (self.link_of(name, tail.as_ref()), announced) {
             (Some(link), Some(announced)) => {
@@ -90,6 +90,23 @@ impl Subscription {
             // A wake lists missing streams without announcing them.
             (None, None) => *offset == Offset::ZERO || self.definition.config.matches(name),
         }
+    }
+
+    /// The link whose cursor an ack moves to `position`. `None` if the cursor stays.
+    pub(super) fn moved_link(
+        &self,
+        position: &Position,
+        announced: Option<&Tail>,
+    ) -> Result<Option<Link>, Refusal> {
+        if self.skips(position, announced) {
+            return Ok(None);
+        }
+        let link = self.link_for(position)?;
+        let acked = link.acked.unwrap_or_default();
+        if position.offset < acked {
+            return Err(position.refusal("the offset is before the cursor"));
+        }
+        Ok((position.offset > acked).then_some(link))
     }
 
     /// Moves all cursors of an ack, except the skipped ones, or none.
@@ -106,15 +123,9 @@ impl Subscription {
         let (mut cursors, mut new_links) = (Vec::new(), 0);
         for position in &ack.offsets {
             let announced = announced.get(&position.name).copied();
-            if self.skips(position, announced) {
-                continue;
-            }
-            let link = self.link_for(position)?;
-            let acked = link.acked.unwrap_or_default();
-            if position.offset < acked {
-                return Err(position.refusal("the offset is before the cursor"));
-            }
-            if let Some(stream) = link.stream.filter(|_| position.offset > acked) {
+            if let Some(link) = self.moved_link(position, announced)?
+                && let Some(stream) = link.stream
+            {
                 cursors.push((stream, position.offset));
                 // An announced stream was counted when it became pending, unless it was empty.
                 let is_counted =

@@ -5,8 +5,7 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
-use derive_more::Display;
-
+use super::lease::{Leases, Tail, WakeId};
 use crate::glob::Glob;
 use crate::ids::{NodeTime, Offset, StreamId, StreamName};
 use crate::webhook_url::WebhookUrl;
@@ -26,6 +25,8 @@ pub struct Subscription {
     /// The tails that the worker of the current wake was given, in their order. Between two leases,
     /// those that the last one has left unacknowledged when it expired.
     pub announced: Vec<Tail>,
+    /// The wakes of a pool. Of `progress`, it uses only the generation and the pause.
+    pub leases: Leases,
 }
 
 /// The parts of a subscription that no wake changes.
@@ -63,6 +64,30 @@ pub enum Destination {
     Webhook(WebhookUrl),
     /// `pull-wake`: an event in a stream that workers follow.
     WakeStream(StreamName),
+    /// `pool`: the response to a waiting claim. Each stream has its own wake.
+    Pool,
+}
+
+/// The member `type` of a subscription.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SubscriptionType {
+    /// `webhook`.
+    Webhook,
+    /// `pull-wake`.
+    PullWake,
+    /// `pool`.
+    Pool,
+}
+
+impl Destination {
+    /// The type of its subscription.
+    pub fn subscription_type(&self) -> SubscriptionType {
+        match self {
+            Self::Webhook(_) => SubscriptionType::Webhook,
+            Self::WakeStream(_) => SubscriptionType::PullWake,
+            Self::Pool => SubscriptionType::Pool,
+        }
+    }
 }
 
 /// The state of the wakes of a subscription.
@@ -126,23 +151,6 @@ pub struct WakeEvent {
     pub range: Range<Offset>,
     /// When it was appended.
     pub at: NodeTime,
-}
-
-/// The id of a wake.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
-#[display("w_{_0:016x}")]
-pub struct WakeId(pub u64);
-
-/// The tail that a stream had at some time. Tails only grow, so a decision can use this without
-/// locking the shard of the stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tail {
-    /// The name of the stream.
-    pub name: StreamName,
-    /// The incarnation.
-    pub stream: StreamId,
-    /// The offset.
-    pub offset: Offset,
 }
 
 /// Random bytes that are never printed.

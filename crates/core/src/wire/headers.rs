@@ -18,12 +18,13 @@ use crate::retention_rule::RetentionRule;
 use crate::state::ProducerStamp;
 use crate::stream::condition::{Conditions, IfMatch, ReadTag, Tag};
 use crate::stream::fork::{Anchor, Fork};
+use crate::values::LeaseName;
 use crate::wire::accept::Representation;
 use crate::wire::coding::Accepted;
 use crate::wire::etag::{self, ETag};
 use crate::wire::query::{OffsetToken, decimal};
 use crate::wire::range::{ByteRange, if_range_holds, skips_beginning};
-use crate::wire::{list, path};
+use crate::wire::{lease, list, path};
 
 mod incarnation;
 mod properties;
@@ -71,6 +72,8 @@ names! {
     STREAM_RECORD_MATCH = "stream-record-match";
     /// Apply the request only if the stream ends at this offset. -1 is the start.
     STREAM_EXPECTED_OFFSET = "stream-expected-offset";
+    /// Apply the write only while this lease lasts: the member lease of a pool's wake.
+    STREAM_LEASE = "stream-lease";
     /// Publish only if the visible snapshot has this digest.
     STREAM_SNAPSHOT_MATCH = "stream-snapshot-match";
     /// Attributes of the new stream: a JSON object.
@@ -294,11 +297,10 @@ impl<'a> Fields<'a> {
     /// Refuses conditions and headers of the protocol in a request on many streams. Ignoring them
     /// would store what their sender does not want.
     pub fn refuse_of_one_stream(self) -> Result<(), Invalid> {
-        let Some(name) =
-            self.map.keys().find(|name| is_special(name) && **name != CONTENT_ENCODING)
-        else {
-            return Ok(());
+        let is_of_one_stream = |name: &&HeaderName| {
+            is_special(name) && **name != CONTENT_ENCODING && **name != STREAM_LEASE
         };
+        let Some(name) = self.map.keys().find(is_of_one_stream) else { return Ok(()) };
         let name = shown(name.as_str());
         let detail = format!("the header {name} is for one stream: use the members of an append");
         Err(Invalid::new(code::INVALID_HEADER, detail))
@@ -427,9 +429,15 @@ impl<'a> Fields<'a> {
         })
     }
 
-    /// The conditions of a write: `If-Match`, `If-None-Match` and `Stream-Expected-Offset`. `salt`
-    /// is the one in the tags of reads.
-    pub fn conditions(self, salt: u64) -> Result<Conditions, Invalid> {
+    /// `Stream-Lease`, on a write to streams of `bucket`.
+    pub fn lease(self, bucket: &str) -> Result<Option<Box<LeaseName>>, Invalid> {
+        let parse = |text| lease::parse(text, bucket, code::INVALID_HEADER).map(Box::new);
+        self.own(&STREAM_LEASE)?.map(parse).transpose()
+    }
+
+    /// The conditions of a write to `stream`: `If-Match`, `If-None-Match`, `Stream-Expected-Offset`
+    /// and `Stream-Lease`. `salt` is the one in the tags of reads.
+    pub fn conditions(self, stream: &StreamName, salt: u64) -> Result<Conditions, Invalid> {
         if self.is_plain {
             return Ok(Conditions::default());
         }
@@ -438,6 +446,7 @@ impl<'a> Fields<'a> {
             if_match: self.if_match(salt),
             if_none_match: self.tags(&IF_NONE_MATCH, true, salt),
             expected_offset: self.expected_offset()?,
+            lease: self.lease(stream.bucket_str())?,
         })
     }
 

@@ -15,6 +15,7 @@ pub mod cursor;
 pub mod etag;
 pub mod headers;
 pub mod incarnation;
+pub mod lease;
 pub mod limits;
 mod list;
 pub mod multi;

@@ -203,6 +203,12 @@ pub fn wants_bytes(raw: Option<&str>) -> Result<bool, Invalid> {
     switch("bytes", bytes.as_deref())
 }
 
+/// Whether a request for a pool asks only for its leased and stalled streams: `active=true`.
+pub fn wants_active(raw: Option<&str>) -> Result<bool, Invalid> {
+    let [active] = parameters(raw, ["active"])?;
+    switch("active", active.as_deref())
+}
+
 /// The `retry_age_ms` of an append. More than 49 days count as 49.
 pub fn retry_age_ms(raw: Option<&str>) -> Result<Option<u32>, Invalid> {
     const NAME: &str = "retry_age_ms";

@@ -1,11 +1,14 @@
 //! Parses the JSON bodies of requests on subscriptions (`protocol.md` §25). Unknown members are
 //! ignored except by `PATCH`, and `null` counts as missing.
 
+mod pool;
+
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use serde_json::Value;
 
+pub use self::pool::{CLAIM_LIMIT_MAX, WakeBodies};
 use crate::glob::Glob;
 use crate::ids::{BucketId, Offset, StreamName};
 use crate::invalid::{Invalid, code, shown};
@@ -13,7 +16,7 @@ use crate::json::{bounded, without_mark};
 use crate::position::OffsetToken;
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::subscription::{Ack, Fence, Update};
-use crate::values::{Destination, SubscriptionConfig};
+use crate::values::{Destination, SubscriptionConfig, SubscriptionType};
 use crate::webhook_url::WebhookUrl;
 
 /// The most streams or acks in one request.
@@ -21,6 +24,8 @@ pub const STREAMS_MAX: usize = 1_000;
 
 const LEASE_MS: RangeInclusive<u64> = 1_000..=600_000;
 const LEASE_MS_DEFAULT: u64 = 30_000;
+/// The lease of a pool should outlast a failover.
+const POOL_LEASE_MS_DEFAULT: u64 = 60_000;
 const DESCRIPTION_BYTES_MAX: usize = 1024;
 const WORKER_BYTES_MAX: usize = 256;
 
@@ -87,13 +92,19 @@ impl SubscriptionBody {
         if pattern.is_none() && streams.is_empty() {
             return Err(invalid("a subscription needs a pattern or streams").into());
         }
-        let lease_ttl_ms = self.lease_ttl_ms()?.unwrap_or(LEASE_MS_DEFAULT);
+        let lease_ttl_ms = self.lease_ttl_ms()?;
         let description = self.description()?;
-        let destination = if self.is_webhook()? {
-            Destination::Webhook(self.url()?)
-        } else {
-            Destination::WakeStream(self.wake_stream()?)
+        let (destination, default_ms) = match self.subscription_type()? {
+            SubscriptionType::Webhook => (Destination::Webhook(self.url()?), LEASE_MS_DEFAULT),
+            SubscriptionType::PullWake => {
+                (Destination::WakeStream(self.wake_stream()?), LEASE_MS_DEFAULT)
+            }
+            SubscriptionType::Pool if self.has("webhook") || self.has("wake_stream") => {
+                return Err(invalid("a pool has neither a webhook nor a wake_stream").into());
+            }
+            SubscriptionType::Pool => (Destination::Pool, POOL_LEASE_MS_DEFAULT),
         };
+        let lease_ttl_ms = lease_ttl_ms.unwrap_or(default_ms);
         if self.object["retry_now"] == true {
             return Err(invalid("only PATCH takes retry_now").into());
         }
@@ -110,13 +121,13 @@ impl SubscriptionBody {
             let (known, got) = (UPDATE_MEMBERS[..5].join(", "), shown(unknown));
             return Err(invalid(format!("PATCH changes the members {known}; got {got}")).into());
         }
-        let is_webhook = self.if_present("type", Self::is_webhook)?;
-        let url = match is_webhook {
-            Some(false) if is_empty(&self.object["webhook"]) => None,
+        let subscription_type = self.if_present("type", Self::subscription_type)?;
+        let url = match subscription_type {
+            Some(it) if it != SubscriptionType::Webhook && !self.has("webhook") => None,
             _ => self.if_present("webhook", Self::url)?,
         };
-        let wake_stream = match is_webhook {
-            Some(true) if is_empty(&self.object["wake_stream"]) => None,
+        let wake_stream = match subscription_type {
+            Some(it) if it != SubscriptionType::PullWake && !self.has("wake_stream") => None,
             _ => self.if_present("wake_stream", Self::wake_stream)?,
         };
         Ok(Update {
@@ -125,7 +136,7 @@ impl SubscriptionBody {
             lease_ttl_ms: self.lease_ttl_ms()?,
             description: self.description()?,
             retry_now: self.optional("retry_now", "true or false", Value::as_bool)? == Some(true),
-            is_webhook,
+            subscription_type,
             pattern: self.pattern()?,
             streams: self.if_present("streams", Self::streams)?,
             wake_stream,
@@ -154,10 +165,11 @@ impl SubscriptionBody {
         })
     }
 
-    fn is_webhook(&self) -> Result<bool, Invalid> {
-        self.required("type", "webhook or pull-wake", |value| match value.as_str()? {
-            "webhook" => Some(true),
-            "pull-wake" => Some(false),
+    fn subscription_type(&self) -> Result<SubscriptionType, Invalid> {
+        self.required("type", "pool, webhook or pull-wake", |value| match value.as_str()? {
+            "pool" => Some(SubscriptionType::Pool),
+            "webhook" => Some(SubscriptionType::Webhook),
+            "pull-wake" => Some(SubscriptionType::PullWake),
             _ => None,
         })
     }
@@ -187,9 +199,14 @@ impl SubscriptionBody {
 
     /// The body of a release: the wake, and the positions that the worker takes for acknowledged.
     pub fn release(&self) -> Result<(Fence, Vec<(StreamName, Offset)>), Refusal> {
-        let mut acks = if is_empty(&self.object["acks"]) { Vec::new() } else { self.acks()? };
-        acks.retain(|(_, offset)| !matches!(*offset, "" | "-1"));
+        let acks = self.acks_of_release()?;
         Ok((self.fence()?, self.offsets(acks)?))
+    }
+
+    fn acks_of_release(&self) -> Result<Vec<(&str, &str)>, Invalid> {
+        let mut acks = if self.has("acks") { self.acks()? } else { Vec::new() };
+        acks.retain(|(_, offset)| !matches!(*offset, "" | "-1"));
+        Ok(acks)
     }
 
     fn fence(&self) -> Result<Fence, Invalid> {
@@ -201,7 +218,10 @@ impl SubscriptionBody {
 
     /// The body of a callback or an ack.
     pub fn ack(&self) -> Result<Ack, Refusal> {
-        let fence = self.fence()?;
+        self.ack_of(self.fence()?)
+    }
+
+    fn ack_of(&self, fence: Fence) -> Result<Ack, Refusal> {
         let done = self.optional("done", "true or false", Value::as_bool)?.unwrap_or(false);
         Ok(Ack { fence, offsets: self.offsets(self.acks()?)?, done })
     }
@@ -244,6 +264,11 @@ impl SubscriptionBody {
         };
         let expected = "a list in which each incarnation is a Stream-Incarnation";
         Ok(self.optional(name, expected, |value| list(value, of))?.unwrap_or_default())
+    }
+
+    /// Whether the member `name` is set to more than an empty value.
+    fn has(&self, name: &str) -> bool {
+        !is_empty(&self.object[name])
     }
 
     fn if_present<T, E>(

@@ -23,7 +23,7 @@ fn request(first: usize) -> MultiAppend {
         StreamAppend::new(append, Conditions::default(), Some(NewStream::default()))
     };
     let appends = (first..first + 200).map(append).collect();
-    MultiAppend { bucket: BucketId::base(), appends, is_atomic: false }
+    MultiAppend { bucket: BucketId::base(), appends, is_atomic: false, lease: None }
 }
 
 /// The bytes that checkpoints and the log write.

@@ -24,6 +24,8 @@ pub struct Activity {
     pub webhooks: Vec<String>,
     /// The number of pull-wake subscriptions that are not paused.
     pub pull_wakes: u64,
+    /// The number of pools that are not paused.
+    pub pools: u64,
     /// The number of paused subscriptions.
     pub paused_subscriptions: u64,
     /// The number of streams with a retention rule.
@@ -70,6 +72,7 @@ impl Activity {
             (self.scope_streams, "scope stream", "admits members, even if they were removed since"),
             (self.webhooks.len() as u64, "subscription", &webhooks),
             (self.pull_wakes, "subscription", "appends pull-wake events, and gives out work"),
+            (self.pools, "pool", "gives out work"),
             (self.paused_subscriptions, "subscription", "keeps paused subscriptions"),
             (self.retention_rules, "stream", "discards messages by retention rules"),
             (self.expiries, "stream", "deletes streams that have expired, or when they do"),
@@ -96,6 +99,7 @@ impl Activity {
                 _ if subscription.progress.is_paused => self.paused_subscriptions += 1,
                 Destination::Webhook(url) => self.webhooks.push(url.authority().to_owned()),
                 Destination::WakeStream(_) => self.pull_wakes += 1,
+                Destination::Pool => self.pools += 1,
             }
         }
     }

@@ -2,21 +2,18 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
-use std::time::Duration;
 
 use headwater_core::access::KeyId;
 use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::split::SplitStep;
 use headwater_core::values::{Cluster, Split, SplitPhase};
+use headwater_format::manifest::Features;
 use headwater_replication::Owner;
 use headwater_replication::split::{Connect, Cut, RunningNode, Target};
 use headwater_storage::{Error, Kind};
 
 use crate::{DurableResult, Engine, EngineError, Recording};
-
-/// How often the begin checks whether the store has the new format.
-const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What an operator asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -118,16 +115,8 @@ impl Engine {
         recording: Option<&Recording>,
     ) -> Result<DurableResult<()>, EngineError> {
         // The store needs the format for splits before its log has an entry of one.
-        if let Some(owner) = self.owner().filter(|owner| !owner.allows_splits()) {
-            self.log.store.allow_splits()?;
-            let clock = owner.client().clock();
-            let until = clock.now() + owner.client().settings().timeout;
-            while !owner.allows_splits() {
-                if clock.now() >= until {
-                    return Err(Error::unavailable("", "the manifest is not uploaded yet").into());
-                }
-                clock.sleep(CHECK_INTERVAL);
-            }
+        if self.owner().is_some_and(|owner| !owner.data_features().split) {
+            self.allow(Features::SPLIT)?;
         }
         self.step_split(SplitStep::Begin(split), recording)
     }

@@ -6,8 +6,10 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_storage::Use;
+use smallvec::smallvec;
 
 use super::Writer;
+use crate::shards::{Needed, add_for_lease};
 use crate::usage::MemoryUse;
 use crate::{Durable, EngineError, Outcome};
 
@@ -60,7 +62,9 @@ impl Writer {
         let Some(name) = appends.first().map(|first| first.name.clone()) else {
             return (Ok(Vec::new()), Durable::Now);
         };
-        let mut locked = self.shards.lock(&[name.shard()]);
+        let mut needed: Needed = smallvec![name.shard()];
+        add_for_lease(&mut needed, conditions.lease.as_deref());
+        let mut locked = self.shards.lock(&needed);
         let now = self.usage.now_for_appends();
         let (mut outcomes, mut none_removable) = (Vec::with_capacity(appends.len()), Vec::new());
         let (mut batch, mut is_over_quota) = (Batch::new(conditions), false);
@@ -69,6 +73,9 @@ impl Writer {
             let outcome = match decision {
                 Ok(Decision::Repeat(receipt)) => Ok(Outcome::Accepted(receipt)),
                 Ok(Decision::Write(group, receipt)) => {
+                    if let Some(refusal) = locked.refuse_ended(command.lease()) {
+                        return (Err(refusal), self.log.durable(self.log.store.enqueued()));
+                    }
                     if let Some(refusal) = self.over_quota(&mut locked, &command, &group, &receipt)
                     {
                         is_over_quota = true;

@@ -12,7 +12,7 @@ use headwater_storage::Error;
 use headwater_storage::Use;
 
 use super::Writer;
-use crate::shards::{Locked, Needed, add};
+use crate::shards::{Locked, Needed, add, add_for_lease};
 use crate::slow_disk::Pauses;
 use crate::usage::MemoryUse;
 use crate::{Durable, EngineError};
@@ -28,7 +28,8 @@ pub enum MultiOutcome {
     /// The result of each append, in order. After an error, the later appends have none, and are
     /// not applied.
     Results(Vec<Result<Receipt, Refusal>>, Option<EngineError>),
-    /// The append with this index has refused an atomic request.
+    /// The append with this index has refused an atomic request. An ended lease refuses any
+    /// request, at its first append.
     Refused(usize, Refusal),
 }
 
@@ -69,14 +70,18 @@ impl Writer {
         request: &MultiAppend,
         mut results: Vec<Result<Receipt, Refusal>>,
     ) -> Result<(MultiOutcome, Durable), EngineError> {
-        let MultiAppend { bucket, appends, is_atomic } = request;
+        let MultiAppend { appends, is_atomic, .. } = request;
         let mut error = None;
         while error.is_none() && results.len() < appends.len() {
             let rest = &appends[results.len()..];
             let group = if *is_atomic { rest } else { next_group(rest) };
-            match self.submit_group(bucket, group, *is_atomic) {
+            match self.submit_group(request, group) {
                 Ok(MultiDecision::Write(_, decided)) if results.is_empty() => results = decided,
                 Ok(MultiDecision::Write(_, decided)) => results.extend(decided),
+                // The lease has ended between two groups.
+                Ok(MultiDecision::Refuse(_, refusal)) if !results.is_empty() => {
+                    results.resize(appends.len(), Err(refusal));
+                }
                 Ok(MultiDecision::Refuse(index, refusal)) => {
                     let durable = self.log.durable(self.log.store.enqueued());
                     return Ok((MultiOutcome::Refused(index, refusal), durable));
@@ -88,13 +93,16 @@ impl Writer {
         Ok((MultiOutcome::Results(results, error), self.log.durable(self.log.store.enqueued())))
     }
 
+    /// Submits some `appends` of `request`.
     fn submit_group(
         &self,
-        bucket: &BucketId,
+        request: &MultiAppend,
         appends: &[StreamAppend],
-        is_atomic: bool,
     ) -> Result<MultiDecision, EngineError> {
+        let (bucket, is_atomic, lease) =
+            (&request.bucket, request.is_atomic, request.lease.as_deref());
         let (mut needed, mut removable) = (shards(bucket, appends), Vec::new());
+        add_for_lease(&mut needed, lease);
         let mut attempts = 0;
         let mut may_free_memory = true;
         let submitted = loop {
@@ -146,9 +154,14 @@ impl Writer {
             }
             if let MultiDecision::Write(group, _) = &decision
                 && !group.is_empty()
-                && let Err(error) = self.write(&mut locked, group, Use::Normal, now, &mut removable)
             {
-                break Err(error);
+                if let Some(refusal) = locked.refuse_ended(lease) {
+                    break Ok(MultiDecision::Refuse(0, refusal));
+                }
+                if let Err(error) = self.write(&mut locked, group, Use::Normal, now, &mut removable)
+                {
+                    break Err(error);
+                }
             }
             break Ok(decision);
         };

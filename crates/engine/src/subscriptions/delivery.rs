@@ -194,6 +194,7 @@ impl Tracker {
         match tracked.definition.config.destination {
             Destination::Webhook(_) => self.counts.webhooks.failed += 1,
             Destination::WakeStream(_) => self.counts.wake_events.failed += 1,
+            Destination::Pool => return,
         }
         let subscription = tracked.name.to_string();
         tracing::warn!(

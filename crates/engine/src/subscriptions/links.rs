@@ -26,6 +26,15 @@ pub struct Lease {
     pub links: Vec<Link>,
 }
 
+/// The result of an ack.
+#[derive(Debug, Clone)]
+pub struct Acknowledged {
+    /// Whether the wake has ended and another one follows.
+    pub next_wake: bool,
+    /// The streams whose offsets had no effect.
+    pub skipped: Vec<StreamName>,
+}
+
 impl Shards {
     pub(super) fn links_of(
         &self,

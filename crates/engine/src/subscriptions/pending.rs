@@ -12,6 +12,7 @@ use headwater_core::values::Tail;
 use super::discarded::CursorKey;
 use super::discarded::first_counted;
 use super::expiries::Expiries;
+use super::pool_queue::Place;
 use super::{SubscriptionNo, Tracked, Tracker};
 use crate::shards::Shards;
 
@@ -72,6 +73,10 @@ impl Pending {
 
     pub(super) fn len(&self) -> usize {
         self.streams.len()
+    }
+
+    pub(super) fn contains(&self, id: StreamId) -> bool {
+        self.streams.contains_key(&id)
     }
 
     pub(super) fn new_links(&self) -> usize {
@@ -264,9 +269,10 @@ impl Tracker {
     pub(super) fn check(&mut self, no: SubscriptionNo, id: StreamId) {
         let Some(tracked) = self.tracked.get(&no) else { return };
         let stream = self.shards.with_stream(id, |it| {
-            Some((it.current_tail()?, first_counted(it)..it.retained(), it.written_at))
+            let written = Place { since: it.written_at, lsn: it.touched(), stream: id };
+            Some((it.current_tail()?, first_counted(it)..it.retained(), written))
         });
-        let Some((tail, trimmed, written_at)) = stream.flatten() else {
+        let Some((tail, trimmed, written)) = stream.flatten() else {
             self.forget_suspect(no, id, None);
             self.remove_ended(no, id);
             return;
@@ -281,7 +287,7 @@ impl Tracker {
         let link = link.unwrap_or_default().filter(causes_wake);
         self.forget_suspect(no, id, link.as_ref().map(|link| link.acked.unwrap_or_default()));
         match link {
-            Some(link) => self.add_pending(no, &link, trimmed, written_at),
+            Some(link) => self.add_pending(no, &link, trimmed, written),
             None => self.remove_pending(no, id),
         };
     }
@@ -306,7 +312,7 @@ impl Tracker {
         no: SubscriptionNo,
         link: &Link,
         trimmed: Range<Offset>,
-        written_at: NodeTime,
+        written: Place,
     ) -> Option<()> {
         let Tracked { name, definition, pending, skipped, .. } = self.tracked.get_mut(&no)?;
         let (id, links) = (link.stream?, &mut self.buckets.get_mut(name.bucket())?.links);
@@ -328,7 +334,9 @@ impl Tracker {
         let before =
             pending.streams.insert(id, PendingStream { is_new_link, from: cursor.max(retained) });
         let is_pull_wake = definition.config.wake_stream().is_some();
-        if before.is_none() && !(is_pull_wake && self.wake_streams.contains(&link.name)) {
+        let is_pool = definition.config.is_pool();
+        if before.is_none() && !is_pool && !(is_pull_wake && self.wake_streams.contains(&link.name))
+        {
             pending.unannounced.insert(id);
         }
         let bytes =
@@ -338,16 +346,27 @@ impl Tracker {
             tracing::warn!(subscription, stream, bytes, "retention has discarded pending messages");
             self.counts.trimmed_bytes += bytes;
         }
+        if is_pool {
+            return if before.is_none() {
+                self.queue_new(no, &link.name, written)
+            } else {
+                Some(())
+            };
+        }
         if pending.since.is_none() {
             self.timers.set(no, NodeTime(0));
         }
-        pending.since = pending.since.into_iter().chain([written_at]).min();
+        pending.since = pending.since.into_iter().chain([written.since]).min();
         Some(())
     }
 
     fn remove_pending(&mut self, no: SubscriptionNo, id: StreamId) -> Option<()> {
-        let Tracked { name, pending, .. } = self.tracked.get_mut(&no)?;
+        let Tracked { name, pending, pool, .. } = self.tracked.get_mut(&no)?;
         let removed = pending.streams.remove(&id)?;
+        if let Some(pool) = pool {
+            pool.queue.remove(id);
+            pool.queue.forget_stalls(id);
+        }
         pending.unannounced.remove(&id);
         self.buckets.get_mut(name.bucket())?.links -= usize::from(removed.is_new_link);
         self.usage.other_memory.change_new_links(removed.is_new_link.into(), 0);
@@ -394,6 +413,9 @@ impl Tracker {
     pub(super) fn acknowledged(&mut self, no: SubscriptionNo, streams: &[StreamId]) {
         for id in streams {
             self.check(no, *id);
+            if let Some(pool) = self.pool(no) {
+                pool.queue.forget_stalls(*id);
+            }
         }
         if let Some(tracked) = self.tracked.get_mut(&no).filter(|_| !streams.is_empty()) {
             tracked.pending.since = tracked.pending.since.map(|_| self.clock.now().node);

@@ -52,7 +52,8 @@ impl Subscriptions {
         offsets: &[(StreamName, Offset)],
     ) -> DurableResult<Unlocated> {
         let announced = self.shards.with_subscription(name, |found| {
-            found.announced.iter().map(|tail| (tail.stream, tail.offset)).collect()
+            let leased = offsets.iter().filter_map(|(name, _)| Some(&found.leases.of(name)?.tail));
+            found.announced.iter().chain(leased).map(|tail| (tail.stream, tail.offset)).collect()
         });
         let announced: HashSet<_> = announced.unwrap_or_default();
         let mut unlocated = Unlocated::default();

@@ -1,29 +1,22 @@
 //! The requests of clients that change subscriptions. Each collects the tails that its decision
 //! needs, submits the command, and updates the tracker.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
-use headwater_core::command::Command;
-use headwater_core::ids::{Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::command::{Command, Undecided};
+use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Fence, Position, Update, Verb};
-use headwater_core::values::{Definition, Secret, Subscription, Tail};
+use headwater_core::subscription::{Ack, Fence, Position, SubscriptionCommand, Update, Verb};
+use headwater_core::values::{Definition, Secret, Subscription, SubscriptionConfig, Tail};
 use headwater_os::random;
 
+use super::links::{Acknowledged, Lease};
 use super::scan::SCAN_PAGE;
-use super::{Lease, SubscriptionNo, Subscriptions, Tracker};
+use super::{SubscriptionNo, Subscriptions, Tracker};
 use crate::{DurableResult, EngineError, PendingOutcome, Recording, SubmitOptions};
 
 type Submitted<T> = Result<DurableResult<T>, EngineError>;
-
-/// The result of an ack.
-#[derive(Debug, Clone)]
-pub struct Acknowledged {
-    /// Whether the wake has ended and another one follows.
-    pub next_wake: bool,
-    /// The streams whose offsets had no effect.
-    pub skipped: Vec<StreamName>,
-}
 
 impl Subscriptions {
     /// Creates a key that signs webhooks. Without `rotate`, only if there is none.
@@ -49,11 +42,30 @@ impl Subscriptions {
         let bucket = shard.state.bucket(name.bucket()).ok()?;
         let page = new.link_page(name.bucket(), bucket, after, SCAN_PAGE);
         drop(shard);
-        cursors.extend(self.tails(&page.names).iter().map(|tail| (tail.stream, tail.offset)));
+        let firsts = self.first_cursors(&page.names, &new.definition.config);
+        cursors.extend(firsts.iter().map(|tail| (tail.stream, tail.offset)));
         page.next
     }
 
-    /// Creates a subscription, or confirms its configuration. Returns whether it is new.
+    /// Fails if [`Self::create`] would be refused now. That may not be durable.
+    pub fn check_create(
+        &self,
+        name: &SubscriptionName,
+        definition: Arc<Definition>,
+    ) -> Result<(), Refusal> {
+        let [subscriptions, links] = self.tracker.lock().quotas(name.bucket());
+        let (name, verb) = (name.clone(), Verb::Create(definition, Vec::new()));
+        let command = SubscriptionCommand { name, verb, random: 0, subscriptions, links };
+        let command = Command::Subscription(Box::new(command));
+        let now = self.clock.now();
+        match self.shards.lock(&[command.shard()]).view(|view| command.decide(view, now)) {
+            Err(Undecided::Refuse(refusal)) => Err(refusal),
+            _ => Ok(()),
+        }
+    }
+
+    /// Creates a subscription, or confirms its configuration. Returns whether it is new. A pool
+    /// needs [`crate::Engine::allow_pools`] first.
     pub fn create(
         &self,
         name: &SubscriptionName,
@@ -79,8 +91,13 @@ impl Subscriptions {
         recording: Option<&Recording>,
     ) -> Submitted<()> {
         let ends_delays = update.paused == Some(false) || update.url.is_some();
+        let was_paused = self.with(name, |found| found.progress.is_paused) == Ok(true);
+        let ends_pool_delays = update.retry_now || (was_paused && ends_delays);
         let verb = |_: &mut Tracker, _| Verb::Update(update);
         self.change(name, recording, verb, |tracker, no| {
+            if let Some(pool) = tracker.pool(no).filter(|_| ends_pool_delays) {
+                pool.queue.end_delays(NodeTime(u64::MAX));
+            }
             if ends_delays {
                 tracker.reset_expiry_count(no);
             }
@@ -96,9 +113,19 @@ impl Subscriptions {
         recording: Option<&Recording>,
     ) -> Submitted<()> {
         let streams: Vec<_> = streams_of(&positions).collect();
-        let verb = |_: &mut Tracker, _| Verb::Seek(positions);
+        let ended = Cell::new(Vec::new());
+        let verb = |_: &mut Tracker, _| {
+            let leases = self.with(name, |found| {
+                positions.iter().filter_map(|it| found.leases.of(&it.name)).cloned().collect()
+            });
+            ended.set(leases.unwrap_or_default());
+            Verb::Seek(positions)
+        };
         self.change(name, recording, verb, |tracker, no| {
             tracker.acknowledged(no, &streams);
+            for lease in &ended.take() {
+                tracker.note_lease_end(no, lease, None);
+            }
             tracker.reset_expiry_count(no);
             Ok(())
         })
@@ -121,7 +148,9 @@ impl Subscriptions {
         streams: &[StreamName],
         recording: Option<&Recording>,
     ) -> Submitted<()> {
-        let tails = self.tails(streams);
+        let definition = self.with(name, |found| Arc::clone(&found.definition));
+        let tails =
+            definition.map(|it| self.first_cursors(streams, &it.config)).unwrap_or_default();
         let verb = |_: &mut Tracker, _| Verb::Link(streams.to_vec(), tails.clone());
         self.change(name, recording, verb, |tracker, no| {
             for stream in streams {
@@ -211,8 +240,9 @@ impl Subscriptions {
     }
 
     /// Returns a step to repeat until it returns false. The pending streams of the subscription
-    /// then include all changes that were distributed before this call.
-    pub(crate) fn settle_pending(&self, name: &SubscriptionName) -> impl FnMut() -> bool {
+    /// then include all changes that were distributed before this call, and all that its scan finds.
+    /// Without a subscription, no scan is awaited.
+    pub(crate) fn settle_pending(&self, name: Option<&SubscriptionName>) -> impl FnMut() -> bool {
         let batch = self.tracker.lock().fan_out.batches + 1;
         move || {
             let mut tracker = self.tracker.lock();
@@ -221,7 +251,7 @@ impl Subscriptions {
                 tracker.match_changes();
                 return true;
             }
-            tracker.number(name).is_some_and(|no| tracker.scan(no))
+            name.and_then(|name| tracker.number(name)).is_some_and(|no| tracker.scan(no))
         }
     }
 
@@ -244,6 +274,14 @@ impl Subscriptions {
         tracker.advance(no);
         self.signal.notify_one();
         Ok(self.log.after_whole_log(result))
+    }
+
+    /// The cursors with which new links to those streams begin.
+    fn first_cursors(&self, names: &[StreamName], config: &SubscriptionConfig) -> Vec<Tail> {
+        let first = |name: &StreamName| {
+            self.shards.get(name.shard()).state.find(name)?.first_cursor(config)
+        };
+        names.iter().filter_map(first).collect()
     }
 
     /// The tails of those streams that exist.

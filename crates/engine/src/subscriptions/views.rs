@@ -12,8 +12,9 @@ use headwater_core::subscription::{Link, LinkPage, Quota};
 use headwater_core::values::{Definition, Progress, WebhookKey};
 
 use super::expiries::Expiries;
+use super::pool_views::{PoolStats, describe_failing};
 use super::scan::SCAN_PAGE;
-use super::{SubscriptionCounts, Subscriptions};
+use super::{SubscriptionCounts, Subscriptions, Tracked};
 use crate::DurableResult;
 
 /// The values of `last_error` that no delivery causes.
@@ -31,8 +32,13 @@ pub struct SubscriptionStatus {
     pub progress: Progress,
     /// The number of streams that cause a wake.
     pub pending_streams: usize,
-    /// Since when streams are pending without a cursor having moved.
+    /// Since when streams are pending without a cursor having moved. In a pool, since when the
+    /// first one waits for a lease.
     pub pending_since: Option<NodeTime>,
+    /// The end of the delay after a failure, if the subscription is waiting for that.
+    pub next_attempt: Option<NodeTime>,
+    /// The number of leases of a pool.
+    pub leased_streams: usize,
     /// Whether pending messages are not being processed. One expired lease does not show that.
     pub has_failed: bool,
     /// Why that is so, and at which stream a lease has expired.
@@ -57,6 +63,8 @@ pub struct SubscriptionStats {
     /// The longest time for which a subscription has had pending streams without acknowledging any.
     /// Paused subscriptions do not count.
     pub oldest_pending_ms: u64,
+    /// Those of pools.
+    pub pools: PoolStats,
 }
 
 impl Subscriptions {
@@ -90,12 +98,21 @@ impl Subscriptions {
             let expiries = tracked
                 .and_then(|tracked| tracked.pending.expiries())
                 .filter(|_| pending_streams > 0);
-            let problem = limit_error.or(error);
+            let queue = tracked.and_then(|tracked| Some(&tracked.pool.as_ref()?.queue));
+            let failing = queue.and_then(describe_failing);
+            let problem = limit_error.or(error).or(failing.as_deref());
+            let will_retry = pending_streams > 0 && progress.problem().is_some();
+            let next_attempt = match queue {
+                Some(queue) => queue.next_delay_end(),
+                None => progress.next_attempt().filter(|_| will_retry),
+            };
             SubscriptionStatus {
                 name: name.clone(),
                 definition: Arc::clone(&found.definition),
                 pending_streams,
-                pending_since: tracked.and_then(|tracked| tracked.pending.since),
+                pending_since: tracked.and_then(Tracked::pending_since),
+                next_attempt,
+                leased_streams: found.leases.count(),
                 has_failed: problem.is_some() || expiries.is_some_and(Expiries::are_repeated),
                 last_error: describe(problem, expiries.and_then(Expiries::newest_suspect)),
                 last_response: tracked
@@ -184,13 +201,14 @@ impl Subscriptions {
     pub fn stats(&self) -> SubscriptionStats {
         let tracker = self.tracker.lock();
         let active = tracker.tracked.values().filter(|tracked| !tracked.is_paused);
-        let oldest = active.filter_map(|tracked| tracked.pending.since).min();
+        let oldest = active.filter_map(Tracked::pending_since).min();
         SubscriptionStats {
             subscriptions: tracker.tracked.len(),
             over_limit: tracker.over_limit.len(),
             links: tracker.buckets.values().map(|bucket| bucket.links).sum(),
             in_flight: tracker.queue.in_flight(),
             counts: tracker.counts,
+            pools: tracker.pool_stats(),
             oldest_pending_ms: oldest
                 .map_or(0, |since| self.clock.now().node.0.saturating_sub(since.0)),
         }
@@ -208,6 +226,12 @@ impl Subscriptions {
             Some((link.acked.unwrap_or_default(), name))
         });
         cursors.min().map(|(offset, name)| SlowestCursor { offset, name: name.clone() })
+    }
+}
+
+impl Tracked {
+    fn pending_since(&self) -> Option<NodeTime> {
+        self.pool.as_ref().map_or(self.pending.since, |pool| pool.queue.waiting_since())
     }
 }
 

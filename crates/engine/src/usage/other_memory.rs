@@ -15,6 +15,10 @@ const SUBSCRIPTION_BYTES: usize = 1_800;
 const LINK_BYTES: usize = 100;
 const EXPLICIT_LINK_BYTES: usize = 300;
 
+/// A lease of a pool with its deadline, and a place in the queue of a pool.
+const LEASE_BYTES: usize = 400;
+const QUEUED_STREAM_BYTES: usize = 100;
+
 /// What [`super::MemoryQuota::covers_all_state`] adds to the streams.
 #[derive(Default)]
 pub struct OtherMemory {
@@ -39,12 +43,18 @@ impl OtherMemory {
         self.change_subscription(links_before * LINK_BYTES, links * LINK_BYTES);
     }
 
-    /// The bytes of a subscription with its stored links.
+    /// Counts a change of the number of streams that wait in a pool.
+    pub(crate) fn change_queued_streams(&self, before: usize, streams: usize) {
+        self.change_subscription(before * QUEUED_STREAM_BYTES, streams * QUEUED_STREAM_BYTES);
+    }
+
+    /// The bytes of a subscription with its stored links and leases.
     pub(crate) fn of_subscription(subscription: &Subscription) -> usize {
         SUBSCRIPTION_BYTES
             + subscription.definition.config.description.as_ref().map_or(0, String::len)
             + subscription.link_count() * LINK_BYTES
             + subscription.explicit.len() * EXPLICIT_LINK_BYTES
+            + subscription.leases.count() * LEASE_BYTES
     }
 
     /// Does nothing unless `state` is the shard that has the keys.

@@ -39,9 +39,9 @@ pub struct Version {
     pub crashes: u64,
     /// `None` before the first body, and for a body of format 1.
     pub history: Option<History>,
-    /// The version of the data directory, so that an older program refuses the store before it
+    /// The features of the data directory, so that an older program refuses the store before it
     /// fences the owner.
-    pub data_format: u32,
+    pub data_features: manifest::Features,
     /// `None` unless the store is the target of a split.
     pub origin: Option<Origin>,
     /// Whether its body or an earlier one names segment lists.
@@ -134,7 +134,7 @@ impl Version {
 
     /// Whether the store is the source or the target of a split that has begun.
     pub fn has_split(&self) -> bool {
-        manifest::has_split(self.data_format)
+        self.data_features.split
     }
 
     /// The source of a split, while the store waits for it.
@@ -144,10 +144,17 @@ impl Version {
 
     /// Encodes the version.
     pub fn encode(&self) -> Bytes {
-        let features =
-            Features { split: self.origin.is_some(), segment_lists: self.has_segment_lists };
+        let features = Features {
+            split: self.origin.is_some(),
+            segment_lists: self.has_segment_lists,
+            pools: self.data_features.pools,
+        };
         let mut out = Writer::with_features(VERSION_MAGIC, features);
-        out.number(self.data_format.into()).number(self.number).id(self.store_id);
+        out.number(self.data_features.version().into());
+        if features.pools {
+            out.number(self.data_features.split.into());
+        }
+        out.number(self.number).id(self.store_id);
         out.number((self.mode == Mode::Replica).into());
         out.number(self.epoch).id(self.owner).bytes(self.url.as_bytes());
         out.number(self.body.is_some().into());
@@ -178,10 +185,11 @@ impl Version {
     /// `Corrupt` if it is damaged, `Format` if a newer program wrote it.
     pub fn decode(number: u64, bytes: &[u8]) -> Result<Self> {
         let key = Self::key(number);
-        let version = record::decode(&key, bytes, VERSION_MAGIC, |fields| {
-            Self::read(fields).filter(|read| read.number == number)
+        let (format, version) = record::decode(&key, bytes, VERSION_MAGIC, |fields| {
+            let format = u32::try_from(fields.number()?).unwrap_or(u32::MAX);
+            Some((format, Self::read(fields, format).filter(|read| read.number == number)?))
         })?;
-        let (format, newest) = (version.data_format, manifest::VERSION_MAX);
+        let newest = manifest::VERSION_MAX;
         if format > newest {
             let detail = format!("data of version {format}, this program supports up to {newest}");
             return Err(Error::format(&key, detail));
@@ -189,9 +197,14 @@ impl Version {
         Ok(version)
     }
 
-    fn read(fields: &mut Reader<'_>) -> Option<Self> {
+    /// Reads the fields after the version of the data directory.
+    fn read(fields: &mut Reader<'_>, data_format: u32) -> Option<Self> {
         Some(Self {
-            data_format: u32::try_from(fields.number()?).unwrap_or(u32::MAX).max(manifest::VERSION),
+            data_features: if fields.features.pools {
+                manifest::Features { split: fields.flag()?, pools: true }
+            } else {
+                manifest::Features::of_version(data_format)
+            },
             number: fields.number()?,
             store_id: fields.id()?,
             mode: if fields.flag()? { Mode::Replica } else { Mode::Durable },

@@ -16,6 +16,7 @@ const FORMAT_WITH_FLAGS: u32 = 5;
 
 const SPLIT_FLAG: u64 = 1;
 const SEGMENT_LISTS_FLAG: u64 = 2;
+const POOLS_FLAG: u64 = 4;
 
 /// Larger numbers are damage. So decoded numbers can be added without overflow.
 pub(super) const NUMBER_MAX: u64 = 1 << 60;
@@ -25,22 +26,28 @@ pub(super) const NUMBER_MAX: u64 = 1 << 60;
 pub(super) struct Features {
     pub(super) split: bool,
     pub(super) segment_lists: bool,
+    pub(super) pools: bool,
 }
 
 impl Features {
-    pub(super) const NONE: Self = Self { split: false, segment_lists: false };
+    pub(super) const NONE: Self = Self { split: false, segment_lists: false, pools: false };
     pub(super) const SPLIT: Self = Self { split: true, ..Self::NONE };
     pub(super) const SEGMENT_LISTS: Self = Self { segment_lists: true, ..Self::NONE };
 
     fn flags(self) -> u64 {
-        let Self { split, segment_lists } = self;
-        u64::from(split) * SPLIT_FLAG + u64::from(segment_lists) * SEGMENT_LISTS_FLAG
+        let Self { split, segment_lists, pools } = self;
+        u64::from(split) * SPLIT_FLAG
+            + u64::from(segment_lists) * SEGMENT_LISTS_FLAG
+            + u64::from(pools) * POOLS_FLAG
     }
 
     /// `None` if a flag is unknown.
     fn of_flags(flags: u64) -> Option<Self> {
-        let known =
-            Self { split: flags & SPLIT_FLAG != 0, segment_lists: flags & SEGMENT_LISTS_FLAG != 0 };
+        let known = Self {
+            split: flags & SPLIT_FLAG != 0,
+            segment_lists: flags & SEGMENT_LISTS_FLAG != 0,
+            pools: flags & POOLS_FLAG != 0,
+        };
         (known.flags() == flags).then_some(known)
     }
 }
@@ -179,7 +186,7 @@ mod tests {
 
     #[test]
     fn each_set_of_features_is_written_in_the_oldest_format_that_has_it() {
-        for (flags, format) in [(0, 3), (1, 4), (2, 5), (3, 5)] {
+        for (flags, format) in [(0, 3), (1, 4), (2, 5), (3, 5), (4, 5), (7, 5)] {
             let features = Features::of_flags(flags).unwrap();
             assert_eq!(read(Writer::with_features(MAGIC, features)).unwrap(), (format, features));
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use headwater_format::error::{Error, Result};
-use headwater_format::manifest::VERSION_WITH_SPLITS;
+use headwater_format::manifest::Features;
 
 use crate::client::Client;
 use crate::layout::{Mode, Origin, Version};
@@ -113,7 +113,7 @@ fn reservation(source: &Version, url: &str, store_id: u128) -> Version {
         tail: Vec::new(),
         crashes: 0,
         history: None,
-        data_format: VERSION_WITH_SPLITS,
+        data_features: Features::SPLIT,
         origin: Some(origin),
         has_segment_lists: false,
     }

@@ -217,6 +217,7 @@ impl Target {
             tail: vec![cut.log, TailLog { name: sealed, first: 0, end: None }],
             history: Some(history),
             origin: reservation.origin.clone().map(|it| Origin { is_ready: true, ..it }),
+            data_features: reservation.data_features.with(self.owner.data_features()),
             has_segment_lists: !cut.full.lists.is_empty(),
             ..reservation.clone()
         })

@@ -114,7 +114,7 @@ fn only_the_store_that_a_split_has_made_counts_as_split() {
         let (owner, _store) = world.owner();
         world.settle(&owner).unwrap();
         assert_eq!(owner.claim().has_segment_lists, format.starts_with("v5"));
-        assert_eq!(owner.allows_splits(), has_split, "{format}");
+        assert_eq!(owner.data_features().split, has_split, "{format}");
     }
 }
 

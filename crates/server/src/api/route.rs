@@ -175,11 +175,15 @@ impl Route {
         }
     }
 
-    /// Whether a request is a live read, which waits for new data.
+    /// Whether a request is a live read, which waits for new data. A claim counts as one, since
+    /// only the owner knows whether it is that of a pool.
     pub(crate) fn is_live(&self, head: &Head) -> bool {
-        matches!(self.name, RouteName::Read | RouteName::Changes | RouteName::MultiRead)
-            && head.method != Method::HEAD
-            && query::is_live(head.uri.query())
+        match self.name {
+            RouteName::Read | RouteName::Changes | RouteName::MultiRead => {
+                head.method != Method::HEAD && query::is_live(head.uri.query())
+            }
+            name => name == RouteName::Claim,
+        }
     }
 
     /// Whether the route shows the state of the server, and so works while the store is away.

@@ -11,7 +11,7 @@ use http::Extensions;
 use crate::api::App;
 use crate::api::route::{Route, RouteName};
 use crate::auth::Principal;
-use crate::common::limits::RequestPermit;
+use crate::common::limits::{RateLimited, RequestPermit};
 use crate::http::access::admission::{Admission, Admitted};
 use crate::http::access::permission::Permission;
 use crate::http::access::rate::{CountsForClient, Identified};
@@ -35,6 +35,8 @@ pub(super) struct Pass<'app> {
     sender: Option<Arc<Principal>>,
     manages_scope_streams: bool,
     permit: Option<RequestPermit<'app>>,
+    /// Only the handler of an ack sees whether it is a heartbeat, which no rate limit refuses.
+    above_rate: Option<Box<RateLimited>>,
 }
 
 impl<'app> Arrival<'app, '_> {
@@ -48,12 +50,18 @@ impl<'app> Arrival<'app, '_> {
         self.wait_for_read_lease().await?;
         let Admitted { principal: sender, permit } = self.check_credential().await?;
         let manages_scope_streams = self.manages_scope_streams(&sender);
-        if let Some(wait) = self.count_against_rates(&sender, manages_scope_streams)? {
-            wait.await?;
+        let mut above_rate = None;
+        match self.count_against_rates(&sender, manages_scope_streams) {
+            Ok(None) => {}
+            Ok(Some(wait)) => wait.await?,
+            Err(limited) if self.route.name == RouteName::Ack => {
+                above_rate = Some(Box::new(limited));
+            }
+            Err(limited) => return Err(limited.into()),
         }
         self.charge_body(body, &sender);
         // Only now does a bad credential end the request, so 429 comes before 401 and 403.
-        Ok(Pass { sender: sender?, manages_scope_streams, permit })
+        Ok(Pass { sender: sender?, manages_scope_streams, permit, above_rate })
     }
 
     /// This comes first, so that the page of another site uses up no limit.
@@ -141,7 +149,7 @@ impl<'app> Arrival<'app, '_> {
         &self,
         sender: &Identified,
         manages_scope_streams: bool,
-    ) -> Result<Option<BoxFuture<'_, Result<(), Failure>>>, Failure> {
+    ) -> Result<Option<BoxFuture<'_, Result<(), Failure>>>, RateLimited> {
         let access = &self.app.access;
         let Some(engine) = self.engine else {
             access.count_for_client(self.head, sender)?;
@@ -153,7 +161,7 @@ impl<'app> Arrival<'app, '_> {
                 && sender.as_ref().is_ok_and(|it| access.may_use_bucket_tokens(it.as_deref()))
         };
         let bucket = || self.target.bucket().filter(|_| uses_bucket());
-        Ok(engine.count_request(access, self.head, sender, bucket)?)
+        engine.count_request(access, self.head, sender, bucket)
     }
 
     /// Charges the memory of the body to its bucket, and lets the body end with the credential. The
@@ -175,6 +183,9 @@ impl<'app> Pass<'app> {
     pub(super) fn attach(self, extensions: &mut Extensions) -> Option<RequestPermit<'app>> {
         if self.manages_scope_streams {
             extensions.insert(CountsForClient);
+        }
+        if let Some(limited) = self.above_rate {
+            extensions.insert(*limited);
         }
         if let Some(sender) = self.sender {
             extensions.insert(sender);

@@ -16,6 +16,9 @@ use crate::node::wake::webhook::WebhookSender;
 /// The pause after a batch of changes. While clients write, their changes are collected this long.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
+/// The same while a claim waits for a stream of a pool.
+const CLAIM_BATCH_INTERVAL: Duration = Duration::from_millis(1);
+
 /// The shortest time between two rounds of webhooks. A busy stream thus causes a few wakes with
 /// many messages each, however fast its receiver is.
 const WEBHOOK_INTERVAL: Duration = Duration::from_millis(50);
@@ -59,7 +62,9 @@ impl Drop for Notifier {
 async fn run(engine: Arc<Engine>, sender: Arc<WebhookSender>) {
     let mut next_round = Instant::now();
     loop {
-        let batch_ends = Instant::now() + BATCH_INTERVAL;
+        let has_claims = engine.subscriptions.has_waiting_claims();
+        let batch_ends =
+            Instant::now() + if has_claims { CLAIM_BATCH_INTERVAL } else { BATCH_INTERVAL };
         sender.close_idle_connections();
         engine.distribute_changes();
         while engine.subscriptions.drive() && Instant::now() < batch_ends {

@@ -9,7 +9,7 @@ use headwater_core::ids::{Lsn, NodeTime, Offset, SHARD_COUNT, ShardNo, StreamId}
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::log_file::{self, FileNo};
-use headwater_format::manifest::{Manifest, ShardRef};
+use headwater_format::manifest::{Features, Manifest, ShardRef};
 use headwater_format::segment::{self, SegmentNo};
 use parking_lot::MutexGuard;
 
@@ -251,6 +251,25 @@ impl<T: Send> Store<T> {
         }
         state.manifest = manifest;
         Ok(())
+    }
+
+    /// Durably adds features to the manifest, so that programs without them refuse the data.
+    ///
+    /// # Errors
+    /// `Full`, or `Unavailable` if a restart might find the previous manifest.
+    pub fn allow(&self, added: Features) -> Result<()> {
+        let mut state = self.manifest_state();
+        if state.is_settled && state.manifest.features.include(added) {
+            return Ok(());
+        }
+        self.health.check_begun()?;
+        let features = state.manifest.features.with(added);
+        let manifest = Manifest { version: features.version(), features, ..state.manifest.clone() };
+        self.adopt(&mut state, manifest)?;
+        if state.is_settled {
+            return Ok(());
+        }
+        Err(Error::unavailable("", "the manifest cannot be written"))
     }
 
     /// Writes the manifest again, if a restart might find an older one.

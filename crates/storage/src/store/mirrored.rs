@@ -5,9 +5,8 @@
 
 use std::sync::atomic::Ordering;
 
-use headwater_format::error::Result;
 use headwater_format::log_file::FileNo;
-use headwater_format::manifest::{Manifest, VERSION_WITH_SPLITS};
+use headwater_format::manifest::Manifest;
 
 use super::Store;
 use crate::space::Use;
@@ -39,17 +38,6 @@ impl<T: Send> Store<T> {
         let files_max = FileNo::try_from(2 * needed).unwrap_or(FileNo::MAX).max(REPLAY_FILES_MAX);
         let files = newest.no.saturating_sub(self.maintenance.lock().manifest.floor);
         Some(files_max.saturating_sub(files))
-    }
-
-    /// Raises the version of the manifest, so that programs without splits refuse the data.
-    ///
-    /// # Errors
-    /// `Full`.
-    pub fn allow_splits(&self) -> Result<()> {
-        let mut state = self.manifest_state();
-        self.health.check_begun()?;
-        let manifest = Manifest { version: VERSION_WITH_SPLITS, ..state.manifest.clone() };
-        self.adopt(&mut state, manifest)
     }
 
     /// Passes the complete files to the mirror. `manifest` must be durable.

@@ -33,7 +33,7 @@ pub(crate) fn example(version: u32) -> (MemDisk, Model) {
     for log_id in 1..3 {
         let (store, _) = open_with(&disk, log_id, options()).unwrap();
         if version == 8 {
-            store.allow_splits().unwrap();
+            store.allow(headwater_format::manifest::Features::SPLIT).unwrap();
         }
         for n in 0..6 {
             let messages = [message(n, 40), message(n + 50, 150)];

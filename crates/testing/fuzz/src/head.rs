@@ -212,11 +212,15 @@ fn headers(map: &HeaderMap) {
         let Some(text) = text else { return };
         assert!(text.len() <= ATTRIBUTES_BYTES_MAX && text.starts_with('{') && text.ends_with('}'));
     });
-    check(fields.conditions(0), |conditions| {
-        let is_there = |name| map.contains_key(name);
-        assert_eq!(conditions.if_match.is_some(), is_there("if-match"));
-        assert_eq!(conditions.expected_offset.is_some(), is_there("stream-expected-offset"));
-    });
+    check(
+        fields
+            .conditions(&headwater_core::ids::StreamName::on_base("/a").expect("a valid name"), 0),
+        |conditions| {
+            let is_there = |name| map.contains_key(name);
+            assert_eq!(conditions.if_match.is_some(), is_there("if-match"));
+            assert_eq!(conditions.expected_offset.is_some(), is_there("stream-expected-offset"));
+        },
+    );
     let digests = ContentDigest::all(map);
     assert!(digests.len() <= 2 && (digests.is_empty() || map.contains_key("content-digest")));
     check(fields.closed(), drop);

@@ -472,7 +472,8 @@ impl World {
             StreamAppend::new(append, Conditions::default(), None)
         };
         let appends = ids.iter().map(append_of).collect();
-        let request = MultiAppend { bucket: BucketId::base(), appends, is_atomic: false };
+        let request =
+            MultiAppend { bucket: BucketId::base(), appends, is_atomic: false, lease: None };
         let (outcome, _durable) = self.engine.writer.submit_multi(&request).map_err(failed)?;
         self.commit()?;
         match outcome {

@@ -69,6 +69,7 @@ fn append(body: Body) -> Append {
 
 fn calls() -> Vec<Call> {
     let conditions = Conditions {
+        lease: None,
         incarnation: None,
         if_match: Some(IfMatch::Tags(vec![Tag::Read(TAG), Tag::Text("t".into())])),
         if_none_match: Some(IfMatch::Any),
@@ -102,7 +103,7 @@ fn calls() -> Vec<Call> {
         Call::Join(ID, 2),
         Call::AwaitCreation(bucket(), vec![name()]),
         Call::Append(append(Body::Message("m".into())), conditions.clone()),
-        Call::MultiAppend(MultiAppend { bucket: bucket(), appends, is_atomic: true }),
+        Call::MultiAppend(MultiAppend { bucket: bucket(), appends, is_atomic: true, lease: None }),
         Call::BucketRate(bucket(), Tokens::Request),
         Call::JoinBucket(bucket()),
         Call::CountReads(vec![(bucket(), 300)]),

@@ -89,7 +89,7 @@ struct Wake {
 }
 
 pub(super) fn claim(args: &Claim, screen: Screen) -> Outcome {
-    let body = json!(contract::Claim { worker: args.worker.clone() });
+    let body = json!(contract::Claim { limit: None, worker: args.worker.clone() });
     let wake = args.target.send(Method::POST, "/claim", Some(body), "claim")?.json()?;
     wake[member!(Lease.streams)].as_array().into_iter().flatten().for_each(report_discarded);
     if screen.stdout_is_terminal() && !args.json {

@@ -3,19 +3,24 @@
 use std::sync::Arc;
 
 use super::{
-    ANNOUNCED, CURSOR_REMOVED, CURSORS_SET, LINKED, PROGRESSED, SHORT_PROGRESSED,
-    SUBSCRIPTION_CREATED, SUBSCRIPTION_DELETED, SUBSCRIPTION_UPDATED, UNLINKED, put_id, put_range,
-    take_array, take_bucket, take_id, take_name, take_range, take_time,
+    ANNOUNCED, CURSOR_REMOVED, CURSORS_SET, LEASES_BEGUN, LEASES_ENDED, LINKED, PROGRESSED,
+    SHORT_PROGRESSED, SUBSCRIPTION_CREATED, SUBSCRIPTION_DELETED, SUBSCRIPTION_UPDATED, UNLINKED,
+    put_id, put_range, take_array, take_bucket, take_id, take_name, take_range, take_time,
 };
 use crate::codec::{Damaged, Decoder, Encoder};
 use crate::entry::{Entry, SubscriptionChange as Change};
 use crate::glob::Glob;
 use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
 use crate::values::{
-    Definition, Destination, Progress, Secret, Stall, Subscription, SubscriptionConfig, Tail, Wake,
-    WakeEvent, WakeId, WebhookKey,
+    Definition, Destination, Leases, Progress, Secret, Stall, StreamLease, Subscription,
+    SubscriptionConfig, Tail, Wake, WakeEvent, WakeId, WebhookKey,
 };
 use crate::webhook_url::WebhookUrl;
+
+/// The types of subscriptions.
+const WEBHOOK: u8 = 0;
+const PULL_WAKE: u8 = 1;
+const POOL: u8 = 2;
 
 pub(super) fn put_entry(e: &mut Encoder, name: &SubscriptionName, change: &Change) {
     fn start<'e>(e: &'e mut Encoder, kind: u8, name: &SubscriptionName) -> &'e mut Encoder {
@@ -43,6 +48,14 @@ pub(super) fn put_entry(e: &mut Encoder, name: &SubscriptionName, change: &Chang
         Change::Announced(tails) => {
             start(e, ANNOUNCED, name).list(tails.iter(), put_tail);
         }
+        Change::LeasesBegun(leases) => {
+            start(e, LEASES_BEGUN, name).list(leases.iter(), put_lease);
+        }
+        Change::LeasesEnded(generations) => {
+            start(e, LEASES_ENDED, name).list(generations.iter(), |e, generation| {
+                e.number(*generation);
+            });
+        }
     }
 }
 
@@ -60,6 +73,8 @@ pub(super) fn take_entry(d: &mut Decoder<'_>, kind: u8) -> Result<Entry, Damaged
         SHORT_PROGRESSED => Change::Progressed(take_short_progress(d)?),
         PROGRESSED => Change::Progressed(take_progress(d)?),
         ANNOUNCED => Change::Announced(d.collect("tails", take_tail)?),
+        LEASES_BEGUN => Change::LeasesBegun(d.collect("leases", take_lease)?),
+        LEASES_ENDED => Change::LeasesEnded(d.collect("leases", |d| d.number("generation"))?),
         _ => return Err(Damaged { what: "entry kind" }),
     };
     Ok(Entry::Subscription(name, Box::new(change)))
@@ -71,6 +86,9 @@ pub(crate) fn put_subscription(e: &mut Encoder, id: &str, subscription: &Subscri
     e.list(subscription.cursors.iter(), |e, (id, at)| put_cursor(e, *id, *at));
     put_progress(e, &subscription.progress);
     e.list(subscription.announced.iter(), put_tail);
+    if subscription.definition.config.is_pool() {
+        e.list(subscription.leases.all(), put_lease);
+    }
 }
 
 pub(crate) fn take_subscription(
@@ -78,13 +96,17 @@ pub(crate) fn take_subscription(
     has_short_progress: bool,
 ) -> Result<(String, Subscription), Damaged> {
     let id = d.text("subscription id")?.to_owned();
-    let subscription = Subscription {
+    let mut subscription = Subscription {
         definition: take_definition(d)?,
         explicit: d.collect("links", take_name)?,
         cursors: d.collect("cursors", take_cursor)?,
         progress: if has_short_progress { take_short_progress(d)? } else { take_progress(d)? },
         announced: d.collect("tails", take_tail)?,
+        leases: Leases::default(),
     };
+    if subscription.definition.config.is_pool() {
+        d.list("leases", |d| take_lease(d).map(|lease| subscription.leases.insert(lease)))?;
+    }
     Ok((id, subscription))
 }
 
@@ -99,8 +121,9 @@ pub(crate) fn take_webhook_key(d: &mut Decoder<'_>) -> Result<WebhookKey, Damage
 fn put_definition(e: &mut Encoder, definition: &Definition) {
     let Definition { config, created_at, secret, server_url } = definition;
     match &config.destination {
-        Destination::Webhook(url) => e.flag(false).text(url.as_str()),
-        Destination::WakeStream(name) => e.flag(true).text(name.key()),
+        Destination::Webhook(url) => e.byte(WEBHOOK).text(url.as_str()),
+        Destination::WakeStream(name) => e.byte(PULL_WAKE).text(name.key()),
+        Destination::Pool => e.byte(POOL),
     };
     e.option(config.pattern.as_ref().map(Glob::as_str), put_text);
     e.list(config.streams.iter(), put_name).number(config.lease_ttl_ms);
@@ -109,10 +132,11 @@ fn put_definition(e: &mut Encoder, definition: &Definition) {
 }
 
 fn take_definition(d: &mut Decoder<'_>) -> Result<Arc<Definition>, Damaged> {
-    let destination = if d.flag("subscription type")? {
-        Destination::WakeStream(take_name(d)?)
-    } else {
-        Destination::Webhook(take_parsed(d, "webhook URL", WebhookUrl::parse)?)
+    let destination = match d.byte("subscription type")? {
+        WEBHOOK => Destination::Webhook(take_parsed(d, "webhook URL", WebhookUrl::parse)?),
+        PULL_WAKE => Destination::WakeStream(take_name(d)?),
+        POOL => Destination::Pool,
+        _ => return Err(Damaged { what: "subscription type" }),
     };
     let config = SubscriptionConfig {
         destination,
@@ -186,6 +210,27 @@ fn take_short_progress(d: &mut Decoder<'_>) -> Result<Progress, Damaged> {
             })
         })?,
         ..Progress::default()
+    })
+}
+
+fn put_lease(e: &mut Encoder, lease: &StreamLease) {
+    let StreamLease { generation, id, holder, since, ttl_ms, tail, acked } = lease;
+    e.number(*generation).number(id.0).text(holder).number(since.0).number(*ttl_ms);
+    put_tail(e, tail);
+    e.option(*acked, |e, acked| {
+        e.number(acked.0);
+    });
+}
+
+fn take_lease(d: &mut Decoder<'_>) -> Result<StreamLease, Damaged> {
+    Ok(StreamLease {
+        generation: d.number("generation")?,
+        id: WakeId(d.number("wake id")?),
+        holder: d.text("holder")?.into(),
+        since: take_time(d)?,
+        ttl_ms: d.number("lease")?,
+        tail: take_tail(d)?,
+        acked: d.option("cursor", |d| d.number("cursor").map(Offset))?,
     })
 }
 

@@ -119,7 +119,8 @@ fn parse(
         check_count(messages)?;
         appends.push(append);
     }
-    Ok(MultiAppend { bucket: bucket.clone(), appends, is_atomic: atomic.unwrap_or(false) })
+    let is_atomic = atomic.unwrap_or(false);
+    Ok(MultiAppend { bucket: bucket.clone(), appends, is_atomic, lease: None })
 }
 
 impl Element<'_> {

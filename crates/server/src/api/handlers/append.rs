@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use headwater_core::command::{AppendReceipt, Body, BodySize, TypedCommand};
 use headwater_core::content::{ContentType, Mode};
-use headwater_core::ids::{RecordRange, StreamId};
+use headwater_core::ids::{RecordRange, StreamId, StreamName};
 use headwater_core::state::ProducerStamp;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
@@ -79,7 +79,7 @@ async fn read(
     // Most appends have none of these headers, and then need no memory for them while the body
     // arrives.
     let headers = (!fields.is_plain())
-        .then(|| AppendHeaders::read(fields, head.uri.query(), engine.salt()))
+        .then(|| AppendHeaders::read(fields, head.uri.query(), &stream_ref.name, engine.salt()))
         .transpose()?;
     if headers.as_ref().is_some_and(|headers| headers.close) {
         Box::pin(app.permissions(engine, head).require_close(&stream_ref.name)).await?;
@@ -113,14 +113,19 @@ async fn read(
 }
 
 impl AppendHeaders {
-    fn read(fields: Fields<'_>, query: Option<&str>, salt: u64) -> Result<Box<Self>, Failure> {
+    fn read(
+        fields: Fields<'_>,
+        query: Option<&str>,
+        stream: &StreamName,
+        salt: u64,
+    ) -> Result<Box<Self>, Failure> {
         Ok(Box::new(Self {
             producer: fields.producer()?.map(Into::into),
             retry_age_ms: query::retry_age_ms(query)?,
             stream_seq: stream_seq(fields)?,
             close: fields.closed()?,
             record_match: fields.record_match()?,
-            conditions: fields.conditions(salt)?,
+            conditions: fields.conditions(stream, salt)?,
         }))
     }
 

@@ -40,7 +40,7 @@ pub(crate) async fn put(
         ));
     }
     check_encoding(fields)?;
-    let mut conditions = fields.conditions(owner.handle.salt())?;
+    let mut conditions = fields.conditions(&stream_ref.name, owner.handle.salt())?;
     let longest = SizeLimit::fixed(ATTRIBUTES_BYTES_MAX as u64);
     let (taken, incarnation) =
         owner.handle.take_body_of(bodies, &stream_ref, body, longest).await?;

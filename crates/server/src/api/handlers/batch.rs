@@ -40,7 +40,7 @@ pub(crate) async fn append(
         owner.handle.requested_stream(&stream_ref).await?;
         return Err(mismatch.into());
     }
-    let conditions = fields.conditions(owner.handle.salt())?;
+    let conditions = fields.conditions(&stream_ref.name, owner.handle.salt())?;
     let stream = stream_ref.incarnation.unwrap_or(metadata.id);
     let conditions = Conditions { incarnation: Some(stream), ..conditions };
     let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;

@@ -58,7 +58,7 @@ pub(crate) async fn create(
     }
     let attributes = fields.attributes()?.map(|json| Bytes::copy_from_slice(json.as_bytes()));
     check_encoding(fields)?;
-    let mut conditions = fields.conditions(owner.handle.salt())?;
+    let mut conditions = fields.conditions(&stream_ref.name, owner.handle.salt())?;
     conditions.incarnation = stream_ref.incarnation;
     let demands = Demands {
         producer: fields.producer()?.map(Into::into),

@@ -12,7 +12,7 @@ pub(crate) async fn delete(
     stream_ref: StreamRef,
 ) -> HandlerResult {
     owner.handle.must_exist(&stream_ref).await?;
-    let conditions = Fields::of(&head.headers).conditions(owner.handle.salt())?;
+    let conditions = Fields::of(&head.headers).conditions(&stream_ref.name, owner.handle.salt())?;
     let command = Command::Delete(stream_ref.name.clone());
     owner.submit_to_stream(head, &stream_ref, command, conditions).await
 }

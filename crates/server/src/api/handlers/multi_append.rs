@@ -47,11 +47,12 @@ pub(crate) async fn append(
     let fields = Fields::of(&head.headers);
     check_encoding(fields)?;
     fields.refuse_of_one_stream()?;
+    let lease = fields.lease(bucket.as_str())?;
     let frames = Representation::Frames.media_type();
     let is_framed = fields.content_type()?.is_some_and(|it| it.media_type() == frames);
     let check_bucket = engine.same_bucket(&bucket);
     let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;
-    let request = parse(engine, bucket.clone(), bytes, is_framed).await?;
+    let request = MultiAppend { lease, ..parse(engine, bucket.clone(), bytes, is_framed).await? };
     engine.bucket_must_exist(&bucket).await?;
     for append in &request.appends {
         let received = append.append().body.size().bytes as u64;

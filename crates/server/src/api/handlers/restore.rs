@@ -32,7 +32,7 @@ pub(crate) async fn append(
     check_encoding(fields)?;
     let framed = Representation::Frames.media_type();
     let is_framed = fields.content_type()?.is_some_and(|it| it.media_type() == framed);
-    let mut conditions = fields.conditions(owner.handle.salt())?;
+    let mut conditions = fields.conditions(&stream_ref.name, owner.handle.salt())?;
     conditions.incarnation = Some(stream.id);
     let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;
     let (messages, is_json) =

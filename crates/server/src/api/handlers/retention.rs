@@ -18,7 +18,7 @@ pub(crate) async fn retain(
     stream_ref: StreamRef,
     at: Option<String>,
 ) -> HandlerResult {
-    let (target, conditions) = match read(head, at.as_deref(), owner.handle.salt()) {
+    let (target, conditions) = match read(head, &stream_ref, at.as_deref(), owner.handle.salt()) {
         Err(Failure::Refused(why)) => {
             // Each refusal names the current retention boundary, if there is one.
             return Err(match owner.engine.lookup(&stream_ref.name).wait().await? {
@@ -54,6 +54,12 @@ pub(crate) async fn retain(
     Err(Failure::unsettled())
 }
 
-fn read(head: &Head, at: Option<&str>, salt: u64) -> Result<(Target, Conditions), Failure> {
-    Ok((boundary(at, head.uri.query())?, Fields::of(&head.headers).conditions(salt)?))
+fn read(
+    head: &Head,
+    stream_ref: &StreamRef,
+    at: Option<&str>,
+    salt: u64,
+) -> Result<(Target, Conditions), Failure> {
+    let target = boundary(at, head.uri.query())?;
+    Ok((target, Fields::of(&head.headers).conditions(&stream_ref.name, salt)?))
 }

@@ -24,7 +24,7 @@ pub(crate) async fn set(
     if rule.delete_after.is_some() {
         app.permissions(&owner.handle, head).require(Action::Delete, &stream_ref.name).await?;
     }
-    let conditions = Fields::of(&head.headers).conditions(owner.handle.salt())?;
+    let conditions = Fields::of(&head.headers).conditions(&stream_ref.name, owner.handle.salt())?;
     let command = Command::SetRule(stream_ref.name.clone(), rule);
     Ok(with_rule(owner.submit_to_stream(head, &stream_ref, command, conditions).await?, rule))
 }

@@ -63,7 +63,7 @@ pub(crate) async fn publish(
         target,
         evidence: None,
         discarded_until: None,
-        conditions: fields.conditions(owner.handle.salt())?,
+        conditions: fields.conditions(&stream_ref.name, owner.handle.salt())?,
         // A value that is no text is no digest, and matches none.
         expected: expected.map(|value| String::from_utf8_lossy(value).into_owned()),
         content,

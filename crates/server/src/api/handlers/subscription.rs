@@ -1,8 +1,11 @@
 //! Creates, shows, lists and deletes subscriptions, and changes their links (`protocol.md` §25).
 
 mod access;
+pub(crate) mod claim;
 pub(crate) mod keys;
 mod permissions;
+mod pool;
+mod token_check;
 pub(crate) mod update;
 pub(crate) mod worker;
 
@@ -14,19 +17,19 @@ use headwater_contract::{
 };
 use headwater_core::access::{Action, Subject};
 use headwater_core::glob::Glob;
-use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{BucketId, NodeTime, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::lifetime::rfc3339;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::state::{ClockStep, wall_at};
-use headwater_core::subscription::Position;
+use headwater_core::subscription::{Link, Position};
 use headwater_core::values::{Definition, Destination, Secret, Subscription};
 use headwater_core::webhook_url::URL_BYTES_MAX;
 use headwater_core::wire::path;
 use headwater_core::wire::problem::Problem;
-use headwater_core::wire::query::ListingQuery;
+use headwater_core::wire::query::{ListingQuery, wants_active};
 use headwater_core::wire::subscription::SubscriptionBody;
-use headwater_engine::{DurableResult, SubscriptionStatus, Unlocated, wait_for_disk};
+use headwater_engine::{DurableResult, PoolStream, SubscriptionStatus, Unlocated, wait_for_disk};
 use headwater_os::random;
 use http::{StatusCode, header};
 use serde_json::json;
@@ -70,6 +73,7 @@ pub(crate) async fn create(
             app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
             keys::create_first(owner).await?;
         }
+        Destination::Pool => {}
     }
     let (query, recording) = (ListingQuery::parse(None)?, owner.recording(head));
     if owner
@@ -78,7 +82,7 @@ pub(crate) async fn create(
         .status_now(&name)
         .is_ok_and(|found| found.definition.config == config)
     {
-        return with_links(owner, &call, &name, query).await;
+        return with_links(owner, &call, &name, query, false).await;
     }
     let new = Subscription::new(Arc::new(Definition {
         config,
@@ -86,6 +90,9 @@ pub(crate) async fn create(
         secret: Secret(random::bytes()),
         server_url: server_url(&app.config, head)?,
     }));
+    if new.definition.config.is_pool() {
+        allow_pool(owner, &name, &new).await?;
+    }
     // Streams that were just deleted must not count as its losses.
     settle_pending(owner, &name).await;
     let cursors = first_cursors(owner, &name, &new).await;
@@ -101,13 +108,28 @@ pub(crate) async fn create(
     let created = wait_for_disk(create).await?;
     drop(cursors);
     let is_new = created.wait().await??;
-    let mut reply = with_links(owner, &call, &name, query).await?;
+    if new.definition.config.is_pool() {
+        settle_pending(owner, &name).await;
+    }
+    let mut reply = with_links(owner, &call, &name, query, false).await?;
     if is_new {
         *reply.status_mut() = StatusCode::CREATED;
         let location = absolute(&app.config, head, &path::encode_subscription(&name));
         respond::insert(reply.headers_mut(), header::LOCATION, location);
     }
     Ok(reply)
+}
+
+/// Raises the stored format for the first pool, unless its creation would be refused.
+async fn allow_pool(
+    owner: &OwnerHandle,
+    name: &SubscriptionName,
+    new: &Subscription,
+) -> Result<(), Failure> {
+    let checked = owner.engine.subscriptions.check_create(name, Arc::clone(&new.definition));
+    or_refuse(owner, checked).await?;
+    let engine = Arc::clone(&owner.engine);
+    Ok(blocking::blocking(move || engine.allow_pools()).await??)
 }
 
 /// The URL by which the client has reached the server. It is stored, so its length is limited.
@@ -121,7 +143,7 @@ fn server_url(config: &Config, head: &Head) -> Result<String, Invalid> {
     Ok(url)
 }
 
-/// The tails of the existing streams that a new subscription links.
+/// The cursors of the existing streams that a new subscription links.
 async fn first_cursors(
     owner: &OwnerHandle,
     name: &SubscriptionName,
@@ -147,8 +169,9 @@ pub(crate) async fn show(
     name: SubscriptionName,
 ) -> HandlerResult {
     let query = ListingQuery::parse(call.head.uri.query())?;
+    let only_active = wants_active(call.head.uri.query())?;
     settle_pending(owner, &name).await;
-    with_links(owner, &call, &name, query).await
+    with_links(owner, &call, &name, query, only_active).await
 }
 
 /// A subscription with a page of its links.
@@ -157,29 +180,54 @@ async fn with_links(
     call: &Call<'_>,
     name: &SubscriptionName,
     query: ListingQuery,
+    only_active: bool,
 ) -> HandlerResult {
     let Call { app, head, .. } = *call;
     let permissions = SubscriberPermissions::of(app, head);
     let status = visible_subscription(owner, permissions, name).await?;
     let limit = query.limit as usize;
-    let (mut links, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
-    while let Some(after) = next.as_ref().filter(|_| links.len() <= limit) {
+    let (subscriptions, after) = (&owner.engine.subscriptions, query.after.unwrap_or_default());
+    let mut links = if only_active {
+        or_refuse(owner, subscriptions.active_links_now(name, &after, limit + 1)).await?
+    } else {
+        links_after(owner, name, after, limit + 1).await?
+    };
+    let has_more = links.len() > limit;
+    links.truncate(limit);
+    // Links may have been added since the check above.
+    check_streams(permissions, links.iter().map(|link| &link.name))?;
+    let mut streams = links_json(&links, owner.handle.salt());
+    let of_pool = subscriptions.pool_streams_now(name, &links);
+    let describer = Describer::new(owner, app, head, name.bucket()).await?;
+    for (stream, PoolStream { holder, attempt }) in streams.iter_mut().zip(of_pool) {
+        stream.holder = Some(holder.as_ref().map(|(worker, _)| (**worker).to_owned()));
+        stream.leased_since = Some(holder.map(|(_, since)| describer.time(since)));
+        stream.attempt = Some(attempt);
+    }
+    let shown = contract::Subscription {
+        entry: describer.describe(&status),
+        streams,
+        page: Page::new(links.last().filter(|_| has_more).map(|it| it.name.local().to_owned())),
+    };
+    Ok(owner.engine.log.after_whole_log(Ok(respond::json(StatusCode::OK, &shown))).wait().await??)
+}
+
+/// At least `count` links after the name `after`, if there are as many.
+async fn links_after(
+    owner: &OwnerHandle,
+    name: &SubscriptionName,
+    after: String,
+    count: usize,
+) -> Result<Vec<Link>, Failure> {
+    let (mut links, mut next) = (Vec::new(), Some(after));
+    while let Some(after) = next.as_ref().filter(|_| links.len() < count) {
         let (more, last) =
             or_refuse(owner, owner.engine.subscriptions.links_now(name, after)).await?;
         links.extend(more);
         next = last;
         tokio::task::yield_now().await;
     }
-    let has_more = links.len() > limit;
-    links.truncate(limit);
-    // Links may have been added since the check above.
-    check_streams(permissions, links.iter().map(|link| &link.name))?;
-    let shown = contract::Subscription {
-        entry: Describer::new(owner, app, head, name.bucket()).await?.describe(&status),
-        streams: links_json(&links, owner.handle.salt()),
-        page: Page::new(links.last().filter(|_| has_more).map(|it| it.name.local().to_owned())),
-    };
-    Ok(owner.engine.log.after_whole_log(Ok(respond::json(StatusCode::OK, &shown))).wait().await??)
+    Ok(links)
 }
 
 /// `GET {subscriptions}`.
@@ -289,6 +337,24 @@ async fn read_body<T>(
     Ok(parse(&SubscriptionBody::parse(name.bucket(), &taken.bytes)?)?)
 }
 
+/// Fails if one of `acks` would move a cursor, since success would suggest that it has.
+async fn refuse_acks_in_release(
+    owner: &OwnerHandle,
+    name: &SubscriptionName,
+    acks: &[(StreamName, Offset)],
+) -> Result<(), Failure> {
+    if or_refuse(owner, owner.engine.subscriptions.would_advance(name, acks)).await? {
+        let detail = "a release acknowledges nothing: send the acks to ack first";
+        return or_refuse(owner, Err(Invalid::new(code::INVALID_REQUEST, detail).into())).await;
+    }
+    Ok(())
+}
+
+/// Whether the subscription exists and is a pool. That may not be durable.
+fn is_pool(owner: &OwnerHandle, name: &SubscriptionName) -> bool {
+    owner.engine.subscriptions.with(name, |found| found.definition.config.is_pool()) == Ok(true)
+}
+
 /// Returns a refusal only when the state behind it is durable.
 async fn or_refuse<T>(owner: &OwnerHandle, result: Result<T, Refusal>) -> Result<T, Failure> {
     match result {
@@ -314,8 +380,17 @@ async fn locate(
     prepared: DurableResult<Unlocated>,
     incarnations: Vec<Option<String>>,
 ) -> Result<(Vec<Position>, Vec<StreamName>), Failure> {
+    let all = locate_all(owner, name, prepared).await?;
+    Ok(without_replaced(owner, all.into_iter().zip(incarnations)))
+}
+
+async fn locate_all(
+    owner: &OwnerHandle,
+    name: &SubscriptionName,
+    prepared: DurableResult<Unlocated>,
+) -> Result<Vec<Position>, Failure> {
     let (unlocated, engine) = (prepared.wait().await??, Arc::clone(&owner.engine));
-    let all = if unlocated.needs_storage() {
+    Ok(if unlocated.needs_storage() {
         let tenant = owner.handle.tenant(name.bucket().as_str());
         blocking::read(tenant, unlocated, move |unlocated| {
             engine.subscriptions.locate(unlocated.clone())
@@ -324,9 +399,16 @@ async fn locate(
         .0
     } else {
         engine.subscriptions.locate(unlocated)?
-    };
+    })
+}
+
+/// Separates the positions whose streams have another incarnation than the one named with them.
+fn without_replaced(
+    owner: &OwnerHandle,
+    all: impl Iterator<Item = (Position, Option<String>)>,
+) -> (Vec<Position>, Vec<StreamName>) {
     let (mut positions, mut replaced) = (Vec::new(), Vec::new());
-    for (position, named) in all.into_iter().zip(incarnations) {
+    for (position, named) in all {
         let present = position.tail.as_ref().map(|tail| owner.handle.incarnation(tail.stream));
         if named.is_none_or(|named| present.is_some_and(|it| it.matches(&named))) {
             positions.push(position);
@@ -334,7 +416,7 @@ async fn locate(
             replaced.push(position.name);
         }
     }
-    Ok((positions, replaced))
+    (positions, replaced)
 }
 
 /// Writes subscriptions as JSON.
@@ -370,6 +452,10 @@ impl Describer {
         })
     }
 
+    fn time(&self, at: NodeTime) -> String {
+        rfc3339(wall_at(&self.steps, at))
+    }
+
     fn describe(&self, status: &SubscriptionStatus) -> SubscriptionEntry {
         let SubscriptionStatus { name, definition, progress, pending_streams, last_error, .. } =
             status;
@@ -380,6 +466,7 @@ impl Describer {
                 (SubscriptionType::Webhook, Some(Webhook { url, signing }))
             }
             Destination::WakeStream(_) => (SubscriptionType::PullWake, None),
+            Destination::Pool => (SubscriptionType::Pool, None),
         };
         let is_paused = progress.is_paused || self.is_server_paused;
         let state = if is_paused {
@@ -389,8 +476,7 @@ impl Describer {
         } else {
             SubscriptionState::Active
         };
-        let will_retry = !is_paused && *pending_streams > 0 && progress.problem().is_some();
-        let time = |at| rfc3339(wall_at(&self.steps, at));
+        let time = |at| self.time(at);
         SubscriptionEntry {
             id: name.id().to_owned(),
             subscription_id: name.id().to_owned(),
@@ -405,9 +491,10 @@ impl Describer {
             paused: progress.is_paused,
             generation: progress.generation,
             holder: progress.wake.as_ref().and_then(|wake| wake.holder.clone()),
+            leased_streams: config.is_pool().then_some(status.leased_streams),
             pending_streams: *pending_streams,
             pending_since: status.pending_since.map(time),
-            next_attempt_at: progress.next_attempt().filter(|_| will_retry).map(time),
+            next_attempt_at: status.next_attempt.filter(|_| !is_paused).map(time),
             last_error: last_error.clone(),
             last_response: status.last_response.clone().filter(|_| self.shows_responses),
         }

@@ -9,12 +9,18 @@ pub(crate) const APPENDS: &[&str] = &[
     "producer-id",
     "producer-epoch",
     "producer-seq",
+    "stream-lease",
 ];
 
-pub(crate) const CONDITIONS: &[&str] = &["if-match", "stream-expected-offset"];
+pub(crate) const CONDITIONS: &[&str] = &["if-match", "stream-expected-offset", "stream-lease"];
 
-pub(crate) const PUBLISHES: &[&str] =
-    &["stream-snapshot-match", "if-match", "if-none-match", "stream-expected-offset"];
+pub(crate) const PUBLISHES: &[&str] = &[
+    "stream-snapshot-match",
+    "if-match",
+    "if-none-match",
+    "stream-expected-offset",
+    "stream-lease",
+];
 
 pub(crate) const CREATES: &[&str] = &[
     "stream-ttl",
@@ -37,4 +43,5 @@ pub(crate) const CREATES: &[&str] = &[
     "stream-start-record",
     "stream-imported",
     "stream-copy-of",
+    "stream-lease",
 ];

@@ -91,6 +91,7 @@ impl Route {
             value.as_bytes().eq_ignore_ascii_case(b"true")
         } else {
             CONDITIONS.contains(name)
+                || name == h::STREAM_LEASE
                 || self.name == RouteName::RestoreMessages && APPEND_CONDITIONS.contains(name)
         };
         is_binding

@@ -21,6 +21,7 @@ const fn append(path: &'static str, id: &'static str) -> Route {
     post(path, RouteName::MultiAppend, Permission::Within(Action::Append))
         .any_node(Bucket(|engine, call, _, id| Box::pin(multi_append::append(engine, call, id))))
         .docs(id, "Append to many streams, separately or atomically")
+        .request_headers(&["stream-lease"])
         .body("application/json, application/vnd.headwater.frames")
         .accepts::<contract::MultiAppend>()
         .returns::<contract::MultiAppendResults>()

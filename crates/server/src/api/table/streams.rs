@@ -83,6 +83,7 @@ pub(super) const ROUTES: &[Route] = &[
             "producer-id",
             "producer-epoch",
             "producer-seq",
+            "stream-lease",
         ])
         .body(ANY)
         .success(&[(200, Some(JSON)), (204, None)])
@@ -156,7 +157,12 @@ pub(super) const ROUTES: &[Route] = &[
         }))
         .audit_log(Recorded::As("set_retention_rule"))
         .docs("RetentionRule", "Replace the rule by which the server discards old messages")
-        .request_headers(&["stream-retention", "if-match", "stream-expected-offset"])
+        .request_headers(&[
+            "stream-retention",
+            "if-match",
+            "stream-expected-offset",
+            "stream-lease",
+        ])
         .success(NO_CONTENT)
         .response_headers("stream-retention"),
     get("{stream}/attrs", RouteName::GetAttributes, Permission::Stream(Action::Read))

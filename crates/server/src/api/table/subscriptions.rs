@@ -1,13 +1,13 @@
 //! The routes of subscriptions and their workers.
 
-use headwater_contract as contract;
+use headwater_contract::{self as contract, Either, OneOrMoreWakes};
 use headwater_core::access::Action;
 use headwater_core::wire::path;
 
 use crate::api::handlers::subscription::keys::JWK_SET;
-use crate::api::handlers::subscription::{self, update, worker};
+use crate::api::handlers::subscription::{self, claim, update, worker};
 use crate::api::route::Handler::{Bucket, Server, Subscription};
-use crate::api::route::docs::{AFTER, JSON, LIMIT, NO_CONTENT, PREFIX};
+use crate::api::route::docs::{AFTER, JSON, LIMIT, NO_CONTENT, PREFIX, TIMEOUT};
 use crate::api::route::row::{delete, get, patch, post, put};
 use crate::api::route::{Recorded, Route, RouteName};
 use crate::http::access::permission::Permission;
@@ -27,7 +27,7 @@ pub(super) const ROUTES: &[Route] = &[
         .audit_log(Recorded::As("create_subscription"))
         .docs(
             "Subscription",
-            "Create a subscription: type, pattern or streams, webhook or wake_stream",
+            "Create a subscription: a pool, a webhook or a pull-wake, on a pattern or streams",
         )
         .body(JSON)
         .accepts::<contract::NewSubscription>()
@@ -38,7 +38,11 @@ pub(super) const ROUTES: &[Route] = &[
         .owner(Subscription(|owner, call, name, _| Box::pin(subscription::show(owner, call, name))))
         .docs("Subscription", "Show a subscription with a page of its streams")
         .returns::<contract::Subscription>()
-        .query(&[AFTER, LIMIT]),
+        .query(&[
+            AFTER,
+            LIMIT,
+            ("active", "true: only the streams of a pool that are leased or have stalled."),
+        ]),
     patch("{subscriptions}/{id}", RouteName::UpdateSubscription, Permission::Subscribe)
         .owner(Subscription(|owner, call, name, _| Box::pin(update::update(owner, call, name))))
         .audit_log(Recorded::As("update_subscription"))
@@ -75,17 +79,20 @@ pub(super) const ROUTES: &[Route] = &[
         .docs("Link", "Remove an explicit link")
         .success(NO_CONTENT),
     post("{subscriptions}/{id}/claim", RouteName::Claim, Permission::Subscribe)
-        .owner(Subscription(|owner, call, name, _| Box::pin(worker::claim(owner, call, name))))
-        .docs("Claim", "Take the lease of a pull-wake")
+        .owner(Subscription(|owner, call, name, _| Box::pin(claim::claim(owner, call, name))))
+        .docs("Claim", "Wait for streams of a pool, or take the lease of a pull-wake")
+        .query(&[TIMEOUT])
+        .request_headers(&["prefer"])
+        .response_headers("preference-applied")
         .body(JSON)
         .accepts::<contract::Claim>()
-        .returns::<contract::Lease>(),
+        .returns::<Either<contract::Lease, contract::PoolWakes>>(),
     post("{subscriptions}/{id}/ack", RouteName::Ack, Permission::ByHandler)
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::ack(owner, call, name))))
-        .docs("Ack", "Acknowledge offsets of a claimed wake")
+        .docs("Ack", "Acknowledge offsets of claimed wakes, and extend their leases")
         .body(JSON)
-        .accepts::<contract::Ack>()
-        .returns::<contract::AckResult>(),
+        .accepts::<Either<contract::Ack, OneOrMoreWakes<contract::LeaseAck>>>()
+        .returns::<Either<contract::AckResult, contract::WakeResults>>(),
     post("{subscriptions}/{id}/callback", RouteName::Callback, Permission::ByHandler)
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::callback(owner, call, name))))
         .docs("Callback", "Acknowledge offsets of a webhook")
@@ -96,8 +103,9 @@ pub(super) const ROUTES: &[Route] = &[
         .owner(Subscription(|owner, call, name, _| Box::pin(worker::release(owner, call, name))))
         .docs("Release", "Give up a lease")
         .body(JSON)
-        .accepts::<contract::Release>()
-        .success(NO_CONTENT),
+        .accepts::<Either<contract::Release, OneOrMoreWakes<contract::LeaseRelease>>>()
+        .returns::<contract::WakeResults>()
+        .success(&[(200, Some(JSON)), (204, None)]),
     get(path::JWKS, RouteName::Jwks, Permission::Public)
         .owner(Server(|owner, _| Box::pin(subscription::keys::get(owner))))
         .docs("Jwks", "The keys that verify webhooks")

@@ -81,7 +81,14 @@ pub(crate) fn is_read(method: &Method, uri: &Uri) -> bool {
 
 /// Whether a request waits for new data, if it is valid.
 pub(crate) fn is_live_read(method: &Method, uri: &Uri) -> bool {
-    query::is_live(uri.query()) && (method == Method::GET || is_multi_read(method, uri))
+    (query::is_live(uri.query()) && (method == Method::GET || is_multi_read(method, uri)))
+        || is_claim(method, uri)
+}
+
+fn is_claim(method: &Method, uri: &Uri) -> bool {
+    let is_of_subscription =
+        |path: &str| matches!(path::parse(path), Ok(Target::Subscription { link: None, .. }));
+    uri.path().ends_with("/claim") && method == Method::POST && is_of_subscription(uri.path())
 }
 
 fn is_multi_read(method: &Method, uri: &Uri) -> bool {

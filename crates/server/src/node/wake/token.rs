@@ -4,8 +4,8 @@
 
 use headwater_core::ids::NodeTime;
 use headwater_core::refusal::SubscriptionRefusal;
-use headwater_core::values::Secret;
-use headwater_engine::{Lease, SubscriptionStatus};
+use headwater_core::values::{Secret, Subscription};
+use headwater_engine::Lease;
 
 /// How long a token is valid, in milliseconds. It stays valid while its lease is extended.
 const VALID_MS: u64 = 3_600_000;
@@ -25,15 +25,21 @@ pub(crate) fn issue(lease: &Lease, parent: Option<&str>, now: NodeTime) -> Strin
     format!("{PREFIX}{claims}_{}", signature(&lease.definition.secret, &claims))
 }
 
+/// Whether `text` has the form of a token, and so is no other credential.
+pub(crate) fn is_token(text: &str) -> bool {
+    text.starts_with(PREFIX)
+}
+
 /// Checks signature and expiry. The caller checks the parent.
 pub(crate) fn verify<'a>(
     token: &'a str,
-    subscription: &SubscriptionStatus,
+    subscription: &Subscription,
     now: NodeTime,
 ) -> Result<Claims<'a>, SubscriptionRefusal> {
-    let SubscriptionStatus { definition, progress, .. } = subscription;
+    let Subscription { definition, progress, leases, .. } = subscription;
     let claims = claims(token, &definition.secret).ok_or(SubscriptionRefusal::TokenInvalid)?;
-    let is_current = claims.generation == progress.generation && progress.current(now).is_some();
+    let is_current = leases.get(claims.generation).is_some()
+        || (claims.generation == progress.generation && progress.current(now).is_some());
     if now < claims.expiry || is_current {
         Ok(claims)
     } else {

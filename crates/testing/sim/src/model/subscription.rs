@@ -29,7 +29,7 @@ impl Subscription {
     pub(crate) fn wake_stream(&self) -> Option<&StreamName> {
         match &self.config.destination {
             Destination::WakeStream(name) => Some(name),
-            Destination::Webhook(_) => None,
+            Destination::Webhook(_) | Destination::Pool => None,
         }
     }
 

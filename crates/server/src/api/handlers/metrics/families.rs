@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use headwater_engine::SubscriptionStats;
 use headwater_os::platform;
 
 use crate::api::{App, Node};
@@ -51,7 +52,9 @@ fn data(owner: &OwnerHandle, config: &Config, metrics: &Metrics) -> Vec<Family> 
     families.extend(log(owner, metrics));
     families.extend(storage(owner, metrics));
     families.extend(contents(owner, config));
-    families.extend(subscriptions(owner));
+    let stats = owner.engine.subscriptions.stats();
+    families.extend(subscriptions(owner, &stats));
+    families.extend(pools(&stats));
     families.push(
         counter("headwater_audit_log_records_dropped", by("reason", owner.audit_log().dropped()))
             .help("Audit log records that were not stored, or not written to its file."),
@@ -250,8 +253,7 @@ fn contents(owner: &OwnerHandle, config: &Config) -> [Family; 4] {
     ]
 }
 
-fn subscriptions(owner: &OwnerHandle) -> [Family; 9] {
-    let stats = owner.engine.subscriptions.stats();
+fn subscriptions(owner: &OwnerHandle, stats: &SubscriptionStats) -> [Family; 9] {
     let types = [("webhook", stats.counts.webhooks), ("pull-wake", stats.counts.wake_events)];
     let attempts = types.map(|(name, counts)| (name, counts.attempted));
     let failures = types.map(|(name, counts)| (name, counts.failed));
@@ -279,6 +281,26 @@ fn subscriptions(owner: &OwnerHandle) -> [Family; 9] {
             .help("Webhook requests in progress."),
         gauge("headwater_retention_waiting_streams", by("reason", waiting))
             .help("Streams whose retention rule waits for a snapshot or a subscription."),
+    ]
+}
+
+fn pools(SubscriptionStats { pools, counts, .. }: &SubscriptionStats) -> [Family; 8] {
+    [
+        gauge("headwater_pool_ready_streams", one(pools.ready_streams as u64))
+            .help("Streams that wait for a worker, in pools that are not paused."),
+        gauge("headwater_pool_leased_streams", one(pools.leases as u64))
+            .help("Streams that a worker of a pool holds."),
+        gauge("headwater_pool_failing_streams", one(pools.failing_streams as u64))
+            .help("Streams whose last two or more wakes have acknowledged nothing."),
+        gauge("headwater_pool_oldest_lease_seconds", seconds(pools.oldest_lease_ms))
+            .help("Age of the oldest lease. A handler that hangs keeps its lease."),
+        gauge("headwater_pool_waiting_claims", one(pools.waiting_claims as u64))
+            .help("Claims of workers that wait for a stream."),
+        counter("headwater_pool_leases", one(counts.leases)).help("Leases that pools have begun."),
+        counter("headwater_pool_expired_leases", one(counts.expired_leases))
+            .help("Leases that have ended for lack of heartbeats."),
+        counter("headwater_pool_stalls", one(counts.stalls))
+            .help("Leases that have expired or finished without acknowledging anything."),
     ]
 }
 

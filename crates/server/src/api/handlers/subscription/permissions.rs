@@ -18,7 +18,12 @@ pub(super) struct SubscriberPermissions<'a> {
 
 impl<'a> SubscriberPermissions<'a> {
     pub(super) fn of(app: &'a App, head: &'a Head) -> Self {
-        Self { access: &app.access, sender: principal(head) }
+        Self::of_sender(app, principal(head))
+    }
+
+    /// For a route whose handler has checked the credential itself.
+    pub(super) fn of_sender(app: &'a App, sender: Option<&'a Principal>) -> Self {
+        Self { access: &app.access, sender }
     }
 
     /// Refuses the request unless it has `action` on `subject`.

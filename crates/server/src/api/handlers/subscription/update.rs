@@ -30,7 +30,7 @@ pub(crate) async fn update(
     let submit = || owner.engine.subscriptions.update(&name, update.clone(), owner.recording(head));
     wait_for_disk(submit).await?.wait().await??;
     settle_pending(owner, &name).await;
-    with_links(owner, &call, &name, ListingQuery::parse(None)?).await
+    with_links(owner, &call, &name, ListingQuery::parse(None)?, false).await
 }
 
 /// `POST {subscriptions}/{id}/seek`.

@@ -100,7 +100,9 @@ impl Process {
                 self.host.state.lock().dies_after = Some(requests);
             }
             // Only this part of the begin needs a lock that is held during downloads.
-            if self.reading(|| engine.store().allow_splits()).is_ok()
+            if self
+                .reading(|| engine.store().allow(headwater_format::manifest::Features::SPLIT))
+                .is_ok()
                 && shared.wish.get() == Wish::Split
             {
                 drop(engine.begin_split(split, None));

@@ -1,0 +1,97 @@
+//! The requests of a pool's workers (`protocol.md` §25.9).
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::{STREAMS_MAX, SubscriptionBody, invalid, list};
+use crate::ids::SubscriptionName;
+use crate::invalid::Invalid;
+use crate::refusal::Refusal;
+use crate::subscription::{Ack, Fence};
+use crate::wire::lease;
+
+/// The most wakes in the response to one claim.
+pub const CLAIM_LIMIT_MAX: usize = 500;
+
+/// The body of an ack or a release.
+#[derive(Debug)]
+pub struct WakeBodies {
+    /// One for each wake. A release is `done`, and its offsets must move no cursor.
+    pub acks: Vec<Ack>,
+    /// The member `incarnation` of all their offsets, in order.
+    pub incarnations: Vec<Option<String>>,
+    /// Whether the body has the member `wakes`, and so gets a result for each.
+    pub is_list: bool,
+}
+
+impl WakeBodies {
+    /// Whether it only extends leases.
+    pub fn is_heartbeat(&self) -> bool {
+        self.acks.iter().all(|ack| !ack.done && ack.offsets.is_empty())
+    }
+}
+
+impl SubscriptionBody {
+    /// The member `limit` of a claim.
+    pub fn claim_limit(&self) -> Result<usize, Invalid> {
+        self.required("limit", "a whole number of 1 to 500", |value| {
+            let limit = usize::try_from(value.as_u64()?).ok()?;
+            (1..=CLAIM_LIMIT_MAX).contains(&limit).then_some(limit)
+        })
+    }
+
+    /// The body of an ack on `pool`.
+    pub fn pool_acks(&self, pool: &SubscriptionName) -> Result<WakeBodies, Refusal> {
+        self.wakes(|wake| Ok((wake.ack_of(wake.pool_fence(pool)?)?, wake.incarnations("acks")?)))
+    }
+
+    /// The body of a release on `pool`.
+    pub fn pool_releases(&self, pool: &SubscriptionName) -> Result<WakeBodies, Refusal> {
+        self.wakes(|wake| {
+            let (fence, offsets) = (wake.pool_fence(pool)?, wake.offsets(wake.acks_of_release()?)?);
+            Ok((Ack { fence, offsets, done: true }, Vec::new()))
+        })
+    }
+
+    /// Reads each element of `wakes`, or else the body itself.
+    fn wakes(
+        &self,
+        read: impl Fn(&Self) -> Result<(Ack, Vec<Option<String>>), Refusal>,
+    ) -> Result<WakeBodies, Refusal> {
+        let element = |value: &Value| {
+            value.is_object().then(|| Self { bucket: self.bucket.clone(), object: value.clone() })
+        };
+        let listed = self.optional("wakes", "a list of 1 to 1000 objects", |value| {
+            list(value, element).filter(|wakes| !wakes.is_empty())
+        })?;
+        let is_list = listed.is_some();
+        if is_list && ["lease", "wake_id", "acks", "done"].into_iter().any(|it| self.has(it)) {
+            return Err(invalid("with wakes, lease, wake_id, acks and done go into each").into());
+        }
+        let mut bodies = WakeBodies { acks: Vec::new(), incarnations: Vec::new(), is_list };
+        let (mut generations, mut offsets) = (BTreeSet::new(), 0);
+        for wake in listed.as_deref().unwrap_or(std::slice::from_ref(self)) {
+            let (ack, incarnations) = read(wake)?;
+            if !generations.insert(ack.fence.generation) {
+                return Err(invalid("wakes must not name a wake twice").into());
+            }
+            offsets += ack.offsets.len();
+            if offsets > STREAMS_MAX {
+                return Err(invalid("a request has at most 1000 acks").into());
+            }
+            bodies.acks.push(ack);
+            bodies.incarnations.extend(incarnations);
+        }
+        Ok(bodies)
+    }
+
+    /// The wake that `lease` names, or else `wake_id` and `generation`.
+    fn pool_fence(&self, pool: &SubscriptionName) -> Result<Fence, Invalid> {
+        let Some(text) = self.optional("lease", "a string", Value::as_str)? else {
+            return self.fence();
+        };
+        let lease = lease::parse_of(text, pool)?;
+        Ok(Fence { wake_id: lease.id.to_string(), generation: lease.generation })
+    }
+}

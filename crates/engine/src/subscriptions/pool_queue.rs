@@ -1,0 +1,175 @@
+//! The pending streams of a pool that have no lease, in the order in which they get one, and the
+//! claims that wait for them. None of this is stored.
+//!
+//! ```text
+//! pending ─► ready ─► claim ─► lease ─┬─► acknowledged
+//!              ▲                      │ still pending
+//!              └───── (delayed) ◄─────┘
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use headwater_core::ids::{Lsn, NodeTime, StreamId, StreamName};
+use headwater_core::subscription::is_failing;
+use headwater_core::values::Stall;
+use headwater_format::hash::IdHash;
+use tokio::sync::Notify;
+
+use crate::Usage;
+use crate::timers::Timers;
+
+/// A place in the queue: since when a stream waits. The log orders those of one millisecond.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Place {
+    pub(super) since: NodeTime,
+    pub(super) lsn: Lsn,
+    pub(super) stream: StreamId,
+}
+
+/// The wakes of a stream that have ended without moving its cursor.
+pub(super) struct Stalls {
+    pub(super) name: StreamName,
+    pub(super) count: u64,
+}
+
+/// The claims that wait for the streams of one pool. One of them is woken at a time, and it wakes
+/// the next when it leaves.
+#[derive(Default)]
+pub(super) struct Claims {
+    pub(super) count: AtomicUsize,
+    pub(super) turn: Notify,
+}
+
+pub(super) struct PoolQueue {
+    /// The places in `ready` and `delayed`.
+    places: HashMap<StreamId, Place, IdHash>,
+    ready: BTreeSet<Place>,
+    delayed: BTreeSet<Place>,
+    delay_ends: Timers<StreamId, NodeTime>,
+    /// Also those of leased streams.
+    stalls: HashMap<StreamId, Stalls, IdHash>,
+    /// The streams with repeated stalls, and how the last wake of each has ended.
+    failing: BTreeMap<StreamId, Stall>,
+    pub(super) claims: Arc<Claims>,
+    usage: Arc<Usage>,
+}
+
+impl PoolQueue {
+    pub(super) fn new(usage: Arc<Usage>) -> Self {
+        Self {
+            places: HashMap::default(),
+            ready: BTreeSet::new(),
+            delayed: BTreeSet::new(),
+            delay_ends: Timers::default(),
+            stalls: HashMap::default(),
+            failing: BTreeMap::new(),
+            claims: Arc::default(),
+            usage,
+        }
+    }
+
+    /// Queues a stream, or moves it. With `until`, it is ready only from that time on.
+    pub(super) fn add(&mut self, place: Place, until: Option<NodeTime>) {
+        self.remove(place.stream);
+        self.places.insert(place.stream, place);
+        self.usage.other_memory.change_queued_streams(0, 1);
+        if let Some(until) = until {
+            self.delayed.insert(place);
+            self.delay_ends.set(place.stream, until);
+        } else {
+            self.ready.insert(place);
+            self.claims.turn.notify_one();
+        }
+    }
+
+    /// Takes a stream out of the queue. It keeps its stalls.
+    pub(super) fn remove(&mut self, id: StreamId) {
+        let Some(place) = self.places.remove(&id) else { return };
+        self.usage.other_memory.change_queued_streams(1, 0);
+        if !self.ready.remove(&place) {
+            self.delayed.remove(&place);
+            self.delay_ends.cancel(id);
+        }
+    }
+
+    /// The next streams for a claim: its share of the ready ones, and at most `limit`.
+    pub(super) fn share(&self, limit: usize) -> Vec<StreamId> {
+        let claims = self.claims.count.load(Ordering::Relaxed).max(1);
+        let share = self.ready.len().div_ceil(claims).min(limit);
+        self.ready.iter().take(share).map(|place| place.stream).collect()
+    }
+
+    pub(super) fn ready_count(&self) -> usize {
+        self.ready.len()
+    }
+
+    /// Since when the first stream waits.
+    pub(super) fn waiting_since(&self) -> Option<NodeTime> {
+        let firsts = self.ready.first().into_iter().chain(self.delayed.first());
+        firsts.map(|place| place.since).min()
+    }
+
+    /// Counts a stall, and returns the number of those in a row.
+    pub(super) fn note_stall(&mut self, id: StreamId, name: &StreamName, stall: Stall) -> u64 {
+        let stalls = self.stalls.entry(id).or_insert(Stalls { name: name.clone(), count: 0 });
+        stalls.count += 1;
+        if is_failing(stalls.count) {
+            self.failing.insert(id, stall);
+        }
+        stalls.count
+    }
+
+    /// Forgets the stalls of a stream, and ends its delay.
+    pub(super) fn forget_stalls(&mut self, id: StreamId) {
+        if self.stalls.remove(&id).is_some() {
+            self.failing.remove(&id);
+            self.end_delay(id);
+        }
+    }
+
+    /// The number of the current or next wake of a stream since its cursor has moved.
+    pub(super) fn attempt(&self, id: StreamId) -> u64 {
+        self.stalls.get(&id).map_or(0, |stalls| stalls.count) + 1
+    }
+
+    /// The names of the streams with stalls, in any order.
+    pub(super) fn stalled_names(&self) -> impl Iterator<Item = &StreamName> {
+        self.stalls.values().map(|stalls| &stalls.name)
+    }
+
+    pub(super) fn failing_count(&self) -> usize {
+        self.failing.len()
+    }
+
+    /// One of the failing streams.
+    pub(super) fn first_failing(&self) -> Option<(&Stalls, Stall)> {
+        let (id, last) = self.failing.first_key_value()?;
+        Some((self.stalls.get(id)?, *last))
+    }
+
+    pub(super) fn next_delay_end(&self) -> Option<NodeTime> {
+        self.delay_ends.next()
+    }
+
+    /// Ends the delays that last until `time` at most.
+    pub(super) fn end_delays(&mut self, time: NodeTime) {
+        while let Some(id) = self.delay_ends.pop(time) {
+            self.end_delay(id);
+        }
+    }
+
+    fn end_delay(&mut self, id: StreamId) {
+        if let Some(place) = self.places.get(&id).copied() {
+            self.add(place, None);
+        }
+    }
+}
+
+impl Drop for PoolQueue {
+    fn drop(&mut self) {
+        self.usage.other_memory.change_queued_streams(self.places.len(), 0);
+        self.claims.turn.notify_one();
+    }
+}

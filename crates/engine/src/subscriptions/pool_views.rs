@@ -1,0 +1,132 @@
+//! Reads pools for responses and metrics. What is read here may not be durable.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use headwater_core::ids::{NodeTime, Offset, StreamName, SubscriptionName};
+use headwater_core::refusal::Refusal;
+use headwater_core::subscription::{Link, LinkType};
+use headwater_core::values::{Stall, Subscription};
+
+use super::pool_queue::PoolQueue;
+use super::{Subscriptions, Tracker};
+
+/// The state of one stream in a pool.
+#[derive(Debug, Clone)]
+pub struct PoolStream {
+    /// The worker that has the lease of its name, and the time of the claim.
+    pub holder: Option<(Arc<str>, NodeTime)>,
+    /// See [`super::PoolWake::attempt`].
+    pub attempt: u64,
+}
+
+/// The values of the metrics, for all pools.
+#[derive(Debug, Default)]
+pub struct PoolStats {
+    /// Running leases.
+    pub leases: usize,
+    /// The age of the oldest one. A handler that hangs keeps its lease.
+    pub oldest_lease_ms: u64,
+    /// Streams that wait for a claim. Paused pools do not count.
+    pub ready_streams: usize,
+    /// Streams with repeated stalls.
+    pub failing_streams: usize,
+    /// Claims that wait for a stream.
+    pub waiting_claims: usize,
+}
+
+impl Subscriptions {
+    /// The state of each of `links` in a pool.
+    pub fn pool_streams_now(&self, name: &SubscriptionName, links: &[Link]) -> Vec<PoolStream> {
+        let tracker = self.tracker.lock();
+        let Some(queue) = tracker.queue_of(name) else { return Vec::new() };
+        let of = |pool: &Subscription, link: &Link| PoolStream {
+            holder: pool.leases.of(&link.name).map(|it| (Arc::clone(&it.holder), it.since)),
+            attempt: link.stream.map_or(1, |id| queue.attempt(id)),
+        };
+        let all = |pool: &Subscription| links.iter().map(|link| of(pool, link)).collect();
+        self.shards.with_subscription(name, all).unwrap_or_default()
+    }
+
+    /// The first `limit` streams after the name `after` that are leased or have stalled. A lease
+    /// outlasts its stream, which is then listed like a missing one.
+    pub fn active_links_now(
+        &self,
+        name: &SubscriptionName,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<Link>, Refusal> {
+        let tracker = self.tracker.lock();
+        let start = [name.bucket().as_str(), after].join("/");
+        let mut names: BTreeSet<StreamName> = self.shards.with_subscription(name, |pool| {
+            pool.leases.names_after(&start).take(limit).cloned().collect()
+        })?;
+        let stalled = tracker.queue_of(name).into_iter().flat_map(PoolQueue::stalled_names);
+        for stream in stalled.filter(|stream| stream.local() > after) {
+            names.insert(stream.clone());
+            if names.len() > limit {
+                names.pop_last();
+            }
+        }
+        drop(tracker);
+        let link = |stream: StreamName| {
+            let found = self.shards.links_of(name, std::slice::from_ref(&stream))?.pop();
+            Ok(found.map_or_else(|| missing(stream), |link| self.shards.with_retention(link)))
+        };
+        names.into_iter().map(link).collect()
+    }
+
+    /// Whether a claim waits for a stream of any pool.
+    pub fn has_waiting_claims(&self) -> bool {
+        self.waiting_claims.load(Ordering::Relaxed) > 0
+    }
+}
+
+impl Tracker {
+    fn queue_of(&self, name: &SubscriptionName) -> Option<&PoolQueue> {
+        Some(&self.tracked.get(&self.number(name)?)?.pool.as_ref()?.queue)
+    }
+
+    pub(super) fn pool_stats(&self) -> PoolStats {
+        let (mut stats, now) = (PoolStats::default(), self.clock.now().node);
+        for tracked in self.tracked.values() {
+            let Some(pool) = &tracked.pool else { continue };
+            let first = |pool: &Subscription| pool.leases.all().next().map(|lease| lease.since);
+            let since = self.shards.with_subscription(&tracked.name, first).ok().flatten();
+            let age_ms = since.map_or(0, |since| now.0.saturating_sub(since.0));
+            stats.oldest_lease_ms = stats.oldest_lease_ms.max(age_ms);
+            stats.leases += pool.deadlines.len();
+            stats.ready_streams += if tracked.is_paused { 0 } else { pool.queue.ready_count() };
+            stats.failing_streams += pool.queue.failing_count();
+            stats.waiting_claims += pool.queue.claims.count.load(Ordering::Relaxed);
+        }
+        stats
+    }
+}
+
+/// The text of `last_error`, if a stream is failing.
+pub(super) fn describe_failing(queue: &PoolQueue) -> Option<String> {
+    let (stalls, last) = queue.first_failing()?;
+    let (stream, count) = (stalls.name.local(), stalls.count);
+    let how = match last {
+        Stall::LeaseExpired => "its last lease has expired",
+        _ => "its last worker has acknowledged nothing",
+    };
+    let others = match queue.failing_count() {
+        1 => String::new(),
+        all => format!(" ({all} streams are failing)"),
+    };
+    Some(format!("the stream \"{stream}\" has failed {count} times in a row: {how}{others}"))
+}
+
+fn missing(name: StreamName) -> Link {
+    Link {
+        name,
+        stream: None,
+        kind: LinkType::Glob,
+        acked: None,
+        tail: Offset::ZERO,
+        retained: None,
+    }
+}

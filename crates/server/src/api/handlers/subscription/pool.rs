@@ -1,0 +1,146 @@
+//! The acks and releases of a pool's workers (`protocol.md` §25.9). Each needs the token of its
+//! wake, or a credential that may claim. One request can have many.
+
+use headwater_contract::{AckResult, WakeResult, WakeResults};
+use headwater_core::ids::{Offset, StreamName, SubscriptionName};
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::subscription::{Ack, Position};
+use headwater_core::wire::subscription::WakeBodies;
+use headwater_engine::{Acknowledged, wait_for_disk};
+use http::StatusCode;
+
+use super::access::visible_subscription;
+use super::permissions::SubscriberPermissions;
+use super::token_check::{bearer_of, check_fence, verify_token};
+use super::{locate_all, or_refuse, read_body, refuse_acks_in_release, without_replaced};
+use crate::api::{App, Call};
+use crate::common::limits::RateLimited;
+use crate::http::access::admission::{Admission, Admitted};
+use crate::http::access::permission::Permission;
+use crate::http::{Failure, HandlerResult, Head, Reply, respond};
+use crate::node::OwnerHandle;
+use crate::node::wake::token;
+
+/// `POST {subscriptions}/{id}/ack`. Above a rate limit, only heartbeats are accepted, since a
+/// refused one would cost a worker its lease.
+pub(super) async fn ack(
+    owner: &OwnerHandle,
+    mut call: Call<'_>,
+    name: &SubscriptionName,
+    above_rate: Option<RateLimited>,
+) -> HandlerResult {
+    let read = async {
+        let generation = authorize(owner, call.app, call.head, name).await?;
+        let bodies = read_body(owner, &mut call, name, |body| body.pool_acks(name)).await?;
+        check_fences(generation, &bodies).map(|()| bodies)
+    };
+    let read = read.await;
+    if let Some(limited) = above_rate.filter(|_| !read.as_ref().is_ok_and(WakeBodies::is_heartbeat))
+    {
+        return Err(limited.into());
+    }
+    let WakeBodies { acks, incarnations, is_list } = read?;
+    let prepared = owner.engine.subscriptions.prepare_ack(name, &all_offsets(&acks));
+    let mut positions = locate_all(owner, name, prepared).await?.into_iter().zip(incarnations);
+    let located = acks.into_iter().map(|Ack { fence, offsets, done }| {
+        let (offsets, replaced) = without_replaced(owner, positions.by_ref().take(offsets.len()));
+        (Ack { fence, offsets, done }, replaced)
+    });
+    let (acks, replaced): (Vec<_>, Vec<_>) = located.unzip();
+    let acknowledge = || owner.engine.subscriptions.acknowledge_leases(name, &acks);
+    let results = wait_for_disk(acknowledge).await?.wait().await??;
+    let results = results.into_iter().zip(replaced).map(|(result, replaced)| {
+        let Acknowledged { next_wake, skipped } = result?;
+        let skipped = replaced.iter().chain(&skipped).map(|it| it.local().to_owned()).collect();
+        Ok(AckResult { ok: true, next_wake, skipped })
+    });
+    reply(results, is_list, StatusCode::OK)
+}
+
+/// `POST {subscriptions}/{id}/release`.
+pub(super) async fn release(
+    owner: &OwnerHandle,
+    mut call: Call<'_>,
+    name: &SubscriptionName,
+) -> HandlerResult {
+    let generation = authorize(owner, call.app, call.head, name).await?;
+    let bodies = read_body(owner, &mut call, name, |body| body.pool_releases(name)).await?;
+    check_fences(generation, &bodies)?;
+    refuse_acks_in_release(owner, name, &all_offsets(&bodies.acks)).await?;
+    let end = |ack: Ack| Ack::<Position> { fence: ack.fence, offsets: Vec::new(), done: true };
+    let releases: Vec<_> = bodies.acks.into_iter().map(end).collect();
+    let release = || owner.engine.subscriptions.release_leases(name, &releases);
+    let results = wait_for_disk(release).await?.wait().await??;
+    let results = results.into_iter().map(|result| {
+        Ok(AckResult { ok: true, next_wake: result?.next_wake, skipped: Vec::new() })
+    });
+    reply(results, bodies.is_list, StatusCode::NO_CONTENT)
+}
+
+/// Returns the generation of the request's token, or `None` if it may act on all wakes.
+async fn authorize(
+    owner: &OwnerHandle,
+    app: &App,
+    head: &Head,
+    name: &SubscriptionName,
+) -> Result<Option<u64>, Failure> {
+    if token::is_token(bearer_of(head)) {
+        return verify_token(owner, &app.access, head, name, false).await.map(Some);
+    }
+    // The request has its permit, and a live read takes none.
+    let (target, permission) = (head.valid_target()?, Permission::Subscribe);
+    let Admitted { principal, .. } =
+        match app.access.authorize(head, target, permission, true).await? {
+            Admission::Decided(admitted) => admitted,
+            Admission::Undecided(sender) => {
+                app.access.decide(head, target, permission, true, sender)?
+            }
+        };
+    let sender = match principal {
+        Ok(sender) => sender,
+        // As for the other types, so that the refusal does not reveal the pool.
+        Err(denial) if denial.summary().status.is_client_error() => {
+            return or_refuse(owner, Err(SubscriptionRefusal::TokenInvalid.into())).await;
+        }
+        Err(unchecked) => return Err(unchecked),
+    };
+    let permissions = SubscriberPermissions::of_sender(app, sender.as_deref());
+    visible_subscription(owner, permissions, name).await.map(|_| None)
+}
+
+/// Checks that a token is sent only for its own wake.
+fn check_fences(generation: Option<u64>, bodies: &WakeBodies) -> Result<(), Failure> {
+    let Some(generation) = generation else { return Ok(()) };
+    Ok(bodies.acks.iter().try_for_each(|ack| check_fence(generation, &ack.fence))?)
+}
+
+fn all_offsets(acks: &[Ack]) -> Vec<(StreamName, Offset)> {
+    acks.iter().flat_map(|ack| &ack.offsets).cloned().collect()
+}
+
+/// The response with all results, or that of the only wake. A success has the status `success`.
+fn reply(
+    mut results: impl Iterator<Item = Result<AckResult, Refusal>>,
+    is_list: bool,
+    success: StatusCode,
+) -> Result<Reply, Failure> {
+    if !is_list && let Some(result) = results.next() {
+        let result = result?;
+        let has_body = success != StatusCode::NO_CONTENT;
+        return Ok(if has_body {
+            respond::json(success, &result)
+        } else {
+            respond::status(success)
+        });
+    }
+    let results = results.map(|result| match result {
+        Ok(result) => WakeResult { status: success.as_u16(), result, code: None, detail: None },
+        Err(refusal) => WakeResult {
+            status: refusal.code().status.as_u16(),
+            result: AckResult::default(),
+            code: Some(refusal.code().code),
+            detail: Some(refusal.to_string()),
+        },
+    });
+    Ok(respond::json(StatusCode::OK, &WakeResults { results: results.collect() }))
+}
