@@ -134,9 +134,11 @@ pub struct LinkedStream {
     pub discarded: Option<DiscardedRange>,
     /// When a pool is shown: the worker that has the lease of this stream.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
     pub holder: Option<Option<String>>,
     /// When a pool is shown: the time of that worker's claim.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("nullable" = true))]
     pub leased_since: Option<Option<String>>,
     /// When a pool is shown: 1 plus the stalls since the cursor has moved.
     #[serde(skip_serializing_if = "Option::is_none")]

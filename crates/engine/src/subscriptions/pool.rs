@@ -298,7 +298,10 @@ impl Tracker {
             let leases: Vec<_> = self.with_stored(no, |pool| {
                 expired.iter().filter_map(|it| pool.leases.get(*it)).cloned().collect()
             })?;
-            self.submit_own(no, Verb::EndLeases(expired))?;
+            self.submit_own(no, Verb::EndLeases(expired.clone()))?;
+            for generation in expired {
+                self.pool(no)?.deadlines.cancel(generation);
+            }
             for lease in &leases {
                 self.counts.expired_leases += 1;
                 self.note_lease_end(no, lease, Some(Stall::LeaseExpired));

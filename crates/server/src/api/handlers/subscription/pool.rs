@@ -21,6 +21,13 @@ use crate::http::{Failure, HandlerResult, Head, Reply, respond};
 use crate::node::OwnerHandle;
 use crate::node::wake::token;
 
+/// Whether an ack or a release is for a pool. So is one with a credential for a subscription that
+/// does not exist: its worker has to learn that the pool was deleted.
+pub(super) fn serves(owner: &OwnerHandle, head: &Head, name: &SubscriptionName) -> bool {
+    let is_pool = owner.engine.subscriptions.with(name, |found| found.definition.config.is_pool());
+    is_pool.unwrap_or_else(|_| !token::is_token(bearer_of(head)))
+}
+
 /// `POST {subscriptions}/{id}/ack`. Above a rate limit, only heartbeats are accepted, since a
 /// refused one would cost a worker its lease.
 pub(super) async fn ack(

@@ -35,7 +35,7 @@ pub(crate) async fn ack(
     name: SubscriptionName,
 ) -> HandlerResult {
     let above_rate = call.head.extensions.get::<RateLimited>().copied();
-    if is_pool(owner, &name) {
+    if pool::serves(owner, call.head, &name) {
         return Box::pin(pool::ack(owner, call, &name, above_rate)).await;
     }
     above_rate.map_or(Ok(()), Err)?;
@@ -74,7 +74,7 @@ pub(crate) async fn release(
     mut call: Call<'_>,
     name: SubscriptionName,
 ) -> HandlerResult {
-    if is_pool(owner, &name) {
+    if pool::serves(owner, call.head, &name) {
         return Box::pin(pool::release(owner, call, &name)).await;
     }
     let generation = verify_token(owner, &call.app.access, call.head, &name, false).await?;
