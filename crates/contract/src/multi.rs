@@ -38,6 +38,9 @@ pub struct StreamAppend {
     /// Create the stream if it is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub create: Option<Either<bool, NewStream>>,
+    /// Attributes to set if the append is stored. null removes one, and others stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attrs: Option<JsonObject>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -122,6 +125,8 @@ pub struct ReadResult {
     pub outcome: Outcome,
     pub stream: String,
     pub messages: Vec<Value>,
+    /// With times=true, for JSON: when each message was appended, in milliseconds since 1970.
+    pub times: Option<Vec<Option<u64>>>,
     pub up_to_date: Option<bool>,
     /// The offset was beyond the end of the stream.
     pub beyond_tail: Option<bool>,

@@ -36,6 +36,8 @@ pub struct StreamListing {
 pub struct StreamEntry {
     pub content_type: String,
     pub created_at_ms: u64,
+    /// The end of what a fork has inherited.
+    pub fork_offset: Option<u64>,
     pub incarnation: String,
     pub last_write_at_ms: u64,
     pub next_record: Option<u64>,
@@ -100,7 +102,7 @@ pub struct StreamInfo {
     pub live_readers: usize,
 }
 
-/// Only a listing adds the attributes to an entry.
+/// Only a listing or the feed adds the attributes to an entry.
 fn without_attributes(schema: &mut Schema) {
     if let Some(Value::Object(members)) = schema.get_mut("properties") {
         members.remove("attrs");

@@ -19,11 +19,13 @@ use smallvec::SmallVec;
 
 use crate::ids::{Record, WallTime};
 pub(crate) use equal::equal;
+pub(crate) use merge::merge;
 pub use raw::RawJson;
 use scan::Scan;
 
 pub mod bounded;
 mod equal;
+mod merge;
 mod raw;
 mod scan;
 pub mod state_offsets;

@@ -7,14 +7,17 @@ mod repetition;
 use std::collections::HashMap;
 use std::ops::Range;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use self::repetition::partial_repetition;
 use crate::command::{Body, Command, Decision, Logged, Receipt, Undecided, View};
+use crate::entry::Entry;
 use crate::ids::{BucketId, SHARD_COUNT, ShardNo, StreamName};
 use crate::refusal::Refusal;
 use crate::state::{Now, State};
 use crate::stream::append::Append;
+use crate::stream::attributes::{self, ATTRIBUTES_BYTES_MAX};
 use crate::stream::condition::Conditions;
 pub use crate::stream::create::NewStream;
 use crate::stream::create::{Create, Demands};
@@ -42,6 +45,8 @@ pub struct StreamAppend {
     command: Command,
     /// What is decided instead if the stream is missing.
     create: Option<Box<Create>>,
+    /// A JSON object with the attributes that change if the append is stored.
+    attrs: Option<Bytes>,
 }
 
 /// What earlier appends of a group add to their bucket, for the quotas.
@@ -90,7 +95,29 @@ impl StreamAppend {
             })
         });
         let (name, shard) = (append.name.clone(), append.name.shard());
-        Self { name, shard, command: Command::Append(append).only_if(conditions), create }
+        Self {
+            name,
+            shard,
+            command: Command::Append(append).only_if(conditions),
+            create,
+            attrs: None,
+        }
+    }
+
+    /// The same append, which also sets the top-level members of the JSON object `attrs`.
+    #[must_use]
+    pub fn with_attrs(self, attrs: Option<Bytes>) -> Self {
+        Self { attrs, ..self }
+    }
+
+    /// See [`Self::with_attrs`].
+    pub fn attrs(&self) -> Option<&Bytes> {
+        self.attrs.as_ref()
+    }
+
+    /// The most bytes of users' data that it logs. A small change logs all attributes.
+    pub fn logged_bytes_max(&self) -> usize {
+        self.append().body.stored_bytes() + self.attrs.as_ref().map_or(0, |_| ATTRIBUTES_BYTES_MAX)
     }
 
     /// The name of its stream.
@@ -193,13 +220,20 @@ struct Changed {
 
 impl Draft<'_> {
     fn add(&mut self, append: &StreamAppend, changed: &mut Changed) -> Result<Receipt, Undecided> {
-        let (entries, receipt) = match self.decide(append, changed)? {
+        let (mut entries, receipt) = match self.decide(append, changed)? {
             Decision::Repeat(receipt) => return Ok(receipt),
             Decision::Write(entries, receipt) => (entries, receipt),
         };
         let creates = matches!(receipt, Receipt::Created(_));
-        if (creates || !append.append().is_close_only())
-            && let Some(refusal) = (self.over_quota)(&append.name, creates, &entries, self.growth)
+        // No quota refuses a close, but its attributes may need memory.
+        let exempt = if !creates && append.append().is_close_only() { entries.len() } else { 0 };
+        if let Some(attrs) = &append.attrs {
+            entries
+                .extend(self.set_attributes(append, attrs, &receipt, changed)?.map(Logged::from));
+        }
+        if exempt < entries.len()
+            && let Some(refusal) =
+                (self.over_quota)(&append.name, creates, &entries[exempt..], self.growth)
         {
             return Err(refusal.into());
         }
@@ -210,6 +244,25 @@ impl Draft<'_> {
         self.group.extend(entries);
         changed.unapplied = start..self.group.len();
         Ok(receipt)
+    }
+
+    /// The entry for the `attrs` of an append that was just decided with `receipt`.
+    fn set_attributes(
+        &self,
+        append: &StreamAppend,
+        attrs: &[u8],
+        receipt: &Receipt,
+        changed: &Changed,
+    ) -> Result<Option<Entry>, Undecided> {
+        let (id, present) = if let Receipt::Created(created) = receipt {
+            (created.id, append.create.as_ref().and_then(|it| it.settings.attributes.as_ref()))
+        } else {
+            let state = changed.copy.as_deref().unwrap_or(self.view.shard(append.shard)?);
+            let stream = state.live(&append.name, self.now)?;
+            (stream.id, stream.attributes())
+        };
+        Ok(attributes::merged((id, &append.name), present, attrs, self.now)
+            .map_err(Refusal::from)?)
     }
 
     fn decide(&self, append: &StreamAppend, changed: &mut Changed) -> Result<Decision, Undecided> {

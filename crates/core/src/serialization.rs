@@ -59,12 +59,13 @@ serialize_as!(Messages, (Bytes, Lens), message_parts, |(bytes, lens): (Bytes, Le
     let len: u64 = lens.iter().copied().map(u64::from).sum();
     (len == bytes.len() as u64 && !lens.contains(&0)).then_some(Self { bytes, lens })
 });
-serialize_as!(StreamAppend, (_, Option<Conditions>, _), append_parts, |(
+serialize_as!(StreamAppend, (_, Option<Conditions>, _, _), append_parts, |(
     append,
     conditions,
     new,
+    attrs,
 )| {
-    Some(Self::new(append, Option::unwrap_or_default(conditions), new))
+    Some(Self::new(append, Option::unwrap_or_default(conditions), new).with_attrs(attrs))
 });
 
 type Lens = SmallVec<[u32; 2]>;
@@ -79,7 +80,7 @@ fn message_parts(messages: &Messages) -> impl Serialize {
 
 fn append_parts(append: &StreamAppend) -> impl Serialize {
     let (conditions, new) = append.options();
-    (append.append(), conditions, new)
+    (append.append(), conditions, new, append.attrs())
 }
 
 /// A [`Body`] without an error in it.

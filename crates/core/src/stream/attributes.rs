@@ -6,7 +6,12 @@ use bytes::Bytes;
 use crate::decision::{Decision, Receipt, Undecided};
 use crate::entry::{Effects, Entry};
 use crate::ids::{NodeTime, StreamId, StreamName};
+use crate::invalid::{Invalid, code, shown};
+use crate::json;
 use crate::state::{Now, State, View};
+
+/// The maximum length of the attributes' JSON object, in bytes.
+pub const ATTRIBUTES_BYTES_MAX: usize = 16 * 1024;
 
 /// The command.
 #[derive(Debug, Clone)]
@@ -23,6 +28,32 @@ impl SetAttributes {
         let entry = Entry::AttributesSet { id: stream.id, json: self.json.clone(), at: now.node };
         Ok(Decision::Write(vec![entry.into()], Receipt::Done))
     }
+}
+
+/// The entry that applies the `attrs` of an append to the `present` attributes of a stream. `None`
+/// if they change nothing.
+pub(crate) fn merged(
+    (id, name): (StreamId, &StreamName),
+    present: Option<&Bytes>,
+    changes: &[u8],
+    now: Now,
+) -> Result<Option<Entry>, Invalid> {
+    let invalid = |why: String| {
+        Invalid::new(
+            code::INVALID_ATTRIBUTES,
+            format!("the attributes of {} {why}", shown(name.local())),
+        )
+    };
+    let merged = json::merge(present.map_or(b"{}", Bytes::as_ref), changes);
+    let Some(text) = merged.map_err(|error| invalid(format!("cannot be changed: {error}")))? else {
+        return Ok(None);
+    };
+    if text.len() > ATTRIBUTES_BYTES_MAX {
+        let bytes = text.len();
+        return Err(invalid(format!("would have {bytes} bytes, more than {ATTRIBUTES_BYTES_MAX}")));
+    }
+    let json = (!is_empty(text.as_bytes())).then(|| Bytes::copy_from_slice(text.as_bytes()));
+    Ok(Some(Entry::AttributesSet { id, json, at: now.node }))
 }
 
 /// Whether a JSON object has no members.

@@ -7,7 +7,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::ids::{BucketId, Lsn, NodeTime, StreamName};
 use crate::invalid::{Invalid, code, shown};
-use crate::wire::query::{Live, parameters, repeated};
+use crate::wire::query::{Live, parameters, repeated, switch};
 
 /// The maximum number of `stream` parameters.
 pub const NAMED_STREAMS_MAX: usize = 100;
@@ -76,12 +76,14 @@ pub struct ChangesQuery {
     pub selection: Selection,
     /// Whether and how to wait for changes.
     pub live: Option<Live>,
+    /// `attrs=true`: entries have the attributes.
+    pub with_attributes: bool,
 }
 
 impl ChangesQuery {
     /// Parses the text after `?`.
     pub fn parse(bucket: &BucketId, raw: Option<&str>) -> Result<Self, Invalid> {
-        let [after, prefix, live] = parameters(raw, ["after", "prefix", "live"])?;
+        let [after, prefix, live, attrs] = parameters(raw, ["after", "prefix", "live", "attrs"])?;
         let after = match after.as_deref() {
             None | Some("") => After::Nothing,
             Some("now") => After::Now,
@@ -100,7 +102,8 @@ impl ChangesQuery {
             None => Selection::Streams(streams),
             Some(_) => return Err(invalid("a query takes prefix or stream, not both".into())),
         };
-        Ok(Self { after, selection, live: live.as_deref().map(Live::parse).transpose()? })
+        let live = live.as_deref().map(Live::parse).transpose()?;
+        Ok(Self { after, selection, live, with_attributes: switch("attrs", attrs.as_deref())? })
     }
 }
 

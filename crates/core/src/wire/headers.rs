@@ -16,6 +16,7 @@ use crate::json;
 use crate::lifetime::{ExpiresAt, Lifetime, Ttl};
 use crate::retention_rule::RetentionRule;
 use crate::state::ProducerStamp;
+pub use crate::stream::attributes::ATTRIBUTES_BYTES_MAX;
 use crate::stream::condition::{Conditions, IfMatch, ReadTag, Tag};
 use crate::stream::fork::{Anchor, Fork};
 use crate::values::LeaseName;
@@ -171,8 +172,6 @@ pub const STREAM_SEQ_BYTES_MAX: usize = 256;
 /// The maximum of `Producer-Epoch`, `Producer-Seq` and `Stream-Fork-Sub-Offset`. All client
 /// languages can represent it exactly.
 pub const NUMBER_MAX: u64 = (1 << 53) - 1;
-/// The maximum length of the attributes' JSON object, in bytes.
-pub const ATTRIBUTES_BYTES_MAX: usize = 16 * 1024;
 
 /// `Producer-Id`, `Producer-Epoch` and `Producer-Seq`. A request has all of them or none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

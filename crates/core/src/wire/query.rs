@@ -230,7 +230,7 @@ pub fn near_offset(raw: Option<&str>) -> Result<OffsetToken, Invalid> {
     OffsetToken::parse(&offset.ok_or_else(|| together("a boundary needs the parameter offset"))?)
 }
 
-fn switch(name: &'static str, value: Option<&str>) -> Result<bool, Invalid> {
+pub(super) fn switch(name: &'static str, value: Option<&str>) -> Result<bool, Invalid> {
     value.map_or(Ok(false), |text| {
         text.parse().map_err(|_other| malformed(name, "true or false", text))
     })

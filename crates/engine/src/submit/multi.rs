@@ -117,8 +117,11 @@ impl Writer {
                     self.usage.has_byte_limit().then(|| self.usage.counters(bucket.as_str()));
                 let over_quota = |name: &StreamName, creates: bool, entries: &[Logged], growth| {
                     let too_many = creates.then(|| self.refuse_create(locked, bucket, growth));
-                    let too_large =
-                        || self.usage.refuse_bytes(counters.as_ref()?.as_ref()?, name, growth);
+                    let too_large = || {
+                        let counters = counters.as_ref()?.as_ref()?;
+                        let adds_bytes = creates || entries.iter().any(|it| it.data.is_some());
+                        adds_bytes.then(|| self.usage.refuse_bytes(counters, name, growth))?
+                    };
                     too_many
                         .flatten()
                         .or_else(too_large)
@@ -213,7 +216,7 @@ fn next_group(appends: &[StreamAppend]) -> &[StreamAppend] {
     let mut bytes = 0;
     let fits = |append: &&StreamAppend| {
         let has_room = bytes < GROUP_BYTES;
-        bytes += append.append().body.stored_bytes();
+        bytes += append.logged_bytes_max();
         has_room
     };
     &appends[..appends.iter().take(GROUP_APPENDS_MAX).take_while(fits).count()]

@@ -1,6 +1,7 @@
 //! The change feed (`protocol.md` §24). This file has what its tests share.
 
 pub(crate) mod live;
+mod members;
 mod polls;
 mod scopes;
 mod tokens;

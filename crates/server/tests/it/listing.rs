@@ -125,11 +125,12 @@ fn a_listing_entry_has_all_stream_metadata() {
         ("snapshot_offset", 4.into()),
         ("retained_offset", 0.into()),
         ("next_record", Value::Null),
+        ("fork_offset", Value::Null),
     ];
     for (member, value) in expected {
         assert_eq!(before[member], value);
     }
-    assert_eq!(before.as_object().unwrap().len(), 10, "and the incarnation and the two times");
+    assert_eq!(before.as_object().unwrap().len(), 11, "and the incarnation and the two times");
     server.send(put("/demo/s/retention/4")).expect(204);
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
     let after = entry("/ds/demo/streams");

@@ -52,6 +52,8 @@ struct Element<'a> {
     close: Option<bool>,
     #[serde(borrow)]
     create: Option<RawJson<&'a str>>,
+    #[serde(borrow)]
+    attrs: Option<RawJson<&'a str>>,
 }
 
 #[derive(Deserialize)]
@@ -154,7 +156,11 @@ impl Element<'_> {
             expected_offset: expected_offset.transpose()?,
             ..Conditions::default()
         };
-        Ok(StreamAppend::new(append, conditions, self.new_stream()?))
+        if self.attrs.is_some() && append.body == Body::Empty && !append.close {
+            return Err(bad("attrs needs messages or close; without them, use PUT {stream}/attrs"));
+        }
+        let attrs = self.attrs.map(attributes).transpose()?;
+        Ok(StreamAppend::new(append, conditions, self.new_stream()?).with_attrs(attrs))
     }
 
     fn body(
@@ -233,15 +239,19 @@ impl Configuration<'_> {
                 return Err(Invalid::new(code::INVALID_LIFETIME, detail));
             }
         };
-        let attributes = self.attrs.map(|attrs| match json::object(attrs.0.as_bytes()) {
-            Ok(text) if text.len() <= ATTRIBUTES_BYTES_MAX => Ok(Bytes::from(text.to_owned())),
-            _ => Err(Invalid::new(
-                code::INVALID_ATTRIBUTES,
-                format!("attrs must be a JSON object of at most {ATTRIBUTES_BYTES_MAX} bytes"),
-            )),
-        });
+        let attributes = self.attrs.map(attributes);
         let rule = self.retention_rule.as_deref().map(RetentionRule::parse);
         Ok(NewStream { lifetime, rule: rule.transpose()?, attributes: attributes.transpose()? })
+    }
+}
+
+fn attributes(RawJson(attrs): RawJson<&str>) -> Result<Bytes, Invalid> {
+    match json::object(attrs.as_bytes()) {
+        Ok(text) if text.len() <= ATTRIBUTES_BYTES_MAX => Ok(Bytes::from(text.to_owned())),
+        _ => Err(Invalid::new(
+            code::INVALID_ATTRIBUTES,
+            format!("attrs must be a JSON object of at most {ATTRIBUTES_BYTES_MAX} bytes"),
+        )),
     }
 }
 

@@ -1,6 +1,7 @@
 //! `GET /-/changes/{bucket}` (`protocol.md` §24): the streams that have changed since a token, at
 //! once, by long-poll or as server-sent events.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,11 +9,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
-use headwater_contract::{DeletedStream, Either};
+use headwater_contract::{DeletedStream, Either, StreamEntry};
 use headwater_core::access::Action;
 use headwater_core::ids::BucketId;
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
+use headwater_core::state::ClockStep;
 use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery, FeedId, Selection};
 use headwater_core::wire::query::{self, Live};
 use headwater_core::wire::resume::last_event_id;
@@ -39,6 +41,10 @@ use crate::node::engine_handle::usage::BucketReader;
 /// The shortest time between two polls of one follower. Changes in between are sent together.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// A piece with this many bytes ends even within one step of the scan, whose streams may have
+/// megabytes of attributes.
+const PIECE_BYTES_ENOUGH: usize = PIECE_BYTES_MAX / 4;
+
 pub(crate) async fn get(
     owner: &OwnerHandle,
     app: &Arc<App>,
@@ -54,8 +60,8 @@ pub(crate) async fn get(
             let scan =
                 owner.engine.poll_feed(&bucket, &query.selection, query.after).wait().await??;
             check_listing(owner, &scan, max_listing(head)?).await?;
-            let changes =
-                Changes::begin(owner, &app.budgets, principal(head).cloned(), &bucket, scan);
+            let form = EntryForm::of(head, &query);
+            let changes = Changes::begin(owner, &app.budgets, form, &bucket, scan);
             Ok(changes.await?.into_reply(owner, app, head))
         }
         Some(Live::LongPoll) => {
@@ -110,11 +116,45 @@ async fn check_listing(
     Ok(())
 }
 
+/// What the entries of streams show.
+#[derive(Clone)]
+struct EntryForm {
+    principal: Option<Principal>,
+    with_attributes: bool,
+}
+
+impl EntryForm {
+    fn of(head: &Head, query: &ChangesQuery) -> Self {
+        Self { principal: principal(head).cloned(), with_attributes: query.with_attributes }
+    }
+
+    fn text(&self, owner: &OwnerHandle, item: FeedItem, steps: &[ClockStep]) -> String {
+        let entry = match item {
+            FeedItem::Live(stream) => {
+                let mut attrs = self.with_attributes.then(|| metadata::attributes(&stream));
+                // A line break would end the data of an event. In JSON, it is only white space.
+                if let Some(attrs) = &mut attrs {
+                    attrs.0.retain(|it| !matches!(it, '\r' | '\n'));
+                }
+                let entry = metadata::entry(owner, self.principal.as_ref(), &stream, steps);
+                Either::Left(StreamEntry { attrs, ..entry })
+            }
+            FeedItem::Deleted(name) => Either::Right(DeletedStream {
+                status: "Deleted",
+                stream_id: name.local().to_owned(),
+            }),
+        };
+        respond::json_text(&entry)
+    }
+}
+
 /// The JSON object of one response or event. It is encoded in pieces, since it may have all streams
 /// of a bucket.
 struct Changes {
-    principal: Option<Principal>,
+    form: EntryForm,
     scan: FeedScan,
+    /// The rest of the scan's last step.
+    unencoded: VecDeque<FeedItem>,
     /// Encoded text that was not sent yet. It is empty after the last piece.
     text: String,
     has_streams: bool,
@@ -127,7 +167,7 @@ impl Changes {
     async fn begin(
         owner: &OwnerHandle,
         budgets: &Budgets,
-        principal: Option<Principal>,
+        form: EntryForm,
         bucket: &BucketId,
         scan: FeedScan,
     ) -> Result<Self, Failure> {
@@ -135,14 +175,24 @@ impl Changes {
         let text = format!(
             r#"{{"bucket_id":"{bucket}","next":"{next}","complete":{complete},"streams":["#
         );
-        let mut changes =
-            Self { principal, scan, text, has_streams: false, memory: MemoryPermit::default() };
+        let mut changes = Self {
+            form,
+            scan,
+            unencoded: VecDeque::new(),
+            text,
+            has_streams: false,
+            memory: MemoryPermit::default(),
+        };
         changes.encode(owner).await?;
-        if !changes.scan.is_finished() {
+        if !changes.is_encoded() {
             changes.memory =
                 budgets.room(owner.handle.tenant(bucket), PIECE_BYTES_MAX as u64).await?;
         }
         Ok(changes)
+    }
+
+    fn is_encoded(&self) -> bool {
+        self.scan.is_finished() && self.unencoded.is_empty()
     }
 
     /// Whether the client learns more than a new token.
@@ -152,29 +202,24 @@ impl Changes {
 
     /// Adds streams to the text until it is long enough for a piece, or complete.
     async fn encode(&mut self, owner: &OwnerHandle) -> Result<(), Failure> {
-        while !self.scan.is_finished() {
+        while !self.is_encoded() {
             if self.text.len() as u64 >= SMALL_BYTES {
                 return Ok(());
             }
-            let items = owner.engine.feeds.scan(&mut self.scan).wait().await??;
-            let steps = if items.is_empty() { Vec::new() } else { owner.clock_steps().await? };
-            let principal = self.principal.as_ref();
-            for item in items {
+            if self.unencoded.is_empty() {
+                self.unencoded = owner.engine.feeds.scan(&mut self.scan).wait().await??.into();
+            }
+            let steps =
+                if self.unencoded.is_empty() { Vec::new() } else { owner.clock_steps().await? };
+            while self.text.len() < PIECE_BYTES_ENOUGH
+                && let Some(item) = self.unencoded.pop_front()
+            {
                 if std::mem::replace(&mut self.has_streams, true) {
                     self.text.push(',');
                 }
-                let entry = match item {
-                    FeedItem::Live(it) => {
-                        Either::Left(metadata::entry(owner, principal, &it, &steps))
-                    }
-                    FeedItem::Deleted(name) => Either::Right(DeletedStream {
-                        status: "Deleted",
-                        stream_id: name.local().to_owned(),
-                    }),
-                };
-                self.text += &respond::json_text(&entry);
+                self.text += &self.form.text(owner, item, &steps);
             }
-            if !self.scan.is_finished() {
+            if !self.is_encoded() {
                 tokio::task::yield_now().await;
             }
         }
@@ -188,14 +233,14 @@ impl Changes {
         owner: &OwnerHandle,
         telemetry: &Telemetry,
     ) -> io::Result<Option<String>> {
-        if self.text.is_empty() && !self.scan.is_finished() {
+        if self.text.is_empty() && !self.is_encoded() {
             self.encode(owner).await.map_err(|failure| failure.broke_off(telemetry.worker()))?;
         }
         Ok(Some(std::mem::take(&mut self.text)).filter(|text| !text.is_empty()))
     }
 
     fn into_reply(self, owner: &OwnerHandle, app: &App, head: &Head) -> Reply {
-        if self.scan.is_finished() {
+        if self.is_encoded() {
             return encode::whole_listing(&app.encoders, head, self.text);
         }
         let first_bytes = self.text.len();
@@ -212,7 +257,7 @@ impl Changes {
 struct Follower {
     owner: OwnerHandle,
     app: Arc<App>,
-    principal: Option<Principal>,
+    form: EntryForm,
     watch: FeedWatch,
     after: After,
     max_listing: Option<u64>,
@@ -237,8 +282,8 @@ impl Follower {
             _permit: app.access.live_permit(head)?,
             _bucket_reader: owner.handle.bucket_reader(bucket.as_str()).await?,
             _counted: OpenGuard::reader(app.telemetry.worker(), kind, None),
+            form: EntryForm::of(head, &query),
             watch: owner.engine.feeds.watch(bucket, query.selection),
-            principal: principal(head).cloned(),
             after: query.after,
             max_listing: max_listing(head)?,
             polled: None,
@@ -259,7 +304,7 @@ impl Follower {
         check_listing(&self.owner, &scan, self.max_listing).await?;
         self.polled = Some((scan.next.feed, Instant::now()));
         self.after = After::Token(scan.next);
-        Changes::begin(&self.owner, &self.app.budgets, self.principal.clone(), bucket, scan).await
+        Changes::begin(&self.owner, &self.app.budgets, self.form.clone(), bucket, scan).await
     }
 
     /// Waits for changes. At `deadline`, returns only a new token. Returns `None` when the server
@@ -349,7 +394,7 @@ impl Events {
         let piece =
             event.as_mut()?.piece(&follower.owner, &follower.app.telemetry).await.ok()??;
         // The id comes last, so that no client resumes after an event that was cut off.
-        Some(match event.take_if(|event| event.scan.is_finished()) {
+        Some(match event.take_if(|event| event.is_encoded()) {
             Some(sent) => format!("{start}{piece}\nid:{}\n\n", sent.scan.next),
             None => format!("{start}{piece}"),
         })

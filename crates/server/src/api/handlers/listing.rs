@@ -3,7 +3,7 @@
 mod pager;
 
 use bytes::Bytes;
-use headwater_contract::{self as contract, JsonText, StreamEntry, StreamListing};
+use headwater_contract::{self as contract, StreamEntry, StreamListing};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::query::{self, ListingQuery, StreamListingQuery};
 use headwater_engine::Ranked;
@@ -45,7 +45,7 @@ pub(crate) async fn list(
 
     let steps = owner.clock_steps().await?;
     let entries = streams.iter().map(|Ranked { stream, .. }| StreamEntry {
-        attrs: options.with_attributes.then(|| as_stored(stream.attributes.as_deref())),
+        attrs: options.with_attributes.then(|| metadata::attributes(stream)),
         ..metadata::entry(owner, principal(head), stream, &steps)
     });
     // These show a client that the parameters were applied.
@@ -61,9 +61,4 @@ pub(crate) async fn list(
         streams: entries.collect(),
     };
     Ok(encode::whole_listing(encoders, head, respond::json_text(&listing)))
-}
-
-/// The attributes of a stream, which were checked when they were set.
-fn as_stored(attributes: Option<&[u8]>) -> JsonText {
-    JsonText(String::from_utf8_lossy(attributes.unwrap_or(b"{}")).into_owned())
 }

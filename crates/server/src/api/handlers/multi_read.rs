@@ -17,7 +17,7 @@ use futures_util::{StreamExt as _, stream};
 use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::multi::{live, parse_read};
-use headwater_core::wire::query::Live;
+use headwater_core::wire::query::{Live, wants_times};
 use headwater_core::wire::sse::RETRY;
 use http::StatusCode;
 use tokio::time::Instant;
@@ -52,6 +52,8 @@ const KEEP_ALIVE: &[u8] = b"event: streams\ndata:{\"streams\":[]}\n\n";
 pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId) -> HandlerResult {
     let Call { app, head, body } = call;
     let live = live(head.uri.query())?;
+    let with_times = wants_times(head.uri.query())?;
+    engine.require_storage(|| with_times)?;
     check_encoding(Fields::of(&head.headers))?;
     let kind = if live == Some(Live::Sse) { LiveKind::Sse } else { LiveKind::LongPoll };
     // A live read has no permit of a request, so it takes its own before the body.
@@ -61,8 +63,13 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
     engine.bucket_must_exist(&bucket).await?;
     let reads = app.permissions(engine, head).reads(reads, check_bucket).await?;
     let sources = Sources::new(reads.map(|read| Source::new(&app.telemetry, read)).collect());
-    let mut reader =
-        Reader { engine: engine.clone(), app: Arc::clone(app), bucket: bucket.clone(), sources };
+    let mut reader = Reader {
+        engine: engine.clone(),
+        app: Arc::clone(app),
+        bucket: bucket.clone(),
+        sources,
+        with_times,
+    };
     if reader.permitted() == 0 {
         Box::pin(engine.count_as_denied(&app.access, head, &bucket)).await?;
     }

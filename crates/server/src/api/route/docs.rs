@@ -42,11 +42,12 @@ pub(crate) const PREFIX: (&str, &str) = ("prefix", "Only names that begin with t
 pub(crate) const AFTER: (&str, &str) =
     ("after", "Only names after this one: next_cursor of the previous page.");
 pub(crate) const LIMIT: (&str, &str) = ("limit", "Maximum number of entries, 1 to 1000.");
+pub(crate) const ATTRS: (&str, &str) = ("attrs", "true: entries have their attributes.");
 pub(crate) const LISTINGS: &[(&str, &str)] = &[
     PREFIX,
     AFTER,
     LIMIT,
-    ("attrs", "true: entries have their attributes."),
+    ATTRS,
     ("order", "name (default), last_write: the newest first, or size: the largest first."),
     ("contains", "Only names that contain this text, in any case. Pages can be short or empty."),
     (

@@ -1,7 +1,7 @@
 //! The metadata of a stream as clients get them: headers of HEAD and reads, and an entry of a
 //! listing.
 
-use headwater_contract::{StreamEntry, StreamStatus};
+use headwater_contract::{JsonText, StreamEntry, StreamStatus};
 use headwater_core::ids::SubscriptionName;
 use headwater_core::state::{ClockStep, Life, wall_at};
 use headwater_core::stream::read::StreamMetadata;
@@ -90,6 +90,7 @@ pub(crate) fn entry(
         tail_offset: metadata.tail.0,
         next_record: metadata.is_json().then_some(metadata.next.0),
         created_at_ms: wall_at(steps, metadata.created_at).0,
+        fork_offset: metadata.lineage.as_ref().map(|inherited| inherited.end.0),
         last_write_at_ms: wall_at(steps, metadata.written_at).0,
         snapshot_offset: metadata.snapshot.as_ref().map(|snapshot| snapshot.offset.0),
         retained_offset: metadata.retained.0,
@@ -98,6 +99,12 @@ pub(crate) fn entry(
             .map(|(_, waits_for)| wait_text(waits_for.as_ref()?, may_name).ok()),
         attrs: None,
     }
+}
+
+/// The member `attrs` of an entry. The attributes were checked when they were set.
+pub(crate) fn attributes(metadata: &StreamMetadata) -> JsonText {
+    let stored = metadata.attributes.as_deref().unwrap_or(b"{}");
+    JsonText(String::from_utf8_lossy(stored).into_owned())
 }
 
 fn wait_text(

@@ -8,7 +8,7 @@ use crate::api::Call;
 use crate::api::handlers::{bucket, changes, listing, rule};
 use crate::api::route::Handler::{Bucket, Server};
 use crate::api::route::docs::{
-    AFTER, BYTES, JSON, LAST_EVENT_ID, LIMIT, LISTINGS, NO_CONTENT, PREFIX, TIMEOUT,
+    AFTER, ATTRS, BYTES, JSON, LAST_EVENT_ID, LIMIT, LISTINGS, NO_CONTENT, PREFIX, TIMEOUT,
 };
 use crate::api::route::row::{delete, get, put};
 use crate::api::route::{InCluster, Recorded, Route, RouteName};
@@ -23,6 +23,7 @@ pub(super) const ROUTES: &[Route] = &[
             ("after", "next of the previous response, or now. Default: the whole listing."),
             PREFIX,
             ("stream", "Only this stream. Can be repeated, and excludes prefix."),
+            ATTRS,
             ("max_listing", "Answer 413 instead of a whole listing with more streams."),
             ("live", "long-poll or sse: wait for changes."),
             LAST_EVENT_ID,

@@ -31,7 +31,11 @@ const fn read(path: &'static str, id: &'static str) -> Route {
     post(path, RouteName::MultiRead, Permission::Within(Action::Read))
         .any_node(Bucket(|engine, call, _, id| Box::pin(multi_read::read(engine, call, id))))
         .docs(id, "Read or follow many streams")
-        .query(&[("live", "long-poll or sse: wait for new messages."), TIMEOUT])
+        .query(&[
+            ("live", "long-poll or sse: wait for new messages."),
+            ("times", "true: JSON entries have the time of each message."),
+            TIMEOUT,
+        ])
         .request_headers(&["prefer"])
         .body(JSON)
         .accepts::<contract::MultiRead>()

@@ -17,7 +17,8 @@ use headwater_core::refusal::Refusal;
 use headwater_core::state::wall_at;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_engine::Engine;
-use headwater_storage::Error;
+use headwater_format::times::time_of;
+use headwater_storage::{Chunk, Error, Reader};
 use headwater_uplink::wire::{Call, Location, Lookup, Piece};
 
 use super::{EngineHandle, Via};
@@ -294,15 +295,43 @@ impl EngineHandle {
                 return Ok(Collected { bytes, ends });
             }
         };
+        self.collect_from(metadata, reader, to.since(from), |_| {}).await
+    }
+
+    /// Like [`Self::collect`], with the time of each message if it has one.
+    pub(crate) async fn collect_with_times(
+        &self,
+        metadata: &StreamMetadata,
+        from: Offset,
+        to: Offset,
+    ) -> Result<(Collected, Vec<Option<WallTime>>), Failure> {
+        let reader = self.storage()?.log.range(metadata, from, to).with_times();
+        let mut times = Vec::new();
+        let add_times = |chunk: &Chunk| {
+            let records = (chunk.record.0..).take(chunk.ends.len());
+            times.extend(records.map(|record| time_of(&chunk.times, Record(record))));
+        };
+        Ok((self.collect_from(metadata, reader, to.since(from), add_times).await?, times))
+    }
+
+    /// Reads the `len` bytes of `reader`, and shows each chunk to `inspect`.
+    async fn collect_from(
+        &self,
+        metadata: &StreamMetadata,
+        reader: Reader,
+        len: u64,
+        mut inspect: impl FnMut(&Chunk),
+    ) -> Result<Collected, Failure> {
         let mut all = BytesMut::new();
         let mut ends = Vec::new();
         let tenant = self.tenant(metadata.name.bucket_str());
         let mut read = next(tenant, reader).await?;
         while let Some((chunk, rest)) = read {
+            inspect(&chunk);
             let start = u32::try_from(all.len()).unwrap_or(u32::MAX);
             ends.extend(chunk.ends.iter().map(|end| start.saturating_add(*end)));
             // Usually there is one chunk, from memory, which needs no copy.
-            if all.is_empty() && chunk.bytes.len() as u64 == to.since(from) {
+            if all.is_empty() && chunk.bytes.len() as u64 == len {
                 return Ok(Collected { bytes: chunk.bytes, ends });
             }
             all.extend_from_slice(&chunk.bytes);

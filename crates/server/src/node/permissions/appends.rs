@@ -31,7 +31,8 @@ impl Permissions<'_> {
         let to_write = unread(Action::Append, |_| true);
         self.read_for(to_write.or_else(|| unread(Action::Create, StreamAppend::may_create)))
             .await?;
-        self.read_for(unread(Action::Create, |it| it.append().close)).await?;
+        self.read_for(unread(Action::Create, |it| it.append().close || it.attrs().is_some()))
+            .await?;
 
         let mut denials = Vec::new();
         for (index, append) in request.appends.iter().enumerate() {
@@ -56,6 +57,8 @@ impl Permissions<'_> {
         self.check(Action::Append, stream)?;
         if append.may_create() {
             self.check(Action::Create, stream)
+        } else if append.attrs().is_some() {
+            self.check_beyond_append(append.name(), "Setting attributes")
         } else if append.append().close {
             self.check_close(append.name())
         } else {

@@ -19,16 +19,22 @@ impl Permissions<'_> {
     }
 
     pub(super) fn check_close(self, name: &StreamName) -> Result<(), Failure> {
-        self.check(Action::Create, Subject::Stream(name)).map_err(with_reason)
+        self.check_beyond_append(name, "Closing a stream")
+    }
+
+    /// Checks the action `create` for `what` an append does besides, and names it in a refusal.
+    pub(super) fn check_beyond_append(self, name: &StreamName, what: &str) -> Result<(), Failure> {
+        self.check(Action::Create, Subject::Stream(name)).map_err(|it| with_reason(it, what))
     }
 }
 
 /// Tells a client that may append why this append is forbidden.
-fn with_reason(mut failure: Failure) -> Failure {
+fn with_reason(mut failure: Failure, what: &str) -> Failure {
     if let Failure::Problem(problem, _) = &mut failure
         && problem.status == StatusCode::FORBIDDEN
     {
-        problem.detail.push_str(" Closing a stream needs the action create as well as append.");
+        problem.detail =
+            format!("{} {what} needs the action create as well as append.", problem.detail);
     }
     failure
 }

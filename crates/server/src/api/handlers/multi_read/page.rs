@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::{Either, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use headwater_core::ids::{Boundary, Record};
+use headwater_core::ids::{Boundary, Record, WallTime};
 use headwater_core::json::without_separator;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
@@ -41,6 +41,9 @@ const ENTRY_BYTES: u64 = 256;
 
 /// The most bytes that base64, quotes and a comma add to a message, besides a third of its length.
 const BASE64_BYTES: u64 = 6;
+
+/// The bytes of a message's time and its comma.
+const TIME_BYTES: u64 = 14;
 
 const IN_MEMORY: &str = "a buffer in memory takes any text";
 
@@ -92,11 +95,13 @@ struct Entry<'a> {
     /// The messages to send. `None` if the client waits beyond the tail, or storage was slow.
     range: Option<Page>,
     messages: Option<Collected>,
+    /// The time of each message. `None` unless the client has asked for them, and they are JSON.
+    times: Option<Vec<Option<WallTime>>>,
 }
 
 /// Reads about `page_bytes` bytes of `sources`, and moves their offsets.
 pub(super) async fn read(
-    Reader { engine, app, bucket, sources }: &mut Reader,
+    Reader { engine, app, bucket, sources, with_times }: &mut Reader,
     which: Entries,
     framing: Framing,
     page_bytes: u64,
@@ -119,22 +124,24 @@ pub(super) async fn read(
             },
             None => None,
         };
+        let found = source.find(telemetry, stream);
+        let has_times = *with_times && matches!(&found, Found::Stream(it, _) if it.is_json());
         entries.push(Entry {
-            found: source.find(telemetry, stream),
+            found,
             // The first event has said it.
             is_beyond_tail: source.began_beyond_tail && which != Entries::Changed,
             source,
             share: 0,
             range: None,
             messages: None,
+            times: has_times.then(Vec::new),
         });
     }
     let unread: Vec<u64> = entries.iter().map(Entry::unread).collect();
-    // Tiny messages are several times as long in base64, so their number is limited too.
     let readable = unread.iter().filter(|bytes| **bytes > 0).count() as u64;
-    let messages_max = (page_bytes / BASE64_BYTES / readable.max(1)).max(1);
+    let equal_share = page_bytes / readable.max(1);
     let plans = entries.iter_mut().zip(shares(&unread, page_bytes));
-    let plans = plans.map(|(entry, share)| entry.plan(engine, telemetry, share, messages_max));
+    let plans = plans.map(|(entry, share)| entry.plan(engine, telemetry, share, equal_share));
     side_by_side(plans, which).await;
     postpone_long_messages(&mut entries, page_bytes);
     let bytes = entries.iter().map(|entry| ENTRY_BYTES + entry.text_bytes()).sum();
@@ -265,10 +272,16 @@ impl Entry<'_> {
             return 0;
         };
         let bytes = to.offset.since(from.offset);
-        if stream.is_json() {
-            bytes
-        } else {
-            bytes + bytes / 3 + BASE64_BYTES * (to.record.0 - from.record.0)
+        let base64 = if stream.is_json() { 0 } else { bytes / 3 };
+        bytes + base64 + self.bytes_per_message() * (to.record.0 - from.record.0)
+    }
+
+    /// The bytes that each message adds to the text, whatever its length is.
+    fn bytes_per_message(&self) -> u64 {
+        match &self.times {
+            Some(_) => TIME_BYTES,
+            None if self.is_json() => 0,
+            None => BASE64_BYTES,
         }
     }
 
@@ -321,22 +334,23 @@ impl Entry<'_> {
         self.is_news() || (self.source.is_new() && !matches!(self.found, Found::Missing))
     }
 
-    /// Finds the messages that fit into `share` bytes, or the next one. `messages_max` applies
-    /// unless they are JSON.
+    /// Finds the messages that fit into `share` bytes, or the next one. Tiny messages are several
+    /// times as long in base64 or with times, so what these add must fit into `added_bytes_max`.
     async fn plan(
         &mut self,
         engine: &EngineHandle,
         telemetry: &Telemetry,
         share: u64,
-        messages_max: u64,
+        added_bytes_max: u64,
     ) -> bool {
         self.share = share;
+        let messages_max =
+            added_bytes_max.checked_div(self.bytes_per_message()).map(|it| it.max(1));
         let (Found::Stream(stream, start), false) = (&self.found, self.source.is_stalled()) else {
             return false;
         };
         let planned = match self.source.place(engine, stream, start).await {
             Ok(Some(from)) => {
-                let messages_max = (!stream.is_json()).then_some(messages_max);
                 // The share of `tail-N` does not cover the beginning of its first message.
                 let lead = stream.tail.since(from.offset).saturating_sub(self.unread());
                 engine.page(stream, from, share.max(1) + lead, messages_max).await.map(Some)
@@ -355,9 +369,19 @@ impl Entry<'_> {
         let (Found::Stream(stream, _), Some(range)) = (&self.found, self.range.take()) else {
             return false;
         };
-        match engine.collect(stream, range.from.offset, range.to.offset).await {
+        let (from, to) = (range.from.offset, range.to.offset);
+        let collected = match &mut self.times {
+            None => engine.collect(stream, from, to).await,
+            Some(times) => Box::pin(engine.collect_with_times(stream, from, to)).await.map(
+                |(messages, all)| {
+                    *times = all;
+                    messages
+                },
+            ),
+        };
+        match collected {
             Ok(messages) => {
-                let sent = range.to.offset.since(range.from.offset);
+                let sent = to.since(from);
                 engine.count_read(telemetry, stream, sent);
                 telemetry.count_part(&stream.name, Traffic { sent, ..Traffic::default() });
                 (self.range, self.messages) = (Some(range), Some(messages));
@@ -422,10 +446,14 @@ impl Entry<'_> {
         let is_up_to_date = self.is_up_to_date(stream) && indexes.end == self.all_messages().end;
         match &self.messages {
             Some(json) if stream.is_json() => {
-                out.extend_from_slice(without_separator(&json.bytes[json.range(indexes)]));
+                out.extend_from_slice(without_separator(&json.bytes[json.range(indexes.clone())]));
             }
-            Some(binary) => write_base64(binary.each(indexes), out),
+            Some(binary) => write_base64(binary.each(indexes.clone()), out),
             None => {}
+        }
+        if let Some(times) = &self.times {
+            out.extend_from_slice(b"],\"times\":[");
+            write_times(&times[indexes], out);
         }
         let next_offset: &dyn Display = match (&part, start) {
             (Some(range), _) => &range.to.offset,
@@ -470,6 +498,15 @@ fn write_missing(out: &mut Vec<u8>) {
     write!(out, r#","status":404,"messages":[],"next_offset":"-1""#).expect(IN_MEMORY);
     write!(out, r#","code":"{code}","detail":{}"#, Value::from(refusal.to_string()))
         .expect(IN_MEMORY);
+}
+
+fn write_times(times: &[Option<WallTime>], out: &mut Vec<u8>) {
+    for (index, time) in times.iter().enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
+        serde_json::to_writer(&mut *out, &time.map(|it| it.0)).expect(IN_MEMORY);
+    }
 }
 
 fn write_base64<'a>(messages: impl Iterator<Item = &'a [u8]>, out: &mut Vec<u8>) {

@@ -17,6 +17,8 @@ pub(super) struct Reader {
     pub(super) app: Arc<App>,
     pub(super) bucket: BucketId,
     pub(super) sources: Sources,
+    /// Whether JSON entries have the time of each message.
+    pub(super) with_times: bool,
 }
 
 impl Reader {

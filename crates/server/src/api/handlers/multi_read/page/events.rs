@@ -82,10 +82,11 @@ impl<'a> Unsent<'a> {
     /// The bytes that each message takes in an event.
     fn lens(&self) -> impl Iterator<Item = usize> {
         let is_json = self.entry.is_json();
+        let added = usize::try_from(self.entry.bytes_per_message()).unwrap_or(0);
         let messages = self.entry.messages.iter().flat_map(|all| all.each(self.messages.clone()));
         messages.map(move |message| {
             // Base64 has two quotes and a comma around it.
-            if is_json { data_len_max(message) } else { message.len().div_ceil(3) * 4 + 3 }
+            if is_json { data_len_max(message) + added } else { message.len().div_ceil(3) * 4 + 3 }
         })
     }
 }
