@@ -87,6 +87,24 @@ impl Schedule {
         (asked.min(MAX_RETRY_AFTER) + backoff, is_in_time)
     }
 
+    /// Whether an attempt has failed.
+    pub fn has_failed(&self) -> bool {
+        self.failed_at.is_some()
+    }
+
+    /// Counts a failure of a blocking attempt, and returns the delay before the next one. The last
+    /// attempt is at the end of the patience, towards which at most `counted_max` of the time counts.
+    pub fn delay_after_failure(&mut self, counted_max: Duration) -> Option<Duration> {
+        let elapsed = self.failed_at.map_or(Duration::ZERO, |at| at.elapsed()).min(counted_max);
+        let (delay, is_in_time) = self.after_failure(Duration::ZERO);
+        match self.patience {
+            Patience::For(limit) => {
+                (elapsed < limit).then(|| delay.min(limit.saturating_sub(elapsed)))
+            }
+            Patience::Retries(_) | Patience::Unlimited => is_in_time.then_some(delay),
+        }
+    }
+
     /// Calls `attempt` on this thread, and again after each result for which `retries` is true.
     /// That is not asked about the last attempt.
     pub fn repeat<T>(
@@ -101,11 +119,10 @@ impl Schedule {
             if begun.elapsed() >= LONG_ATTEMPT {
                 self.backoff = shortest.clone();
             }
-            let (delay, is_in_time) = self.after_failure(Duration::ZERO);
-            if !is_in_time || !retries(&result) {
-                return result;
+            match self.delay_after_failure(Duration::MAX).filter(|_| retries(&result)) {
+                Some(delay) => thread::sleep(delay),
+                None => return result,
             }
-            thread::sleep(delay);
         }
     }
 }

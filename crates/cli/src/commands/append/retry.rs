@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use headwater_client::internal::{Backoff, is_retryable};
+use headwater_client::internal::{Backoff, Patience, Schedule, is_retryable};
 
 use super::producer::Producer;
 use super::{Appender, Args};
@@ -31,7 +31,8 @@ impl Appender<'_> {
         loop {
             // With the user's producer, a needless repeat would be reported as a duplicate.
             let is_temporary = self.producer.as_ref().is_some_and(|it| it.is_temporary);
-            let result = self.attempt(is_temporary && outage.failed_at.is_none(), || request(self));
+            let result =
+                self.attempt(is_temporary && !outage.schedule.has_failed(), || request(self));
             let can_retry = self.can_retry();
             let (Err(failure), Some(producer)) = (&result, &mut self.producer) else {
                 return result;
@@ -57,7 +58,7 @@ impl Appender<'_> {
     ) -> Result<T, Failure> {
         let mut outage = Outage::new(self.args.server.timeout.0, self.buffer);
         loop {
-            match self.attempt(outage.failed_at.is_none(), &request) {
+            match self.attempt(!outage.schedule.has_failed(), &request) {
                 Err(failure) if self.can_retry() && outage.wait_after(&failure) => {}
                 done => return done,
             }
@@ -90,42 +91,30 @@ pub(super) fn refuses_producer(failure: &Failure) -> bool {
 /// The attempts of one request.
 struct Outage<'a> {
     begun: Instant,
-    timeout: Duration,
-    backoff: Backoff,
+    schedule: Schedule,
     notice: Notice,
-    /// The timeout counts from the first failure, however long that attempt took.
-    failed_at: Option<Instant>,
-    /// The input of `--chunks`.
+    /// The input of `--chunks`. While a job still writes to it, the timeout does not run.
     buffer: Option<&'a Buffer>,
 }
 
 impl<'a> Outage<'a> {
     fn new(timeout: Duration, buffer: Option<&'a Buffer>) -> Self {
-        let backoff = Backoff::default();
-        let notice = Notice::default();
-        Self { begun: Instant::now(), timeout, backoff, notice, failed_at: None, buffer }
+        let schedule = Schedule::new(Patience::For(timeout), Backoff::default());
+        Self { begun: Instant::now(), schedule, notice: Notice::default(), buffer }
     }
 
     /// Waits before the next attempt. Returns false at once if there is to be none.
     fn wait_after(&mut self, failure: &Failure) -> bool {
-        let left = self.timeout.saturating_sub(self.waited());
         // Other refusals, such as that of a full bucket, last until somebody acts.
         let can_pass = failure.code() == Some("RATE_LIMITED")
             || (failure.is_transient() && !failure.is_refusal())
             || (self.buffer.is_some() && can_pass_during_job(failure));
-        if !can_pass || left.is_zero() {
-            return false;
-        }
-        self.failed_at.get_or_insert_with(Instant::now);
+        let counted_max = self.buffer.map_or(Duration::MAX, Buffer::time_without_writer);
+        let delay = can_pass.then(|| self.schedule.delay_after_failure(counted_max));
+        let Some(delay) = delay.flatten() else { return false };
         self.notice.before_retry(failure);
-        thread::sleep(self.backoff.next_delay().min(left));
+        thread::sleep(delay);
         true
-    }
-
-    /// The part of the outage that counts towards the timeout.
-    fn waited(&self) -> Duration {
-        let since_failure = self.failed_at.map_or(Duration::ZERO, |at| at.elapsed());
-        self.buffer.map_or(since_failure, |buffer| since_failure.min(buffer.time_without_writer()))
     }
 }
 
