@@ -10,13 +10,21 @@ import textwrap
 import unittest
 import urllib.request
 
-from tests.docs.terminal import DEV, ROOT, Terminal, blocks, code_blocks, set_up
+from tests.docs.terminal import DEV, ROOT, Terminal, block, blocks, code_blocks, set_up
 
-PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events", "board")]
+PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events", "react")]
 LOGS = "docs/guides/logs.md"
 SHARING = "docs/guides/sharing.md"
 EXCERPTS = ("ts", "tsx", "python")
-GUIDES = "".join((ROOT / page).read_text() for page in PAGES)
+#: The text from these headings on is not about an example. The packages' tests run the backends.
+ENDS = r"^## (?:Pydantic AI|The hook)$"
+
+
+def walkthrough(page):
+    return re.split(ENDS, (ROOT / page).read_text(), flags=re.M)[0]
+
+
+GUIDES = "".join(map(walkthrough, PAGES))
 
 
 def setUpModule():
@@ -27,12 +35,12 @@ class Guides(Terminal):
     def test_blocks_that_examples_test_does_not_run_are_excerpts_of_the_examples(self):
         languages = re.findall(r"^```(\w+)", GUIDES, re.M)
         others = [name for name in languages if name not in EXCERPTS]
-        program = ["sh", "js", "sh", "text"]
+        program = ["js", "sh", "text"]
         # recipes.test.mjs and document-recipes.test.mjs in tests/editing run these.
         recipes = ["js"] * 4
         self.assertEqual(others, ["diff", "diff", *program, *recipes, *program, "sh"])
         for page, language in itertools.product([*PAGES, LOGS, SHARING], EXCERPTS):
-            for code in code_blocks(page, language):
+            for code in re.findall(rf"^```{language}\n(.*?)^```$", walkthrough(page), re.M | re.S):
                 comment, excerpt = code.split("\n", 1)
                 source = (ROOT / comment.split()[1]).read_text()
                 indented = textwrap.indent(excerpt, "  ")
@@ -119,19 +127,20 @@ class Guides(Terminal):
 
     def run_first_program(self, page):
         text = (ROOT / page).read_text()
-        (install,), (run,), *_ = blocks(page)
+        (run,), *_ = blocks(page)
+        (install,) = block("docs/install.md", "npm install \"")
         # The examples have installed the same packages.
-        client, libraries = re.fullmatch(r'npm install (".*")(.*)', install).groups()
-        self.assertIn(client.replace("../headwater/", "../"), (ROOT / "examples/test").read_text())
+        client = install.removeprefix("npm install ").replace("../headwater/", "../")
+        self.assertIn(client, (ROOT / "examples/test").read_text())
         (self.work / "node_modules").symlink_to(ROOT / "examples/node_modules")
-        for library in libraries.split():
+        for library in " ".join(re.findall(r"`npm install (.*?)`", text)).split():
             self.assertTrue((self.work / "node_modules" / library).is_dir(), library)
         (file,) = re.findall(r"Save this as `(.*?)`", text)
         (self.work / file).write_text(code_blocks(page, "js")[0])
-        (arguments,) = re.findall(r"`cargo run --profile trial -- (.*?)`", text)
         (shown,) = code_blocks(page, "text")
 
-        self.leave_open(f"headwater {arguments}", "listening on")
+        self.assertIn(f"Start `{DEV}`", text)
+        self.leave_open(DEV, "listening on")
         self.assertEqual([self.type(run), self.type(run)], [shown, shown])
 
 

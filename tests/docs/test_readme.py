@@ -17,7 +17,18 @@ from tests.docs.terminal import ROOT, Terminal, block, code_blocks, set_up
 README = (ROOT / "README.md").read_text()
 START = "cargo run --profile trial -- dev"
 GREETINGS = "curl -X PUT http://127.0.0.1:4437/demo/greetings"
-INSTALL = "npm install "
+#: The README's name for each workload that it compares with `ds-rust`, and the benchmarks' name.
+WORKLOADS = {
+    "creating streams": "Create streams",
+    "loading a document": "Load a real document",
+    "long uncompressed reads": "Read 256 MiB",
+    "TLS": "Append 256 B with TLS",
+    "appends without TLS": "Append 256 B to 64 streams",
+    "reads with gzip": "Replay chats that were written token by token, with gzip",
+    "live delivery": "Deliver to 1,000 SSE readers",
+    "uncompressed replays": "Replay chats that were written token by token:",
+    "a chat's first replay with an object store": "written, with --durable-in",
+}
 
 
 def setUpModule():
@@ -26,16 +37,10 @@ def setUpModule():
 
 class Readme(Terminal):
     def test_no_block_is_forgotten(self):
-        everything = "./test"  # These tests are a part of it.
-        self.assert_all_blocks_are("README.md", [START, GREETINGS, INSTALL, everything])
-
-    def test_it_installs_the_package_as_the_examples_do(self):
-        (install,) = block("README.md", INSTALL)
-        package = install.removeprefix(INSTALL).replace("../headwater/", "../")
-        self.assertIn(package, (ROOT / "examples/test").read_text())
+        self.assert_all_blocks_are("README.md", [START, GREETINGS])
 
     def test_the_quick_start_shows_what_it_says(self):
-        (start,) = block("README.md", START)
+        start, _tests = block("README.md", START)
         create, follow = block("README.md", GREETINGS)
         (shown,) = code_blocks("README.md", "text")
         (ready,) = re.findall(r"`(listening on [^`]*)`", README)
@@ -57,7 +62,7 @@ class Readme(Terminal):
         (shown,) = re.findall(r"\) // (.*)$", code, re.M)
         (self.work / "chat.mjs").write_text(code)
         self.use_typescript_package()
-        (start,) = block("README.md", START)
+        start, _tests = block("README.md", START)
         self.leave_open(start.replace("cargo run --profile trial --", "headwater"), "listening on")
         self.leave_open("node chat.mjs", f"{shown}\n")
 
@@ -75,6 +80,19 @@ class Readme(Terminal):
         self.assertEqual(len(figures), 4)
         for figure in figures:
             self.assertIn(f"| {figure} |", page, "the README has figures of an older run")
+
+    def test_its_comparison_follows_its_rule(self):
+        (lead,) = map(float, re.findall(r"at least ([\d.]+) times as good in every round", README))
+        (verdicts,) = re.findall(r"^\| the Rust server `durable-streams` \| (.*) \|$", README, re.M)
+        leads, equal, trails = (cell.split(", ") for cell in verdicts.split(" | "))
+        self.assertCountEqual([*leads, *equal, *trails], [*WORKLOADS, "memory use"])
+        rows = (ROOT / "docs/benchmarks.md").read_text().splitlines()
+        for name, workload in WORKLOADS.items():
+            (row,) = [row for row in rows if workload in row and "| ds-rust" in row]
+            median, extremes = (cell.strip() for cell in row.split("|")[5:7])
+            speed_ups = [float(it) for it in (extremes or median).split(" to ")]
+            verdict = leads if min(speed_ups) >= lead else trails if max(speed_ups) < 1 else equal
+            self.assertIn(name, verdict)
 
 
 if __name__ == "__main__":

@@ -10,7 +10,8 @@ from tests.support.server import files
 PAGE = "docs/guides/repairs.md"
 URL = "http://127.0.0.1:4437/demo/account"
 (START, APPEND_BAD, READ_BAD, PUBLISH_BAD, PUBLISH_RIGHT, DISCARD, FOLD_BACKUP, DELETE, RESTORE,
- STORE_KEYS, KEEP_ROLLBACK, NOTE_SECRET, PURGE, REMOVE_SECRET, QUERY) = blocks(PAGE)  # fmt: skip
+ STORE_KEYS, KEEP_ROLLBACK, NOTE_SECRET, PURGE, COPY_CLEAN, REPLACE,
+ QUERY) = blocks(PAGE)  # fmt: skip
 SKIP_EVENT, RAISE_VERSION, OMIT_SECRET, MIGRATE = code_blocks(PAGE, "js")
 (FOLD_ERROR,) = code_blocks(PAGE, "text")
 #: A program that nobody has stopped. It publishes the secret, and goes on after the repair.
@@ -96,7 +97,7 @@ class Repairs(Terminal):
 
         events = self.type("headwater read demo/account")
         self.assertTrue(self.has_secret())
-        self.follow(REMOVE_SECRET)
+        self.follow(COPY_CLEAN, REPLACE)
         self.assertFalse(self.has_secret())
         cleaned = self.type("headwater read demo/account")
         self.assertEqual(cleaned, events.replace("hunter2", "removed"))
@@ -113,6 +114,15 @@ class Repairs(Terminal):
         self.assertIn("OFFSET_TRIMMED", self.type("node forgotten.mjs"))
         self.assertIn('["My password is removed"]', self.follow(PURGE))
         self.assertFalse(self.has_secret(b"swordfish"))
+
+    def test_the_clean_copy_is_on_the_server_before_the_stream_is_deleted(self):
+        events = self.type("headwater read demo/account")
+        self.follow(COPY_CLEAN)
+        self.assertEqual(self.type("headwater read demo/account"), events)
+        # The repair is interrupted after the delete, and its files are lost.
+        self.follow(REPLACE[:1], ["rm -r saved clean.ndjson backup"], REPLACE[1:2])
+        cleaned = self.type("headwater read demo/account")
+        self.assertEqual(cleaned, events.replace("hunter2", "removed"))
 
     def test_the_example_of_the_reference_can_run_twice(self):
         for code in 2 * code_blocks("docs/reference/state.md", "js"):

@@ -18,7 +18,9 @@ import { importRecipes } from "./guides.mjs"
 const BINARY = { contentType: "application/octet-stream" }
 const ROOMS = ["plan", "team/plan", "team%2Fplan", "a..b", "x".repeat(130), "Café ☕", "streams"]
 
-const [{ idOf, importRoom, importLevelDb }] = await importRecipes("docs/migrating.md")
+const [{ idOf, importRoom, importLevelDb }] = await importRecipes("docs/migrating.md", (code) =>
+  code.includes("headwater-client/yjs") ? code : "",
+)
 const { syncYDoc } = await import("headwater-client/yjs")
 
 const server = await startServer(process.env.HEADWATER_BINARY, ["serve"])

@@ -12,7 +12,7 @@ import "./this-machine.mjs"
 
 const [url, messages] = [process.argv[2], Number(process.argv[3])]
 
-const pageUrl = new URL("../../docs/reference/official-clients.md", import.meta.url)
+const pageUrl = new URL("../../docs/migrating.md", import.meta.url)
 const [, page] = readFileSync(pageUrl, "utf8").split("### Writers during a restart")
 const [functionText, callText] = [...page.matchAll(/^```js\n(.*?)^```$/gms)].map(([, text]) => text)
 const { patientFetch } = await import(`data:text/javascript,${encodeURIComponent(functionText)}`)

@@ -25,9 +25,8 @@ import {
 const guarded = await startGuarded()
 const withSettings = await startGuarded(["--whole-reads", "--state-offsets"])
 const { server, root, headers } = guarded
-const [{ openDb }, { publishRows }] = await importRecipes(
-  "docs/reference/official-clients.md",
-  (code) => (code.includes("headwater-client") ? code : ""),
+const [, { openDb }, { publishRows }] = await importRecipes("docs/migrating.md", (code) =>
+  code.includes("headwater-client/durable-streams") ? code : "",
 )
 
 const insert = (key, value = {}) => change("insert", key, value)

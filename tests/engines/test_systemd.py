@@ -54,12 +54,14 @@ class Systemd(unittest.TestCase):
     def follow_the_manual(self, package):
         """The binary and its packages exist already, so the two builds are left out."""
         _build, serve = manual.block(manual.INSTALL, "cargo install")
+        create, _follow = manual.block("README.md", "curl -X PUT")
         first_read = self.type(f"""
             PATH=$PWD/dist/image/$(dpkg --print-architecture):$PATH
             cd
             {serve} >&2 &
             retry headwater check
-            {manual.script(manual.INSTALL, "curl -X PUT")}
+            {create}
+            curl http://127.0.0.1:4437/demo/greetings
             kill -INT $!
             wait $!
         """)

@@ -42,13 +42,18 @@ def setUpModule():
 
 
 class Development(Home):
+    def assert_serves_a_stream(self):
+        create, _follow = terminal.block("README.md", "curl -X PUT")
+        self.type(create)
+        self.assertEqual(self.type("curl http://127.0.0.1:4437/demo/greetings"), "hello")
+
     def first_read(self, name, first):
         *install, serve = terminal.block(PAGE, first)
         with self.timed(name):
             for command in install:
                 self.type(command)
             server = self.leave_open(serve, "listening on")
-            self.assertEqual(self.type_block("curl -X PUT"), "hello")
+            self.assert_serves_a_stream()
         # Ctrl-C. The pipes end only when no process is left.
         os.killpg(server.pid, signal.SIGINT)
         server.communicate(timeout=terminal.PATIENCE_SECONDS)
@@ -62,7 +67,7 @@ class Development(Home):
         self.provide("gzip", "tar")
         self.type("tar -xzf dist/*-$(uname -m).tar.gz --strip-components 1")
         self.leave_open(serve, "listening on")
-        self.assertEqual(self.type_block("curl -X PUT"), "hello")
+        self.assert_serves_a_stream()
 
     def test_npx(self):
         self.provide("node", "npx")
@@ -71,7 +76,7 @@ class Development(Home):
     def test_npm(self):
         self.provide("node", "npm", "npx")
         (self.home / "package.json").write_text("{}")
-        self.first_read("npm", "npm install")
+        self.first_read("npm", "npm install --save-dev")
         self.assertEqual(self.type("npx headwater check || echo $?"), "6\n")
 
     def test_uvx(self):
@@ -273,7 +278,7 @@ class Container(Debian):
 
 class Contents(Home):
     def test_no_block_is_forgotten(self):
-        known = ["cargo install", "curl -X PUT", "scripts/package --binary", "apt-get", "tar"]
+        known = ["cargo install", 'npm install "', "scripts/package --binary", "apt-get", "tar"]
         known += ["mkdir", "docker build", "curl -H"]
         known += ["npx --yes", "npm install", "uvx", "pip install"]
         self.assert_all_blocks_are(PAGE, known)

@@ -12,7 +12,7 @@ from fastapi import Request
 from headwater_client.ai import repair_messages
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter
 
-GUIDE = Path(__file__).parents[2] / "docs/guides/pydantic-ai.md"
+GUIDE = Path(__file__).parents[2] / "docs/guides/ai-answers.md"
 (code,) = re.findall(r"^```python\n(.*?)^```$", GUIDE.read_text(), re.M | re.S)
 sys.modules["auth"] = ModuleType("auth")
 vars(sys.modules["auth"]).update(authorize=AsyncMock())

@@ -100,7 +100,7 @@ test("the guide's chats and answers are written after their responses", async (t
   const root = new Headwater(server.url, process.env.HEADWATER_ROOT_KEY)
   const { token: key } = await root.keys.create({ scopes: ["demo:read,create,append,delete"] })
   const gate = await root.stream("/demo/gate").create()
-  const page = readFileSync(join(HERE, "../../docs/guides/cloudflare-workers.md"), "utf8")
+  const page = readFileSync(join(HERE, "../../docs/guides/ai-answers.md"), "utf8")
   const [, code] = /^```js\n(.*?)^```$/ms.exec(page)
   const source = code
     .replace('"./model"', '"./model.mjs"')

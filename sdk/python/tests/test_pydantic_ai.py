@@ -16,7 +16,7 @@ from pydantic_ai.models.function import FunctionModel
 from support import GUARD_SECONDS
 from test_stream import messages
 
-GUIDE = Path(__file__).parents[3] / "docs/guides/pydantic-ai.md"
+GUIDE = Path(__file__).parents[3] / "docs/guides/ai-answers.md"
 REPAIRS = Path(__file__).parents[2] / "typescript/tests/chat-repairs.json"
 QUESTION = {"id": "1", "role": "user", "parts": [{"type": "text", "text": "Where is order 7?"}]}
 

@@ -302,7 +302,7 @@ for (const way of ["restart", "return"]) {
 }
 
 test("the recipe for Next.js retries a proxy's error, but not an action that is gone", async (t) => {
-  const manual = readFileSync(new URL("../../../docs/reference/react.md", import.meta.url), "utf8")
+  const manual = readFileSync(new URL("../../../docs/guides/react.md", import.meta.url), "utf8")
   const source = /^const retry = (.*)/m.exec(manual)[1].replace(": Error", "")
   const gone = new Error("Server Action was not found on the server.")
   const isGone = (error) => error === gone
