@@ -143,6 +143,31 @@ class Alerts(unittest.TestCase):
         self.assertEqual(self.fires(series, 30), set())
         self.assertEqual(self.fires(series, 36), {("HeadwaterSubscriptionBehind", "a:4437")})
 
+    def test_a_growing_backlog_of_a_pool_fires_and_a_burst_does_not(self):
+        def alerts(values, minutes):
+            return self.fires({**SERVERS, f"headwater_pool_ready_streams{{{A}}}": values}, minutes)
+
+        growing = f"0x80 {line(0, 1, 800)}"
+        self.assertEqual(alerts(growing, 40), set())
+        for minutes in (47, 200):
+            self.assertEqual(alerts(growing, minutes), {("HeadwaterPoolBacklog", "a:4437")})
+        shrinking = f"0x80 {line(10_000, -1, 200)}"
+        cleared_bursts = " ".join(f"0x3 {size}x15" for size in range(100, 1500, 100))
+        for values in (shrinking, cleared_bursts):
+            for minutes in (39, 47):
+                self.assertEqual(alerts(values, minutes), set())
+
+    def test_a_stream_of_a_pool_that_keeps_failing_fires_and_one_that_recovers_does_not(self):
+        failing = f"headwater_pool_failing_streams{{{A}}}"
+        self.assertEqual(self.fires({**SERVERS, failing: "1x100"}, 16),
+                         {("HeadwaterPoolStreamsFail", "a:4437")})
+        self.assertEqual(self.fires({**SERVERS, failing: "1x20 0x4 1x80"}, 16), set())
+
+    def test_a_lease_of_a_pool_that_never_ends_fires(self):
+        series = {**SERVERS, f"headwater_pool_oldest_lease_seconds{{{A}}}": line(0, 1, 300)}
+        self.assertEqual(self.fires(series, 60), set())
+        self.assertEqual(self.fires(series, 66), {("HeadwaterPoolLeaseOld", "a:4437")})
+
     def test_discarded_pending_messages_fire_for_retention_only(self):
         alert = ("HeadwaterPendingMessagesDiscarded", "a:4437")
         for cause, expected in [("retention", {alert}), ("deletion", set())]:

@@ -27,13 +27,14 @@ def operations():
 
 
 def use_the_service(store: stores.Store):
-    """Leaves what the runbook looks at: a subscription, streams without a backup, and a replica."""
+    """Leaves what the runbook looks at: subscriptions, streams without a backup, and a replica."""
     replica = f"{store.url}/production"
     settings = {**store.env, "HEADWATER_REPLICATE": replica}
     lines = shlex.join(f"{name}={value}" for name, value in settings.items())
     return f"""
         headwater create demo/wakes --content-type application/json
         headwater subscription create demo/mail --pattern 'order-*' --wake-stream wakes
+        headwater subscription create demo/agents --pattern 'inbox.*' --pool
         headwater backup --data-dir /var/lib/headwater /backup/headwater
         headwater create demo/notes --content-type text/plain --data later
         headwater create demo/numbers --content-type application/json --data '{{"n":1}}'

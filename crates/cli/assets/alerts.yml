@@ -396,11 +396,52 @@ groups:
           severity: ticket
         annotations:
           runbook: docs/runbook.md#a-subscription-is-behind
-          summary: "A subscription of {{ $labels.instance }} has had no ack for half an hour"
+          summary: "A subscription of {{ $labels.instance }} has kept messages waiting for half an hour"
           description: >-
-            Messages are pending. `headwater subscription ls BUCKET` shows the affected
-            subscriptions. Start their workers, or remove unused ones. Retention rules can discard
-            pending messages.
+            A subscription has had no ack, or a stream of a pool has got no worker. `headwater
+            subscription ls BUCKET` shows the affected subscriptions. Start their workers, or remove
+            unused ones. Retention rules can discard pending messages.
+
+      - alert: HeadwaterPoolBacklog
+        # The minimum ignores bursts that the workers clear. A single jump raises it for only 10m.
+        expr: >-
+          min_over_time(headwater_pool_ready_streams[10m])
+          > min_over_time(headwater_pool_ready_streams[10m] offset 10m)
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/runbook.md#a-pool-falls-behind
+          summary: "More and more streams of {{ $labels.instance }} wait for a worker of a pool"
+          description: >-
+            Work arrives faster than the workers finish it. `headwater subscription ls BUCKET` shows
+            the pools with pending streams. Start more workers, or raise their concurrency.
+
+      - alert: HeadwaterPoolStreamsFail
+        # Each attempt queues the stream anew, so HeadwaterSubscriptionBehind does not see it.
+        expr: headwater_pool_failing_streams > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/runbook.md#a-stream-of-a-pool-is-stuck
+          summary: "Streams in a pool of {{ $labels.instance }} keep failing"
+          description: >-
+            Their handler fails, or its worker dies, before it acknowledges a message. `headwater
+            subscription show` names such a stream, and the worker's log has the cause.
+
+      - alert: HeadwaterPoolLeaseOld
+        # Set the threshold above the time of your longest handler.
+        expr: headwater_pool_oldest_lease_seconds > 3600
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/runbook.md#a-stream-of-a-pool-is-stuck
+          summary: "A worker has held a stream of {{ $labels.instance }} for over an hour"
+          description: >-
+            A worker keeps renewing the lease of a handler that hangs, so no other worker gets that
+            stream. Find the holder of the lease, and restart it.
 
       - alert: HeadwaterPendingMessagesDiscarded
         expr: increase(headwater_subscription_discarded_bytes_total{cause="retention"}[15m]) > 0
