@@ -25,7 +25,7 @@ LEADING = """# Benchmarks
 How fast is it? This page compares Headwater's throughput and latency with those of its rivals, on
 the main workloads. [More results]({details}) cover other workloads and servers.
 The last section times the [packages and commands](#packages-and-commands), and another page
-compares [event sourcing with PostgreSQL](reference/event-sourcing.md).
+compares [event sourcing with PostgreSQL](sizing.md#event-sourcing).
 
 The speed-up says how many times better Headwater's result is; below 1, the rival wins. The range
 shows the lowest and highest speed-up of all rounds, and the CPU speed-up compares the CPU time per
@@ -44,7 +44,7 @@ keeps the newest messages in a [cache of its own](reference/memory.md#caches-and
 `--memory` reduces.
 
 The first replay of a chat is averaged over chats that are up to four minutes old. Headwater reads
-them from [its cache or a segment](reference/resource-use.md#replays-of-chats).
+them from [its cache or a segment](reference/memory.md#replays-of-chats).
 
 Append rates depend heavily on the machine, and the advantage over `ds-rust` can vanish, so measure
 them on your own hardware.

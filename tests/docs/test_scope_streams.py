@@ -10,7 +10,7 @@ from tests.docs.terminal import PATIENCE_SECONDS, ROOT, Terminal, block, code_bl
 from tests.support.server import eventually
 
 RECOVERY = "docs/recovery.md"
-MOVE_GUIDE = "docs/guides/move-a-bucket.md"
+MOVE_GUIDE = "docs/guides/several-clusters.md"
 _, JWT = code_blocks("docs/users.md", "python")
 (SERVE,) = block("docs/guides/sharing.md", "headwater serve")
 OLD, NEW = "http://127.0.0.1:4437", "http://127.0.0.1:4438"

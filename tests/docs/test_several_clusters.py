@@ -1,4 +1,4 @@
-"""The guides on sharding and on moving a bucket, with loopback addresses, MinIO and HAProxy."""
+"""The guide on splits and on moving a bucket, with loopback addresses, MinIO and HAProxy."""
 
 import concurrent.futures
 import contextlib
@@ -16,7 +16,6 @@ from tests.stores import stores
 from tests.support.server import Answer, end_process, eventually
 
 GUIDE = "docs/guides/several-clusters.md"
-MOVE_GUIDE = "docs/guides/move-a-bucket.md"
 FILES = "deploy/clusters/"
 ROOT_KEY = secrets.token_hex(32)
 SHARED, A, B = 4437, 4441, 4442
@@ -34,9 +33,8 @@ def on_loopback(text):
     return text.replace("10.0.", "127.0.")
 
 
-EXPORTS, OLD_NODES, HAPROXY, CREATE, NEW_NODES, SPLIT, STATUS, ROUTE, _HELM = commands(
-    map(on_loopback, code_blocks(GUIDE, "sh")))
-SOURCE_EXPORTS, IMPORT, RECREATE, PAUSE, SWITCH = commands(code_blocks(MOVE_GUIDE, "sh"))
+(EXPORTS, OLD_NODES, HAPROXY, CREATE, NEW_NODES, SPLIT, STATUS, ROUTE, _HELM, SOURCE_EXPORTS,
+ IMPORT, RECREATE, PAUSE, SWITCH) = commands(map(on_loopback, code_blocks(GUIDE, "sh")))
 
 
 def ask(method, path, body=None, port=SHARED, key=ROOT_KEY, via=LAST_HOP):
