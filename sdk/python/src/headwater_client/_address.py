@@ -4,6 +4,8 @@ import re
 from typing import NamedTuple
 from urllib.parse import quote
 
+from ._leases import LEASE
+
 BUCKET_ID = r"[a-z0-9_-]{4,64}"
 # Unlike `-1`, it can also be read below a snapshot at offset 0 that was published on `/ds`.
 BEGINNING = f"{0:020}"
@@ -16,19 +18,25 @@ class Address(NamedTuple):
     resources: str
     bucket: str
     name: str
+    # Each write to the stream requires this lease, unless it is empty.
+    lease: str = ""
+
+    def write_headers(self, headers: dict[str, str] | None = None) -> dict[str, str]:
+        """The headers of a write, with its lease."""
+        return {**(headers or {}), LEASE: self.lease} if self.lease else headers or {}
 
 
-def parse_address(path: str) -> Address:
+def parse_address(path: str, lease: str = "") -> Address:
     """Refuses a path that would lead to another resource than a stream."""
     path = checked_text("the path of a stream", path).removeprefix("/")
     encoded = f"/{quote(path)}"
     match path.split("/"):
         case ["v1", "stream", *names] if names:
             if names[0] != "__ds" and not {"", ".", "..", "~"}.intersection(names):
-                return Address(encoded, f"{encoded}/~", "", "/".join(names))
+                return Address(encoded, f"{encoded}/~", "", "/".join(names), lease)
         case ["ds", bucket, name] | [bucket, name] if re.fullmatch(BUCKET_ID, bucket):
             if name not in ("", ".", "..", "streams"):
-                return Address(encoded, encoded, bucket, name)
+                return Address(encoded, encoded, bucket, name, lease)
     raise ValueError(f"{path!r} is not BUCKET/NAME, ds/BUCKET/NAME or v1/stream/PATH")
 
 

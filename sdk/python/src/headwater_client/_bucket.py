@@ -4,12 +4,14 @@ import builtins
 import re
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
+from copy import copy
 from typing import Any
 
 from ._address import BUCKET_ID, checked_text, path_in
 from ._errors import ignoring
 from ._http import Request
 from ._http.listing import entries, pages
+from ._leases import checked_lease
 from ._messages import JSON
 from ._projection.follower import BucketFollower
 from ._projection.positions import Position, Positions
@@ -34,8 +36,18 @@ class AsyncBucket:
             raise ValueError(f"a bucket id has 4 to 64 of a-z 0-9 _ -, unlike {bucket_id!r}")
         self._session = session
         self._id = bucket_id
+        self._lease = ""
         self.id = bucket_id
         """The name of the bucket."""
+
+    def with_lease(self, lease: str | None) -> "AsyncBucket":
+        """A handle whose writes to streams raise `FENCED` once the lease has ended.
+
+        `Bucket.with_lease` describes the arguments and errors.
+        """
+        leased = copy(self)
+        leased._lease = checked_lease(lease)
+        return leased
 
     async def create(self) -> None:
         """Creates the bucket, unless it exists."""
@@ -52,7 +64,7 @@ class AsyncBucket:
 
         `Bucket.stream` describes the arguments.
         """
-        return AsyncStream(self._session, path_in(self._id, stream_id), content_type)
+        return AsyncStream(self._session, path_in(self._id, stream_id), content_type, self._lease)
 
     def states(
         self,

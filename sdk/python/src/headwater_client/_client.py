@@ -18,8 +18,8 @@ from ._revocation import revoke
 from ._runtime import Runtime
 from ._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
 from ._stream import AsyncStream
+from ._subscriptions.common import ErrorHandler, Handler, Processing
 from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
-from ._subscriptions.wakes import Delays, ErrorHandler, Handler, Processing, WakeRun
 from ._subscriptions.webhooks import WebhookVerifier
 from ._unset import UNSET
 
@@ -154,6 +154,9 @@ class AsyncHeadwater:
 
         `Headwater.process_wake` describes the arguments.
         """
+        # A program starts faster without the modules that it does not use.
+        from ._subscriptions.wakes import Delays, WakeRun
+
         processing = Processing(handler, on_error, concurrency)
         await WakeRun(self._session, wake, None, processing, Delays()).run()
 

@@ -72,6 +72,14 @@ class Batch:
     record: int | None = field(default=None, compare=False, kw_only=True)
     """In a JSON stream, the number of the first message, counted from 0, or of the next one if the
     batch is empty. The batches of a bootstrap have none. `==` ignores it."""
+    lease: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """In the handler of a pool, the stream's lease, for `Bucket.with_lease`. `==` ignores it."""
+    attempt: int | None = field(default=None, compare=False, repr=False, kw_only=True)
+    """In the handler of a pool, 1 plus the failures and expired leases since the stream's last ack.
+
+    A restart of the server resets it, and five attempts take only about 15 seconds. So do not give
+    up on a message because of this number alone. `==` ignores it.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -158,8 +166,8 @@ class StreamEntry:
     last_write_at_ms: int
     """The Unix time of the last write."""
     attrs: dict[str, Any] | None
-    """The attributes, if the listing has asked for them. An integer of thousands of digits, which
-    `int` refuses, is a `Decimal`."""
+    """The attributes, if the listing or the feed has asked for them. An integer of thousands of
+    digits, which `int` refuses, is a `Decimal`."""
     incarnation: str | None = field(default=None, compare=False)
     """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
 
@@ -214,6 +222,12 @@ class Cursor:
     """Tells the stream from others of its name, for `Stream.with_incarnation`. `==` ignores it."""
     gap: Gap | None = None
     """What was discarded before it was processed."""
+    holder: str | None = None
+    """In a pool, the name of the worker that has the stream's lease."""
+    leased_since: str | None = None
+    """In a pool, when that worker got the lease, as in `2027-01-06T09:30:00Z`."""
+    attempt: int | None = None
+    """In a pool, 1 plus the failures and expired leases since the stream's last ack."""
 
 
 @dataclass(frozen=True)
@@ -237,11 +251,13 @@ class SubscriptionInfo:
     pending_streams: int
     """The number of streams that have something to process."""
     holder: str | None
-    """The name of the worker that has the lease."""
+    """The name of the worker that has the lease. In a pool, each `Cursor` has its own."""
     last_error: str | None
-    """Why the last delivery has failed, or at which stream a lease has expired."""
+    """Why the last delivery has failed, or at which stream the workers fail."""
     streams: list[Cursor]
     """The cursors. Only `Subscription.info` fills them."""
+    leased_streams: int | None = None
+    """In a pool, the number of streams that have a worker. Other types have `None`."""
 
 
 @dataclass(frozen=True)

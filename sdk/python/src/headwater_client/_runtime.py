@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import AsyncIterable, Awaitable, Callable, Collection, Iterable
 from contextlib import AbstractContextManager, nullcontext
-from contextvars import Context
+from contextvars import Context, copy_context
 from typing import Any, Protocol, TypeVar
 from weakref import WeakSet
 
@@ -42,6 +42,17 @@ class Sink(Protocol):
 
     async def flush(self, seconds: float) -> None:
         """Waits at most this long until the queued messages are stored."""
+
+
+class HandlerStop:
+    """Tells the handlers of a wake to stop. Asynchronous ones need only their cancellation."""
+
+    def request(self) -> None:
+        """Any thread can call it."""
+
+    def watch(self) -> AbstractContextManager[Callable[[], bool]]:
+        """Surrounds a handler, and yields a function that tells whether it has seen a stop."""
+        return nullcontext(bool)
 
 
 class Runtime:
@@ -96,9 +107,12 @@ class Runtime:
         """A context without the application's variables."""
         return Context()
 
-    def watch_stop(self) -> AbstractContextManager[Callable[[], bool]]:
-        """Yields a function that tells whether the block's code has seen a `Cancellation`."""
-        return nullcontext(bool)
+    def background_context(self) -> Context:
+        """The present context, for tasks that must not wait while the operation runs a callback."""
+        return copy_context()
+
+    def new_handler_stop(self) -> HandlerStop:
+        return HandlerStop()
 
     def start_writing(self, writer: object, start: Callable[[], None]) -> None:
         """Has `start` called on the event loop. The writer has messages until `end_writing`."""

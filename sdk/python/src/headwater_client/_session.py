@@ -17,6 +17,7 @@ from ._http.forms import foreign_error, has_form, require_form
 from ._http.redirects import Redirects
 from ._http.retries import Failures, Retries
 from ._http.slots import RequestSlots, Slots
+from ._leases import LEASE, note_refusal
 from ._messages import JSON
 from ._pin import Pin
 from ._runtime import Runtime
@@ -137,7 +138,7 @@ class Session:
 
     def slot_for(self, request: Request, token: str) -> AbstractAsyncContextManager[None]:
         """Waits until the request may begin."""
-        if not self.credential_varies or "live" in request.query:
+        if not self.credential_varies or request.is_live:
             return nullcontext()
         return self.state.request_slots.take(request.method, request.path, token, self.timeout)
 
@@ -183,7 +184,7 @@ class Session:
         def attempt() -> Coroutine[Any, Any, Response]:
             return self._repeat_with_other_token(lambda: self._send(request, pin))
 
-        if "live" not in request.query:
+        if not request.is_live:
             return await attempt()
         while (response := await self.until_token_is_forgotten(attempt())) is None:
             pass
@@ -237,9 +238,8 @@ class Session:
         transport = self.state.transport
         if self._first_contact.has_response:
             return transport
-        is_live = "live" in request.query
         return WatchedTransport(
-            transport, self._first_contact, self.runtime.loop(), is_live=is_live
+            transport, self._first_contact, self.runtime.loop(), is_live=request.is_live
         )
 
     def _context_of(self, request: Request) -> Context | None:
@@ -344,7 +344,7 @@ class Session:
             error._has_refused_uncached = self.credentials.is_per_request
         if error.status == 403 and request.bearer is None:
             error._forbidden_token = token_number
-        raise error
+        raise note_refusal(request.headers.get(LEASE, ""), error)
 
 
 def _token_of(request: Prepared) -> str:

@@ -34,11 +34,11 @@ from ._write.writer import AsyncWriter
 class AsyncStream:
     """A stream, from `AsyncHeadwater.stream` or `AsyncBucket.stream`."""
 
-    def __init__(self, session: Session, path: str, content_type: str) -> None:
+    def __init__(self, session: Session, path: str, content_type: str, lease: str = "") -> None:
         """@private"""
         self._session = session
         self._content_type = content_type
-        self._address = parse_address(path)
+        self._address = parse_address(path, lease)
         self._pin: Pin | None = None
         # `with_incarnation` has got an argument, which may have had no value.
         self._expects_incarnation = False
@@ -101,7 +101,7 @@ class AsyncStream:
         await draft.append({"amount": -5})
         ```
         """
-        fork = AsyncStream(self._session, path, self._content_type)
+        fork = AsyncStream(self._session, path, self._content_type, self._address.lease)
         headers = {"Stream-Forked-From": self._address.path}
         if offset is not None:
             headers["Stream-Fork-Offset"] = checked_offset(offset)
@@ -139,9 +139,7 @@ class AsyncStream:
 
     async def set_attrs(self, attrs: Mapping[str, object]) -> None:
         """Replaces all attributes."""
-        path = f"{self._address.resources}/attrs"
-        request = Request("PUT", path, {}, {"Content-Type": JSON}, content_to_json(dict(attrs)))
-        await self._session.request(request, pin=self._pin)
+        await self._request("PUT", "attrs", {"Content-Type": JSON}, content_to_json(dict(attrs)))
 
     async def append(
         self, *messages: object, expect_offset: str | None = None, key: str | None = None
@@ -361,8 +359,8 @@ class AsyncStream:
         body: bytes | None = None,
     ) -> Response:
         path = f"{self._address.resources}/{resource}" if resource else self._address.path
-        request = Request(method, path, {}, headers or {}, body)
-        return await self._session.request(request, pin=self._pin)
+        headers = {} if method == "HEAD" else self._address.write_headers(headers)
+        return await self._session.request(Request(method, path, {}, headers, body), pin=self._pin)
 
     def _new_append(self, messages: Sequence[object]) -> Append:
         return self._endpoint.new_append(messages)

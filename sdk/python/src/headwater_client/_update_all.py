@@ -109,7 +109,8 @@ def update_all(
     ```
 
     Args:
-        handles: Those of different streams, from one client. Their definitions can differ.
+        handles: Those of different streams, from one client, and with one lease or none.
+            Their definitions can differ.
             In a tuple of two to four handles, each state has its own type. The states of a list
             have one type, which you can declare as `Any`.
         decide: Gets a tuple of the states, and returns a list with at least one event for each
@@ -151,6 +152,8 @@ def _checked(handles: list[AsyncStateHandle[Any]]) -> list[AsyncStateHandle[Any]
             raise ValueError("the handles of update_all must come from one client")
         if address.bucket != first.address.bucket:
             raise ValueError(f"{first.address.path} and {address.path} are not in one bucket")
+        if address.lease != first.address.lease:
+            raise ValueError("the handles of update_all must all have the same lease, or none")
         if address.name in names:
             raise ValueError(f"update_all has got {address.path} twice")
         names.add(address.name)

@@ -68,7 +68,7 @@ class Heartbeat:
             self._task.cancel()
         if self._form == "stream":
             with suppress(Exception):
-                await _send(self._session, Request("DELETE", self._path))
+                await self._send(self._session, Request("DELETE", self._path))
 
     async def beat(self, session: Session) -> None:
         """Raises no error: the next heartbeat is the retry."""
@@ -82,7 +82,11 @@ class Heartbeat:
 
     async def _append(self, session: Session, message: object) -> None:
         request = json_request("POST", self._answer._address.path, message)
-        await _send(session, request, self._answer._pin)
+        await self._send(session, request, self._answer._pin)
+
+    async def _send(self, session: Session, request: Request, pin: Pin | None = None) -> None:
+        request.headers = self._answer._address.write_headers(request.headers)
+        await session.scheduler.run(session.send(request, pin), INTERVAL_SECONDS)
 
     async def _run(self, may_block: bool) -> None:
         # The model of a blocking client does not run on the event loop.
@@ -118,14 +122,14 @@ class Heartbeat:
         # Others only compare the value with an earlier one.
         attrs = {"heartbeat": time.time_ns() // 1_000_000}
         with ignoring("STREAM_NOT_FOUND"):
-            return await _send(session, json_request("PUT", f"{self._path}/attrs", attrs))
+            return await self._send(session, json_request("PUT", f"{self._path}/attrs", attrs))
         headers = {
             "Content-Type": JSON,
             "Stream-Attrs": json.dumps(attrs),
             "Stream-Closed": "true",
             "Stream-TTL": str(TTL_SECONDS),
         }
-        await _send(session, Request("PUT", self._path, headers=headers))
+        await self._send(session, Request("PUT", self._path, headers=headers))
 
 
 class RunHeartbeat(Heartbeat):
@@ -147,10 +151,6 @@ class RunHeartbeat(Heartbeat):
 class _RunHeartbeatSlots(asyncio.Semaphore):
     def __init__(self, _: Session) -> None:
         super().__init__(MAX_OPEN_RUN_HEARTBEATS)
-
-
-async def _send(session: Session, request: Request, pin: Pin | None = None) -> None:
-    await session.scheduler.run(session.send(request, pin), INTERVAL_SECONDS)
 
 
 class _Watchdog:

@@ -26,6 +26,21 @@ class Bucket:
         """The name of the bucket."""
         self._bucket = bucket
 
+    def with_lease(self, lease: str | None) -> "Bucket":
+        """A handle whose writes to streams raise `FENCED` once the lease has ended.
+
+        It sends no request, and shares the client's connections. The lease covers its streams,
+        writers and state handles, including their snapshots. A worker flushes these writers before
+        it acknowledges a batch, and cancels the handler when such a write is refused.
+
+        Args:
+            lease: The `lease` of the batch that a pool's handler has got.
+
+        Raises:
+            TypeError: The lease is missing, as in a batch of another type of subscription.
+        """
+        return Bucket(self._bucket.with_lease(lease))
+
     def create(self) -> None:
         """Creates the bucket, unless it exists."""
         run(self._bucket.create())

@@ -75,6 +75,13 @@ def empty_context() -> Context:
     return context
 
 
+def background_context() -> Context:
+    """The present context without its caller, so that the application's code runs in the pool."""
+    context = copy_context()
+    context.run(_caller.set, None)
+    return context
+
+
 async def call_in_caller(function: Callable[..., T], *arguments: object) -> T:
     """Calls a function in the thread that waits for this operation, or else in the pool."""
     if direct := direct_caller(threads().loop):

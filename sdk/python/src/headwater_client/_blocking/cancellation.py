@@ -3,10 +3,13 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from typing import NamedTuple
+
+from .._runtime import HandlerStop
 
 active: ContextVar[tuple["Cancellation", ...]] = ContextVar("cancellations", default=())
-# The cancellations whose stop the handler of this thread or greenlet has seen.
-_seen: ContextVar[set["Cancellation"] | None] = ContextVar("seen", default=None)
+# The handler that this thread or greenlet runs.
+_handler: ContextVar["_RunningHandler | None"] = ContextVar("handler", default=None)
 
 
 class Cancellation:
@@ -25,9 +28,12 @@ class Cancellation:
     def cancelled(self) -> bool:
         """Whether `cancel` was called.
 
-        A handler of `Subscription.work` that reads `True` can return at once: its batch is not
+        If this object surrounds `Subscription.work`, it is also `True` inside a handler that has
+        lost its lease. A handler that reads `True` can return at once: its batch is not
         acknowledged. The same holds if another thread, which it may have started, reads `True`.
         """
+        if (handler := _handler.get()) and self in handler.outer and handler.own._is_cancelled:
+            return note_stop(handler.own)
         if self._is_cancelled and not note_stop(self):
             self._other_reads += 1
         return self._is_cancelled
@@ -49,20 +55,40 @@ class Cancellation:
         active.set(tuple(entered))
 
 
+class _RunningHandler(NamedTuple):
+    # Is cancelled when the handler has to stop.
+    own: Cancellation
+    # The cancellations around the worker, each with its `_other_reads` at the handler's start.
+    outer: dict[Cancellation, int]
+    # Those whose stop the handler has seen.
+    seen: set[Cancellation]
+
+    def has_seen_stop(self) -> bool:
+        return self.own in self.seen or any(
+            each in self.seen or each._other_reads > reads for each, reads in self.outer.items()
+        )
+
+
 def note_stop(cancellation: Cancellation) -> bool:
     """The running code has looked at this cancellation. Returns whether that code is a handler."""
-    if (seen := _seen.get()) is not None and cancellation._is_cancelled:
-        seen.add(cancellation)
-    return seen is not None
+    if (handler := _handler.get()) and cancellation._is_cancelled:
+        handler.seen.add(cancellation)
+    return handler is not None
 
 
-@contextmanager
-def watch_stop() -> Iterator[Callable[[], bool]]:
-    """Yields a function that tells whether the block's code has seen that its operation stops."""
-    seen: set[Cancellation] = set()
-    reads = {each: each._other_reads for each in active.get()}
-    token = _seen.set(seen)
-    try:
-        yield lambda: any(each in seen or each._other_reads > reads[each] for each in reads)
-    finally:
-        _seen.reset(token)
+class BlockingHandlerStop(HandlerStop):
+    def __init__(self) -> None:
+        self._own = Cancellation()
+
+    def request(self) -> None:
+        self._own.cancel()
+
+    @contextmanager
+    def watch(self) -> Iterator[Callable[[], bool]]:
+        outer = {each: each._other_reads for each in active.get()}
+        token = _handler.set(handler := _RunningHandler(self._own, outer, set()))
+        try:
+            with self._own:
+                yield handler.has_seen_stop
+        finally:
+            _handler.reset(token)

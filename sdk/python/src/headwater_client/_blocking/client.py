@@ -12,7 +12,7 @@ from .._http.with_httpx import is_client, pool_size
 from .._messages import JSON
 from .._results import Key, SubscriptionInfo, Wake
 from .._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
-from .._subscriptions.wakes import ErrorHandler, Handler
+from .._subscriptions.common import ErrorHandler, Handler
 from .._unset import UNSET
 from .bucket import Bucket
 from .calls import iterate, run

@@ -3,15 +3,21 @@
 import asyncio
 import inspect
 from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
-from contextlib import AbstractContextManager, suppress
+from contextlib import suppress
 from contextvars import Context
 from typing import TypeVar, cast
 
-from .._runtime import Runtime, Sink
+from .._runtime import HandlerStop, Runtime, Sink
 from .._scheduler import GRACE_SECONDS, Scheduler
-from .callers import application_pool, call_in_caller, empty_context, start_for_caller
+from .callers import (
+    application_pool,
+    background_context,
+    call_in_caller,
+    empty_context,
+    start_for_caller,
+)
 from .calls import run
-from .cancellation import watch_stop
+from .cancellation import BlockingHandlerStop
 from .pools import settle
 from .scheduler import BlockingScheduler
 from .threads import has_stopped, threads
@@ -96,8 +102,11 @@ class BlockingRuntime(Runtime):
     def empty_context(self) -> Context:
         return empty_context()
 
-    def watch_stop(self) -> AbstractContextManager[Callable[[], bool]]:
-        return watch_stop()
+    def background_context(self) -> Context:
+        return background_context()
+
+    def new_handler_stop(self) -> HandlerStop:
+        return BlockingHandlerStop()
 
     def start_writing(self, writer: object, start: Callable[[], None]) -> None:
         if has_stopped():

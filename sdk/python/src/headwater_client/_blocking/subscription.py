@@ -4,8 +4,8 @@ from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
 from .._results import SubscriptionInfo
+from .._subscriptions.common import ErrorHandler, Handler
 from .._subscriptions.subscription import AsyncSubscription
-from .._subscriptions.wakes import ErrorHandler, Handler
 from .calls import run
 
 
@@ -24,6 +24,7 @@ class Subscription:
         *,
         pattern: str | None = None,
         streams: Sequence[str] = (),
+        pool: bool = False,
         wake_stream: str | None = None,
         webhook_url: str | None = None,
         lease_ms: int | None = None,
@@ -31,17 +32,19 @@ class Subscription:
     ) -> None:
         """Creates the subscription, unless it exists with this configuration.
 
-        It needs a `pattern` or `streams`, and either a `wake_stream` or a `webhook_url`.
+        It needs a `pattern` or `streams`, and one of `pool`, `wake_stream` and `webhook_url`.
 
         ```python
-        bucket.stream("wakes").create()
-        bucket.subscription("billing").create(pattern="order-*", wake_stream="wakes")
+        bucket.subscription("billing").create(pattern="order-*", pool=True)
         ```
 
         Args:
             pattern: Selects streams by a glob.
             streams: Selects streams by name.
-            wake_stream: The stream through which the server wakes workers. You create it.
+            pool: Many workers share the streams, and each stream has one of them at a time.
+                Existing streams start at their oldest message, in other types at their end.
+            wake_stream: Instead, one worker at a time has all streams, and the server wakes it
+                through this stream. You create it.
             webhook_url: Where the server sends its wakes instead.
             lease_ms: After this time without a sign of life from a worker, another can take over.
             description: A text that `info` shows.
@@ -50,6 +53,7 @@ class Subscription:
             self._subscription.create(
                 pattern=pattern,
                 streams=streams,
+                pool=pool,
                 wake_stream=wake_stream,
                 webhook_url=webhook_url,
                 lease_ms=lease_ms,
@@ -74,7 +78,7 @@ class Subscription:
         run(self._subscription.seek(offsets))
 
     def link(self, *streams: str) -> None:
-        """Adds streams. Those that exist start at their end."""
+        """Adds streams. Those that exist start at their end, but in a pool at their beginning."""
         run(self._subscription.link(*streams))
 
     def unlink(self, stream: str) -> None:
@@ -95,17 +99,22 @@ class Subscription:
     ) -> NoReturn:
         """Calls a handler for new messages, at least once, until the call is cancelled.
 
-        One process has the subscription at a time, and others are spares.
+        The workers of a pool share its streams. With a wake stream, one worker has all of them, and
+        the others are spares.
+
+        A handler is cancelled if the worker stops or loses its lease. An asynchronous handler gets
+        `asyncio.CancelledError`. In a blocking one, the client's calls raise `Cancelled`, and the
+        `Cancellation` around `work` is `cancelled`. After a stop, `work` keeps the leases until the
+        handlers have returned, and then gives the streams back.
 
         Args:
             handler: Gets the id of a stream and a batch, which is acknowledged when it returns. If
                 it raises, the batch comes again after a delay that grows from about 1 to 60
                 seconds. With asyncio, it can be `async`. The batch also comes again if the handler
-                has seen the worker's stop: through `Cancellation.cancelled`, `Cancelled` or
-                `asyncio.CancelledError`.
+                has seen that it is cancelled.
             on_error: Gets the id of the stream and the error, which is otherwise logged. Its own
                 exception ends the loop.
-            name: Is shown as the subscription's `holder`.
+            name: Is shown as the `holder` of the subscription, or of a pool's streams.
             concurrency: How many streams are processed side by side, each in its own order. Above
                 1, the blocking client calls the handler in other threads.
         """

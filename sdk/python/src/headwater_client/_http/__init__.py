@@ -33,6 +33,13 @@ class Request:
     token: str | None = field(default=None, repr=False)
     # Whether it serves several callers.
     is_shared: bool = False
+    # Whether it waits for the streams of a pool.
+    is_claim: bool = False
+
+    @property
+    def is_live(self) -> bool:
+        """Whether the server holds it until something happens."""
+        return self.is_claim or "live" in self.query
 
 
 def json_request(method: str, path: str, value: object, bearer: str | None = None) -> Request:

@@ -65,6 +65,8 @@ def write_scopes(
 async def _write(stream: AsyncStream, load: Callable[[], object]) -> None:
     session, address = stream._session, stream._address
     # The list belongs to the name, whatever incarnation or content type the handle has.
-    by_name = AsyncStream(session, unquote(address.path), JSON)
+    by_name = AsyncStream(session, unquote(address.path), JSON, address.lease)
     queues = session.part(ScopeQueues)
-    await queues.write(address.bucket, address.name, lambda: attempt(by_name, load))
+    await queues.write(
+        (address.bucket, address.name, address.lease), lambda: attempt(by_name, load)
+    )

@@ -41,18 +41,18 @@ class ScopeQueues:
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._queues: dict[tuple[str, str], _Queue] = {}
+        self._queues: dict[tuple[str, ...], _Queue] = {}
 
-    async def write(self, bucket: str, name: str, run: Run) -> None:
+    async def write(self, key: tuple[str, ...], run: Run) -> None:
         """Returns when an attempt that began after this call has stored its list."""
         if self._session.credential_varies:
             return await _Queue(self._session).write(run)
-        queue = self._queues.setdefault((bucket, name), _Queue(self._session))
+        queue = self._queues.setdefault(key, _Queue(self._session))
         try:
             await queue.write(run)
         finally:
             if not queue.calls:
-                del self._queues[bucket, name]
+                del self._queues[key]
 
 
 class _Queue:

@@ -174,9 +174,8 @@ class Publisher(Generic[State]):
         digest = self._visible.digest
         headers = {"If-Match": f'"{digest}"'} if digest else {"If-None-Match": "*"}
         headers["Content-Type"] = self._label.content_type()
-        request = Request(
-            "PUT", f"{endpoint.address.resources}/snapshot/{offset}", {}, headers, body
-        )
+        path = f"{endpoint.address.resources}/snapshot/{offset}"
+        request = Request("PUT", path, {}, endpoint.address.write_headers(headers), body)
         with ignoring(*LOST_RACE):
             response = await endpoint.session.request(request, SHORT_RETRIES, endpoint.pin)
             self._visible = Visible(
@@ -221,7 +220,9 @@ async def _protect(endpoint: Endpoint, rule: str | None, retries: Retries) -> Vi
             return _snapshot_in(info)
     # Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
     resources = re.sub("^/ds/", "/", endpoint.address.resources)
-    request = Request("PUT", f"{resources}/snapshot/{BEGINNING}")
+    request = Request(
+        "PUT", f"{resources}/snapshot/{BEGINNING}", {}, endpoint.address.write_headers()
+    )
     try:
         response = await endpoint.session.request(request, retries, endpoint.pin)
     except HeadwaterError as error:

@@ -1,5 +1,7 @@
 """The operations on a subscription."""
 
+import os
+import socket
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, NoReturn
@@ -7,10 +9,17 @@ from typing import Any, NoReturn
 from .._address import segment
 from .._http import Request, json_request
 from .._http.listing import entries, pages
+from .._http.retries import LIVE
 from .._results import SubscriptionInfo
 from .._session import Session
-from .wakes import ErrorHandler, Handler, Processing, parse_cursor, subscriptions_path
-from .worker import Worker
+from .common import (
+    ErrorHandler,
+    Handler,
+    Processing,
+    parse_cursor,
+    subscription_path,
+    subscriptions_path,
+)
 
 
 class AsyncSubscription:
@@ -24,13 +33,14 @@ class AsyncSubscription:
         self._session = session
         self._bucket = bucket
         self._id = subscription_id
-        self._path = f"{subscriptions_path(bucket)}/{segment(subscription_id)}"
+        self._path = subscription_path(bucket, subscription_id)
 
     async def create(
         self,
         *,
         pattern: str | None = None,
         streams: Sequence[str] = (),
+        pool: bool = False,
         wake_stream: str | None = None,
         webhook_url: str | None = None,
         lease_ms: int | None = None,
@@ -38,21 +48,22 @@ class AsyncSubscription:
     ) -> None:
         """Creates the subscription, unless it exists with this configuration.
 
-        It needs a `pattern` or `streams`, and either a `wake_stream` or a `webhook_url`.
+        It needs a `pattern` or `streams`, and one of `pool`, `wake_stream` and `webhook_url`.
 
         ```python
-        await bucket.stream("wakes").create()
-        await bucket.subscription("billing").create(pattern="order-*", wake_stream="wakes")
+        await bucket.subscription("billing").create(pattern="order-*", pool=True)
         ```
 
         `Subscription.create` describes the arguments.
         """
-        if (wake_stream is None) == (webhook_url is None):
-            raise ValueError("a subscription needs either a wake_stream or a webhook_url")
+        if bool(pool) + (wake_stream is not None) + (webhook_url is not None) != 1:
+            raise ValueError(
+                "a subscription needs either pool=True, a wake_stream or a webhook_url"
+            )
         if isinstance(streams, str):
             raise ValueError("streams is a list of names")
         members = {
-            "type": "pull-wake" if webhook_url is None else "webhook",
+            "type": "pool" if pool else "pull-wake" if webhook_url is None else "webhook",
             "pattern": pattern,
             "streams": list(streams) or None,
             "wake_stream": wake_stream,
@@ -90,7 +101,7 @@ class AsyncSubscription:
         )
 
     async def link(self, *streams: str) -> None:
-        """Adds streams. Those that exist start at their end."""
+        """Adds streams. Those that exist start at their end, but in a pool at their beginning."""
         request = json_request("POST", f"{self._path}/streams", {"streams": streams})
         await self._session.request(request)
 
@@ -115,7 +126,18 @@ class AsyncSubscription:
         `Subscription.work` describes the arguments.
         """
         processing = Processing(handler, on_error, concurrency)
-        await Worker(self._session, self._bucket, self._id, name).run(processing)
+        session, name = self._session, name or f"{socket.gethostname()}-{os.getpid()}"
+        info = await session.json(Request("GET", self._path, {"limit": "1"}), LIVE)
+        # A program starts faster without the modules that it does not use.
+        if info.get("type") == "pool":
+            from .pool_worker import PoolWorker
+
+            await PoolWorker(session, self._bucket, self._path, name, processing).run()
+        if not info["wake_stream"]:
+            raise ValueError(f"the subscription {self._id!r} has a webhook, and so no workers")
+        from .worker import Worker
+
+        await Worker(session, self._bucket, self._id, name).run(info["wake_stream"], processing)
 
 
 def list_subscriptions(
@@ -137,4 +159,5 @@ def _info(answer: dict[str, Any]) -> SubscriptionInfo:
         holder=answer["holder"],
         last_error=answer["last_error"],
         streams=[parse_cursor(element) for element in answer.get("streams", ())],
+        leased_streams=answer.get("leased_streams"),
     )

@@ -1,65 +1,28 @@
-"""Processes one wake of a subscription: reads, calls the handler, and acknowledges."""
+"""Processes a wake that has all pending streams: that of a webhook, or of a wake stream."""
 
 import asyncio
-import inspect
+import math
 import time
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass, replace
 from typing import Any
 
-from .._address import segment
-from .._errors import STREAM_ENDED, Cancelled, HeadwaterError, log
+from .._errors import Cancelled, HeadwaterError
 from .._http import Request, json_request
 from .._http.retries import LIVE, NEVER, Retries, backoff
 from .._messages import JSON, media_type
-from .._results import Batch, Cursor, Gap, Wake
+from .._results import Cursor, Wake
 from .._scheduler import GRACE_SECONDS
 from .._session import Session
-from .._stream import AsyncStream
+from .common import Processing, subscription_path
+from .delivery import Ack, Delivery, Interrupted
+from .heartbeats import Heartbeats
 
-Handler = Callable[[str, Batch], object]
-ErrorHandler = Callable[[str, Exception], object]
-
-MIN_LEASE_MS = 1000
-EXTENSIONS_PER_LEASE = 3
 FIRST_REPEAT_SECONDS = 1.0
 MAX_REPEAT_SECONDS = 60.0
 MAX_DELAYED_STREAMS = 10_000
-
-
-def subscriptions_path(bucket: str | None) -> str:
-    return f"/-/subscriptions/{segment(bucket)}" if bucket else "/v1/stream/__ds/subscriptions"
-
-
-def linked_stream(session: Session, bucket: str | None, name: str) -> AsyncStream:
-    return AsyncStream(session, f"{bucket or 'v1/stream'}/{name}", JSON)
-
-
-def parse_cursor(element: dict[str, Any]) -> Cursor:
-    discarded = element.get("discarded")
-    return Cursor(
-        stream_id=element["path"],
-        acked_offset=element["acked_offset"],
-        tail_offset=element["tail_offset"],
-        pending=element["has_pending"],
-        incarnation=element.get("incarnation"),
-        gap=Gap(discarded["from_offset"], discarded["to_offset"]) if discarded else None,
-    )
-
-
-@dataclass(frozen=True)
-class Processing:
-    """What the application wants done with the streams of a wake."""
-
-    handler: Handler
-    on_error: ErrorHandler | None
-    concurrency: int
-
-    def __post_init__(self) -> None:
-        if type(self.concurrency) is not int or self.concurrency < 1:
-            raise ValueError("concurrency is a number of streams from 1")
+WAKE_ENDED = ("FENCED", "TOKEN_INVALID", "TOKEN_EXPIRED", "SUBSCRIPTION_NOT_FOUND")
 
 
 class Delays:
@@ -83,15 +46,7 @@ class Delays:
         return max(self._streams[stream][0] - time.monotonic(), 0) if stream in self._streams else 0
 
 
-class _LeaseLost(Exception):
-    """The wake has ended, and another worker may have its streams."""
-
-
-class _Stopped(Exception):
-    """A handler has seen that its worker stops, so it may have skipped the rest of its batch."""
-
-
-class WakeRun:
+class WakeRun(Delivery):
     """`lease_ms` is None for the wake of a webhook, which does not name it."""
 
     def __init__(
@@ -102,55 +57,56 @@ class WakeRun:
         processing: Processing,
         delays: Delays,
     ) -> None:
+        seconds = math.inf if lease_ms is None else lease_ms / 1000
+        super().__init__(session, wake.bucket_id, processing, seconds)
         self.has_progressed = False
         # The streams that have failed, or that wait after an earlier failure.
         self.postponed: list[str] = []
-        self._session = session
         self._wake = wake
-        self._lease_ms = lease_ms
-        self._handler = processing.handler
-        self._on_error = processing.on_error
-        self._concurrency = processing.concurrency
         self._remaining = deque(cursor for cursor in wake.streams if cursor.pending)
+        self._unfinished = len(self._remaining)
         self._delays = delays
-        self._path = f"{subscriptions_path(wake.bucket_id)}/{segment(wake.subscription_id)}"
+        self._path = subscription_path(wake.bucket_id, wake.subscription_id)
         self._is_webhook = lease_ms is None
-        self._is_lost = False
-        self._is_stopping = False
-        # For each stream, the batch whose handler has returned, until it is acknowledged.
-        self._handled: dict[str, dict[str, str]] = {}
+        self._lookup: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
-        scheduler = self._session.scheduler
-        extending = scheduler.spawn(self._extend_lease())
+        heartbeats = Heartbeats[WakeRun](self._session, lambda _: self._heartbeat())
+        heartbeats.add(self)
+        self._watch_lease()
         try:
             await self._run_lanes()
-            if self._is_lost:
-                return
-            if self._is_webhook and self.postponed:
-                # The server would repeat the wake at once.
-                await scheduler.sleep(FIRST_REPEAT_SECONDS)
-            extending.cancel()
-            await self._acknowledge([], done=True)
-        except _LeaseLost:
-            pass
-        except BaseException:
-            # Another worker need not wait for the end of the lease.
-            with suppress(Cancelled):
-                release = self._acknowledge([*self._handled.values()], done=True, retries=NEVER)
-                task = scheduler.spawn(release)
-                scheduler.finish_before_close(task)
-                scheduler.loop.call_later(GRACE_SECONDS, task.cancel)
-            raise
+            if self._must_pause():
+                await self._scheduler.sleep(FIRST_REPEAT_SECONDS)
+            if not (self.is_lost or self.has_ended):
+                with suppress(Interrupted):
+                    await self._send_retried([], done=True)
         finally:
-            extending.cancel()
+            self._end_watch()
+            heartbeats.close()
+            if self._lookup:
+                self._lookup.cancel()
+            if not self.has_ended:
+                self._give_back()
+
+    def _must_pause(self) -> bool:
+        """The server would repeat the wake of a webhook at once."""
+        return self._is_webhook and bool(self.postponed) and not self.is_lost
+
+    def _give_back(self) -> None:
+        """Another worker need not wait for the end of the lease."""
+        acks = [] if self.is_lost else [*self._handled.values()]
+        with suppress(Cancelled):
+            task = self._scheduler.spawn(self._send_retried(acks, done=True, retries=NEVER))
+            self._scheduler.finish_before_close(task)
+            self._scheduler.loop.call_later(GRACE_SECONDS, task.cancel)
 
     async def _run_lanes(self) -> None:
         """Returns or raises only after each lane has ended.
 
         Even one lane is a task, so that a handler cannot swallow the worker's cancellation.
         """
-        count = min(self._concurrency, len(self._remaining))
+        count = min(self._processing.concurrency, len(self._remaining))
         lanes = [asyncio.create_task(self._process_remaining()) for _ in range(count)]
         if not lanes:
             return
@@ -158,123 +114,61 @@ class WakeRun:
             ended, _ = await asyncio.wait(lanes, return_when=asyncio.FIRST_EXCEPTION)
             for lane in ended:
                 lane.result()
-        finally:
-            self._is_stopping = True
-            self._remaining.clear()
-            for lane in lanes:
-                lane.cancel()
+        except BaseException:
+            self.interrupt()
             await asyncio.gather(*lanes, return_exceptions=True)
+            raise
 
     async def _process_remaining(self) -> None:
-        with suppress(_LeaseLost, _Stopped):
+        with self._until_interrupted():
             while self._remaining:
                 await self._process(self._remaining.popleft())
+                self._unfinished -= 1
 
     async def _process(self, cursor: Cursor) -> None:
         name = cursor.stream_id
         if self._delays.seconds_left(name):
             self.postponed.append(name)
-            return
-        try:
-            await self._deliver(cursor)
-        except (_LeaseLost, _Stopped):
-            raise
-        except Exception as error:
-            if self._session.scheduler.is_closed:
-                raise
+        elif error := await self._failure_of(cursor):
             self._delays.fail(name)
             self.postponed.append(name)
-            if self._on_error:
-                await self._session.runtime.call(self._on_error, name, error)
-            else:
-                log.error("processing %r has failed, and will be repeated", name, exc_info=error)
+            await self._report(name, error)
 
-    async def _deliver(self, cursor: Cursor) -> None:
-        """Stops at the tail of the wake, so that a busy stream does not delay the others."""
-        name, gap = cursor.stream_id, cursor.gap
-        stream = linked_stream(self._session, self._wake.bucket_id, name)
-        start = {"offset": cursor.acked_offset}
-        reader = stream.with_incarnation(cursor.incarnation)._reader(start, LIVE, skip_gaps=True)
-        runtime = self._session.runtime
-        call = runtime.call if self._concurrency == 1 else runtime.call_concurrently
-        while not self._is_lost:
-            try:
-                batch = await reader.next_batch()
-            except HeadwaterError as error:
-                if error.code in STREAM_ENDED:
-                    return
-                raise
-            if gap:
-                end = batch.gap.to_offset if batch.gap else gap.to_offset
-                batch, gap = replace(batch, gap=Gap(gap.from_offset, end)), None
-            ack = {"stream": name, "offset": batch.offset}
-            if (batch.messages or batch.gap) and not self._is_lost:
-                await call(self._handle, name, batch, ack)
-                if self._is_stopping:
-                    # An asynchronous handler has caught its cancellation.
-                    raise _Stopped
-            self._handled[name] = ack
-            answer = await self._acknowledge([ack])
-            del self._handled[name]
-            self._delays.succeed(name)
-            self.has_progressed = True
-            if answer.get("skipped") or batch.up_to_date or batch.offset >= cursor.tail_offset:
-                return
-        raise _LeaseLost
+    async def _acknowledge(self, ack: Ack, is_last: bool) -> bool:
+        done = is_last and self._unfinished == 1 and not self._must_pause()
+        result = await self._send_retried([ack], done)
+        self._delays.succeed(ack["stream"])
+        self.has_progressed = True
+        return not result.get("skipped")
 
-    def _handle(self, name: str, batch: Batch, ack: dict[str, str]) -> object:
-        """A blocking handler also runs to its end if the worker is cancelled meanwhile."""
-        with self._session.runtime.watch_stop() as has_seen_stop:
-            try:
-                result = self._handler(name, batch)
-            except Cancelled:
-                if not has_seen_stop():
-                    raise
-        if has_seen_stop():
-            raise _Stopped
-        if not inspect.isawaitable(result):
-            self._handled[name] = ack
-        return result
-
-    async def _acknowledge(
-        self, acks: list[dict[str, str]], done: bool = False, retries: Retries = LIVE
+    async def _send_retried(
+        self, acks: list[Ack], done: bool, retries: Retries = LIVE
     ) -> dict[str, Any]:
-        """Without `done`, it also extends the lease."""
-        if self._is_lost:
-            raise _LeaseLost
+        return await self._session.retry(lambda: self._send(acks, done), retries)
+
+    async def _send(self, acks: list[Ack], done: bool) -> dict[str, Any]:
+        """Without `done`, it also extends the lease. A success need not have the server's JSON."""
         wake, path = self._wake, f"{self._path}/{'callback' if self._is_webhook else 'ack'}"
         body = {"wake_id": wake.wake_id, "generation": wake.generation, "acks": acks, "done": done}
+        sent_at = self._scheduler.loop.time()
         try:
-            request = json_request("POST", path, body, bearer=wake.token)
-            return await self._session.retry(lambda: self._send_ack(request), retries)
+            response = await self._session.send(json_request("POST", path, body, wake.token))
         except HeadwaterError as error:
-            if error.code in ("FENCED", "TOKEN_INVALID", "TOKEN_EXPIRED", "SUBSCRIPTION_NOT_FOUND"):
-                self._is_lost = True
-                raise _LeaseLost from None
-            raise
-
-    async def _send_ack(self, request: Request) -> dict[str, Any]:
-        """A success need not have the server's JSON."""
-        response = await self._session.send(request)
+            if error.code not in WAKE_ENDED:
+                raise
+            self.lose(has_ended=True)
+            raise Interrupted from None
+        self.confirm(sent_at)
+        self.has_ended |= done
         has_json = response.body and media_type(response.headers.get("Content-Type", "")) == JSON
         return dict(response.json()) if has_json else {}
 
-    async def _extend_lease(self) -> None:
-        """Each extension is its own task, so that one without a response delays no other."""
-        scheduler, lease_ms = self._session.scheduler, self._lease_ms
-        tasks: list[asyncio.Task[Any]] = []
-        lookup = None
-        try:
-            while not self._is_lost:
-                await scheduler.sleep((lease_ms or MIN_LEASE_MS) / 1000 / EXTENSIONS_PER_LEASE)
-                if len(tasks) >= EXTENSIONS_PER_LEASE:
-                    tasks.pop(0).cancel()
-                tasks.append(scheduler.spawn(self._acknowledge([])))
-                if not lease_ms and not lookup:
-                    request = Request("GET", self._path, {"limit": "1"})
-                    lookup = scheduler.spawn(self._session.json(request, NEVER))
-                elif lookup and lookup.done() and not lookup.exception():
-                    lease_ms = lookup.result()["lease_ttl_ms"]
-        finally:
-            for task in [*tasks, lookup] if lookup else tasks:
-                task.cancel()
+    async def _heartbeat(self) -> None:
+        if self._is_webhook and not self._lookup:
+            self._lookup = self._scheduler.spawn(self._look_up_lease())
+        await self._send([], done=False)
+
+    async def _look_up_lease(self) -> None:
+        info = await self._session.json(Request("GET", self._path, {"limit": "1"}), NEVER)
+        self.lease_seconds = info["lease_ttl_ms"] / 1000
+        self._watch_lease()

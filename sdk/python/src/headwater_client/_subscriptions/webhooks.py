@@ -14,7 +14,7 @@ from .._http import Request
 from .._results import Wake
 from .._scheduler import Signal
 from .._session import Session
-from .wakes import parse_cursor
+from .common import parse_cursor
 
 KEY_SET_PATH = "/v1/stream/__ds/jwks.json"
 KEY_SET_SECONDS = 300.0

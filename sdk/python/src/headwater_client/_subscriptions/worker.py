@@ -1,47 +1,35 @@
-"""The loop that claims the wakes of a subscription."""
+"""The loop that claims the wakes of a subscription with a wake stream."""
 
-import os
-import socket
 from contextlib import aclosing, suppress
 from typing import NoReturn
 
-from .._address import segment
 from .._errors import HeadwaterError, ignoring
-from .._http import Request, json_request
+from .._http import json_request
 from .._http.retries import FIRST_DELAY_SECONDS, LIVE
 from .._results import Wake
 from .._scheduler import Signal
 from .._session import Session
-from .wakes import (
-    Delays,
-    Processing,
-    WakeRun,
-    linked_stream,
-    parse_cursor,
-    subscriptions_path,
-)
+from .common import Processing, linked_stream, parse_cursor, subscription_path
+from .wakes import Delays, WakeRun
 
 CLAIM_SECONDS = 5.0
 
 
 class Worker:
     def __init__(
-        self, session: Session, bucket: str | None, subscription_id: str, name: str | None
+        self, session: Session, bucket: str | None, subscription_id: str, name: str
     ) -> None:
         self._session = session
         self._bucket = bucket
         self._id = subscription_id
-        self._path = f"{subscriptions_path(bucket)}/{segment(subscription_id)}"
-        self._name = name or f"{socket.gethostname()}-{os.getpid()}"
+        self._path = subscription_path(bucket, subscription_id)
+        self._name = name
         self._changed = Signal()
         self._is_woken = False
 
-    async def run(self, processing: Processing) -> NoReturn:
+    async def run(self, wake_stream: str, processing: Processing) -> NoReturn:
         session, scheduler, delays = self._session, self._session.scheduler, Delays()
-        info = await session.json(Request("GET", self._path, {"limit": "1"}), LIVE)
-        if not info["wake_stream"]:
-            raise ValueError(f"the subscription {self._id!r} has a webhook, and no wake stream")
-        watching = scheduler.spawn(self._watch(info["wake_stream"]))
+        watching = scheduler.spawn(self._watch(wake_stream))
         try:
             while True:
                 self._is_woken, seconds = False, CLAIM_SECONDS
@@ -50,7 +38,8 @@ class Worker:
                     await run.run()
                     if run.has_progressed:
                         continue
-                    seconds = min([seconds, *map(delays.seconds_left, run.postponed)])
+                    waits = map(delays.seconds_left, run.postponed)
+                    seconds = 0 if run.is_lost else min([seconds, *waits])
                     await scheduler.sleep(FIRST_DELAY_SECONDS)
                 await scheduler.until(self._changed, lambda: self._is_woken, seconds)
         finally:

@@ -5,10 +5,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from .._address import Address
+from .._address import Address, shared_path
 from .._errors import of_write, refusal, without_offset
 from .._http import Request, number_in
-from .._messages import JSON, join_frames, json_array, media_type
+from .._leases import note_refusal
+from .._messages import FRAMES, JSON, from_json, join_frames, json_array, media_type, to_json
 from .._pin import INCARNATION, Pin
 from .._results import Appended
 from .._session import Session
@@ -26,6 +27,8 @@ class Append:
     producer: Producer | None = None
     expect_offset: str | None = None
     closes: bool = False
+    # A JSON object with the attributes that it changes.
+    attrs: bytes = b""
     numbers_each: bool = False
     # It has no condition and the usual retries, so it can become part of another append.
     can_join: bool = False
@@ -60,6 +63,9 @@ class Append:
         return self.was_shared and self.is_batch and not self.must_go_alone
 
     async def send_alone(self, session: Session) -> Appended:
+        if self.attrs:
+            # The stream's own route would ignore them.
+            return self.shared_result((await attempt_atomically(session, [self]))[0])
         # The age of a retry must include the waits for the token and for a slot.
         token = await session.credentials.get(session.scheduler, session.timeout)
         async with session.slot_for(Request("POST", self.address.path), token):
@@ -77,6 +83,7 @@ class Append:
             headers["Stream-Expected-Offset"] = self.expect_offset
         if self.closes:
             headers["Stream-Closed"] = "true"
+        headers = self.address.write_headers(headers)
         query = {name: str(age) for name, age in self._begin_attempt().items()}
         is_json = media_type(self.content_type) == JSON
         if not self.is_batch:
@@ -97,7 +104,8 @@ class Append:
         for result in results:
             is_stored = self.was_shared and result.get("code") == "PRODUCER_FENCED"
             if "code" in result and not is_stored:
-                raise refusal(result["error"], result["status"], result["code"])
+                error = refusal(result["error"], result["status"], result["code"])
+                raise note_refusal(self.address.lease, error)
         self.frame_results = results
         previous, last = results[-2:]
         self.next_record = last.get("stream_record_next")
@@ -128,12 +136,15 @@ class Append:
             entry["expected_offset"] = self.expect_offset
         if self.closes:
             entry["close"] = True
+        if self.attrs:
+            entry["attrs"] = from_json(self.attrs)
         return entry
 
     def shared_result(self, result: dict[str, Any]) -> Appended:
         if result["status"] >= 400:
             retry_after = int(result.get("retry_after", 0))
-            raise refusal(result["detail"], result["status"], result["code"], retry_after)
+            error = refusal(result["detail"], result["status"], result["code"], retry_after)
+            raise note_refusal(self.address.lease, error)
         self.pin.check(result.get("incarnation"))
         self.first_record = result.get("record_start")
         self.next_record = result.get("record_next")
@@ -149,3 +160,19 @@ class Append:
         elif self.producer and self.producer.id.startswith(TEMPORARY):
             return {"retry_age_ms": int(1000 * (now - self.sent_at)) + 1}
         return {}
+
+
+async def attempt_atomically(session: Session, appends: list[Append]) -> Any:
+    """Returns the results. The appends have one bucket and one lease."""
+    address = appends[0].address
+    path = shared_path("append", address.bucket)
+    # The age of a retry must include the waits for the token and for a slot.
+    token = await session.credentials.get(session.scheduler, session.timeout)
+    async with session.slot_for(Request("POST", path), token):
+        entries = [append.entry(append.producer) for append in appends]
+        messages = [message for append in appends for message in append.messages]
+        body = join_frames([to_json({"appends": entries, "atomic": True}), *messages])
+        headers = address.write_headers({"Content-Type": FRAMES})
+        own_token = token if session.credentials.is_per_request else None
+        request = Request("POST", path, {}, headers, body, token=own_token)
+        return (await session.send(request)).json()["results"]

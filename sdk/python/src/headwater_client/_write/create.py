@@ -40,9 +40,8 @@ async def create_stream(
     retries: Retries | None = None,
 ) -> None:
     async def put(further: dict[str, str]) -> None:
-        request = Request(
-            "PUT", endpoint.address.path, {}, headers | _headers_of(options) | further
-        )
+        all_headers = endpoint.address.write_headers(headers | _headers_of(options) | further)
+        request = Request("PUT", endpoint.address.path, {}, all_headers)
         await endpoint.session.request(request, retries, endpoint.pin)
 
     if not _declines_rule(options):

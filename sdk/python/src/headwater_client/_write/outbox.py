@@ -13,6 +13,7 @@ from .._address import Address
 from .._errors import Cancelled, ClientClosed, HeadwaterError, log
 from .._http import Request, number_in
 from .._http.retries import Retries
+from .._leases import add_writer, remove_writer
 from .._messages import LENGTH_BYTES
 from .._pin import Pin
 from .._scheduler import GRACE_SECONDS, Signal
@@ -71,6 +72,8 @@ class Outbox:
         # How many records it had before the first one.
         self._known_records: int | None = None
         self._is_sending = False
+        # Where the last task that sends was to start.
+        self._loop: asyncio.AbstractEventLoop | None = None
         self._report: weakref.finalize[..., Outbox] | None = None
         self._empty()
 
@@ -98,6 +101,9 @@ class Outbox:
             if not self._is_sending:
                 self._session.runtime.start_writing(self, self._start)
                 self._is_sending = True
+                if self._address.lease:
+                    self._loop = self._session.runtime.loop()
+                    add_writer(self._address.lease, self)
             return True
 
     async def put(self, data: bytes) -> None:
@@ -112,8 +118,14 @@ class Outbox:
         if self._stored < accepted:
             await self._wait(lambda: self._stored >= accepted, seconds)
 
+    async def flush_from_any_loop(self) -> None:
+        if not self._loop or self._loop is asyncio.get_running_loop() or self._loop.is_closed():
+            return await self.flush()
+        await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(self.flush(), self._loop))
+
     def discard(self) -> None:
         """Stops sending, for an owner that reports failures itself."""
+        remove_writer(self._address.lease, self)
         self.error = self.error or Cancelled("the writer has ended")
         if self._report:
             self._report.detach()
@@ -143,6 +155,7 @@ class Outbox:
         if self.error:
             if self._report:
                 self._report.detach()
+            remove_writer(self._address.lease, self)
             raise self.error
         if self._session.is_closed:
             raise ClientClosed
@@ -233,6 +246,8 @@ class Outbox:
                 self._taken = messages
             if not messages:
                 self._is_sending, self._task = False, None
+                if not self.error:
+                    remove_writer(self._address.lease, self)
                 self._session.runtime.end_writing(self)
         self._changed.notify()
         return messages

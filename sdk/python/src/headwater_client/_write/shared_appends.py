@@ -1,4 +1,7 @@
-"""Sends appends. Those that wait for other requests of their bucket share one request."""
+"""Sends appends. Those that wait for other requests of their bucket share one request.
+
+A lease covers a whole request, so the appends of each lease have their own queue.
+"""
 
 import asyncio
 from collections import deque
@@ -6,7 +9,7 @@ from copy import copy
 from dataclasses import dataclass, field
 from typing import Any
 
-from .._address import shared_path
+from .._address import Address, shared_path
 from .._errors import HeadwaterError, incomplete
 from .._http import Request
 from .._http.retries import Retries, is_temporary
@@ -39,7 +42,8 @@ async def store(session: Session, append: Append, retries: Retries | None = None
 
 @dataclass(slots=True)
 class _Queue:
-    bucket: str
+    # The bucket and the lease.
+    key: tuple[str, str]
     in_flight: int = 0
     appends_in_flight: int = 0
     # When the newest request began.
@@ -52,8 +56,8 @@ class SharedAppends:
     def __init__(self, session: Session) -> None:
         self._session = session
         self._scheduler = session.scheduler
-        # Only for buckets with a request in flight.
-        self._queues: dict[str, _Queue] = {}
+        # Only those with a request in flight.
+        self._queues: dict[tuple[str, str], _Queue] = {}
         self._refused = Suspensions()
         self._producers = session.state.producers
         # The tickets that are done, and whose callers have not run since.
@@ -61,16 +65,16 @@ class SharedAppends:
         self._finished_at = 0.0
 
     async def attempt(self, ticket: Ticket) -> Appended:
-        append, bucket = ticket.append, ticket.append.address.bucket
+        append = ticket.append
         if not ticket.is_queued:
             if not append.must_share and not self._can_share(ticket):
                 return await self._numbered(append).send_alone(self._session)
-            queue = self._queue(bucket)
+            queue = self._queue(append.address)
             if append.must_share or queue.tickets or self._rest_of_pause(queue):
                 self._enqueue(queue, ticket)
         if ticket.is_queued and (appended := await self._result_of(ticket)):
             return appended
-        queue = self._queue(bucket)
+        queue = self._queue(append.address)
         self._begin_request(queue, 1)
         try:
             return await self._numbered(append).send_alone(self._session)
@@ -93,8 +97,9 @@ class SharedAppends:
             return False
         return bool(append.messages) and ticket.size <= MAX_SHARED_APPEND_BYTES
 
-    def _queue(self, bucket: str) -> _Queue:
-        return self._queues.get(bucket) or self._queues.setdefault(bucket, _Queue(bucket))
+    def _queue(self, address: Address) -> _Queue:
+        key = address.bucket, address.lease
+        return self._queues.get(key) or self._queues.setdefault(key, _Queue(key))
 
     def _enqueue(self, queue: _Queue, ticket: Ticket) -> None:
         ticket.is_queued = True
@@ -178,12 +183,12 @@ class SharedAppends:
             if queue.tickets and queue.in_flight >= STALLED_REQUESTS:
                 self._schedule(queue)
                 break
-        if not queue.in_flight and self._queues.get(queue.bucket) is queue:
-            del self._queues[queue.bucket]
+        if not queue.in_flight and self._queues.get(queue.key) is queue:
+            del self._queues[queue.key]
 
     def _start(self, queue: _Queue, tickets: list[Ticket]) -> None:
         count = len(tickets)
-        task = self._scheduler.spawn(self._send(queue.bucket, tickets))
+        task = self._scheduler.spawn(self._send(tickets[0].append.address, tickets))
         carry(task, tickets)
         self._begin_request(queue, count)
 
@@ -200,8 +205,8 @@ class SharedAppends:
                 ticket.error = error
                 self._finish(ticket)
 
-    async def _send(self, bucket: str, tickets: list[Ticket]) -> None:
-        """Changes `tickets` into those of the request's elements."""
+    async def _send(self, address: Address, tickets: list[Ticket]) -> None:
+        """Changes `tickets` into those of the request's elements. `address` is that of any one."""
         session = self._session
         await session.credentials.get(self._scheduler, session.timeout)
         token_number = session.credentials.number
@@ -218,14 +223,17 @@ class SharedAppends:
             return
         for ticket in tickets:
             frames += ticket.append.messages
-        path, headers = shared_path("append", bucket), {"Content-Type": FRAMES}
+        path = shared_path("append", address.bucket)
+        headers = address.write_headers({"Content-Type": FRAMES})
         request = Request("POST", path, {}, headers, join_frames(frames), is_shared=True)
         try:
             results = (await session.send(request)).json()["results"]
         except Exception as error:
-            if isinstance(error, HeadwaterError) and is_temporary(error):
+            if isinstance(error, HeadwaterError) and (
+                is_temporary(error) or error.code == "FENCED"
+            ):
                 raise
-            self._note_failure(bucket, tickets, error)
+            self._note_failure(address.bucket, tickets, error)
         else:
             for ticket, result in zip(tickets, results, strict=True):
                 ticket.result, ticket.token_number = result, token_number

@@ -27,7 +27,7 @@ class Ticket:
 
     def __init__(self, append: Append) -> None:
         self.append = append
-        self.size = append.size
+        self.size = append.size + len(append.attrs)
         self.changed = Signal()
 
     def abandon(self) -> None:

@@ -1,0 +1,157 @@
+"""One wake of a pool: a stream's turn on a slot of the worker."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from .._errors import ClientClosed, HeadwaterError, log
+from .._leases import HeldLease, held
+from .._projection.group import Unread
+from .._results import Batch
+from .._scheduler import GRACE_SECONDS, Signal
+from .._session import Session
+from .common import Processing, parse_cursor
+from .delivery import Ack, Delivery
+from .pool_requests import Element, SharedRequests
+
+
+class Pool(NamedTuple):
+    """What the turns of a worker share."""
+
+    session: Session
+    bucket: str | None
+    processing: Processing
+    acks: SharedRequests
+    releases: SharedRequests
+    # The turn calls no handler any more. It can be called again.
+    free_slot: Callable[["Turn"], None]
+    # Ends the worker with this error.
+    fail: Callable[[BaseException], None]
+
+
+class Turn(Delivery):
+    def __init__(self, pool: Pool, wake: dict[str, Any]) -> None:
+        super().__init__(pool.session, pool.bucket, pool.processing, wake["lease_ttl_ms"] / 1000)
+        self.lease: str = wake["lease"]
+        self._pool = pool
+        self._attempt: int = wake["attempt"]
+        self._cursor = cursor = parse_cursor(wake["streams"][0])
+        self._held = HeldLease(self._on_fenced_write, set())
+        self._changed = Signal()
+        self._is_stopped = False
+        # The turn has not been cut short, so an end without progress counts as a stall.
+        self._is_complete = False
+        entry = {
+            "stream_id": cursor.stream_id,
+            "tail_offset": int(cursor.tail_offset),
+            "incarnation": cursor.incarnation,
+        }
+        # A shared read fills in its first batch.
+        self.unread = Unread(entry, cursor.acked_offset, False, start=cursor.acked_offset)
+
+    def stop(self) -> None:
+        """The worker shuts down."""
+        self._is_stopped = True
+        self._changed.notify()
+        self.interrupt()
+
+    async def run(self, shared_read: asyncio.Task[Any] | None) -> None:
+        held[self.lease] = self._held
+        self._watch_lease()
+        try:
+            with self._until_interrupted():
+                self._check_interruption()
+                if shared_read:
+                    await self._scheduler.join(shared_read)
+                await self._process()
+        except (Exception, asyncio.CancelledError) as error:
+            self._pool.fail(error)
+        finally:
+            self._pool.free_slot(self)
+            try:
+                if not self.has_ended:
+                    await self._end_in_time()
+            finally:
+                self._end_watch()
+                held.pop(self.lease, None)
+
+    async def _process(self) -> None:
+        first, self.unread.batch = self.unread.batch, None
+        error = await self._failure_of(self._cursor, first)
+        self._is_complete = True
+        if error:
+            await self._report(self._cursor.stream_id, error)
+
+    def _labelled(self, batch: Batch) -> Batch:
+        return Batch(
+            batch.messages,
+            batch.offset,
+            batch.up_to_date,
+            batch.closed,
+            batch.incarnation,
+            batch.gap,
+            record=batch.record,
+            lease=self.lease,
+            attempt=self._attempt,
+        )
+
+    async def _acknowledge(self, ack: Ack, is_last: bool) -> bool:
+        await self._flush_writers()
+        if is_last:
+            # The next claim need not wait for the commit of this ack.
+            self._pool.free_slot(self)
+        result = await self._send_acks([ack], done=is_last)
+        self._attempt = 1
+        return not result.get("skipped")
+
+    async def _flush_writers(self) -> None:
+        for writer in list(self._held.writers):
+            await writer.flush_from_any_loop()
+
+    async def _send_acks(self, acks: list[Ack], done: bool) -> dict[str, Any]:
+        if incarnation := self._cursor.incarnation:
+            acks = [{**ack, "incarnation": incarnation} for ack in acks]
+        body = {"lease": self.lease, "acks": acks, "done": done}
+        result = await self._pool.acks.send(Element(self, body))
+        self.has_ended |= done
+        return result
+
+    async def _end_in_time(self) -> None:
+        """Retries for as long as the server may keep the lease, but not long after a stop."""
+        with suppress(ClientClosed):
+            ending = self._scheduler.spawn(self._end())
+            self._scheduler.finish_before_close(ending)
+            ending.add_done_callback(self._changed.notify)
+            try:
+                await self._scheduler.until(
+                    self._changed, lambda: ending.done() or self._is_stopped, self.lease_seconds
+                )
+                await self._scheduler.join(ending, GRACE_SECONDS)
+            finally:
+                ending.cancel()
+
+    async def _end(self) -> None:
+        acks = [*self._handled.values()]
+        if self._held.writers and not self.is_lost:
+            try:
+                await self._scheduler.run(self._flush_writers(), GRACE_SECONDS / 2)
+            except Exception:
+                # The batch comes again, and its handler then repeats these messages.
+                acks = []
+        try:
+            if (acks or self._is_complete) and not self.is_lost:
+                await self._send_acks(acks, done=True)
+            else:
+                await self._pool.releases.send(Element(self, {"lease": self.lease}))
+        except HeadwaterError as error:
+            if not self.has_ended:
+                log.warning("the lease of %r is left to expire: %s", self._cursor.stream_id, error)
+
+    def _on_fenced_write(self) -> None:
+        """The write can be that of any thread or event loop."""
+        self.is_lost = self.has_ended = True
+        self._handler_stop.request()
+        # The loop may be closed.
+        with suppress(RuntimeError):
+            self._scheduler.loop.call_soon_threadsafe(self.interrupt)
