@@ -31,7 +31,7 @@ class Operator(Terminal):
         self.assert_all_blocks_are("docs/cli.md", [
             "headwater dev", "headwater create demo/events", "headwater create demo/build", "echo ",
             "headwater bucket create", "headwater purge", "headwater changes",
-            "headwater create demo/wakes", "headwater import", "headwater generate",
+            "headwater subscription create", "headwater import", "headwater generate",
             "headwater bench append"])
 
     def test_the_certificate_for_a_store_names_its_host(self):
@@ -149,7 +149,7 @@ class Operator(Terminal):
 
     def test_a_worker_of_a_subscription(self):
         self.leave_open("headwater dev", "listening on")
-        cursors = self.type_block("headwater create demo/wakes")
+        cursors = self.type_block("headwater subscription create")
         self.assertEqual(cursors, f"order-7\tglob\t{4:020}\t{4:020}\tfalse\n")
 
     def test_import_and_export(self):
