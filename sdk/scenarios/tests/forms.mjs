@@ -15,7 +15,6 @@ const DIFFERENCES = [
   // The server's response fits all three.
   [/^POST \/-\/links$/, ["{expires_at_ms} {token} {url}", "{expires_at_ms}", "{url}"]],
   [/^POST \/-\/keys$/, ["{key_id} {token}", "{key_id}", "{key_id}"]],
-  [/^POST .*\/claim$/, ["{streams} {wake_id}", "{wake_id}", "{wake_id}"]],
   [
     /^(GET|PUT|PATCH) .*\/subscriptions.*\/{id}$/,
     [
@@ -101,7 +100,8 @@ async function routesOfServer(t) {
   function membersOf({ responses }) {
     const successes = Object.entries(responses).filter(([status]) => status.startsWith("2"))
     const contents = successes.flatMap(([, { content = {} }]) => Object.values(content))
-    const schemas = contents.map(({ schema }) => components.schemas[schema?.$ref?.split("/").pop()])
+    const choices = contents.flatMap(({ schema }) => schema?.anyOf ?? schema?.oneOf ?? [schema])
+    const schemas = choices.map((schema) => components.schemas[schema?.$ref?.split("/").pop()])
     return schemas.flatMap((schema) => Object.keys(schema?.properties ?? {})).sort()
   }
   return Object.entries(paths).flatMap(([template, operations]) =>

@@ -11,7 +11,8 @@ async function pendingJobs({ t, bucket, client, direct, stream, append }, count,
   const subscription = { bucket, subscription: "jobs" }
   const url = `/-/subscriptions/${bucket}/jobs`
   await stream("wakes")
-  await call("subscribe", { ...subscription, pattern: "job-*", ...options })
+  if (options === POOL) await direct("PUT", url, { pattern: "job-*", ...POOL })
+  else await call("subscribe", { ...subscription, pattern: "job-*", ...options })
   await direct("PATCH", url, { paused: true })
   const ids = range(count).map((number) => `job-${number}`)
   await Promise.all(ids.map(async (id) => append(await stream(id), 1)))
@@ -47,6 +48,7 @@ async function pendingJobs({ t, bucket, client, direct, stream, append }, count,
 }
 
 const PULLED = { wake_stream: "wakes" }
+const POOL = { type: "pool" }
 
 /** Ends each handler until no stream is pending. */
 const finish = (jobs) =>
@@ -58,9 +60,9 @@ const finish = (jobs) =>
 const messagesOf = (worker, id) =>
   worker.items.filter(({ stream }) => stream === id).flatMap(({ messages }) => messages)
 
-export default {
-  async "a worker takes as many streams as its concurrency, each in order"(context) {
-    const jobs = await pendingJobs(context, 9, PULLED)
+const scenariosOf = (name, type) => ({
+  async [`${name} takes as many streams as its concurrency, each in order`](context) {
+    const jobs = await pendingJobs(context, 9, type)
     const worker = jobs.start("work", { concurrency: 4 })
     await jobs.areRunning(4)
     // Each is a page of its own.
@@ -73,6 +75,27 @@ export default {
     assert.equal(jobs.handlers.most, 4)
     for (const id of jobs.ids) assert.deepEqual(messagesOf(worker, id), [1, ...later])
   },
+
+  async [`a failing handler of ${name} leaves only its own stream pending`](context) {
+    const jobs = await pendingJobs(context, 3, type)
+    const worker = jobs.start("work", { concurrency: 3 })
+    await jobs.areRunning(3)
+    const failed = jobs.end(500)
+    jobs.end()
+    jobs.end()
+    await jobs.areRunning(1)
+    // In a pool, the next attempt does not wait for the other streams.
+    if (type === POOL) await until(async () => (await jobs.pending()).length === 1)
+    assert.deepEqual(await jobs.pending(), [failed])
+    await finish(jobs)
+    for (const id of jobs.ids)
+      assert.deepEqual(messagesOf(worker, id), id === failed ? [1, 1] : [1])
+  },
+})
+
+export default {
+  ...scenariosOf("a worker", PULLED),
+  ...scenariosOf("a pool's worker", POOL),
 
   async "by default, a worker takes one stream at a time"(context) {
     const jobs = await pendingJobs(context, 3, PULLED)
@@ -98,20 +121,6 @@ export default {
     const jobs = await pendingJobs(context, 1, PULLED)
     await assert.rejects(jobs.start("work", { concurrency: 0 }))
     assert.deepEqual(context.proxy.matching(/\/claim/), [])
-  },
-
-  async "a failing handler leaves only its own stream pending"(context) {
-    const jobs = await pendingJobs(context, 3, PULLED)
-    const worker = jobs.start("work", { concurrency: 3 })
-    await jobs.areRunning(3)
-    const failed = jobs.end(500)
-    jobs.end()
-    jobs.end()
-    await jobs.areRunning(1)
-    assert.deepEqual(await jobs.pending(), [failed])
-    await finish(jobs)
-    for (const id of jobs.ids)
-      assert.deepEqual(messagesOf(worker, id), id === failed ? [1, 1] : [1])
   },
 
   async "a stopped worker acknowledges nothing unprocessed"(context) {

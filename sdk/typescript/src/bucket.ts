@@ -1,5 +1,6 @@
 import { ignore } from "./errors.js"
 import type { CallOptions, Request } from "./http/connection.js"
+import { leasedSession } from "./lease.js"
 import type { Changes, ChangesOptions, ListOptions, StreamEntry } from "./management/listings.js"
 import { loadManagement } from "./management/load.js"
 import type { SubscriptionInfo } from "./management/subscriptions.js"
@@ -45,6 +46,29 @@ export class Bucket {
     await this.#connection
       .send(this.#path, { method: "DELETE", signal })
       .catch(ignore("BUCKET_NOT_FOUND"))
+  }
+
+  /**
+   * Returns a handle of this bucket whose writes to streams throw `FENCED` once the lease of a pool
+   * has ended, which also aborts the signal of its handler. So the next worker sees all of them,
+   * and none follows. It sends no request, and shares this client's connections.
+   *
+   * The worker flushes the writers of a lease before it acknowledges a batch. If one of them has
+   * failed, the batch comes again.
+   *
+   * @example
+   * ```ts
+   * await bucket.subscription("agents").work(async ({ id, messages, lease }) => {
+   *   await bucket.withLease(lease).stream(`log-of-${id}`).append(messages)
+   * })
+   * ```
+   * @throws `TypeError` without a lease, as in the batches of other subscriptions than pools.
+   */
+  withLease(lease: string | undefined): Bucket {
+    if (!lease || typeof lease !== "string") {
+      throw new TypeError("withLease takes batch.lease, which only a pool gives")
+    }
+    return new Bucket(leasedSession(this.#connection, lease), this.id)
   }
 
   /** Returns a handle of a stream in this bucket. Sends no request. */

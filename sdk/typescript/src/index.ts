@@ -47,12 +47,12 @@ export type {
   StreamHead,
   StreamOptions,
 } from "./stream.js"
+export type { Handler, ProcessOptions, WorkBatch, WorkOptions } from "./subscriptions/context.js"
 export type {
   Subscription,
   SubscriptionInfo,
   SubscriptionOptions,
 } from "./subscriptions/subscription.js"
 export type { Cursor, Wake } from "./subscriptions/wake.js"
-export type { Handler, ProcessOptions, WorkOptions } from "./subscriptions/worker.js"
 export { Unframer } from "./unframer.js"
 export type { Writer, WriterOptions } from "./write/writer.js"

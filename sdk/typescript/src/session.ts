@@ -3,7 +3,6 @@ import type { Token } from "./http/credential.js"
 import { LiveRequests } from "./http/live-requests.js"
 import { Suspensions } from "./http/suspensions.js"
 import { SharedReads } from "./read/shared-read.js"
-import { SharedStarts } from "./read/shared-start.js"
 import type { EditedStreams } from "./state/edited-streams.js"
 import type { Unsent } from "./state/unsent.js"
 import { ProducerPool } from "./write/producer.js"
@@ -11,6 +10,10 @@ import { SharedAppends } from "./write/shared-append.js"
 
 /** What all handles of a client share. */
 export class Session extends Connection {
+  /** The session itself, also in a view of it from `leasedSession`. */
+  readonly root: Session = this
+  /** Only in such a view. */
+  declare readonly lease?: string
   readonly producers = new ProducerPool()
   /** The first React hook that needs them sets these, so that other pages lack their code. */
   unsent?: Unsent
@@ -18,7 +21,6 @@ export class Session extends Connection {
   readonly suspended: Suspensions
   readonly live: LiveRequests
   readonly reads: SharedReads
-  readonly starts: SharedStarts
   readonly appends: SharedAppends
 
   constructor(url: string | URL, token: Token | null | undefined, options: ClientOptions) {
@@ -26,7 +28,6 @@ export class Session extends Connection {
     this.suspended = new Suspensions(options.multiplex === false)
     this.live = new LiveRequests(this)
     this.reads = new SharedReads(this.live, this.suspended, this)
-    this.starts = new SharedStarts(this, this.suspended)
     this.appends = new SharedAppends(this, this.suspended)
   }
 }

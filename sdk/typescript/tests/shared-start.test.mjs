@@ -175,7 +175,7 @@ test("a reader that leaves disturbs no other, and the last one ends the request"
 test("readers with times, or with multiplex: false, send their own requests", async (t) => {
   for (const options of [{ times: true }, { clientOptions: { multiplex: false } }]) {
     const { proxy } = await sidebar(t, await created(2), options)
-    assert.equal(proxy.matching(/^POST/).length, 0)
+    assert.equal(proxy.matching(SHARED_START).length, 0)
   }
 })
 

@@ -1,7 +1,6 @@
 /** Sends a page's request so that it builds on the stored chat, whatever the page has missed. */
 
 import type { UIMessage } from "ai"
-import { copy } from "../copy.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import { Backoff, isTemporary } from "../http/retry.js"
 import { abortError, sleep } from "../signals.js"
@@ -9,6 +8,7 @@ import type { AnswerCache } from "./answer-cache.js"
 import { withLastState, withState } from "./answer-state.js"
 import { type AnswerAddress, type Backend, CHANGED_ELSEWHERE, type ChatState } from "./backend.js"
 import { apply, type Change, textOf } from "./changes.js"
+import { copy } from "./copy.js"
 import { requestKey, type StoredChat } from "./events.js"
 
 /** How often a request starts again after another device has written to the chat. */

@@ -1,9 +1,9 @@
 /** Builds a message from chunks with the AI SDK, in a time that is linear in their number. */
 
 import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
-import { copy } from "../copy.js"
 import { addAsyncTools } from "./async-tools.js"
 import { isEqual } from "./changes.js"
+import { copy } from "./copy.js"
 
 /** The SDK copies its whole message for each chunk, so it gets only so many parts at once. */
 const PARTS_AT_ONCE = 8

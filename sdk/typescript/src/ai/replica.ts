@@ -1,7 +1,6 @@
 /** One page's copy of a chat. The page's changes are the difference between `messages` and `base`. */
 
 import type { UIMessage, UIMessageChunk } from "ai"
-import { copy } from "../copy.js"
 import { AnswerCache } from "./answer-cache.js"
 import {
   addedOutputs,
@@ -14,6 +13,7 @@ import {
   replacedOutputs,
 } from "./changes.js"
 import { isEarlierCopy } from "./copies.js"
+import { copy } from "./copy.js"
 import type { StoredChat } from "./events.js"
 import { guessChanges } from "./guess.js"
 

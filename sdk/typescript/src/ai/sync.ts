@@ -1,7 +1,6 @@
 /** Keeps the messages of one `Chat` equal to the stored chat, in both directions. */
 
 import type { UIMessage } from "ai"
-import { copy } from "../copy.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import { Backoff } from "../http/retry.js"
 import { abortError, childController, onAbort, sleep, unlessAborted } from "../signals.js"
@@ -12,6 +11,7 @@ import { ask, type Question } from "./ask.js"
 import { type Address, type AnswerAddress, type Backend, CHANGED_ELSEWHERE } from "./backend.js"
 import { apply, type Change, callKey, diff, isEqual, isRemoval } from "./changes.js"
 import { isDerivedFrom, withNewerTurns } from "./copies.js"
+import { copy } from "./copy.js"
 import { Page, type SyncedChat } from "./page.js"
 import { Replica } from "./replica.js"
 import { within } from "./within.js"

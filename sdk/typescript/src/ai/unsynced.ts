@@ -1,9 +1,9 @@
 /** The requests of pages without a sync, whose messages are known only while they ask. */
 
 import type { UIMessage } from "ai"
-import { copy } from "../copy.js"
 import { ask } from "./ask.js"
 import type { AnswerAddress, Backend } from "./backend.js"
+import { copy } from "./copy.js"
 import { Replica } from "./replica.js"
 
 /** What `useChat` passes to its transport. `messageId` names a message to edit or regenerate. */

@@ -14,9 +14,11 @@ const UNUSED_DESTINATION: Record<string, string> = {
 
 /** The first match counts, after those of `routes.ts`. Python and Rust have the same routes. */
 const FORMS: [RegExp, Form][] = [
-  [/^POST subscription\/(seek|streams|release)$/, "no result"],
-  [/^POST subscription\/claim$/, { members: ["wake_id", "streams"] }],
-  [/^POST subscription\/(ack|callback)$/, { members: ["next_wake"], or: "no result" }],
+  [/^POST subscription\/(seek|streams)$/, "no result"],
+  [/^POST subscription\/release$/, { members: ["results"], or: "no result" }],
+  [/^POST subscription\/claim$/, { members: ["wake_id", "wakes"] }],
+  [/^POST subscription\/ack$/, { members: ["next_wake", "results"], or: "no result" }],
+  [/^POST subscription\/callback$/, { members: ["next_wake"], or: "no result" }],
   [
     /^(GET|PUT|PATCH) subscription$/,
     { members: ["lease_ttl_ms", "wake_stream", "streams"], or: "no result" },

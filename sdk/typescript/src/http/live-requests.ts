@@ -18,6 +18,10 @@ const SHORT_RESPONSE_MS = 1000
 /** Chromium runs the timers of a hidden tab once a second, so a whole second would become two. */
 const HIDDEN_TAB_POLL_MS = 900
 
+/** The header `Prefer` of a long-poll, which has to end well before the client's timeout. */
+export const waitPreference = ({ timeoutMs }: Connection): string =>
+  `wait=${Math.ceil(timeoutMs / 2000)}`
+
 export class LiveRequests {
   readonly #connection: Connection
   readonly #withoutEvents = new Suspensions()
@@ -37,7 +41,7 @@ export class LiveRequests {
     const waiting = {
       ...plain,
       query: { ...request.query, live: "long-poll" },
-      headers: { ...request.headers, prefer: `wait=${Math.ceil(connection.timeoutMs / 2000)}` },
+      headers: { ...request.headers, prefer: waitPreference(connection) },
     }
     try {
       // A retry does not wait for messages, so that the caller sees at once that it succeeded.

@@ -1,6 +1,7 @@
 /** The listing and the change feed of a bucket. */
 
 import { formatOffset } from "../codec.js"
+import { ForeignResponse } from "../errors.js"
 import type { CallOptions, Request } from "../http/connection.js"
 import { listingPages } from "../http/listing.js"
 import type { WireChanges, WireEntry, WirePage } from "../projection/feed.js"
@@ -23,7 +24,7 @@ export interface StreamEntry {
   createdAtMs: number
   /** When the stream was last written, in Unix milliseconds. */
   lastWriteAtMs: number
-  /** Only in `list({ attrs: true })`. */
+  /** Only with the option `attrs`. */
   attrs?: Record<string, unknown>
 }
 
@@ -45,6 +46,8 @@ export interface ListOptions extends CallOptions {
   prefix?: string
   /** Adds each stream's attributes to its entry. */
   attrs?: boolean
+  /** Lists only the streams with this value of a top-level attribute, such as `status=failed`. */
+  attr?: string
   /** Sorts by the last write instead of by id. */
   newestFirst?: boolean
   /** How many streams one request fetches at most. */
@@ -57,11 +60,13 @@ export interface ChangesOptions extends LiveOptions {
   prefix?: string
   /** `next` of earlier changes, or `now`. Without it, the first result has all streams. */
   after?: string
+  /** Adds each stream's attributes to its entry. */
+  attrs?: boolean
 }
 
 export async function* listStreams(connection: Session, bucketPath: string, options: ListOptions) {
-  const { prefix, attrs, newestFirst, pageSize, signal } = options
-  const query = { prefix, attrs, order: newestFirst && "last_write", limit: pageSize }
+  const { prefix, attrs, attr, newestFirst, pageSize, signal } = options
+  const query = { prefix, attrs, attr, order: newestFirst && "last_write", limit: pageSize }
   const path = `${bucketPath}/streams`
   for await (const page of listingPages<WirePage>(connection, path, { query, signal })) {
     yield* page.streams.map(toEntry)
@@ -71,14 +76,19 @@ export async function* listStreams(connection: Session, bucketPath: string, opti
 export async function* followChanges(
   connection: Session,
   bucketPath: string,
-  { prefix, after }: ChangesOptions,
+  { prefix, after, attrs }: ChangesOptions,
   request: Request,
 ) {
   const path = `/-/changes${bucketPath}`
-  const current = () => ({ ...request, query: { prefix, after } })
+  const current = () => ({ ...request, query: { prefix, after, attrs } })
   for await (const feed of connection.live.answers<WireChanges>(path, current)) {
     after = feed.next
-    yield toChanges(feed)
+    const changes = toChanges(feed)
+    // A server that does not know the parameter ignores it.
+    if (attrs && changes.streams.some((entry) => entry.attrs === undefined)) {
+      throw new ForeignResponse("has no attributes")
+    }
+    yield changes
   }
 }
 

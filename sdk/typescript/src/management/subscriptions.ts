@@ -1,9 +1,10 @@
-/** The requests that create and describe subscriptions. */
+/** The requests that create, change and describe subscriptions. */
 
 import { jsonBody } from "../codec.js"
 import type { CallOptions, Connection } from "../http/connection.js"
 import { readJson } from "../http/incoming.js"
 import { listingPages } from "../http/listing.js"
+import { encodeSegment } from "../path.js"
 import { toCursor, type WireCursor } from "../subscriptions/wake.js"
 
 /** Which streams a subscription covers, and how the server wakes its consumer. */
@@ -12,11 +13,16 @@ export interface SubscriptionOptions extends CallOptions {
   pattern?: string
   /** The ids of streams to cover, in addition to those that match `pattern`. */
   streams?: string[]
-  /** For `work`: the id of an existing JSON stream, to which the server appends each wake. */
+  /** For `work`: gives each stream its own lease, so that any number of workers share them. */
+  pool?: boolean
+  /** Instead of `pool`: the id of an existing JSON stream, to which the server appends each wake. */
   wakeStream?: string
-  /** Instead of `wakeStream`: the URL to which the server sends each wake. */
+  /** Instead of `pool`: the URL to which the server sends each wake. */
   webhookUrl?: string
-  /** How long a wake stays reserved for a consumer that has gone silent. Default: 30,000. */
+  /**
+   * How long a wake stays reserved for a consumer that has gone silent. Default: 60,000 for a pool,
+   * and else 30,000.
+   */
   leaseMs?: number
   /** A text for operators. */
   description?: string
@@ -28,18 +34,20 @@ export interface SubscriptionInfo {
   id: string
   /** The pattern that selects its streams. */
   pattern: string | null
-  /** The id of the stream that gets its wakes. Null for a webhook. */
+  /** The id of the stream that gets its wakes. Null for a pool or a webhook. */
   wakeStream: string | null
-  /** The URL that gets its wakes. Null if it has a wake stream. */
+  /** The URL that gets its wakes. Null unless it is a webhook. */
   webhookUrl: string | null
   /** How long a wake stays reserved for a consumer that has gone silent. */
   leaseMs: number
-  /** `failed` means that deliveries fail, or that the subscription is at its limit of streams. */
+  /** `failed` means that deliveries or handlers fail, or that it is at its limit of streams. */
   status: "active" | "paused" | "failed"
   /** Why the status is `failed`, or at which stream a lease has expired. */
   lastError: string | null
   /** The number of streams with messages that are not acknowledged. */
   pendingStreams: number
+  /** Only for a pool: the number of streams that a worker has now. */
+  leasedStreams?: number
 }
 
 interface WireSubscription {
@@ -51,39 +59,69 @@ interface WireSubscription {
   status: SubscriptionInfo["status"]
   last_error?: string | null
   pending_streams: number
+  leased_streams?: number
 }
 
-export async function createSubscription(
-  connection: Connection,
-  path: string,
-  options: SubscriptionOptions,
-): Promise<void> {
-  const { pattern, streams, wakeStream, webhookUrl, leaseMs, description } = options
-  const body = jsonBody({
-    type: webhookUrl === undefined ? "pull-wake" : "webhook",
-    webhook: webhookUrl && { url: webhookUrl },
-    wake_stream: wakeStream,
-    lease_ttl_ms: leaseMs,
-    pattern,
-    streams,
-    description,
-  })
-  await connection.send(path, { method: "PUT", signal: options.signal, ...body })
-}
+/** One call of a method of `Subscription`. */
+export class SubscriptionRequests {
+  constructor(
+    readonly connection: Connection,
+    readonly path: string,
+    readonly signal?: AbortSignal,
+  ) {}
 
-export async function subscriptionInfo(
-  connection: Connection,
-  path: string,
-  { signal }: CallOptions,
-) {
-  const request = { query: { limit: 1 }, signal, form: { members: INFO_MEMBERS } }
-  return toInfo(await connection.open(path, request, readJson<WireSubscription>))
-}
+  create(options: SubscriptionOptions) {
+    const { pattern, streams, pool, wakeStream, webhookUrl, leaseMs, description } = options
+    const otherType = webhookUrl === undefined ? "pull-wake" : "webhook"
+    return this.#send("PUT", "", {
+      type: pool ? "pool" : otherType,
+      webhook: webhookUrl && { url: webhookUrl },
+      wake_stream: wakeStream,
+      lease_ttl_ms: leaseMs,
+      pattern,
+      streams,
+      description,
+    })
+  }
 
-export async function* listCursors(connection: Connection, path: string, { signal }: CallOptions) {
-  type Cursors = { streams: WireCursor[] }
-  for await (const page of listingPages<Cursors>(connection, path, { signal })) {
-    yield* page.streams.map(toCursor)
+  async info(): Promise<SubscriptionInfo> {
+    const request = { query: { limit: 1 }, signal: this.signal, form: { members: INFO_MEMBERS } }
+    return toInfo(await this.connection.open(this.path, request, readJson<WireSubscription>))
+  }
+
+  async *cursors() {
+    const { connection, path, signal } = this
+    for await (const page of listingPages<{ streams: WireCursor[] }>(connection, path, {
+      signal,
+    })) {
+      yield* page.streams.map(toCursor)
+    }
+  }
+
+  setPaused(paused: boolean) {
+    return this.#send("PATCH", "", { paused })
+  }
+
+  seek(offsets: Record<string, string>) {
+    const cursors = Object.entries(offsets).map(([stream, offset]) => ({ stream, offset }))
+    return this.#send("POST", "/seek", { cursors })
+  }
+
+  link(streams: string[]) {
+    return this.#send("POST", "/streams", { streams })
+  }
+
+  unlink(stream: string) {
+    return this.#send("DELETE", `/streams/${stream.split("/").map(encodeSegment).join("/")}`)
+  }
+
+  delete() {
+    return this.#send("DELETE", "")
+  }
+
+  #send(method: string, resource: string, body?: object): Promise<unknown> {
+    const request = { method, signal: this.signal, ...(body && jsonBody(body)) }
+    return this.connection.send(this.path + resource, request)
   }
 }
 
@@ -120,5 +158,6 @@ function toInfo(wire: WireSubscription): SubscriptionInfo {
     status: wire.status,
     lastError: wire.last_error ?? null,
     pendingStreams: wire.pending_streams,
+    ...(wire.leased_streams !== undefined && { leasedStreams: wire.leased_streams }),
   }
 }

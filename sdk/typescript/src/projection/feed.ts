@@ -22,6 +22,7 @@ export interface WireEntry {
   tail_offset: number
   snapshot_offset?: number | null
   retained_offset?: number
+  fork_offset?: number | null
   created_at_ms: number
   last_write_at_ms: number
   attrs?: Record<string, unknown>

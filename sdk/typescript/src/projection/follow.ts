@@ -1,7 +1,7 @@
 /** `Bucket.follow`: compares the feed with the positions, and yields what the application lacks. */
 
-import { formatOffset } from "../codec.js"
-import { addNote, hasCode, STREAM_ENDED } from "../errors.js"
+import { Codec, formatOffset } from "../codec.js"
+import { addNote, ForeignResponse, hasCode, STREAM_ENDED } from "../errors.js"
 import type { Batch } from "../read/batch.js"
 import { openBootstrap } from "../read/bootstrap.js"
 import { type LiveOptions, live } from "../read/live.js"
@@ -43,6 +43,14 @@ export interface BucketFollowOptions extends LiveOptions {
   positions?: Record<string, string | Position>
   /** Begins each stream with its snapshot, as in `Stream.follow`. */
   bootstrap?: boolean
+  /** Adds `times` to the batches of JSON streams. Not with `bootstrap`. */
+  times?: boolean
+  /**
+   * Begins each fork behind the messages that it has inherited. Not with `bootstrap`.
+   * No batch has those messages if their source is deleted, trimmed or outside `prefix`. The copy
+   * of a fork is an ordinary stream, so none of its messages is skipped.
+   */
+  skipInherited?: boolean
   /** Yields a `gap` instead of throwing `OFFSET_TRIMMED`. */
   skipGaps?: boolean
   /** Yields an empty batch with `deleted` for each stream that has a position and is gone. */
@@ -76,11 +84,14 @@ export class BucketFollower<T> {
   #hasReported = false
 
   constructor(session: Session, bucketPath: string, options: BucketFollowOptions) {
+    if (options.bootstrap && (options.times || options.skipInherited)) {
+      throw new TypeError("bootstrap cannot be combined with times or skipInherited")
+    }
     this.#session = session
     this.#path = bucketPath
     this.#options = options
     this.#positions = new Positions(options.positions)
-    this.#groups = new GroupReader(session, bucketPath)
+    this.#groups = new GroupReader(session, bucketPath, Boolean(options.times))
   }
 
   /** Yields lists of batches, because each step of an asynchronous generator takes time. */
@@ -128,7 +139,12 @@ export class BucketFollower<T> {
     for (const entry of entries) {
       if (entry.status === "Deleted") continue
       const { stream_id, tail_offset, incarnation } = entry
-      const { offset, replaced } = this.#positions.resume(stream_id, tail_offset, incarnation)
+      const { offset: saved, replaced } = this.#positions.resume(
+        stream_id,
+        tail_offset,
+        incarnation,
+      )
+      const offset = this.#options.skipInherited ? behindInherited(entry, saved) : saved
       const beginning = this.#beginning(entry, replaced, offset)
       // A stream without messages can have a snapshot.
       if (!replaced && !beginning.needsSnapshot && Number(offset ?? 0) === tail_offset) continue
@@ -188,7 +204,8 @@ export class BucketFollower<T> {
     const { signal, bootstrap, skipGaps } = this.#options
     const opened = await unread.ahead?.take()
     unread.ahead = undefined
-    const options = { offset: unread.offset, signal, bootstrap, skipGaps, opened }
+    const times = this.#options.times && new Codec(unread.entry.content_type).isJson
+    const options = { offset: unread.offset, signal, bootstrap, skipGaps, times, opened }
     try {
       for await (const batch of this.#streamOf(unread).follow(options)) {
         this.#snapshots.onBatch(batch)
@@ -225,6 +242,14 @@ export class BucketFollower<T> {
     this.#hasReported = false
     return [{ id, deleted: true, messages: [], offset: "-1", upToDate: true, closed: false }]
   }
+}
+
+/** Raises the position in a fork to its first own message. */
+function behindInherited(entry: WireEntry, offset?: string): string | undefined {
+  const { stream_id, fork_offset, retained_offset = 0 } = entry
+  if (fork_offset === undefined) throw new ForeignResponse(`has no fork_offset for ${stream_id}`)
+  const position = offset === "oldest" ? retained_offset : Number(offset ?? 0)
+  return fork_offset !== null && position < fork_offset ? formatOffset(fork_offset) : offset
 }
 
 /** Such a snapshot only makes a retention rule wait, so the application lacks nothing. */

@@ -6,7 +6,7 @@ import { readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
 import { Suspensions } from "../http/suspensions.js"
 import { hasPartialCharacter } from "../read/characters.js"
-import type { Entry } from "../read/follower.js"
+import { type Entry, requireTimes } from "../read/follower.js"
 import { type Batch, toBatch } from "../read/reader.js"
 import type { Gap } from "../read/retention.js"
 import { MAX_STREAMS } from "../read/shared-read.js"
@@ -24,8 +24,17 @@ const JSON_CODEC = new Codec(JSON_TYPE)
 
 type Entries = { streams: Entry[] }
 
-/** A stream of which the application lacks something. */
-export interface Unread<T> {
+/** A stream in a group. */
+export interface Member<T> {
+  entry: Pick<WireEntry, "stream_id" | "incarnation" | "content_type" | "tail_offset">
+  /** Where a shared request begins. Absent if the stream needs requests of its own. */
+  start?: { offset: string; gap?: Gap }
+  /** What shared requests have returned. */
+  batch?: Batch<T>
+}
+
+/** A stream of which a projection lacks something. */
+export interface Unread<T> extends Member<T> {
   entry: WireEntry
   /** The application's position. */
   offset?: string
@@ -33,15 +42,11 @@ export interface Unread<T> {
   needsSnapshot?: boolean
   /** Its bootstrap, once that is requested. */
   ahead?: ReadAhead
-  /** Where a shared request begins. Absent if the stream needs requests of its own. */
-  start?: { offset: string; gap?: Gap }
-  /** What shared requests have returned. */
-  batch?: Batch<T>
 }
 
 /** Splits the streams by the limits of a group, and keeps their order. */
-export function* groups<T>(streams: Iterable<Unread<T>>): Generator<Unread<T>[], void> {
-  let group: Unread<T>[] = []
+export function* groups<M extends Member<unknown>>(streams: Iterable<M>): Generator<M[], void> {
+  let group: M[] = []
   let bytes = 0
   for (const stream of streams) {
     const size = Math.max(missingBytes(stream), 0)
@@ -56,14 +61,16 @@ export function* groups<T>(streams: Iterable<Unread<T>>): Generator<Unread<T>[],
   yield group
 }
 
-/** The shared requests of one projection. */
+/** The shared requests of one projection, or of one worker. */
 export class GroupReader {
   readonly #session: Session
   readonly #route: string
   readonly #suspended: Suspensions
+  readonly #times: boolean
   #hasSucceeded = false
 
-  constructor(session: Session, bucketPath: string) {
+  constructor(session: Session, bucketPath: string, times = false) {
+    this.#times = times
     this.#session = session
     this.#route = `/-/read${bucketPath}`
     // The refusal of one caller must not slow down the others.
@@ -75,9 +82,9 @@ export class GroupReader {
    * Fills `batch` where it can. A stream's own request then gets the rest, or the error.
    * Returns whether a failure has ended it that is worth another attempt.
    */
-  async read<T>(group: Unread<T>[], signal: AbortSignal): Promise<{ canRetry: boolean }> {
+  async read<T>(group: Member<T>[], signal: AbortSignal): Promise<{ canRetry: boolean }> {
     // A proxy can refuse these long bodies, and still pass on those of live readers.
-    const suspension = `${this.#route} for groups`
+    const suspension = `${this.#route} for groups${this.#times ? " with times" : ""}`
     const hadSucceeded = this.#hasSucceeded
     try {
       if (!this.#suspended.has(suspension)) await this.#fill(group, signal)
@@ -91,14 +98,21 @@ export class GroupReader {
     return { canRetry: false }
   }
 
-  async #fill<T>(group: Unread<T>[], signal: AbortSignal): Promise<void> {
+  async #fill<T>(group: Member<T>[], signal: AbortSignal): Promise<void> {
     let wanted = group.filter(({ start }) => start)
     for (let count = 0; count < MAX_GROUP_REQUESTS && wanted.length > 1; count++) {
       const firstChunkMs = this.#hasSucceeded ? undefined : FIRST_RESPONSE_MS
       const body = jsonBody({ streams: positionsOf(wanted) })
-      const request = { method: "POST", firstChunkMs, signal, ...body }
+      const request = {
+        method: "POST",
+        query: { times: this.#times },
+        firstChunkMs,
+        signal,
+        ...body,
+      }
       const response = await this.#session.attempt(this.#route, request, readJson<Entries>)
       this.#hasSucceeded = true
+      if (this.#times) response.streams.forEach(requireTimes)
       const results = new Map(response.streams.map((result) => [result.stream, result]))
       for (const stream of wanted) receive(stream, results.get(stream.entry.stream_id))
       wanted = wanted.filter((stream) => missingBytes(stream) > 0)
@@ -106,11 +120,11 @@ export class GroupReader {
   }
 }
 
-function missingBytes<T>({ entry, start }: Unread<T>): number {
+function missingBytes<T>({ entry, start }: Member<T>): number {
   return start ? entry.tail_offset - Number(start.offset) : 0
 }
 
-function positionsOf<T>(streams: Unread<T>[]): object {
+function positionsOf<T>(streams: Member<T>[]): object {
   // Without a prototype, `__proto__` is a name like any other.
   const positions: Record<string, object> = Object.create(null)
   for (const { entry, start } of streams) {
@@ -119,15 +133,16 @@ function positionsOf<T>(streams: Unread<T>[]): object {
   return positions
 }
 
-function receive<T>(stream: Unread<T>, result?: Entry): void {
+function receive<T>(stream: Member<T>, result?: Entry): void {
   const { entry, start, batch: earlier } = stream
   const codec = entry.content_type === JSON_TYPE ? JSON_CODEC : new Codec(entry.content_type)
   stream.start = undefined
-  // An entry has JSON only as values.
-  if (result?.status !== 200 || !(codec.isJson || result.encoding)) return
+  // An entry has JSON only as values. A worker's content type may not be that of the stream.
+  if (result?.status !== 200 || codec.isJson === Boolean(result.encoding)) return
   const batch = decodeEntry(codec as Codec<T>, result)
   if (!batch) return
   if (earlier) batch.messages = earlier.messages.concat(batch.messages)
+  if (earlier?.times) batch.times = earlier.times.concat(batch.times ?? [])
   if (earlier?.record !== undefined) batch.record = earlier.record
   if (start?.gap) batch.gap = start.gap
   stream.batch = batch

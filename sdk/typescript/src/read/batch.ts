@@ -18,7 +18,7 @@ export interface Batch<T> {
    * batch is empty. The batches of a bootstrap have none.
    */
   record?: number
-  /** With the option `times`: when each message was appended, in Unix milliseconds. */
+  /** With the option `times`: when each message was appended, in Unix milliseconds, if known. */
   times?: (number | null)[]
   /** Where to continue after this batch. */
   offset: string
@@ -47,7 +47,7 @@ export interface ReadOptions {
    * If all batches together have fewer messages than `last`, the oldest kept message is reached.
    */
   before?: number
-  /** Adds `times` to the batches of a JSON stream. Such a follower long-polls. */
+  /** Adds `times` to the batches of a JSON stream. */
   times?: boolean
   /** Begins with the snapshot if there is no `offset`, and whenever the offset was discarded. */
   bootstrap?: boolean

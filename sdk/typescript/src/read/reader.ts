@@ -2,7 +2,7 @@
 
 import { BYTES_CODEC, fromBase64 } from "../codec.js"
 import { type Endpoint, nextOffset, pinned } from "../endpoint.js"
-import { hasCode, refusal } from "../errors.js"
+import { hasCode } from "../errors.js"
 import { type Bytes, FRAMES_TYPE } from "../frames.js"
 import { STREAM_CLOSED_HEADER, STREAM_CURSOR_HEADER, STREAM_UP_TO_DATE_HEADER } from "../headers.js"
 import type { Fields, Request } from "../http/connection.js"
@@ -23,6 +23,7 @@ export type { Batch, ReadOptions }
 
 const loadBootstrap = onDemand(() => import("./bootstrap.js"))
 const loadText = onDemand(() => import("./text.js"))
+const loadStarts = onDemand(() => import("./shared-start.js"))
 const loadRanges = onDemand(() => import("./range.js"))
 
 /** How often a reader asks for a missing stream if it has no shared connection. */
@@ -168,7 +169,8 @@ async function* pages<T>(
   const onFailure = (limit: RequestLimit) => {
     nextLimit = limit
   }
-  const last = sharesStart(endpoint, query, base) && (await sharedStart(endpoint, base))
+  const starts = sharesStart(endpoint, query, base) && (await loadStarts(connection, base))
+  const last = starts && (await starts.sharedStart(endpoint, base))
   if (last) {
     const position = { offset: last.next_offset, incarnation: last.incarnation }
     // An entry does not name the oldest kept record, but an empty one shows that none is kept.
@@ -201,8 +203,8 @@ async function* pages<T>(
     onPage?.(headers)
     yield { ...content, ...record, ...position, upToDate, closed, ...(gap && { gap }) }
     if (closed) return
-    // Entries have no times, and JSON only as values.
-    const fitsEntries = !content.times && (codec.isJson || !headers.has("stream-record-next"))
+    // Entries have JSON only as values.
+    const fitsEntries = codec.isJson || !headers.has("stream-record-next")
     // A route may refuse entries and allow pages. A long-poll then comes before the next entry.
     if (!upToDate || !fitsEntries || limit) continue
     const end = yield* sharedBatches(endpoint, position, base, onFailure)
@@ -236,20 +238,11 @@ function sharesStart<T>({ codec }: Endpoint<T>, start: Fields, request: Request)
   return isLive && codec.isJson && tail_records === 1 && !hasOthers
 }
 
-/** The entry with the last message, if a shared request has returned it. */
-async function sharedStart<T>({ connection, path }: Endpoint<T>, { pin, signal }: Request) {
-  const entry = await connection.starts.lastMessage(path, signal)
-  if (entry?.code === "STREAM_NOT_FOUND" && !pin?.incarnation) {
-    throw refusal(entry.status, entry.code, entry.detail ?? "")
-  }
-  const isComplete = entry?.status === 200 && entry.up_to_date && !entry.encoding
-  return isComplete && pin?.matches(entry.incarnation) ? entry : undefined
-}
-
 export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry): Batch<T> {
   const decode = (text: unknown) => codec.decode(fromBase64(String(text)))
   return {
     messages: entry.encoding ? entry.messages.map(decode) : (entry.messages as T[]),
+    ...(entry.times && { times: entry.times }),
     ...numbered(entry.record_next, entry.messages.length),
     offset: entry.next_offset,
     incarnation: entry.incarnation,

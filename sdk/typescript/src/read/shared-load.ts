@@ -43,7 +43,8 @@ async function sharedFirstBatch<T>(
   { offset, onBootstrap }: ReadOptions,
   { pin, signal }: Request,
 ): Promise<Batch<T> | undefined> {
-  const { connection, path, codec } = endpoint
+  const { path, codec } = endpoint
+  const connection = endpoint.connection.root
   const mayShare = connection.sharesLoads && !connection.credentialVaries
   if (!mayShare || offset || !codec.isJson) return undefined
   const loads = loadsOf.get(connection) ?? new SharedLoads(connection, connection.suspended)

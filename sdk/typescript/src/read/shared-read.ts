@@ -1,7 +1,6 @@
-/** The live readers of a bucket share one connection, `POST /-/read`. */
+/** The live readers of a bucket share one connection, `POST /-/read`. Those with times share another. */
 
 import { jsonBody } from "../codec.js"
-import { copy } from "../copy.js"
 import { hasStatus } from "../errors.js"
 import { type Connection, loadLimit, type Request } from "../http/connection.js"
 import type { LiveRequests } from "../http/live-requests.js"
@@ -10,7 +9,7 @@ import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { isolatesRequests } from "../runtime.js"
 import { childController, onAbort } from "../signals.js"
-import { type Entry, Follower } from "./follower.js"
+import { copyJson, type Entry, Follower, requireTimes } from "./follower.js"
 import type { Position } from "./positions.js"
 
 /** The server's limit for one request. */
@@ -22,6 +21,9 @@ export const MAX_STREAMS = 1000
 const MAX_REQUESTS_AFTER_FAILURE = 8
 /** A new stream needs a new request with all streams, so those that join in this time share one. */
 const reopenDelayMs = (streams: number) => 20 + streams / 4
+
+/** Such a route has its own connections, and its own suspension. */
+const WITH_TIMES = "?times"
 
 /** Where the connection is in one stream. Its followers are there, or further. */
 interface Cursor extends Position {
@@ -52,10 +54,10 @@ export class SharedReads {
   async *follow(
     path: StreamPath,
     position: Position,
-    { signal, onRetry }: Request,
+    { signal, onRetry, query }: Request,
     onFailure?: (limit: RequestLimit) => void,
   ) {
-    const route = `/-/read${path.scope}`
+    const route = `/-/read${path.scope}${query?.times ? WITH_TIMES : ""}`
     if (this.#suspended.has(route) || signal?.aborted) return
     const group = this.#groupFor(route, path.id)
     const follower = new Follower(position.offset, () => group.leave(path.id, follower), onRetry)
@@ -94,8 +96,10 @@ export class SharedReads {
   }
 
   #newGroup(route: string, onEmpty: () => void): Group {
+    const path = route.replace(WITH_TIMES, "")
     return new Group({
-      answers: (current) => this.#live.answers(route, current),
+      times: path !== route,
+      answers: (current) => this.#live.answers(path, current),
       onRefusal: () => this.#suspended.add(route),
       onEmpty,
     })
@@ -103,6 +107,7 @@ export class SharedReads {
 }
 
 interface GroupOwner {
+  times: boolean
   answers: (current: () => Request) => AsyncIterable<{ streams: Entry[] }>
   onRefusal: () => void
   onEmpty: () => void
@@ -177,6 +182,7 @@ class Group {
       for await (const { streams } of this.#owner.answers(current)) {
         signal.throwIfAborted()
         this.#hasAnswered = true
+        if (this.#owner.times) streams.forEach(requireTimes)
         if (streams.length === 0) this.#releaseIdle()
         for (const entry of streams) this.#deliver(entry, requested.get(entry.stream))
       }
@@ -194,6 +200,7 @@ class Group {
     ])
     return {
       method: "POST",
+      query: { times: this.#owner.times },
       ...jsonBody({ streams: Object.fromEntries(streams) }),
       signal,
       retryForMs: Infinity,
@@ -222,7 +229,7 @@ class Group {
       follower.hasFailed = hasFailed
       if (hasFailed) follower.release()
       // Each reader may change its messages.
-      else follower.offer(index === 0 ? entry : copy(entry), start)
+      else follower.offer(index === 0 ? entry : copyJson(entry), start)
     }
   }
 

@@ -1,16 +1,16 @@
 /** Live readers that begin with the last message share their first request, `POST /-/read`. */
 
 import { jsonBody } from "../codec.js"
-import { copy } from "../copy.js"
-import { isTimeout } from "../errors.js"
-import type { Connection } from "../http/connection.js"
+import type { Endpoint } from "../endpoint.js"
+import { isTimeout, refusal } from "../errors.js"
+import type { Connection, Request } from "../http/connection.js"
 import { readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
 import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { afterPendingIo, isolatesRequests, mayBeBackend } from "../runtime.js"
 import { onAbort, standardController, unlessAborted } from "../signals.js"
-import type { Entry } from "./follower.js"
+import { copyJson, type Entry } from "./follower.js"
 import { MAX_STREAMS } from "./shared-read.js"
 
 /** The last byte of a JSON stream belongs to its last message. */
@@ -34,7 +34,23 @@ interface Group {
 
 const suspensionOf = (scope: string): string => `/-/read${scope} for last messages`
 
-export class SharedStarts {
+/** The session does not hold them, so that only a page with such readers has this code. */
+const startsOf = new WeakMap<Connection, SharedStarts>()
+
+/** The entry with the last message, if a shared request has returned it. */
+export async function sharedStart<T>(endpoint: Endpoint<T>, { pin, signal }: Request) {
+  const { root } = endpoint.connection
+  const starts = startsOf.get(root) ?? new SharedStarts(root, root.suspended)
+  startsOf.set(root, starts)
+  const entry = await starts.lastMessage(endpoint.path, signal)
+  if (entry?.code === "STREAM_NOT_FOUND" && !pin?.incarnation) {
+    throw refusal(entry.status, entry.code, entry.detail ?? "")
+  }
+  const isComplete = entry?.status === 200 && entry.up_to_date && !entry.encoding
+  return isComplete && pin?.matches(entry.incarnation) ? entry : undefined
+}
+
+class SharedStarts {
   readonly #connection: Connection
   readonly #suspended: Suspensions
   /** By scope, the group that further readers can join. */
@@ -86,7 +102,7 @@ export class SharedStarts {
     for (const { id, resolve } of readers) {
       const entry = entries?.get(id)
       // Each reader may change its messages.
-      resolve(served.has(id) ? copy(entry) : entry)
+      resolve(served.has(id) ? copyJson(entry) : entry)
       served.add(id)
     }
   }

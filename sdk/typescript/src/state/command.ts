@@ -114,9 +114,10 @@ export class Command<T, S> {
 
   async #append(proposals: Proposal<T, S>[]): Promise<Outcome<T, S>[] | undefined> {
     const producer = keyed(this.options.key)
-    const appends = proposals.map(({ participant, encoded }) => ({
+    const appends = proposals.map(({ participant, encoded, attrs }) => ({
       endpoint: participant.endpoint,
       messages: encoded,
+      attrs,
       expectOffset: participant.folded.offset,
     }))
     let wasRetried = false

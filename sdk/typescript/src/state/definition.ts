@@ -4,6 +4,8 @@ import { parseJson, utf8 } from "../codec.js"
 import type { Endpoint } from "../endpoint.js"
 import { HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
+import { toJson } from "../json.js"
+import { tagOf } from "../kinds.js"
 import type { Reducer, StateOrigin } from "./fold.js"
 import { detacherOf } from "./initial.js"
 import { explainOwner, type Label, labelOf, parseLabel, SNAPSHOT_TYPE_HEADER } from "./label.js"
@@ -56,6 +58,25 @@ export interface StateDefinition<T, S, Initial = S> {
   encode?(state: S): unknown
   /** Reverses `encode`. */
   decode?(json: Json): S
+  /**
+   * A summary of the state, for listings. Each update stores it as attributes of the stream, in one
+   * step with its events. Other attributes stay, and null or undefined removes one. If it throws,
+   * nothing is stored. It needs the action `create`, and the route `/-/append`.
+   *
+   * @example
+   * ```ts
+   * const job = bucket.states({
+   *   name: "job",
+   *   version: 1,
+   *   initial: "new",
+   *   fold: (_, status: string) => status,
+   *   attrs: (status) => ({ status }),
+   * })
+   * await job("job-1").update(() => ["failed"])
+   * for await (const { id } of bucket.list({ attr: "status=failed" })) console.log(id)
+   * ```
+   */
+  attrs?(state: S): object
 }
 
 /** A definition whose `initial` is a state or a function. */
@@ -119,6 +140,16 @@ export function reducerOf<T, S>(definition: AnyStateDefinition<T, S>): Reducer<T
 
 const historyDiscarded = (reason: string) =>
   new HeadwaterError(410, "OFFSET_TRIMMED", `history is discarded, and ${reason}`)
+
+/** The attributes that go with the events that lead to this state. */
+export function attrsOf<T, S>(definition: AnyStateDefinition<T, S>, state: S): object | undefined {
+  if (!definition.attrs) return undefined
+  const attrs = refusePromise(definition.attrs(copierOf(definition)(state)), "attrs")
+  if (tagOf(attrs) !== "Object") throw new TypeError("attrs returns an object")
+  // JSON drops undefined, which would leave the attribute's earlier value.
+  const members = Object.entries(attrs).map(([name, value]) => [name, value ?? null])
+  return JSON.parse(toJson(Object.fromEntries(members)))
+}
 
 /** Throws unless a reader of the snapshot would get an equal state. */
 export function encodeSnapshot<T, S>(definition: AnyStateDefinition<T, S>, state: S): Bytes {

@@ -12,7 +12,7 @@ import {
   type Updated,
   type UpdateOptions,
 } from "./command.js"
-import { type AnyStateDefinition, reducerOf } from "./definition.js"
+import { type AnyStateDefinition, attrsOf, reducerOf } from "./definition.js"
 import type { Folded, Loaded } from "./fold.js"
 import type { StateOptions } from "./options.js"
 import type { Context } from "./participant.js"
@@ -34,7 +34,8 @@ export class StateOperations<T, S> {
       publisher?.onBootstrap(headers, snapshotBytes)
     }
     const cache = new StateCache(endpoint, { ...reducerOf(definition), onBootstrap })
-    this.#context = { cache, guard, publisher, create: creatorOf(endpoint, options) }
+    const attrs = (state: S) => attrsOf(definition, state)
+    this.#context = { cache, guard, publisher, attrs, create: creatorOf(endpoint, options) }
     this.#results = new Results(endpoint, definition)
     this.#updates = new UpdateQueue(endpoint.connection)
   }

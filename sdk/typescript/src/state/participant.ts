@@ -15,6 +15,7 @@ export interface Context<T, S> {
   cache: StateCache<T, S>
   guard: RuleGuard<T>
   publisher?: Publisher<T, S>
+  attrs: (state: S) => object | undefined
   create?: (signal?: AbortSignal) => Promise<void>
 }
 
@@ -27,6 +28,7 @@ export interface Proposal<T, S> {
   encoded: Bytes[]
   /** The state after the events. */
   state: S
+  attrs?: object
 }
 
 /** A state on which a command decides. */
@@ -107,7 +109,7 @@ export class Participant<T, S> {
     const { reducer, endpoint } = this.#context.cache
     const encoded = events.map((event) => endpoint.codec.encode(event))
     const state = foldEncoded(endpoint, reducer, this.folded.state, encoded)
-    return { participant: this, events, encoded, state }
+    return { participant: this, events, encoded, state, attrs: this.#context.attrs(state) }
   }
 
   /** Throws if a retention rule could discard the events that follow. */

@@ -56,8 +56,8 @@ export interface UpdatedAll<H extends readonly unknown[]> {
  *   { key: "invoice-7" },
  * )
  * ```
- * @throws `TypeError` unless the handles are of one client, one bucket and different streams, or if
- * `decide` returns events for only some of them.
+ * @throws `TypeError` unless the handles are of one client, one bucket, one lease and different
+ * streams, or if `decide` returns events for only some of them.
  */
 // biome-ignore lint/suspicious/noExplicitAny: each handle has its own events and state.
 export async function updateAll<H extends readonly StateHandle<any, any>[] | []>(
@@ -86,8 +86,11 @@ function checkedHandles(handles: readonly AnyHandle[]): AnyHandle[] {
   const names = new Set<string>()
   for (const { endpoint } of copy) {
     const { name, scope } = endpoint.path
-    if (endpoint.connection !== first.connection) {
+    if (endpoint.connection.root !== first.connection.root) {
       throw new TypeError("the handles of updateAll must come from one client")
+    }
+    if (endpoint.connection.lease !== first.connection.lease) {
+      throw new TypeError("the handles of updateAll must all have the same lease, or none")
     }
     if (scope !== first.path.scope) {
       throw new TypeError(`${first.path.name} and ${name} are not in one bucket`)

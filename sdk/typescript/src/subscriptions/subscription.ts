@@ -1,14 +1,13 @@
 /** A durable set of cursors, which wakes a consumer when its streams have new messages. */
 
-import { jsonBody } from "../codec.js"
 import type { CallOptions } from "../http/connection.js"
 import { loadManagement } from "../management/load.js"
 import type { SubscriptionInfo, SubscriptionOptions } from "../management/subscriptions.js"
 import { onDemand, unlessStopped } from "../on-demand.js"
 import { encodeSegment } from "../path.js"
 import type { Session } from "../session.js"
+import type { Address, Handler, ProcessOptions, WorkOptions } from "./context.js"
 import type { Cursor, Wake } from "./wake.js"
-import type { Address, Handler, ProcessOptions, WorkOptions } from "./worker.js"
 
 const loadWorker = onDemand(() => import("./worker.js"))
 
@@ -21,82 +20,77 @@ export const routeOf = (scope: string) =>
 /** A durable consumer: the server stores its offsets, and wakes it when there are new messages. */
 export class Subscription {
   readonly #connection: Session
-  readonly #path: string
   readonly #address: Address
 
   /** @internal */
   constructor(connection: Session, scope: string, id: string) {
     this.#connection = connection
-    this.#path = `${routeOf(scope)}/${encodeSegment(id)}`
-    this.#address = { path: this.#path, bucket: scope.slice(1), id }
+    this.#address = { path: `${routeOf(scope)}/${encodeSegment(id)}`, bucket: scope.slice(1), id }
   }
 
   /**
    * Creates the subscription. Succeeds even if it exists with the same configuration.
-   * Of streams that exist already, it delivers only later messages.
+   * Of streams that exist already, a pool delivers all messages, and other types only later ones.
    *
    * @example
    * ```ts
-   * await bucket.stream("wakes").create({ retentionRule: "max-age=1h" })
-   * await bucket.subscription("mailer").create({ pattern: "mail-*", wakeStream: "wakes" })
+   * await bucket.subscription("mailer").create({ pattern: "mail-*", pool: true })
    * ```
    * @throws `SUBSCRIPTION_ALREADY_EXISTS` if it has another configuration.
    */
   async create(options: SubscriptionOptions): Promise<this> {
-    const { createSubscription } = await loadManagement(this.#connection, options)
-    await createSubscription(this.#connection, this.#path, options)
+    await (await this.#requests(options)).create(options)
     return this
   }
 
   /** Returns the configuration and the status. */
   async info(options: CallOptions = {}): Promise<SubscriptionInfo> {
-    const { subscriptionInfo } = await loadManagement(this.#connection, options)
-    return subscriptionInfo(this.#connection, this.#path, options)
+    return (await this.#requests(options)).info()
   }
 
   /** Yields the consumer's position in each stream. */
   async *cursors(options: CallOptions = {}): AsyncGenerator<Cursor, void> {
-    const { listCursors } = await loadManagement(this.#connection, options)
-    yield* listCursors(this.#connection, this.#path, options)
+    yield* (await this.#requests(options)).cursors()
   }
 
   /** Stops the wakes. New messages stay pending until `resume`. */
   async pause(options: CallOptions = {}): Promise<void> {
-    await this.#send("PATCH", "", options, { paused: true })
+    await (await this.#requests(options)).setPaused(true)
   }
 
   /** Ends a pause, and wakes the consumer if messages are pending. */
   async resume(options: CallOptions = {}): Promise<void> {
-    await this.#send("PATCH", "", options, { paused: false })
+    await (await this.#requests(options)).setPaused(false)
   }
 
   /** Sets cursors by stream id, back or forward. An offset can also be `oldest` or `now`. */
   async seek(offsets: Record<string, string>, options: CallOptions = {}): Promise<void> {
-    const cursors = Object.entries(offsets).map(([stream, offset]) => ({ stream, offset }))
-    await this.#send("POST", "/seek", options, { cursors })
+    await (await this.#requests(options)).seek(offsets)
   }
 
   /** Adds streams by their ids. */
   async link(streams: string[], options: CallOptions = {}): Promise<void> {
-    await this.#send("POST", "/streams", options, { streams })
+    await (await this.#requests(options)).link(streams)
   }
 
   /** Removes a stream that was added by its id. It stays if it also matches the pattern. */
   async unlink(stream: string, options: CallOptions = {}): Promise<void> {
-    const name = stream.split("/").map(encodeSegment).join("/")
-    await this.#send("DELETE", `/streams/${name}`, options)
+    await (await this.#requests(options)).unlink(stream)
   }
 
   /** Deletes the subscription with its cursors. Succeeds even if it does not exist. */
   async delete(options: CallOptions = {}): Promise<void> {
-    await this.#send("DELETE", "", options)
+    await (await this.#requests(options)).delete()
   }
 
   /**
    * Passes each pending batch to `handler` and then acknowledges it, until `signal` is aborted.
    * If the handler throws, the batch comes again, so delivery is at least once.
-   * One process has the subscription at a time, and others are spares. For more throughput, raise
-   * `concurrency`.
+   * The workers of a pool each take up to `concurrency` streams, and one worker has a stream at a
+   * time. With a wake stream, one worker has the whole subscription, and the others are spares.
+   *
+   * After the abort, the call does not wait for a handler that still runs. That handler keeps its
+   * lease until it returns.
    *
    * @example
    * ```ts
@@ -105,7 +99,8 @@ export class Subscription {
    */
   async work<T = unknown>(handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
     const code = await unlessStopped(loadWorker, this.#connection, options)
-    if (code) await new code.Worker(this.#connection, this.#address).work(handler, options)
+    if (code)
+      await new code.Worker(this.#connection, this.#address, handler, options).work(options.worker)
   }
 
   /**
@@ -126,11 +121,14 @@ export class Subscription {
   async process<T = unknown>(wake: Wake, handler: Handler<T>, options: ProcessOptions = {}) {
     // Even after an abort, the worker has to release the wake.
     const { Worker } = await loadWorker(this.#connection, {})
-    await new Worker(this.#connection, this.#address).processWebhook(wake, handler, options)
+    await new Worker(this.#connection, this.#address, handler, options).processWebhook(
+      wake,
+      options.leaseMs,
+    )
   }
 
-  #send(method: string, resource: string, { signal }: CallOptions, body?: object) {
-    const request = { method, signal, ...(body && jsonBody(body)) }
-    return this.#connection.send(this.#path + resource, request)
+  async #requests(options: CallOptions) {
+    const { SubscriptionRequests } = await loadManagement(this.#connection, options)
+    return new SubscriptionRequests(this.#connection, this.#address.path, options.signal)
   }
 }

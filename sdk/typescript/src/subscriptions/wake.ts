@@ -16,6 +16,12 @@ export interface Cursor {
   incarnation?: string
   /** Messages that were discarded before they were processed. */
   gap?: Gap
+  /** Only for a pool: the name of the worker that has the stream's lease, if one has. */
+  holder?: string | null
+  /** Only for a pool: when that worker claimed the stream, in Unix milliseconds. */
+  leasedSinceMs?: number | null
+  /** Only for a pool: 1, plus the leases that have ended without progress since `offset` moved. */
+  attempt?: number
 }
 
 /** The notice that a subscription has new messages. */
@@ -41,6 +47,9 @@ export interface WireCursor {
   has_pending: boolean
   incarnation?: string
   discarded?: { from_offset: string; to_offset: string }
+  holder?: string | null
+  leased_since?: string | null
+  attempt?: number
 }
 
 export interface WireWake {
@@ -49,7 +58,8 @@ export interface WireWake {
   streams: WireCursor[]
 }
 
-export function toCursor({ discarded, ...cursor }: WireCursor): Cursor {
+export function toCursor(cursor: WireCursor): Cursor {
+  const { discarded, holder, leased_since: since, attempt } = cursor
   return {
     id: cursor.path,
     offset: cursor.acked_offset,
@@ -57,6 +67,7 @@ export function toCursor({ discarded, ...cursor }: WireCursor): Cursor {
     isPending: cursor.has_pending,
     incarnation: cursor.incarnation,
     ...(discarded && { gap: { from: discarded.from_offset, to: discarded.to_offset } }),
+    ...(attempt && { holder, leasedSinceMs: since ? Date.parse(since) : null, attempt }),
   }
 }
 

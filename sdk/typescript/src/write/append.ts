@@ -39,6 +39,8 @@ export interface AppendRequest
 export interface StreamAppend<T> extends Pick<AppendRequest, "expectOffset" | "close"> {
   endpoint: Endpoint<T>
   messages: Bytes[]
+  /** The attributes that it sets. Null removes one. */
+  attrs?: object
 }
 
 interface FrameResult {

@@ -19,13 +19,18 @@ export async function appendAtomically<T>(
   request: AtomicRequest,
   key?: Producer,
 ): Promise<Appended[]> {
-  const { endpoint, messages, expectOffset } = appends[0] as StreamAppend<T>
-  if (appends.length === 1) {
+  const { endpoint, messages, expectOffset, attrs } = appends[0] as StreamAppend<T>
+  // The stream's own URL would ignore the attributes.
+  if (appends.length === 1 && !attrs) {
     return [await append(endpoint, messages, { expectOffset, ...request }, key)]
   }
   if (key) return send(appends, request, [key])
-  const streams = appends.map((each) => each.endpoint.path.name)
-  return endpoint.connection.producers.withEach(streams, (pooled) => send(appends, request, pooled))
+  const takeProducers = (taken: Producer[]): Promise<Appended[]> => {
+    const stream = appends[taken.length]?.endpoint.path.name
+    if (stream === undefined) return send(appends, request, taken)
+    return endpoint.connection.producers.use(stream, (next) => takeProducers([...taken, next]))
+  }
+  return takeProducers([])
 }
 
 async function send<T>(
@@ -45,7 +50,10 @@ async function send<T>(
       // The age of a retry includes its wait for a connection or a token.
       get body() {
         const ageMs = hasAge ? Math.ceil(performance.now() - startedAt) : undefined
-        const elements = appends.map((each, index) => elementOf(each, producers[index], ageMs))
+        const elements = appends.map((each, index) => ({
+          ...elementOf(each, producers[index], ageMs),
+          attrs: each.attrs,
+        }))
         return framedBody({ appends: elements, atomic: true }, appends)
       },
     }

@@ -65,16 +65,6 @@ export class ProducerPool {
       if (slots.size === 0) pool.slotsInUse.delete(stream)
     }
   }
-
-  /** Like `use`, with a producer for each of the streams. */
-  withEach<R>(streams: string[], append: (producers: Producer[]) => Promise<R>): Promise<R> {
-    const takeRest = (taken: Producer[]): Promise<R> => {
-      const stream = streams[taken.length]
-      if (stream === undefined) return append(taken)
-      return this.use(stream, (producer) => takeRest([...taken, producer]))
-    }
-    return takeRest([])
-  }
 }
 
 /** 96 random bits. `randomUUID` is missing on pages without HTTPS. */

@@ -167,7 +167,7 @@ export class SharedAppends {
       this.#connection.hasSharedAppends = true
       return results
     } catch (error) {
-      if (!isTemporary(error) && !hasStatus(error, 400, 413)) this.#suspended.add(route)
+      if (!isTemporary(error) && !hasStatus(error, 400, 409, 413)) this.#suspended.add(route)
       throw error
     }
   }

@@ -3,6 +3,7 @@ import { HeadwaterError, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { STREAM_OFFSET_HEADER } from "../headers.js"
 import type { Request } from "../http/connection.js"
+import { heldLeases } from "../lease.js"
 import { onDemand } from "../on-demand.js"
 import { childController, requireSignal } from "../signals.js"
 import { type AppendRequest, append } from "./append.js"
@@ -207,6 +208,7 @@ export class Writer<T> {
       return this.#sendBatches(requests.signal)
     }
     this.#requests = requests
+    heldLeases.get(connection.lease)?.writers.add(this)
     try {
       while (this.#unsent > 0) {
         if (this.#options.producerId !== undefined) await this.#sendBatches(requests.signal)

@@ -1,0 +1,123 @@
+/** The requests that acknowledge messages, and that extend and end leases. */
+
+import { jsonBody } from "../codec.js"
+import { ForeignResponse, hasCode, refusal } from "../errors.js"
+import type { Consumer, Request } from "../http/connection.js"
+import { readAll, readJson } from "../http/incoming.js"
+import { batched } from "./batched.js"
+import { type Context, unlimitedRetries } from "./context.js"
+import { Heartbeats } from "./heartbeats.js"
+import type { HeldWake } from "./held-wake.js"
+import type { Wake } from "./wake.js"
+
+/** So many wakes of a pool fit into the server's limit for a body. */
+const MAX_WAKES = 200
+/** A pool's requests have the client's credential, whose refusal does not end a lease. */
+const POOL_WAKE_ENDED = ["FENCED", "SUBSCRIPTION_NOT_FOUND"]
+const WAKE_ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID"]
+
+export type Ack = { stream: string; offset: string; incarnation?: string }
+
+/** Each call also renews the wake's lease, or marks it as lost. */
+export interface Acks {
+  heartbeats: Heartbeats
+  /** With `done`, it also ends the lease. */
+  send(wake: HeldWake, acks: Ack[], done?: boolean): Promise<unknown>
+  /** Ends the lease of a worker that was interrupted. A pool counts that as no attempt. */
+  release(wake: HeldWake): Promise<unknown>
+}
+
+type Update = { wake: HeldWake; acks?: Ack[]; done?: boolean }
+type Result = { status: number; code?: string; detail?: string }
+
+/** For one wake of a webhook or of a wake stream, whose streams share requests. */
+export function acksOfWake(context: Context, route: string, { id, generation, token }: Wake): Acks {
+  async function send(updates: Update[], signal?: AbortSignal): Promise<void> {
+    const { wake, done } = updates.at(-1) as Update
+    const acks = updates.flatMap(({ acks = [] }) => acks)
+    const request = { ...jsonBody({ wake_id: id, generation, acks, done }), token, signal }
+    const sentAt = performance.now()
+    await post(context, route, [wake], WAKE_ENDED, request, readAll)
+    wake.renew(sentAt)
+  }
+  const shared = batched(Infinity, send)
+  const sendOne = (update: Update) => (context.concurrency > 1 ? shared(update) : send([update]))
+  return {
+    heartbeats: new Heartbeats(([wake], signal) => send([{ wake: wake as HeldWake }], signal)),
+    send: (wake, acks, done) => sendOne({ wake, acks, done }),
+    release: (wake) => send([{ wake, done: true }]),
+  }
+}
+
+/** For all wakes that a worker has of a pool. They share requests. */
+export function acksOfPool(context: Context): Acks {
+  /** Returns the refusal of each update, if it has one. */
+  async function send(route: string, updates: Update[], signal?: AbortSignal): Promise<unknown[]> {
+    const wakes = updates.map(({ wake }) => wake)
+    const body = {
+      wakes: updates.map(({ wake, acks, done }) => ({ lease: wake.lease, acks, done })),
+    }
+    const request = { ...jsonBody(body), limit: context.limit, signal }
+    const consume: Consumer<Result[]> = async (incoming) => {
+      const { results } = await readJson<{ results?: Result[] }>(incoming)
+      if (results?.length === wakes.length) return results
+      throw new ForeignResponse("has no result for each wake")
+    }
+    const sentAt = performance.now()
+    const results = await post(context, route, wakes, POOL_WAKE_ENDED, request, consume)
+    return wakes.map((wake, index) => {
+      const { status, code, detail = "" } = results[index] as Result
+      const error = code && refusal(status, code, detail)
+      if (!error) wake.renew(sentAt)
+      else if (hasCode(error, ...POOL_WAKE_ENDED)) wake.lose(error)
+      return error
+    })
+  }
+  function shared(route: string) {
+    const add = batched(MAX_WAKES, (updates: Update[]) => send(route, updates))
+    return async (update: Update) => {
+      const [errors, index] = await add(update)
+      if (errors[index]) throw errors[index]
+    }
+  }
+  /** They never join acknowledgements, which a rate limit or a full disk can refuse. */
+  function sendHeartbeats(wakes: HeldWake[], signal: AbortSignal): Promise<unknown> {
+    const updates = wakes.map((wake) => ({ wake }))
+    const requests = []
+    while (updates.length > 0) requests.push(send("ack", updates.splice(0, MAX_WAKES), signal))
+    return Promise.allSettled(requests)
+  }
+  const [ack, release] = [shared("ack"), shared("release")]
+  return {
+    heartbeats: new Heartbeats(sendHeartbeats),
+    send: (wake, acks, done) => ack({ wake, acks, done }),
+    release: (wake) => release({ wake }),
+  }
+}
+
+/**
+ * Retries while one of the wakes has its lease. After the worker's stop, only heartbeats are
+ * retried, which have a signal of their own.
+ */
+async function post<R>(
+  context: Context,
+  route: string,
+  wakes: HeldWake[],
+  endingCodes: string[],
+  request: Request,
+  consume: Consumer<R>,
+): Promise<R> {
+  const { session, address, stop } = context
+  const retries = unlimitedRetries(context)
+  const onRetry = (error: unknown) => {
+    if ((stop.aborted && !request.signal) || wakes.every(({ isOver }) => isOver)) throw error
+    retries.onRetry(error)
+  }
+  try {
+    const retried = { ...request, ...retries, method: "POST", onRetry }
+    return await session.open(`${address.path}/${route}`, retried, consume)
+  } catch (error) {
+    if (hasCode(error, ...endingCodes)) for (const wake of wakes) wake.lose(error)
+    throw error
+  }
+}

@@ -1,0 +1,37 @@
+/** Lets the slots of a worker share requests. */
+
+import { afterPendingIo } from "../runtime.js"
+
+/** Further items wait for a response, so a busy worker sends larger requests instead of more. */
+const MAX_OPEN_REQUESTS = 4
+
+/** Resolves when the responses that have arrived together are handled. It sets no timer. */
+export const afterPendingWork = (): Promise<void> =>
+  new Promise((resolve) => (afterPendingIo || queueMicrotask)(resolve))
+
+/**
+ * Returns a function that sends an item together with those that come up at the same time.
+ * Its result is that of their request, and the item's index in it.
+ */
+export function batched<I, R>(
+  maxItems: number,
+  send: (items: I[]) => Promise<R>,
+): (item: I) => Promise<[R, number]> {
+  const waiting: { item: I; resolve: (result: Promise<[R, number]>) => void }[] = []
+  let open = 0
+  function flush(): void {
+    while (waiting.length > 0 && open < MAX_OPEN_REQUESTS) {
+      const calls = waiting.splice(0, maxItems)
+      open++
+      const sent = send(calls.map(({ item }) => item)).finally(() => {
+        open--
+        if (waiting.length > 0) void afterPendingWork().then(flush)
+      })
+      for (const [index, call] of calls.entries()) call.resolve(sent.then((all) => [all, index]))
+    }
+  }
+  return (item) =>
+    new Promise((resolve) => {
+      if (waiting.push({ item, resolve }) === 1) void afterPendingWork().then(flush)
+    })
+}

@@ -1,0 +1,70 @@
+/** What the parts of one call of `work` or `process` share. */
+
+import type { Codec } from "../codec.js"
+import { ForeignResponse } from "../errors.js"
+import type { CallOptions } from "../http/connection.js"
+import type { RequestLimit } from "../http/request-limit.js"
+import type { Batch } from "../read/batch.js"
+import type { Session } from "../session.js"
+
+/** The messages of one stream, as a handler gets them. */
+export interface WorkBatch<T> extends Batch<T> {
+  /** The stream's id in its bucket, or its path below `/v1/stream/`. */
+  id: string
+  /** Only in a pool: this worker's lease of the stream, for `Bucket.withLease`. */
+  lease?: string
+  /**
+   * Only in a pool: 1, plus the times that a handler has failed at these messages, or has lost its
+   * lease. Five attempts can take only 15 seconds, and a restart of the server resets the count.
+   */
+  attempt?: number
+}
+
+/**
+ * Processes a batch. `signal` aborts if the worker stops or loses its lease meanwhile.
+ * If the handler then reads the signal's `aborted` or `reason`, or is listening for `abort`, its
+ * batch is not acknowledged. After the loss of a lease, nothing is.
+ */
+export type Handler<T> = (batch: WorkBatch<T>, signal: AbortSignal) => unknown
+
+/** The options of `Subscription.process`. */
+export interface ProcessOptions extends CallOptions {
+  /** The content type of the streams. Default: JSON. */
+  contentType?: string
+  /** How many streams are processed side by side, each in its own order. Default: 1. */
+  concurrency?: number
+  /**
+   * Gets the handler's exceptions, whose messages come again, and each `FOREIGN_RESPONSE` to a
+   * claim, a read or an acknowledgement. Default: `console.error`.
+   */
+  onError?: (error: unknown) => void
+  /** For a webhook, the `leaseMs` of the subscription. Default: 30,000. */
+  leaseMs?: number
+}
+
+/** The options of `Subscription.work`. */
+export interface WorkOptions extends Omit<ProcessOptions, "leaseMs"> {
+  /** The name that the server shows as the holder of a lease. Default: a random id. */
+  worker?: string
+}
+
+/** `bucket` is empty for streams below `/v1/stream`. */
+export type Address = { path: string; bucket: string; id: string }
+
+export interface Context {
+  session: Session
+  address: Address
+  handler: Handler<unknown>
+  codec: Codec<unknown>
+  concurrency: number
+  onError: (error: unknown) => void
+  stop: AbortSignal
+  /** A claim that waits must not delay the client's writes, nor these a heartbeat. */
+  limit: RequestLimit
+}
+
+/** A worker has no status, so it reports that something else answers in place of the server. */
+export function unlimitedRetries({ onError }: Context) {
+  const onRetry = (error: unknown) => error instanceof ForeignResponse && onError(error)
+  return { retryForMs: Infinity, onRetry }
+}

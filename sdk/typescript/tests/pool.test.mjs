@@ -1,0 +1,300 @@
+// The workers of a pool. `lease.test.mjs` has the writes of their handlers.
+
+import assert from "node:assert/strict"
+import { generateKeyPairSync, randomUUID, sign } from "node:crypto"
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
+import { test } from "node:test"
+import { Headwater } from "headwater-client"
+import { startServer } from "../../../tests/support/server.mjs"
+import { afterServer, drop, hang, openProxy, refuse } from "../../scenarios/tests/proxy.mjs"
+import { newPool, startProgram, work } from "./pool-support.mjs"
+import { all, BINARY, messagesOf, range, setUp, until } from "./support.mjs"
+
+const { server, client } = await setUp()
+/** Short enough to wait for, and long enough for heartbeats on a busy machine. */
+const LEASE = { leaseMs: 3000 }
+
+async function proxied(t) {
+  const proxy = await openProxy(t, server.url)
+  const acks = () =>
+    Promise.all(proxy.matching(/\/ack/).map(async ({ body }) => JSON.parse(await body)))
+  return Object.assign(proxy, { client: new Headwater(proxy.url), acks })
+}
+
+test("workers share the streams, and each stream is handled once and in order", async (t) => {
+  const jobs = await newPool(client, 12)
+  const running = new Set()
+  async function handler({ id, messages, lease }) {
+    assert.ok(!running.has(id))
+    running.add(id)
+    const leased = jobs.bucket.withLease(lease)
+    await leased.stream("log").append(messages.map((number) => [id, number]))
+    if (messages.at(-1) < 3) await leased.stream(id).append([messages.at(-1) + 1])
+    running.delete(id)
+  }
+  const workers = range(2).map(() => work(t, client, jobs, { handler, concurrency: 3 }))
+  await jobs.has(0, 0)
+  const log = await messagesOf(jobs.bucket.stream("log").read())
+  const numbersOf = (id) => log.filter(([stream]) => stream === id).map(([, number]) => number)
+  for (const id of jobs.ids) assert.deepEqual(numbersOf(id), [1, 2, 3])
+  for (const { calls, errors } of workers) assert.deepEqual([calls.length > 0, errors], [true, []])
+})
+
+test("64 slots share their claims, reads and acknowledgements", async (t) => {
+  const [jobs, proxy] = [await newPool(client, 256), await proxied(t)]
+  const { calls } = work(t, proxy.client, jobs, { handler() {}, concurrency: 64 })
+  await jobs.has(0, 0)
+  assert.deepEqual(calls.map(({ id }) => id).sort(), jobs.ids.sort())
+  assert.ok(proxy.requests.length <= 256 / 8, `${proxy.requests.length} requests`)
+  const acks = (await proxy.acks()).flatMap(({ wakes }) => wakes)
+  assert.equal(acks.filter(({ acks, done }) => acks?.length === 1 && done).length, 256)
+})
+
+test("a worker claims for its free slots, and a slow stream delays no other", async (t) => {
+  const [jobs, proxy] = [await newPool(client, 4), await proxied(t)]
+  const worker = work(t, proxy.client, jobs, { concurrency: 2, worker: "ada" })
+  const slow = await worker.call(0)
+  await worker.call(1)
+  await jobs.has(4, 2)
+  const { holder, leasedSinceMs, attempt } = (await jobs.cursors()).find(({ id }) => id === slow.id)
+  assert.deepEqual([holder, attempt], ["ada", 1])
+  assert.ok(Math.abs(Date.now() - leasedSinceMs) < 60_000)
+  for (const index of [1, 2, 3]) (await worker.call(index)).end()
+  await jobs.has(1, 1)
+  const limits = proxy.matching(/\/claim/).map(async ({ body }) => JSON.parse(await body).limit)
+  assert.deepEqual((await Promise.all(limits)).slice(0, 3), [2, 1, 1])
+})
+
+test("a lone message reaches its handler while no timer fires", async (t) => {
+  const [jobs, proxy] = [await newPool(client, 0), await proxied(t)]
+  const stream = await jobs.bucket.stream("job-0").create()
+  const handled = new Promise((handler) => work(t, proxy.client, jobs, { handler, concurrency: 8 }))
+  await until(() => proxy.matching(/\/claim/).length === 1)
+  t.mock.timers.enable({ apis: ["setTimeout"] })
+  await stream.append([1])
+  assert.deepEqual((await handled).messages, [1])
+  t.mock.timers.reset()
+})
+
+test("poison streams are repeated and reported, and the others are handled", async (t) => {
+  const jobs = await newPool(client, 3)
+  await (await jobs.bucket.stream("job-binary", BINARY).create()).append([Uint8Array.of(0)])
+  const handler = ({ id }) => id === "job-0" && jobs.bucket.stream("missing").append([1])
+  const { calls, errors } = work(t, client, jobs, { handler, concurrency: 4 })
+  const attempts = () => calls.filter(({ id }) => id === "job-0").map(({ attempt }) => attempt)
+  await until(() => attempts().length >= 3)
+  assert.deepEqual(attempts().slice(0, 3), [1, 2, 3])
+  const reported = new Set(errors.map(({ code, name }) => code ?? name))
+  assert.deepEqual(reported, new Set(["STREAM_NOT_FOUND", "SyntaxError"]))
+  const { status, pendingStreams } = await jobs.pool.info()
+  assert.deepEqual([status, pendingStreams], ["failed", 2])
+})
+
+test("the attempt is 1 again after the first acknowledgement of a wake", async (t) => {
+  const jobs = await newPool(client, 1)
+  const pages = range(3).map((number) => `${number}`.padEnd(40_000))
+  await jobs.bucket.stream("job-0").append(pages)
+  const worker = work(t, client, jobs)
+  ;(await worker.call(0)).fail(new Error("once"))
+  const second = await worker.call(1)
+  second.end()
+  const third = await worker.call(2)
+  assert.deepEqual([second.attempt, third.attempt, third.lease], [2, 1, second.lease])
+})
+
+test("discarded messages are a gap, and a pool below /v1/stream shares its reads", async (t) => {
+  const ids = ["a", "b", "c"].map((name) => `${randomUUID()}/pooled/${name}`)
+  const streams = await Promise.all(ids.map((id) => client.stream(`/v1/stream/${id}`).create()))
+  const [offset] = await Promise.all(streams.map((stream) => stream.append([1])))
+  const pool = await client.subscription("pooled").create({ pattern: "*/pooled/*", pool: true })
+  await streams[0].publishSnapshot(offset, 1)
+  await streams[0].retain(offset)
+  const [proxy, seen, stop] = [await proxied(t), new Map(), new AbortController()]
+  const handler = ({ id, messages, gap }) => seen.set(id, [messages, gap?.to])
+  const options = { concurrency: 3, signal: stop.signal }
+  const working = proxy.client.subscription("pooled").work(handler, options)
+  await until(async () => (await pool.info()).pendingStreams === 0)
+  await (stop.abort() ?? working)
+  const expected = [[[], offset], ...range(2).map(() => [[1], undefined])]
+  assert.deepEqual(
+    [ids.map((id) => seen.get(id)), proxy.matching(/^GET/).length > 2],
+    [expected, false],
+  )
+})
+
+const WORKER = `
+  import { once } from "node:events"
+  import { Headwater } from "headwater-client"
+  const bucket = new Headwater(process.argv[1]).bucket(process.argv[2])
+  await bucket.subscription("jobs").work(async ({ lease }, signal) => {
+    const log = bucket.withLease(lease).stream("log")
+    await log.append(["first"])
+    console.log("working")
+    await once(process.stdin, "data")
+    console.log(await log.append(["late"]).catch(({ code }) => code), signal.aborted)
+  })`
+
+for (const signal of ["SIGKILL", "SIGSTOP"]) {
+  test(`another worker takes the stream of one that gets ${signal}`, async (t) => {
+    const jobs = await newPool(client, 1, LEASE)
+    const { child, lines } = startProgram(t, WORKER, server.url, jobs.bucket.id)
+    await until(() => lines.length === 1)
+    child.kill(signal)
+    const { attempt, lease } = await work(t, client, jobs).call(0)
+    assert.equal(attempt, 2)
+    const log = jobs.bucket.withLease(lease).stream("log")
+    await log.append(["second"])
+    if (signal === "SIGSTOP") {
+      child.kill("SIGCONT")
+      child.stdin.write("go on")
+      await until(() => lines.length === 2)
+      assert.equal(lines[1], "FENCED true")
+    }
+    assert.deepEqual(await messagesOf(log.read()), ["first", "second"])
+  })
+}
+
+test("a stop acknowledges finished batches, and releases the others as no attempt", async (t) => {
+  const jobs = await newPool(client, 4)
+  const worker = work(t, client, jobs, { concurrency: 3 })
+  const [finishes, sees, throws] = await Promise.all(range(3).map(worker.call))
+  await worker.stop()
+  await jobs.has(4, 3)
+  finishes.end()
+  sees.end(sees.signal.aborted)
+  throws.fail(new Error("stopped"))
+  await jobs.has(3, 0)
+  const cursors = await jobs.cursors()
+  assert.equal(cursors.find(({ isPending }) => !isPending).id, finishes.id)
+  assert.deepEqual(new Set(cursors.map(({ attempt }) => attempt)), new Set([1]))
+  assert.deepEqual([worker.calls.length, worker.errors], [3, []])
+})
+
+/** The same pending stream in a subscription with a wake stream. */
+async function withWakeStream(options) {
+  const jobs = await newPool(client, 1)
+  await jobs.pool.delete()
+  await jobs.pool.create({ pattern: "job-*", wakeStream: "log", ...options })
+  await jobs.pool.seek({ "job-0": "oldest" })
+  return jobs
+}
+
+for (const [type, create] of Object.entries({
+  pool: (options) => newPool(client, 1, options),
+  "wake stream": withWakeStream,
+})) {
+  test(`${type}: the lease outlasts a hung heartbeat and a stop, until one last request`, async (t) => {
+    const [jobs, proxy] = [await create(LEASE), await proxied(t)]
+    proxy.inject(/\/ack/, hang)
+    const worker = work(t, proxy.client, jobs)
+    const call = await worker.call(0)
+    assert.equal("lease" in call, type === "pool")
+    await worker.stop()
+    await until(() => proxy.matching(/\/ack/).length >= 4)
+    call.end()
+    await until(async () => (await jobs.pool.info()).pendingStreams === 0)
+    const sent = (await proxy.acks()).map((body) => body.wakes?.[0] ?? body)
+    const writes = sent.filter(({ acks, done }) => done || acks?.length)
+    assert.deepEqual([writes.length, writes[0].acks.length, writes[0].done], [1, 1, true])
+  })
+}
+
+test("without heartbeats, a handler is cancelled, and its batch is not acknowledged", async (t) => {
+  const [jobs, proxy] = [await newPool(client, 2, LEASE), await proxied(t)]
+  proxy.always(/\/ack/, refuse(503))
+  const worker = work(t, proxy.client, jobs, { concurrency: 2 })
+  const calls = await Promise.all(range(2).map(worker.call))
+  await until(() => calls.every(({ signal }) => signal.aborted))
+  assert.equal(calls[0].signal.reason.code, "UNREACHABLE")
+  for (const call of calls) call.end()
+  await until(() => proxy.matching(/\/release/).length > 0)
+  const heartbeat = { wakes: calls.map(({ lease }) => ({ lease })) }
+  const inOrder = ({ wakes }) => new Set(wakes.map((wake) => JSON.stringify(wake)))
+  for (const body of await proxy.acks()) assert.deepEqual(inOrder(body), inOrder(heartbeat))
+})
+
+test("a seek cancels only the handler of its stream", async (t) => {
+  const jobs = await newPool(client, 2, LEASE)
+  const worker = work(t, client, jobs, { concurrency: 2 })
+  const [fenced, other] = await Promise.all(range(2).map(worker.call))
+  await jobs.pool.seek({ [fenced.id]: "now" })
+  await until(() => fenced.signal.aborted)
+  assert.deepEqual([fenced.signal.reason.code, other.signal.aborted], ["FENCED", false])
+})
+
+test("a lost response to the last acknowledgement repeats nothing", async (t) => {
+  const [jobs, proxy] = [await newPool(client, 1), await proxied(t)]
+  proxy.inject(/\/ack/, afterServer(drop))
+  const worker = work(t, proxy.client, jobs, { handler() {} })
+  await until(() => proxy.matching(/\/ack/).filter(({ isOpen }) => !isOpen).length === 2)
+  await jobs.has(0, 0)
+  await worker.stop()
+  assert.deepEqual([worker.calls.length, worker.errors], [1, []])
+})
+
+test("an exception of onError ends the worker", async (t) => {
+  const options = { handler: () => assert.fail(), onError: assert.fail }
+  const { ended } = work(t, client, await newPool(client, 1), options)
+  await assert.rejects(ended, { code: "ERR_ASSERTION" })
+})
+
+test("the deletion of the pool ends the worker, and cancels its handlers", async (t) => {
+  const jobs = await newPool(client, 1)
+  const worker = work(t, client, jobs, { concurrency: 2 })
+  const { signal } = await worker.call(0)
+  await jobs.pool.delete()
+  await assert.rejects(worker.ended, { code: "SUBSCRIPTION_NOT_FOUND" })
+  assert.ok(signal.aborted)
+})
+
+test("a handler survives a restart of the server", async (t) => {
+  const jobs = await newPool(client, 1)
+  const worker = work(t, client, jobs, { concurrency: 2 })
+  const { lease, signal, end } = await worker.call(0)
+  await server.crash()
+  await jobs.bucket.withLease(lease).stream("log").append(["after"])
+  assert.equal(signal.aborted, false)
+  end()
+  await jobs.has(0, 0)
+  await jobs.bucket.stream("job-0").append([2])
+  assert.deepEqual((await worker.call(1)).messages, [2])
+})
+
+test("a handler outlasts the JWT with which its stream was claimed", async (t) => {
+  const { publicKey, privateKey } = generateKeyPairSync("ed25519")
+  const folder = mkdtempSync(join(tmpdir(), "headwater-keys-"))
+  t.after(() => rmSync(folder, { recursive: true }))
+  const keys = join(folder, "jwks.json")
+  writeFileSync(keys, JSON.stringify({ keys: [publicKey.export({ format: "jwk" })] }))
+  process.env.HEADWATER_ROOT_KEY = randomUUID()
+  const args = ["serve", "--auth", "--jwt-keys", keys]
+  const { url, kill } = await startServer(process.env.HEADWATER_BINARY, args)
+  t.after(kill)
+  const jobs = await newPool(new Headwater(url, process.env.HEADWATER_ROOT_KEY), 1, LEASE)
+  // A token must not be older than its bucket, and its time has whole seconds.
+  const createdBy = Date.now()
+  await until(() => Date.now() > createdBy + 1000)
+  const tokens = []
+  function newToken() {
+    const iat = Math.floor(Date.now() / 1000)
+    const scope = `${jobs.bucket.id}:read,subscribe`
+    // The server accepts a token until 30 seconds after its expiry.
+    const claims = { aud: "headwater", sub: "worker", scope, iat, exp: iat + 3 - 30 }
+    const parts = [{ alg: "EdDSA" }, claims].map((part) => Buffer.from(JSON.stringify(part)))
+    const text = parts.map((part) => part.toString("base64url")).join(".")
+    tokens.push(`${text}.${sign(null, Buffer.from(text), privateKey).toString("base64url")}`)
+    return tokens.at(-1)
+  }
+  const worker = work(t, new Headwater(url, newToken, { cacheToken: true }), jobs)
+  const { signal, end } = await worker.call(0)
+  const { length } = tokens
+  await until(() => tokens.length > length)
+  const expired = new Headwater(url, tokens[length - 1]).bucket(jobs.bucket.id)
+  await assert.rejects(all(expired.list()), { status: 401 })
+  assert.equal(signal.aborted, false)
+  end()
+  await jobs.has(0, 0)
+  assert.deepEqual([worker.calls.length, worker.errors], [1, []])
+})
