@@ -12,13 +12,15 @@
 //! [`cluster`] simulates several nodes on one object store, [`cluster::split`] several clusters,
 //! and [`failover`] the rules for when ownership moves. [`page_loads`] has temporary producers on a
 //! server that is short of memory, and [`key_bursts`] streams with many idempotency keys.
+//! [`pools`] has the leases of a pool, on one disk and in clusters that split.
 //!
 //! Gaps: there is no `--paused`, and there are too few streams to fill a wake. A write soon after a
-//! start may end one delay of a stalled subscription. The simulated cluster has no HTTP,
-//! subscriptions or rules, no faults of the local disk except flipped bits, and no files above
-//! 1 MiB. It never answers "no such key" for a manifest version or the end of a log, and gives no
-//! three wrong downloads of a key in a row. Only one planned scenario has a replica. Only the
-//! simulation of uplinks has API keys, and it has no rate limits, TTLs or requests on many streams.
+//! start may end one delay of a stalled subscription. The simulated cluster has no HTTP, no faults
+//! of the local disk except flipped bits, and no files above 1 MiB. Only its splits have
+//! subscriptions and rules. It never answers "no such key" for a manifest version or the end of a
+//! log, and gives no three wrong downloads of a key in a row. Only one planned scenario has a
+//! replica. Only the simulation of uplinks has API keys, and it has no rate limits, TTLs, leases or
+//! requests on many streams.
 
 mod bug;
 mod clock;
@@ -30,6 +32,7 @@ pub mod key_bursts;
 mod model;
 mod oracle;
 pub mod page_loads;
+pub mod pools;
 mod record;
 mod workload;
 mod world;

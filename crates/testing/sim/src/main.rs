@@ -12,7 +12,7 @@ use headwater_sim::cluster::split;
 use headwater_sim::cluster::{self, Shortcut};
 use headwater_sim::{
     Bug, Config, Failure, PlannedFault, Report, SCENARIOS, SOMETIMES, Start, damage, explore,
-    fail_each, fail_each_read, failover, run,
+    fail_each, fail_each_read, failover, pools, run,
 };
 
 const USAGE: &str = "usage: headwater-sim run [--seeds N] [--start S] [--steps N] [--generations N]
@@ -32,18 +32,22 @@ const USAGE: &str = "usage: headwater-sim run [--seeds N] [--start S] [--steps N
        headwater-sim failover replay --seed S [--trace] [--bug NAME]
        headwater-sim failover meta [--seeds N] [--start S]
        headwater-sim failover bugs [--start S]
-       headwater-sim split [--seeds N] [--start S] [--bug NAME]
-       headwater-sim split replay --seed S [--trace] [--bug NAME]
-       headwater-sim split meta [--seeds N] [--start S]
+       headwater-sim split [--seeds N] [--start S] [--pool] [--bug NAME]
+       headwater-sim split replay --seed S [--trace] [--pool] [--bug NAME]
+       headwater-sim split meta [--seeds N] [--start S] [--pool]
        headwater-sim split bugs [--start S]
-       headwater-sim split deaths [--seed S] [--stride N]";
+       headwater-sim split deaths [--seed S] [--stride N]
+       headwater-sim pools [--seeds N] [--start S] [--bug NAME]
+       headwater-sim pools replay --seed S [--trace] [--bug NAME]
+       headwater-sim pools meta [--seeds N] [--start S]
+       headwater-sim pools bugs [--start S]";
 
 const VERBS: [&str; 8] =
     ["run", "replay", "meta", "bugs", "sweep", "faults", "damage", "exhaustive"];
 
 const CLUSTER_VERBS: [&str; 5] = ["run", "replay", "meta", "bugs", "failovers"];
 
-const FAILOVER_VERBS: [&str; 4] = ["run", "replay", "meta", "bugs"];
+const BASIC_VERBS: [&str; 4] = ["run", "replay", "meta", "bugs"];
 const SPLIT_VERBS: [&str; 5] = ["run", "replay", "meta", "bugs", "deaths"];
 
 /// Minimum number of seeds for which all rare events are required.
@@ -71,16 +75,22 @@ enum Subject {
     Failover,
     /// Clusters that split.
     Split,
+    /// A pool on one disk.
+    Pools,
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 struct Args {
     verb: String,
     subject: Subject,
     /// Whether the clients of a cluster use the standbys.
     has_uplinks: bool,
+    /// Whether a bucket of a split has a pool.
+    has_pool: bool,
     shortcut: Option<Shortcut>,
     failover_bug: Option<failover::Bug>,
     split_bug: Option<split::Bug>,
+    pools_bug: Option<pools::Bug>,
     seeds: u64,
     start: u64,
     trace: bool,
@@ -98,7 +108,8 @@ impl Args {
         let (first, rest) = args.split_first()?;
         let (subject, verbs) = match first.as_str() {
             "cluster" => (Subject::Cluster, &CLUSTER_VERBS[..]),
-            "failover" => (Subject::Failover, &FAILOVER_VERBS[..]),
+            "failover" => (Subject::Failover, &BASIC_VERBS[..]),
+            "pools" => (Subject::Pools, &BASIC_VERBS[..]),
             "split" => (Subject::Split, &SPLIT_VERBS[..]),
             _ => (Subject::Engine, &VERBS[..]),
         };
@@ -112,9 +123,11 @@ impl Args {
             verb: verb.to_owned(),
             subject,
             has_uplinks: false,
+            has_pool: false,
             shortcut: None,
             failover_bug: None,
             split_bug: None,
+            pools_bug: None,
             seeds: 100,
             start: 0,
             trace: false,
@@ -151,6 +164,14 @@ impl Args {
             }
             if flag == "--bug" && subject == Subject::Split {
                 read.split_bug = Some(named(split::Bug::ALL, rest.next()?)?);
+                continue;
+            }
+            if flag == "--pool" && subject == Subject::Split {
+                read.has_pool = true;
+                continue;
+            }
+            if flag == "--bug" && subject == Subject::Pools {
+                read.pools_bug = Some(named(pools::Bug::ALL, rest.next()?)?);
                 continue;
             }
             let value: u64 = rest.next()?.parse().ok()?;
@@ -192,6 +213,10 @@ impl Args {
                     let detect = |bug| split::detect(bug, self.start);
                     print_bugs(out, split::Bug::ALL, split::SEEDS_FOR_A_BUG, detect)
                 }
+                Subject::Pools => {
+                    let detect = |bug: pools::Bug| bug.detect(self.start);
+                    print_bugs(out, pools::Bug::ALL, pools::Bug::SEEDS_MAX, detect)
+                }
             },
         }
     }
@@ -201,16 +226,18 @@ impl Args {
     }
 
     fn simulate(&self, seed: u64) -> Report {
-        let Self { shortcut, failover_bug: bug, trace: lines, has_uplinks, .. } = *self;
+        let Self { shortcut, failover_bug: bug, trace: lines, has_uplinks, has_pool, .. } = *self;
         match self.subject {
             Subject::Engine => run(seed, &Config { lines, ..self.config.clone() }),
             Subject::Cluster => {
                 cluster::run(seed, cluster::Config { shortcut, lines, has_uplinks })
             }
             Subject::Failover => failover::run(seed, failover::Config { bug, lines }),
-            Subject::Split => {
-                split::run(seed, split::Config { bug: self.split_bug, death: None, lines })
-            }
+            Subject::Split => split::run(
+                seed,
+                split::Config { bug: self.split_bug, death: None, has_pool, lines },
+            ),
+            Subject::Pools => pools::run(seed, pools::Config { bug: self.pools_bug, lines }),
         }
     }
 
@@ -221,12 +248,13 @@ impl Args {
             Subject::Cluster => ("cluster replay", self.shortcut.map(|it| it.to_string())),
             Subject::Failover => ("failover replay", self.failover_bug.map(|it| it.to_string())),
             Subject::Split => ("split replay", self.split_bug.map(|it| it.to_string())),
+            Subject::Pools => ("pools replay", self.pools_bug.map(|it| it.to_string())),
         };
         let bug = bug.map(|name| format!(" --bug {name}")).unwrap_or_default();
         let uplinks = if self.has_uplinks { " --uplinks" } else { "" };
-        format!(
-            "cargo run -p headwater-sim --release -- {verb} --seed {seed} --trace{uplinks}{bug}"
-        )
+        let pool = if self.has_pool { " --pool" } else { "" };
+        let arguments = format!("{verb} --seed {seed} --trace{uplinks}{pool}{bug}");
+        format!("cargo run -p headwater-sim --release -- {arguments}")
     }
 
     fn many(&self, out: &mut impl Write) -> io::Result<bool> {
@@ -237,6 +265,7 @@ impl Args {
             Subject::Cluster => cluster::EVENTS,
             Subject::Failover => failover::EVENTS,
             Subject::Split => split::EVENTS,
+            Subject::Pools => &pools::EVENTS,
         };
         let mut coverage: BTreeMap<&str, u64> = events.iter().map(|what| (*what, 0)).collect();
         for seed in self.seeds() {

@@ -6,13 +6,14 @@
 //! ```
 //! The first cluster splits, and then perhaps one of the two sides. Clients ask each cluster for
 //! each bucket, as if all routes were stale. `seen.rs` has the rules for the answers, and
-//! `aftermath.rs` those for the end.
+//! `aftermath.rs` those for the end. `pool.rs` adds a pool.
 
 mod aftermath;
 mod clients;
 mod config;
 mod operator;
 mod plan;
+mod pool;
 mod prefix;
 mod process;
 mod seen;
@@ -36,6 +37,7 @@ pub fn run(seed: u64, config: Config) -> Report {
     let mut coverage = envs[0].counts();
     let happened = coverage.contains_key("node: crash");
     coverage.retain(|event, _| EVENTS.contains(event));
+    coverage.extend(&world.shared.pool_history.borrow().counts);
     let (trace, lines) = (envs[0].trace.hash(), envs[0].trace.lines());
     Report { trace, lines, coverage, happened, violation }
 }

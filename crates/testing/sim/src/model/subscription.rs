@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use headwater_core::ids::{BucketId, StreamId, StreamName, SubscriptionName};
-use headwater_core::values::{Destination, Progress, SubscriptionConfig};
+use headwater_core::values::{Progress, SubscriptionConfig};
 
 use super::wake::Wakes;
 use super::{Model, Stream};
@@ -27,10 +27,7 @@ impl Subscription {
     }
 
     pub(crate) fn wake_stream(&self) -> Option<&StreamName> {
-        match &self.config.destination {
-            Destination::WakeStream(name) => Some(name),
-            Destination::Webhook(_) | Destination::Pool => None,
-        }
+        self.config.wake_stream()
     }
 
     /// Whether a stream of this name is linked, if it exists.

@@ -40,10 +40,10 @@ impl World {
         names.iter().try_for_each(|name| self.decide_age(name))?;
         self.absorb()?;
         let request = MultiAppend {
-            lease: None,
             bucket: names[0].bucket(),
             appends,
             is_atomic: is_atomic && self.bug != Some(Bug::AtomicAppendSplit),
+            lease: None,
         };
         let (engine, now) = (self.engine(), self.engine().now());
         let submitted = engine.writer.submit_multi(&request);

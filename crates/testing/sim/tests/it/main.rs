@@ -4,6 +4,7 @@ mod cluster;
 mod failover;
 mod key_bursts;
 mod page_loads;
+mod pools;
 mod split;
 mod sweeps;
 

@@ -5,6 +5,7 @@ use headwater_core::ids::StreamName;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_replication::layout::{FileName, Part};
 
+use super::pool;
 use super::process::Process;
 use super::seen::{
     BUCKETS, LOGS, PRODUCERS, bucket_id, count_batches, marker, name_in, snapshot_at,
@@ -41,6 +42,7 @@ fn check_cluster(world: &mut World, cluster: ClusterNo) -> Check {
         let is_woken = |it: &World| it.shared.seen.borrow().woken.contains(&bucket_id(bucket));
         world.run_until("a wake", is_woken)?;
     }
+    pool::finish_work(world, &fresh)?;
     for bucket in foreign {
         if fresh.engine().bucket_now(&bucket_id(bucket)).is_some_and(|it| !it.listed.is_empty()) {
             return violation!("cluster {cluster} has kept streams of {bucket}");

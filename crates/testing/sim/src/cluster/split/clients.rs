@@ -27,6 +27,7 @@ use super::process::Process;
 use super::seen::{BUCKETS, LOGS, PRODUCERS, SCRATCH, bucket_id, name_in, snapshot_at};
 use crate::cluster::task::{self, MS};
 use crate::evidence;
+use crate::pools::Term;
 
 type Request = fn(&Process, &'static str) -> Option<()>;
 
@@ -55,6 +56,9 @@ impl Process {
 
     pub(super) fn start_clients(self: &Rc<Self>) {
         self.engine().subscriptions.start(SubscriptionLimits::default());
+        if self.shared.config.has_pool || self.shared.has(Bug::WakeBeforeDurable) {
+            self.start_pool_clients();
+        }
         self.repeat(200 * MS, |process| Ok(process.notify()));
         self.repeat(self.env().setup.write_interval, |process| {
             let (append, read): (Request, Request) = (Self::append, Self::read);
@@ -206,6 +210,7 @@ impl Process {
         let engine = self.engine();
         engine.distribute_changes();
         let is_busy = engine.subscriptions.drive();
+        self.with_pool(Term::follow);
         while let Some(mut delivery) = engine.subscriptions.next_delivery() {
             let mut bucket = delivery.lease.name.bucket().clone();
             if self.shared.has(Bug::ForeignWake) && self.cluster > 0 {

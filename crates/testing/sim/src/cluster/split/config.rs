@@ -9,6 +9,8 @@ pub struct Config {
     pub bug: Option<Bug>,
     /// The only fault, instead of random ones.
     pub death: Option<Death>,
+    /// Whether a moving bucket has a pool with workers.
+    pub has_pool: bool,
     /// Whether to keep the trace as text.
     pub lines: bool,
 }
@@ -38,16 +40,19 @@ pub enum Bug {
     ForeignWake,
     /// The source does not wait for the audit of the target.
     DropBeforeAudit,
+    /// A worker of the pool gets its wake before the lease is durable.
+    WakeBeforeDurable,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::ReadPassesFence,
         Self::ReadyBeforeLastSlot,
         Self::LiftWithoutAbandon,
         Self::BlobLeftOut,
         Self::ForeignWake,
         Self::DropBeforeAudit,
+        Self::WakeBeforeDurable,
     ];
 }

@@ -7,6 +7,7 @@ use headwater_core::split::SplitStep;
 use headwater_core::state::Stream;
 use headwater_core::values::{Split, SplitPhase};
 use headwater_engine::SplitDriver;
+use headwater_format::manifest::Features;
 use headwater_replication::layout::{Audited, Version};
 
 use super::config::{Bug, Death};
@@ -100,9 +101,7 @@ impl Process {
                 self.host.state.lock().dies_after = Some(requests);
             }
             // Only this part of the begin needs a lock that is held during downloads.
-            if self
-                .reading(|| engine.store().allow(headwater_format::manifest::Features::SPLIT))
-                .is_ok()
+            if self.reading(|| engine.store().allow(Features::SPLIT)).is_ok()
                 && shared.wish.get() == Wish::Split
             {
                 drop(engine.begin_split(split, None));

@@ -1,6 +1,6 @@
 //! One start of a server: it follows the source if it has one, stands by, takes over and serves.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use super::shared::{ClusterNo, Shared};
 use crate::cluster::env::Env;
 use crate::cluster::host::{Host, micros};
 use crate::cluster::task::{self, MS, Micros, SECOND, Task};
+use crate::pools::Term;
 
 /// What a process does with its engine besides the work of a server.
 #[derive(Clone, Copy)]
@@ -38,6 +39,8 @@ pub(super) struct Process {
     pub(super) suspects: Cell<bool>,
     pub(super) is_serving: Cell<bool>,
     pub(super) engine: OnceCell<Arc<Engine>>,
+    /// See [`Self::with_pool`].
+    pub(super) pool_term: RefCell<Option<Term>>,
     owner: OnceCell<Arc<Owner>>,
     /// See [`Self::reading`].
     is_reading: Cell<bool>,
@@ -51,10 +54,20 @@ impl Process {
         cluster: ClusterNo,
         hooks: Hooks,
     ) -> Rc<Self> {
-        let (suspects, is_serving, engine, owner, is_reading) = Default::default();
+        let (suspects, is_serving, engine, pool_term, owner, is_reading) = Default::default();
         let shared = Rc::clone(shared);
-        let process =
-            Self { host, shared, cluster, suspects, is_serving, engine, owner, is_reading, hooks };
+        let process = Self {
+            host,
+            shared,
+            cluster,
+            suspects,
+            is_serving,
+            engine,
+            pool_term,
+            owner,
+            is_reading,
+            hooks,
+        };
         let process = Rc::new(process);
         process.spawn(|process| process.run().unwrap_or_else(|error| process.exit(&error)));
         process

@@ -1,6 +1,7 @@
 //! What the processes of all clusters share: the stores, the operator's wish, and the answers.
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 
 use headwater_core::ids::BucketId;
 use headwater_engine::SplitRequest;
@@ -10,6 +11,7 @@ use super::prefix::{Envs, URLS};
 use super::seen::Seen;
 use crate::cluster::host::Host;
 use crate::cluster::task::Task;
+use crate::pools::History;
 
 /// The index of a cluster in [`URLS`].
 pub(super) type ClusterNo = usize;
@@ -42,6 +44,9 @@ pub(super) struct Shared {
     pub(super) has_clients: Cell<bool>,
     /// Whether a process counts its requests for [`Config::death`].
     pub(super) has_planned_death: Cell<bool>,
+    pub(super) pool_history: Rc<RefCell<History>>,
+    /// The cluster that has last begun to serve the pool.
+    pub(super) pool_home: Cell<ClusterNo>,
 }
 
 impl Move {
@@ -55,7 +60,19 @@ impl Move {
 impl Shared {
     pub(super) fn new(envs: Envs, config: Config) -> Self {
         let (spawned, moves, wish, seen, has_clients, has_planned_death) = Default::default();
-        Self { envs, config, spawned, moves, wish, seen, has_clients, has_planned_death }
+        let (pool_history, pool_home) = Default::default();
+        Self {
+            envs,
+            config,
+            spawned,
+            moves,
+            wish,
+            seen,
+            has_clients,
+            has_planned_death,
+            pool_history,
+            pool_home,
+        }
     }
 
     /// The only cluster that may answer for a bucket now. It follows from the stores alone.

@@ -1,0 +1,252 @@
+//! The requests of workers: claims, heartbeats, acks and releases. Workers go on after their leases
+//! have ended, and some die.
+
+use std::sync::Arc;
+
+use headwater_core::ids::Offset;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::subscription::{Ack, Position, Update};
+use headwater_core::values::Tail;
+use headwater_engine::{Acknowledged, Durable, DurableResult, PoolWake};
+
+use super::Bug;
+use super::history::Wake;
+use super::stored::pool_name;
+use super::term::{Allowed, Term, when_durable};
+use super::writes::MESSAGE_BYTES;
+use crate::oracle::subscription::equal;
+use crate::oracle::{Check, violation};
+
+/// The most wakes of one request.
+const WAKES_A_REQUEST: usize = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verb {
+    Heartbeat,
+    Ack,
+    Release,
+}
+
+/// The result for one wake.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Accepted,
+    /// The offset has no effect, but the rest has.
+    Skipped,
+    Invalid,
+    Fenced,
+}
+
+impl Verdict {
+    fn of(result: &Result<Acknowledged, Refusal>) -> Self {
+        match result {
+            Ok(accepted) if accepted.skipped.is_empty() => Self::Accepted,
+            Ok(_) => Self::Skipped,
+            Err(refusal) if *refusal == SubscriptionRefusal::Fenced.into() => Self::Fenced,
+            Err(_) => Self::Invalid,
+        }
+    }
+}
+
+impl Term {
+    /// Sends a random request.
+    pub(crate) fn step(&mut self) -> Check {
+        self.follow()?;
+        match self.rng.below(100) {
+            0..40 => self.write(),
+            _ if !self.has_pool() => self.write(),
+            40..58 => self.claim(),
+            58..72 => self.use_wakes(Verb::Heartbeat),
+            72..90 => self.use_wakes(Verb::Ack),
+            90..93 => self.use_wakes(Verb::Release),
+            _ => self.change_pool(),
+        }
+    }
+
+    /// One step of workers that do all of their work. Returns whether none is left.
+    pub(crate) fn finish_work(&mut self) -> Check<bool> {
+        self.follow()?;
+        let Some(pool) = &self.stored.pool else { return Ok(true) };
+        if pool.is_paused {
+            self.update(Update { paused: Some(false), ..Update::default() })?;
+        }
+        let wakes = std::mem::take(&mut self.history.borrow_mut().wakes);
+        for wake in wakes {
+            let ack = self.ack_of(&wake, Some(wake.tail), true);
+            self.acknowledge(Verb::Ack, &[wake], &[ack])?;
+        }
+        self.claim()?;
+        let has_pending = self.stored.tails.values().any(|it| self.stored.is_pending(it.stream));
+        Ok(!has_pending && !self.has_leases() && self.replies.is_empty())
+    }
+
+    fn claim(&mut self) -> Check {
+        let is_settled = !self.rng.one_in(4) && self.settle()?;
+        let (subscriptions, limit) =
+            (Arc::clone(&self.engine.subscriptions), self.rng.index(3) + 1);
+        let Ok(claim) = subscriptions.begin_claim(&pool_name()) else {
+            return violation!("a claim does not find the pool");
+        };
+        let before = self.stored.pool.as_ref().map(|pool| (pool.generation, pool.is_paused));
+        let (generation, is_paused) = before.unwrap_or_default();
+        let stalls = self.stalls.clone();
+        // Streams whose leases expire during the claim are too late for it.
+        let ready = self.ready.len();
+        let claimed = subscriptions.claim_streams(&claim, "worker", limit);
+        self.trace.line(format_args!("claim of {limit}"));
+        self.check_log(&Allowed::changes())?;
+        let (wakes, durable) = match claimed.map(|it| it.map(DurableResult::into_parts)) {
+            Ok(Some((Ok(wakes), durable))) => (wakes, durable),
+            Ok(Some((Err(refusal), _))) if refusal.is_of_placement() => return Ok(()),
+            Ok(Some((Err(refusal), _))) => return violation!("a claim gets {refusal:?}"),
+            Ok(None) => (Vec::new(), Durable::Now),
+            Err(error) => return self.note_error(&error),
+        };
+        let begun = self.stored.leases().filter(|lease| lease.generation > generation).count();
+        let fewest = if is_settled && !is_paused { ready.min(limit) } else { 0 };
+        if wakes.len() != begun || !(fewest..=limit).contains(&begun) {
+            return violation!("a claim of {limit} gets {wakes:?}, with {ready} ready streams");
+        }
+        if is_paused && ready > 0 {
+            self.count("claim: waits while paused");
+        }
+        let check = |wake: PoolWake| {
+            let stream = self.stored.running(&wake.lease).map(|lease| lease.tail.stream);
+            let stalls = stream.and_then(|id| stalls.get(&id)).copied().unwrap_or(0);
+            self.check_wake(wake, stalls + 1)
+        };
+        let wakes = wakes.into_iter().map(check).collect::<Check<Vec<_>>>()?;
+        if !wakes.is_empty() {
+            let durable =
+                if self.bug == Some(Bug::WakeBeforeDurable) { Durable::Now } else { durable };
+            self.reply_with(when_durable(Ok(()), durable), wakes);
+        }
+        Ok(())
+    }
+
+    fn check_wake(&self, got: PoolWake, attempt: u64) -> Check<Wake> {
+        let (Some(lease), [link]) = (self.stored.running(&got.lease), &got.wake.links[..]) else {
+            return violation!("{got:?} is not a lease of the log");
+        };
+        let Tail { name, stream, offset } = &lease.tail;
+        equal(
+            "a wake",
+            &(&link.name, link.stream, link.acked, link.tail, &got.wake.fence, got.attempt),
+            &(name, Some(*stream), lease.acked, *offset, &lease.fence(), attempt),
+        )?;
+        if attempt > 2 {
+            self.count("claim: a stream after its delay");
+        }
+        let (stream, tail) = (name.clone(), *offset);
+        Ok(Wake { lease: got.lease, fence: got.wake.fence, stream, tail, term: self.no })
+    }
+
+    fn use_wakes(&mut self, verb: Verb) -> Check {
+        let mut wakes = self.history.borrow().wakes.clone();
+        let count = self.rng.index(WAKES_A_REQUEST) + 1;
+        while wakes.len() > count {
+            wakes.remove(self.rng.index(wakes.len()));
+        }
+        let mut acks = Vec::new();
+        for wake in &wakes {
+            // Also behind the cursor, and beyond the tail.
+            let any = Offset(self.rng.below(wake.tail.0 / MESSAGE_BYTES + 3) * MESSAGE_BYTES);
+            let offset = *self.rng.pick(&[None, Some(any), Some(wake.tail), Some(wake.tail)]);
+            let done = verb == Verb::Release || (verb == Verb::Ack && !self.rng.one_in(3));
+            acks.push(self.ack_of(wake, offset.filter(|_| verb == Verb::Ack), done));
+            if self.stored.running(&wake.lease).is_none() && !self.rng.one_in(3) {
+                self.history.borrow_mut().wakes.retain(|it| it.lease != wake.lease);
+            }
+        }
+        if wakes.is_empty() { self.claim() } else { self.acknowledge(verb, &wakes, &acks) }
+    }
+
+    fn ack_of(&self, wake: &Wake, offset: Option<Offset>, done: bool) -> Ack<Position> {
+        let offsets = offset.map(|offset| self.position(&wake.stream, offset));
+        Ack { fence: wake.fence.clone(), offsets: offsets.into_iter().collect(), done }
+    }
+
+    fn expect(&self, wake: &Wake, ack: &Ack<Position>) -> Verdict {
+        let Some(lease) = self.stored.running(&wake.lease) else { return Verdict::Fenced };
+        let Some(Position { offset, .. }) = ack.offsets.first() else { return Verdict::Accepted };
+        let cursor = self.stored.cursor(lease.tail.stream).unwrap_or_default();
+        match self.stored.tail_of(lease.tail.stream) {
+            Some(tail) if self.stored.is_linked(&tail.name) => {
+                if (cursor..=tail.offset).contains(offset) {
+                    Verdict::Accepted
+                } else if *offset == lease.tail.offset {
+                    Verdict::Skipped
+                } else {
+                    Verdict::Invalid
+                }
+            }
+            _ => Verdict::Skipped,
+        }
+    }
+
+    fn acknowledge(&mut self, verb: Verb, wakes: &[Wake], acks: &[Ack<Position>]) -> Check {
+        let expected: Vec<_> =
+            wakes.iter().zip(acks).map(|(it, ack)| self.expect(it, ack)).collect();
+        self.trace.line(format_args!("{verb:?} of {acks:?}: {expected:?}"));
+        let subscriptions = &self.engine.subscriptions;
+        let is_lost = verb == Verb::Heartbeat && self.bug == Some(Bug::HeartbeatIgnored);
+        let submitted = match verb {
+            _ if is_lost => return self.note_acks(verb, wakes, acks, &expected),
+            Verb::Release => subscriptions.release_leases(&pool_name(), acks),
+            _ => subscriptions.acknowledge_leases(&pool_name(), acks),
+        };
+        let (results, durable) = match submitted.map(DurableResult::into_parts) {
+            Ok((Ok(results), durable)) => (results, durable),
+            Ok((Err(refusal), _)) if refusal.is_of_placement() => {
+                self.count("split: an ack is refused");
+                return self.check_log(&Allowed::default());
+            }
+            Ok((Err(refusal), _)) => return violation!("{verb:?} gets {refusal:?}"),
+            Err(error) if verb == Verb::Heartbeat && error.is_full() => {
+                return violation!("a full disk refuses a heartbeat");
+            }
+            Err(error) => return self.note_error(&error),
+        };
+        equal("the results", &results.iter().map(Verdict::of).collect(), &expected)?;
+        self.note_acks(verb, wakes, acks, &expected)?;
+        self.reply_with(when_durable(Ok(()), durable), Vec::new());
+        Ok(())
+    }
+
+    /// Checks that the log has the effects of the results, and no others.
+    fn note_acks(
+        &mut self,
+        verb: Verb,
+        wakes: &[Wake],
+        acks: &[Ack<Position>],
+        results: &[Verdict],
+    ) -> Check {
+        let mut allowed = Allowed { changes: verb != Verb::Heartbeat, ..Allowed::default() };
+        for ((wake, ack), result) in wakes.iter().zip(acks).zip(results) {
+            self.count(match result {
+                Verdict::Accepted if wake.term < self.no => "ack: a lease of an earlier term",
+                Verdict::Accepted => "ack: accepted",
+                Verdict::Skipped => "ack: skipped",
+                Verdict::Invalid => "ack: invalid",
+                Verdict::Fenced => "ack: fenced",
+            });
+            let lease = self.stored.running(&wake.lease).filter(|_| *result != Verdict::Invalid);
+            let Some(lease) = lease else { continue };
+            self.deadlines.insert(lease.generation, self.engine.now().node.plus(lease.ttl_ms));
+            allowed.ends.extend(ack.done.then_some((lease.generation, verb == Verb::Ack)));
+            let moves = |it: &&Position| *result == Verdict::Accepted && it.offset > Offset::ZERO;
+            let cursor = ack.offsets.iter().find(moves).map(|it| (lease.tail.stream, it.offset));
+            self.acked.extend(cursor);
+        }
+        self.check_ends(&allowed)
+    }
+
+    /// Checks the log of a request that must have ended leases.
+    pub(super) fn check_ends(&mut self, allowed: &Allowed) -> Check {
+        self.check_log(allowed)?;
+        match self.stored.leases().find(|lease| allowed.ends.contains_key(&lease.generation)) {
+            Some(lease) => violation!("{lease:?} has not ended"),
+            None => Ok(()),
+        }
+    }
+}
