@@ -153,15 +153,14 @@ fn the_exit_codes_are_in_the_help_and_in_the_documentation() {
     }
 }
 
+/// Only the help lists the flags of a command, and the workloads of `bench`.
 #[test]
-fn every_verb_flag_and_variable_is_documented() {
+fn every_verb_and_variable_is_documented() {
     for verb in VERBS {
-        let name = format!("headwater {}", verb.join(" "));
-        assert!(DOCUMENTATION.contains(&name), "{name}");
+        let name = if verb[0] == "bench" { verb[0].to_owned() } else { verb.join(" ") };
+        assert!(DOCUMENTATION.contains(&format!("headwater {name}")), "{name}");
         for word in help(verb).split(|c: char| !c.is_ascii_alphanumeric() && !"-_".contains(c)) {
-            let is_flag = word.len() > 2 && word.starts_with("--") && word != "--help";
-            let is_variable = word.starts_with("HEADWATER_") || word.starts_with("STREAM_");
-            if is_flag || is_variable {
+            if word.starts_with("HEADWATER_") || word.starts_with("STREAM_") {
                 assert!(DOCUMENTATION.contains(word), "{word} of {verb:?}");
             }
         }
