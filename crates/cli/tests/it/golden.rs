@@ -3,11 +3,11 @@
 //!
 //! Each folder of `tests/golden` is what `kill -9` has left of a data directory, and `index.json`:
 //! the length of each file (zeros at the ends are not kept), and requests with what the server that
-//! wrote it answered to them. `v1` to `v7` are named for the version of the manifest, `9068ca9` for
+//! wrote it answered to them. `v1` to `v9` are named for the version of the manifest, `9068ca9` for
 //! the commit since which every directory keeps working.
 //!
 //! ```text
-//! GOLDEN=v8 cargo test -p headwater --test it golden::each     # writes a folder, if there is none
+//! GOLDEN=v10 cargo test -p headwater --test it golden::each    # writes a folder, if there is none
 //! ```
 //!
 //! `GOLDEN_BINARY=PATH` has another binary write it. A folder of a format that was released stays
@@ -80,7 +80,7 @@ fn each_golden_directory_opens_with_all_its_content() {
             opened += 1;
         }
     });
-    assert!(opened >= 8, "{opened} golden directories");
+    assert!(opened >= 9, "{opened} golden directories");
 }
 
 fn opens(name: &str) {
@@ -143,8 +143,7 @@ fn a_directory_of_a_newer_version_is_refused_and_unchanged() {
         unpack(&format, directory.path());
         let path = directory.path().join(&name);
         let mut bytes = fs::read(&path).expect("a file");
-        // The next version of a manifest is that of a store after a split.
-        bytes[8] += if name == "MANIFEST" { 2 } else { 1 };
+        bytes[8] += 1;
         fs::write(&path, bytes).expect("a file");
         let before = files(directory.path());
         let serve = ["serve", "--listen", "127.0.0.1:0", "--data-dir"];
@@ -422,6 +421,16 @@ fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     let copy = [("Stream-Start-Offset", "7"), ("Stream-Imported", "true"), ("Stream-Copy-Of", "a")];
     made("PUT", &at("copy"), &copy, "the rest");
 
+    // A pool with a running lease and an ended one.
+    let pool = format!("{subscription}-pool");
+    made("PUT", &pool, &[JSON], r#"{"type":"pool","pattern":"inbox.*","lease_ttl_ms":600000}"#);
+    for name in ["inbox.leased", "inbox.skipped"] {
+        made("PUT", &at(name), &[JSON], "1");
+    }
+    made("POST", &format!("{pool}/claim"), &[JSON], r#"{"worker":"golden","limit":2}"#);
+    let skip = r#"{"cursors":[{"stream":"inbox.skipped","offset":"now"}]}"#;
+    made("POST", &format!("{pool}/seek"), &[JSON], skip);
+
     // Limits, and the usage of a bucket whose streams are not read again.
     let billed = format!("/{bucket}-billed");
     made("PUT", &billed, &[], "");
@@ -517,8 +526,8 @@ fn requests() -> Vec<String> {
         let lines = "application/vnd.durable-stream-records+ndjson";
         all.push(format!("GET /{bucket}/records?record=2&max_records=2 -H Accept: {lines}"));
         all.push(format!("GET /{bucket}/json?times=true -H Accept: {lines}"));
-        all.push(format!("GET /-/subscriptions/{bucket}/mail"));
-        all.push(format!("GET /-/subscriptions/{bucket}/mail-paused"));
+        let subscriptions = ["mail", "mail-paused", "mail-pool"];
+        all.extend(subscriptions.map(|id| format!("GET /-/subscriptions/{bucket}/{id}")));
         // Repetitions, whose answers are as those of the first time.
         for (stream, id, epoch, seq) in [
             ("produced", "a", 0, 1),

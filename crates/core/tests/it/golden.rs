@@ -24,7 +24,7 @@ use headwater_core::state::{
 };
 use headwater_core::values::{
     Cluster, Definition, Placement, Progress, Properties, Received, Secret, Split, SplitPhase,
-    Stall, StoredUsage, Tail, Wake, WakeEvent, WakeId, WebhookKey,
+    Stall, StoredUsage, StreamLease, Tail, Wake, WakeEvent, WakeId, WebhookKey,
 };
 use headwater_core::wire::subscription::SubscriptionBody;
 
@@ -249,6 +249,20 @@ fn subscription_entries() -> impl Iterator<Item = (&'static str, Entry)> {
         ..progress
     };
     let tail = Tail { name: name(), stream: id(1), offset: Offset(312) };
+    let pool = r#"{"type":"pool","pattern":"h*"}"#;
+    let lease = StreamLease {
+        generation: 300,
+        id: WakeId(999),
+        holder: "one".into(),
+        since: at,
+        ttl_ms: 60_000,
+        tail: tail.clone(),
+        acked: Some(Offset(300)),
+    };
+    let other = StreamName::in_bucket(&bucket(), "hi").unwrap();
+    let other = Tail { name: other, stream: id(2), offset: Offset(5) };
+    let leases =
+        vec![lease.clone(), StreamLease { generation: 301, tail: other, acked: None, ..lease }];
     let changes = [
         ("subscription-created", Change::Created(definition(webhook))),
         ("subscription-updated", Change::Updated(definition(webhook))),
@@ -261,6 +275,9 @@ fn subscription_entries() -> impl Iterator<Item = (&'static str, Entry)> {
         ("progressed-6", Change::Progressed(progress)),
         ("progressed-6-stalled", Change::Progressed(stalled)),
         ("announced", Change::Announced(vec![tail])),
+        ("subscription-created-pool", Change::Created(definition(pool))),
+        ("leases-begun", Change::LeasesBegun(leases)),
+        ("leases-ended", Change::LeasesEnded(vec![7, 301])),
     ];
     let name = SubscriptionName::new(bucket(), "mail").unwrap();
     changes
@@ -305,6 +322,18 @@ fn with_hidden() -> State {
     state
 }
 
+/// The shard of the placement, with a pool in one of its buckets.
+fn with_pool_and_placement() -> State {
+    let mut buckets = (0..1_000).map(|no| BucketId::parse(&format!("demo-{no}")).unwrap());
+    let bucket = buckets.find(|bucket| bucket.shard() == KeyId::shard()).unwrap();
+    let mut state = after("placement");
+    state.apply(&Entry::BucketCreated { bucket: bucket.clone(), at: NodeTime(300) });
+    let created = subscription_entries().find(|(kind, _)| *kind == "subscription-created-pool");
+    let Some((_, Entry::Subscription(_, change))) = created else { unreachable!() };
+    state.apply(&Entry::Subscription(SubscriptionName::new(bucket, "mail").unwrap(), change));
+    state
+}
+
 fn unhex(text: &str) -> Vec<u8> {
     let digits: Vec<u32> = text.bytes().map(|b| char::from(b).to_digit(16).unwrap()).collect();
     digits.chunks(2).map(|pair| u8::try_from(pair[0] << 4 | pair[1]).unwrap()).collect()
@@ -330,6 +359,7 @@ fn entries_and_images_match_the_golden_bytes_and_round_trip() {
         entries().iter().map(|(kind, entry)| (*kind, entry.encode().into_vec())).collect();
     let subscribed = "bucket-created default-rule-set subscription-created-pull linked cursors-set \
         progressed-6 announced";
+    let leased = "bucket-created subscription-created-pool cursors-set leases-begun";
     let states = [
         ("", state()),
         ("-bucket", after("bucket-created")),
@@ -345,6 +375,8 @@ fn entries_and_images_match_the_golden_bytes_and_round_trip() {
         ("-limits", after("bucket-created limits-set usage-added")),
         ("-copy-start", after("created-copy")),
         ("-placement", after("key-created placement")),
+        ("-pool", after(leased)),
+        ("-pool-placement", with_pool_and_placement()),
     ];
     let images = states.each_ref().map(|(part, state)| (part, state.image()));
     let images = images.map(|(part, image)| (format!("image-{}{part}", image[0]), image));

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use headwater_format::manifest::Features;
 use headwater_replication::layout::{Audited, OpenSplit};
 use headwater_replication::split::{Cut, Follower, Target};
 use headwater_replication::{Clock, Settings, StoreView};
@@ -16,11 +17,24 @@ use crate::support::{History, NOW, STREAMS, World, settings, with_lists};
 const TARGET_ID: u128 = 7;
 const AUDITED: Audited = Audited { store_id: TARGET_ID };
 
+/// Each golden store, and what its data needs.
+const FORMATS: [(&str, Features); 8] = [
+    ("v1", Features::NONE),
+    ("v2", Features::NONE),
+    ("v3", Features::NONE),
+    ("v4", Features::SPLIT),
+    ("v5", Features::NONE),
+    ("v5-split", Features::SPLIT),
+    ("v5-pools", Features::POOLS),
+    ("v5-pools-split", Features { split: true, pools: true }),
+];
+
 /// Writes each kind of object.
-fn write(settings: &Settings) -> (Arc<World>, History) {
+fn write(settings: &Settings, features: Features) -> (Arc<World>, History) {
     let (world, mut history) = (World::new(), History::new());
     for has_checkpoint in [true, false] {
         let (owner, store) = world.take_over(&MemDisk::new(), settings.clone()).unwrap();
+        store.allow(features).unwrap();
         history.publish(&store, 17_000).unwrap();
         (0..7).for_each(|no| history.append(&store, no % STREAMS, 1_700).unwrap());
         if has_checkpoint {
@@ -34,8 +48,8 @@ fn write(settings: &Settings) -> (Arc<World>, History) {
 }
 
 /// Writes the target of a split, after one abandoned fence and before its first owner.
-fn write_target(of_source: &Settings) -> (Arc<World>, History) {
-    let ((source, mut history), world) = (write(of_source), World::new());
+fn write_target(of_source: &Settings, features: Features) -> (Arc<World>, History) {
+    let ((source, mut history), world) = (write(of_source, features), World::new());
     let (owner, store) = source.owner();
     owner.keep_blobs(history.blob().into_iter());
     history.append(&store, 1, 30).unwrap();
@@ -66,10 +80,12 @@ fn open_split() -> OpenSplit {
 fn load(format: &str) -> (Arc<World>, History) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(format);
     let (world, history) = match format {
-        "v4" => write_target(&settings()),
-        "v5" => write(&with_lists()),
-        "v5-split" => write_target(&with_lists()),
-        _ => write(&settings()),
+        "v4" => write_target(&settings(), Features::NONE),
+        "v5" => write(&with_lists(), Features::NONE),
+        "v5-split" => write_target(&with_lists(), Features::NONE),
+        "v5-pools" => write(&with_lists(), Features::POOLS),
+        "v5-pools-split" => write_target(&with_lists(), Features::POOLS),
+        _ => write(&settings(), Features::NONE),
     };
     let written = std::mem::take(&mut *world.memory.objects());
     if std::env::var_os("GOLDEN").is_some() && !folder.exists() {
@@ -87,8 +103,8 @@ fn load(format: &str) -> (Arc<World>, History) {
 
 #[test]
 fn a_store_of_each_format_is_restored_and_taken_over() {
-    for (format, epoch) in [("v1", 4), ("v2", 4), ("v3", 4), ("v4", 5), ("v5", 4), ("v5-split", 5)]
-    {
+    for (format, features) in FORMATS {
+        let epoch = if features.split { 5 } else { 4 };
         let (world, mut history) = load(format);
         history.assert_complete(&world.view().unwrap());
         let (owner, store) = world.owner();
@@ -105,16 +121,15 @@ fn a_store_of_each_format_is_restored_and_taken_over() {
 }
 
 #[test]
-fn only_the_store_that_a_split_has_made_counts_as_split() {
-    for format in ["v1", "v2", "v3", "v4", "v5", "v5-split"] {
-        let has_split = ["v4", "v5-split"].contains(&format);
+fn each_store_keeps_its_features_and_gains_no_other() {
+    for (format, features) in FORMATS {
         let (world, _) = load(format);
         let view = StoreView::open(&world.client(settings())).unwrap();
-        assert_eq!(view.has_split(), has_split, "{format}");
+        assert_eq!(view.has_split(), features.split, "{format}");
         let (owner, _store) = world.owner();
         world.settle(&owner).unwrap();
         assert_eq!(owner.claim().has_segment_lists, format.starts_with("v5"));
-        assert_eq!(owner.data_features().split, has_split, "{format}");
+        assert_eq!(owner.data_features(), features, "{format}");
     }
 }
 

@@ -3,13 +3,14 @@
 //! `GOLDEN=write cargo test -p headwater-storage golden` writes the directory of the current
 //! version; one that was shipped is never written again. Version 1 has no segments,
 //! version 2 no keys, version 3 no steps of the clock, version 4 no times of messages. Only a
-//! directory with a split has version 8.
+//! directory with a split has version 8, and only one with a pool version 9.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use headwater_core::ids::{BlobId, Lsn, NodeTime, Offset, ShardNo, WallTime};
+use headwater_format::manifest::{self, Features, Manifest};
 use headwater_storage::{Disk, Entry, Error, Kind, MemDisk, NeededData, Options};
 
 use crate::support::*;
@@ -28,12 +29,19 @@ pub(crate) fn options() -> Options {
 /// A sealed log below a checkpoint, a log that crashed, and a blob; since version 2 there are
 /// segments in place of the older log files.
 pub(crate) fn example(version: u32) -> (MemDisk, Model) {
+    example_with(
+        version,
+        if version == 9 { Features::POOLS } else { Features::of_version(version) },
+    )
+}
+
+fn example_with(version: u32, features: Features) -> (MemDisk, Model) {
     let disk = MemDisk::new();
     let mut model = Model::default();
     for log_id in 1..3 {
         let (store, _) = open_with(&disk, log_id, options()).unwrap();
-        if version == 8 {
-            store.allow(headwater_format::manifest::Features::SPLIT).unwrap();
+        if features != Features::NONE {
+            store.allow(features).unwrap();
         }
         for n in 0..6 {
             let messages = [message(n, 40), message(n + 50, 150)];
@@ -102,8 +110,8 @@ fn version_1_opens() {
 }
 
 #[test]
-fn versions_2_to_8_open() {
-    for version in 2..=8 {
+fn versions_2_to_9_open() {
+    for version in 2..=9 {
         opens_with_segments(version);
     }
 }
@@ -121,7 +129,7 @@ fn opens_with_segments(version: u32) {
 
 #[test]
 fn opening_a_directory_upgrades_its_manifest_to_version_7_and_never_downgrades_it() {
-    for (before, after) in [(1, 7), (7, 7), (8, 8)] {
+    for (before, after) in [(1, 7), (7, 7), (8, 8), (9, 9)] {
         let disk = load(before);
         save(&open_with(&disk, 3, options()).unwrap().0);
         let mut version = [0; 4];
@@ -151,6 +159,20 @@ fn the_writer_still_writes_version_7() {
 #[test]
 fn the_writer_writes_version_8_for_a_split() {
     assert_is_golden(&example(8).0, "v8");
+}
+
+#[test]
+fn the_writer_writes_version_9_for_pools_with_and_without_a_split() {
+    let both = Features::POOLS.with(Features::SPLIT);
+    for (folder, features) in [("v9", Features::POOLS), ("v9-split", both)] {
+        assert_is_golden(&example_with(9, features).0, folder);
+        let (_, manifest) = load_folder(folder)
+            .contents()
+            .into_iter()
+            .find(|(name, _)| name == "MANIFEST")
+            .unwrap();
+        assert_eq!(Manifest::decode(&manifest).unwrap().features, features);
+    }
 }
 
 /// Compares a disk with a golden directory, which `GOLDEN=write` writes first.
@@ -212,11 +234,8 @@ fn a_newer_version_is_refused_and_left_untouched() {
     let mut kinds = 0;
     for ((name, at, covered), _) in versions {
         let disk = golden.copy();
-        change(&disk, &name, at, covered);
-        // The next version of a manifest is that of a store after a split.
-        if name == "MANIFEST" {
-            change(&disk, &name, at, covered);
-        }
+        let steps = if name == "MANIFEST" { manifest::VERSION_MAX + 1 - 7 } else { 1 };
+        (0..steps).for_each(|_| change(&disk, &name, at, covered));
         assert_eq!(refused(&disk).kind, Kind::Format, "{name}");
         kinds += 1;
     }

@@ -14,7 +14,7 @@ const FORMATS: [(&str, &str); 10] = [
     ("frame", "format/src/frame.rs"),
     ("image", "core/src/state/image.rs"),
     ("log", "format/src/log_file.rs"),
-    ("manifest", "format/src/manifest.rs"),
+    ("manifest", "format/src/manifest/features.rs"),
     ("objects", "replication/src/layout/record.rs"),
     ("segment", "format/src/segment/layout.rs"),
 ];

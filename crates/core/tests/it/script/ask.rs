@@ -142,12 +142,8 @@ impl Session {
             map.extend(words.take(word).map(|value| (name, HeaderValue::from_str(value).unwrap())));
         }
         let incarnation = words.take("sent-to").map(|name| self.readers[name]);
-        Conditions {
-            incarnation,
-            ..Fields::of(&map)
-                .conditions(&StreamName::on_base("/a").unwrap(), 0)
-                .expect(words.place)
-        }
+        let conditions = Fields::of(&map).conditions(&stream_name("demo/a"), 0);
+        Conditions { incarnation, ..conditions.expect(words.place) }
     }
 
     fn command(&mut self, verb: &str, words: &mut Words<'_>) -> Command {

@@ -10,7 +10,7 @@ use headwater_core::subscription::{
     Ack, Attempt, Backlog, Due, Fence, Link, Position, Quota, SubscriptionCommand, Verb,
     WebhookResult,
 };
-use headwater_core::values::{Definition, Secret, Stall, Subscription, Tail, WakeId};
+use headwater_core::values::{Definition, LeaseName, Secret, Stall, Subscription, Tail, WakeId};
 use headwater_core::wire::subscription::{SubscriptionBody, stream_name};
 
 use super::words::Words;
@@ -38,7 +38,11 @@ pub(super) fn command(
             let new =
                 Subscription::new(Arc::new(Definition { config, created_at, secret, server_url }));
             let linked = tails.iter().filter(|tail| new.link_at(tail).is_some());
-            let cursors = linked.map(|tail| (tail.stream, tail.offset)).collect();
+            let cursors = linked.filter_map(|tail| {
+                let stream = world.shard(tail.name.shard()).find(&tail.name)?;
+                Some((tail.stream, stream.first_cursor(&new.definition.config)?.offset))
+            });
+            let cursors = cursors.collect();
             Verb::Create(new.definition, cursors)
         }
         "delete" => Verb::Delete,
@@ -65,6 +69,20 @@ pub(super) fn command(
         "ack" => {
             let offsets = positions(bucket, &tails, words);
             Verb::Ack(Ack { fence, offsets, done: words.flag("done") }, [].into())
+        }
+        "lease" => {
+            let streams = tails.into_iter().map(|tail| (WakeId(RANDOM), tail));
+            Verb::BeginLeases(words.next().into(), streams.collect())
+        }
+        "ack-lease" => {
+            let offsets = positions(bucket, &tails, words);
+            Verb::AckLeases(vec![Ack { fence, offsets, done: words.flag("done") }])
+        }
+        "end-lease" => Verb::EndLeases(vec![generation]),
+        "check-lease" => {
+            let lease = LeaseName { pool: name.clone(), generation, id: WakeId(RANDOM) };
+            world.shard(bucket.shard()).check_lease(&lease)?;
+            Verb::AckLeases(Vec::new())
         }
         verb => panic!("{}: no such verb: {verb}", words.place),
     };
@@ -93,7 +111,7 @@ fn backlog(has_pending: bool) -> Backlog {
     if has_pending { Backlog::Unchanged } else { Backlog::Empty }
 }
 
-/// The generation, what is due next, and the cursor and tail of each linked stream.
+/// The generation, the cursor and tail of each linked stream, and what is due next or the leases.
 pub(super) fn state(world: &World, name: &SubscriptionName) -> String {
     let Some(subscription) = world.subscription(name) else { return "none".into() };
     let tails = world.tails(name.bucket());
@@ -111,10 +129,16 @@ pub(super) fn state(world: &World, name: &SubscriptionName) -> String {
     let links = links.iter().map(|link| {
         format!("{}={}..{}", link.name.local(), link.acked.unwrap_or_default().0, link.tail.0)
     });
+    let (generation, links) = (progress.generation, links.collect::<Vec<_>>().join(" "));
+    if subscription.definition.config.is_pool() {
+        let leases = subscription.leases.all().map(|lease| {
+            format!("; {} has {} as {}", lease.holder, lease.tail.name.local(), lease.generation)
+        });
+        return format!(
+            "pool generation={generation} {links}{}",
+            leases.collect::<Vec<_>>().concat()
+        );
+    }
     let phase = if progress.wake.is_some() { "woken" } else { "idle" };
-    format!(
-        "{phase} generation={} {}; {due}",
-        progress.generation,
-        links.collect::<Vec<_>>().join(" ")
-    )
+    format!("{phase} generation={generation} {links}; {due}")
 }
