@@ -1,13 +1,16 @@
 """A cluster of the previous release is upgraded to this build, and rolled back, under load."""
 
 import os
+import subprocess
+import unittest
 
-from tests.cluster.nodes import find_owner, read_all, wait_until
+from tests.cluster.nodes import USAGE, environ, find_owner, read_all, wait_until
 from tests.cluster.relay import RecordingRelay
 from tests.cluster.rolling import RollingTest
-from tests.cluster.uplinks import clear_text_links, wait_for_uplinks
+from tests.cluster.uplinks import JSON, ClusterTest, clear_text_links, wait_for_uplinks
 
 OLD = os.path.abspath(os.environ["HEADWATER_OLD_BINARY"])
+OLD_VERSION = subprocess.check_output([OLD, "--version"], text=True).split()[1]
 
 
 def wait_until_ready(node):
@@ -50,3 +53,24 @@ class Upgrade(RollingTest):
 
     def test_the_same_holds_for_nodes_with_the_flag_defaults(self):
         self.upgrade_and_roll_back("--defaults", "0.11")
+
+
+@unittest.skipUnless(OLD_VERSION.startswith("0.12."), "the previous release has pools")
+class FirstPool(ClusterTest):
+    def test_it_waits_for_the_upgrade_and_then_prevents_a_rollback(self):
+        create = ("PUT", "/-/subscriptions/demo/agents", '{"type":"pool","pattern":"*"}', JSON)
+        owner, standby = self.node("owner"), self.node("standby", binary=OLD)
+        status = ("cluster", "status", self.url)
+        wait_until("the standby's report", lambda: OLD_VERSION in self.tool(*status).stdout)
+        self.assert_problem(owner.ask(*create), 409, code="UPGRADE_INCOMPLETE")
+
+        def verify_with_old():
+            verify = [OLD, "verify", self.url]
+            return subprocess.run(verify, env=environ(), capture_output=True, text=True)
+
+        self.assertEqual(verify_with_old().returncode, 0)
+        self.assertEqual(standby.stop(), 0)
+        wait_until("the pool", lambda: owner.ask(*create).status == 201)
+        refused = verify_with_old()
+        self.assertEqual(refused.returncode, USAGE, refused.stderr)
+        self.assertIn("newer", refused.stderr)
