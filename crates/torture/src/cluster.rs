@@ -344,6 +344,10 @@ impl Deployment for Cluster {
         self.nodes().into_iter().map(|node| &node.launch).collect()
     }
 
+    fn has_old_node(&self) -> bool {
+        self.nodes().iter().any(|node| node.old_binary.is_some())
+    }
+
     fn prepare_audit(&mut self, world: &World) -> Result<(), String> {
         self.standbys.iter_mut().try_for_each(|node| node.stop(world, Signal::TERM))?;
         // The write of the probe also waits for all earlier writes.

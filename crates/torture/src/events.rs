@@ -57,16 +57,16 @@ impl EventStreams {
 
 /// An element of `streams` in a subscription or a wake.
 #[derive(Debug)]
-struct Link {
-    name: String,
-    cursor: u64,
+pub(crate) struct Link {
+    pub(crate) name: String,
+    pub(crate) cursor: u64,
     /// The end of a reported gap, or else the cursor.
     readable_from: u64,
-    tail: u64,
+    pub(crate) tail: u64,
 }
 
 impl Link {
-    fn all_of(body: &Value) -> Checked<Vec<Self>> {
+    pub(crate) fn all_of(body: &Value) -> Checked<Vec<Self>> {
         let links = body["streams"].as_array().and_then(|all| all.iter().map(Self::of).collect());
         links.ok_or_else(|| Breach(format!("invalid links: {body}")))
     }

@@ -9,8 +9,8 @@
 //! - [`message`] generates self-describing content, and [`content`] finds it in responses.
 //! - [`producer`], [`plain`], [`reader`], [`lifecycle`], [`publisher`] and [`tenant`] are the
 //!   workers. [`judge`] checks their responses.
-//! - [`events`] checks subscriptions and retention rules, [`follower`] the change feed. Their
-//!   workers repeat an [`attempt`].
+//! - [`events`] checks subscriptions and retention rules, [`pool`] the leases of a pool, and
+//!   [`follower`] the change feed. Their workers repeat an [`attempt`].
 //! - [`audit`], [`bootstrap`] and [`listing`] check all data after a restart. [`deleted_streams`]
 //!   tracks deleted streams.
 //! - [`process`] controls the server's process, [`http`] sends requests to the [`addresses`].
@@ -32,6 +32,7 @@ pub mod listing;
 pub mod log;
 pub mod message;
 pub mod plain;
+pub mod pool;
 pub mod process;
 pub mod producer;
 pub mod publisher;

@@ -18,6 +18,7 @@ use crate::judge::RoundContext;
 use crate::lifecycle::{BUCKETS, Lifecycle};
 use crate::log::{Breach, Checked};
 use crate::plain::Plain;
+use crate::pool::{self, Pool, PoolWorker};
 use crate::process::Launch;
 use crate::producer::Producer;
 use crate::publisher;
@@ -28,6 +29,7 @@ use crate::world::World;
 
 const PRODUCERS: usize = 4;
 const PLAIN_WRITERS: usize = 4;
+const POOL_WORKERS: usize = 3;
 const READERS: [Mode; 6] =
     [Mode::CatchUp, Mode::CatchUp, Mode::LongPoll, Mode::LongPoll, Mode::Sse, Mode::Sse];
 
@@ -70,6 +72,11 @@ pub trait Deployment {
     /// The command line of each server.
     fn launches(&self) -> Vec<&Launch>;
 
+    /// Whether a node will start with an older binary, which may not know pools.
+    fn has_old_node(&self) -> bool {
+        false
+    }
+
     /// Returns when a server answers, and no earlier request can have an effect any more.
     fn prepare_audit(&mut self, world: &World) -> Result<(), String>;
 
@@ -98,10 +105,12 @@ struct Workers<'a> {
     deleted: DeletedStreams,
     followers: Vec<Follower>,
     event_writer: EventWriter<'a>,
+    pool: &'a Pool,
+    lease_holders: Vec<PoolWorker<'a>>,
 }
 
 impl<'a> Workers<'a> {
-    fn new(world: &World, events: &'a EventStreams) -> Self {
+    fn new(world: &World, events: &'a EventStreams, pool: &'a Pool) -> Self {
         Self {
             producers: (0..PRODUCERS).map(|_| Producer::default()).collect(),
             plain: (0..PLAIN_WRITERS).map(|_| Plain::new(world)).collect(),
@@ -117,6 +126,8 @@ impl<'a> Workers<'a> {
                 Follower::new(events::BUCKET, Selection::Streams(&events::WAKE_STREAMS)),
             ],
             event_writer: EventWriter::new(events),
+            pool,
+            lease_holders: (0..POOL_WORKERS).map(|_| PoolWorker::new(pool)).collect(),
         }
     }
 
@@ -127,6 +138,7 @@ impl<'a> Workers<'a> {
         world.require("event streams, audit", self.event_writer.observe(world, client));
         audit(world, client, rng);
         self.tenant.audit(world, client);
+        world.require("pool, audit", self.pool.audit(client));
         self.deleted.audit(world, client, rng);
         self.followers.iter_mut().for_each(|follower| follower.audit(world, client));
         for producer in &mut self.producers {
@@ -135,6 +147,7 @@ impl<'a> Workers<'a> {
         self.deleted.forget_deleted(world, rng);
         if last || (world.round() + 1).is_multiple_of(LIVENESS_ROUNDS) {
             world.require("event streams", self.event_writer.check_liveness(world, client, rng));
+            world.require("pool", self.pool.check_liveness(world, client));
             self.followers.iter_mut().for_each(|follower| follower.audit(world, client));
         }
     }
@@ -151,6 +164,9 @@ impl<'a> Workers<'a> {
         workers.push(Box::new(|rng| publisher::work(round, rng)));
         self.followers.iter_mut().for_each(|it| workers.push(Box::new(|rng| it.work(round, rng))));
         workers.push(Box::new(|rng| self.event_writer.work(round, rng)));
+        for worker in &mut self.lease_holders {
+            workers.push(Box::new(|rng| worker.work(round, rng)));
+        }
         thread::scope(|scope| {
             for (no, work) in (1..).zip(workers) {
                 scope.spawn(move || work(Rng::of(seed, &[4, number, no])));
@@ -171,8 +187,8 @@ pub fn run(
     mut print_line: impl FnMut(&str),
 ) -> World {
     let (world, run_began) = (World::new(settings.seed), Instant::now());
-    let events = EventStreams::default();
-    let mut workers = Workers::new(&world, &events);
+    let (events, pool) = (EventStreams::default(), Pool::default());
+    let mut workers = Workers::new(&world, &events, &pool);
     let mut subscribers = match Subscriber::all(&events) {
         Ok(subscribers) => subscribers,
         Err(error) => {
@@ -232,6 +248,9 @@ fn turn<D: Deployment>(
     if world.round() == 0 {
         set_up(&mut Client::new(addresses), subscribers).map_err(|Breach(what)| what)?;
     }
+    if !servers.has_old_node() {
+        world.require("pool", workers.pool.create(world, &mut Client::new(addresses)));
+    }
     let over = AtomicBool::new(false);
     let context = &RoundContext { world, addresses, over: &over };
     thread::scope(|scope| {
@@ -272,7 +291,7 @@ pub(crate) fn check_log(world: &World, launch: &Launch) {
 
 /// Creates the buckets and the subscriptions.
 fn set_up(client: &mut Client, subscribers: &[Subscriber<'_>]) -> Checked {
-    for bucket in BUCKETS.into_iter().chain([TTL_BUCKET, events::BUCKET]) {
+    for bucket in BUCKETS.into_iter().chain([TTL_BUCKET, events::BUCKET, pool::BUCKET]) {
         expect(client, &Request::new("PUT", format!("/{bucket}")), &[201])?;
     }
     Ok(subscribers.iter().try_for_each(|subscriber| subscriber.subscribe(client))?)

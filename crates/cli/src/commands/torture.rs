@@ -35,7 +35,8 @@ use crate::units::DurationArg;
 ///
 /// Other clients receive webhooks on loopback, claim pull-wakes, follow the change feed and use
 /// retention rules. No wake or change may be lost. Only acks may move a cursor. Rules must act, and
-/// never early.
+/// never early. The workers of a pool write with their leases, and sometimes freeze. No such write
+/// may follow the claim of its successor, and all queued work must get done.
 ///
 /// With --durable-in, clients use three nodes on an object store. Each round has one fault: the
 /// owner is killed, stopped, paused or cut off from the store, or the data directories are deleted.
@@ -115,7 +116,8 @@ pub(crate) struct Args {
     /// Split clusters of two nodes under load, instead of the other faults.
     #[arg(long, requires = "durable_in", conflicts_with_all = ["soak", "keep_going"])]
     split: bool,
-    /// Start two nodes with this older binary. Each rolling restart upgrades one of them.
+    /// Start two nodes with this older binary. Each rolling restart upgrades one of them. The
+    /// pool is created only after that.
     #[arg(long, value_name = "FILE", requires = "soak")]
     old_binary: Option<PathBuf>,
 
@@ -348,6 +350,9 @@ fn report(world: &World, seed: u64, seconds: u64) -> Vec<Field> {
         ("pull_wakes", count("pull wakes")),
         ("changes", count("changes")),
         ("trims", count("trims")),
+        ("leases", count("leases")),
+        ("leased_writes", count("leased writes")),
+        ("fenced_writes", count("fenced writes")),
     ]
 }
 

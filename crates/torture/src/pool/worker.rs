@@ -1,0 +1,157 @@
+//! A worker of the pool. It keeps its wakes from round to round, and sometimes freezes or abandons
+//! one. It also queues the work.
+
+use headwater_plain_http::Request;
+use serde_json::{Value, json};
+
+use super::{INBOXES, Pool, SUBSCRIPTION, inbox_no, session_path, tail_in};
+use crate::attempt::{Attempt, expect};
+use crate::client::Client;
+use crate::events::Link;
+use crate::judge::RoundContext;
+use crate::log::{Checked, breach};
+use crate::rng::Rng;
+use crate::world::World;
+
+/// The worker.
+#[derive(Debug)]
+pub struct PoolWorker<'a> {
+    pool: &'a Pool,
+    current: Option<Wake>,
+    /// A wake without heartbeats. Now and then, it writes as if it still had its lease.
+    frozen: Option<Wake>,
+}
+
+#[derive(Debug, Clone)]
+struct Wake {
+    inbox: usize,
+    stream: String,
+    lease: String,
+    generation: u64,
+    tail: u64,
+    /// Whether the session says that the inbox is processed up to `tail`.
+    is_processed: bool,
+}
+
+impl<'a> PoolWorker<'a> {
+    /// A worker at the start of the run.
+    pub fn new(pool: &'a Pool) -> Self {
+        Self { pool, current: None, frozen: None }
+    }
+
+    /// Works until the round is over.
+    pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
+        if self.pool.exists() {
+            round.repeat("pool", |client| self.step(round.world, client, &mut rng));
+        }
+    }
+
+    /// Claims a stream, and processes it without faults.
+    pub(super) fn take_turn(&self, world: &World, client: &mut Client) -> Attempt {
+        match self.claim(world, client)? {
+            Some(wake) if self.write(world, client, &wake)? => self.finish(client, &wake),
+            _ => Ok(()),
+        }
+    }
+
+    fn step(&mut self, world: &World, client: &mut Client, rng: &mut Rng) -> Attempt {
+        let Some(wake) = self.current.clone() else {
+            let inbox = usize::try_from(rng.below(INBOXES as u64)).expect("a small number");
+            self.pool.queue_work(client, inbox)?;
+            self.current = self.claim(world, client)?;
+            return Ok(());
+        };
+        // Each request of this step may have an unknown outcome, which leaves the wake as it is.
+        self.current = match rng.below(40) {
+            0 => None,
+            1 => self.frozen.replace(wake),
+            2 => expect(client, &wake.request("release", json!({})), &[204, 409]).map(|_| None)?,
+            3..6 => {
+                let heartbeat = expect(client, &wake.request("ack", json!({})), &[200, 409])?;
+                (heartbeat.status == 200).then_some(wake)
+            }
+            6..12 if self.frozen.is_some() => {
+                if !self.frozen.as_ref().map_or(Ok(false), |it| self.write(world, client, it))? {
+                    self.frozen = None;
+                }
+                Some(wake)
+            }
+            12..36 if wake.is_processed => {
+                self.finish(client, &wake)?;
+                // Like a thread that its handler has left behind.
+                self.frozen.get_or_insert(wake);
+                None
+            }
+            _ => self.write(world, client, &wake)?.then_some(Wake { is_processed: true, ..wake }),
+        };
+        Ok(())
+    }
+
+    fn claim(&self, world: &World, client: &mut Client) -> Attempt<Option<Wake>> {
+        let acked: Vec<_> = (0..INBOXES).map(|no| self.pool.with(no, |it| it.acked)).collect();
+        let body = json!({"worker": "torture", "limit": 1});
+        let request = Request::new("POST", format!("{SUBSCRIPTION}/claim")).json(&body);
+        let answer = expect(client, &request, &[200])?.json();
+        let wake = match answer["wakes"].as_array().map(Vec::as_slice) {
+            Some([]) => return Ok(None),
+            Some([wake]) => Wake::of(wake, &acked)?,
+            _ => breach!("invalid wakes: {answer}")?,
+        };
+        world.count("leases", 1);
+        self.pool.with(wake.inbox, |session| session.claimed(wake.generation));
+        let head = Request::new("HEAD", session_path(wake.inbox));
+        let tail = tail_in(&expect(client, &head, &[200])?)?;
+        self.pool.with(wake.inbox, |session| session.found(wake.generation, tail));
+        Ok(Some(wake))
+    }
+
+    /// Writes to the session. Returns false if the lease has ended.
+    fn write(&self, world: &World, client: &mut Client, wake: &Wake) -> Attempt<bool> {
+        let (write, has_successor) =
+            self.pool.with(wake.inbox, |session| session.send(wake.generation, wake.tail));
+        let request = Request::new("POST", session_path(wake.inbox))
+            .header("Stream-Lease", &wake.lease)
+            .body("text/plain", write.to_string().into());
+        let statuses: &[u16] = if has_successor { &[409] } else { &[200, 204, 409] };
+        let answer = expect(client, &request, statuses)?;
+        let is_stored = answer.status != 409;
+        if !is_stored && answer.json()["code"] != "FENCED" {
+            breach!("{}: unexpected response: {}", request.brief(), answer.brief())?;
+        }
+        world.count(if is_stored { "leased writes" } else { "fenced writes" }, 1);
+        self.pool.with(wake.inbox, |session| session.answered(write, is_stored));
+        Ok(is_stored)
+    }
+
+    fn finish(&self, client: &mut Client, wake: &Wake) -> Attempt {
+        let ack = json!({"stream": wake.stream, "offset": format!("{:020}", wake.tail)});
+        let request = wake.request("ack", json!({"acks": [ack], "done": true}));
+        if expect(client, &request, &[200, 409])?.status == 200 {
+            self.pool.with(wake.inbox, |session| session.acked = session.acked.max(wake.tail));
+        }
+        Ok(())
+    }
+}
+
+impl Wake {
+    /// `acked` has the cursors that were certain before the claim.
+    fn of(wake: &Value, acked: &[u64]) -> Checked<Self> {
+        let links = Link::all_of(wake)?;
+        let ([link], Some(lease), Some(generation)) =
+            (&links[..], wake["lease"].as_str(), wake["generation"].as_u64())
+        else {
+            return breach!("invalid wake: {wake}");
+        };
+        let inbox = inbox_no(link)?;
+        if !(acked[inbox]..link.tail).contains(&link.cursor) {
+            return breach!("after an ack of {}, a claim gets {wake}", acked[inbox]);
+        }
+        let (stream, lease, tail) = (link.name.clone(), lease.to_owned(), link.tail);
+        Ok(Self { inbox, stream, lease, generation, tail, is_processed: false })
+    }
+
+    fn request(&self, verb: &str, mut body: Value) -> Request {
+        body["lease"] = self.lease.as_str().into();
+        Request::new("POST", format!("{SUBSCRIPTION}/{verb}")).json(&body)
+    }
+}
