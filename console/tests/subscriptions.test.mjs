@@ -9,6 +9,7 @@ import {
   panel,
   press,
   sees,
+  setUp,
   shows,
   submit,
 } from "./support.mjs"
@@ -50,3 +51,36 @@ inBothModes(
     assert.deepEqual(changes, [{ paused: true }, { paused: false }])
   },
 )
+
+test("a pool shows who holds each stream, and which stream is failing", async (t) => {
+  const { page, open, send } = await setUp(t)
+  const path = "/-/subscriptions/demo/agents"
+  for (const name of ["held", "poison"]) await send("PUT", `/demo/inbox.${name}`, [1])
+  await send("PUT", "/demo/inbox.idle", [])
+  await send("PUT", path, { type: "pool", pattern: "inbox.*", lease_ttl_ms: 600_000 })
+  const claim = async (worker) =>
+    (await send("POST", `${path}/claim`, { worker, limit: 1 })).json().wakes[0]
+  await claim("worker-1")
+  for (const worker of ["worker-2", "worker-3"]) {
+    await send("POST", `${path}/ack`, { lease: (await claim(worker)).lease, done: true })
+  }
+  await open("/")
+  await follow(page.getByRole("navigation"), "Subscriptions")
+  const row = page.getByRole("row", { name: "agents" })
+  await sees(row, /"inbox.poison" has failed 2 times/)
+  await shows(row.locator("[data-title=Leased]"), "1 stream")
+
+  await follow(page, "agents")
+  const active = panel(page, "Leased and stalled streams")
+  const column = (title) => active.locator(`[data-title="${title}"]`)
+  await shows(column("Stream"), "inbox.held", "inbox.poison")
+  await shows(column("Worker"), "worker-1", "none")
+  await shows(column("Attempt"), "1", "3, failing")
+  await sees(column("Leased for"), /^\d+ (s|min)$/)
+  await sees(panel(page, "All streams"), "inbox.idle")
+  await inspect(page, "pool")
+
+  await press(active.getByRole("row", { name: "inbox.held" }), "Replay…")
+  await press(page, "Move the cursor")
+  await shows(column("Stream"), "inbox.poison")
+})

@@ -144,6 +144,8 @@ export interface components {
             streams: (components["schemas"]["StreamEntry"] | components["schemas"]["DeletedStream"])[];
         };
         Claim: {
+            /** @description The most wakes. A pool requires it. */
+            limit?: number | null;
             worker: string;
         };
         CreatedKey: {
@@ -299,6 +301,16 @@ export interface components {
             token: string;
             wake_id: string;
         };
+        /** @description The ack of a pool's wake. */
+        LeaseAck: {
+            acks?: components["schemas"]["Cursor"][] | null;
+            done?: boolean | null;
+            lease: string;
+        };
+        /** @description The release of a pool's wake. */
+        LeaseRelease: {
+            lease: string;
+        };
         LimitChanges: {
             max_bytes?: number | null;
             max_live_readers?: number | null;
@@ -320,9 +332,18 @@ export interface components {
         };
         LinkedStream: {
             acked_offset: string;
+            /**
+             * Format: int64
+             * @description When a pool is shown: 1 plus the stalls since the cursor has moved.
+             */
+            attempt?: number;
             discarded?: components["schemas"]["DiscardedRange"];
             has_pending: boolean;
+            /** @description When a pool is shown: the worker that has the lease of this stream. */
+            holder?: string | null;
             incarnation?: string;
+            /** @description When a pool is shown: the time of that worker's claim. */
+            leased_since?: string | null;
             /** @enum {string} */
             link_type: "explicit" | "glob";
             path: string;
@@ -404,7 +425,7 @@ export interface components {
             pattern?: string | null;
             streams?: string[] | null;
             /** @enum {string} */
-            type: "webhook" | "pull-wake";
+            type: "webhook" | "pull-wake" | "pool";
             /** @description For the type pull-wake. */
             wake_stream?: string | null;
             /** @description For the type webhook. */
@@ -429,6 +450,27 @@ export interface components {
             uplinks: number;
             url: string;
             version: string;
+        };
+        PoolWake: {
+            /**
+             * Format: int64
+             * @description 1 plus the stalls since the cursor has moved.
+             */
+            attempt: number;
+            /** Format: int64 */
+            generation: number;
+            /** @description For the header Stream-Lease, and for ack and release. */
+            lease: string;
+            /** Format: int64 */
+            lease_ttl_ms: number;
+            streams: components["schemas"]["LinkedStream"][];
+            /** @description The credential for ack and release. */
+            token: string;
+            wake_id: string;
+        };
+        /** @description The response to a claim on a pool. It has no wakes after the timeout. */
+        PoolWakes: {
+            wakes: components["schemas"]["PoolWake"][];
         };
         /** @description The body of error responses (RFC 9457). */
         Problem: {
@@ -592,6 +634,8 @@ export interface components {
              */
             status: number;
             stream: string;
+            /** @description With times=true, for JSON: when each message was appended, in milliseconds since 1970. */
+            times?: (number | null)[];
             up_to_date?: boolean;
         };
         Readiness: {
@@ -781,6 +825,10 @@ export interface components {
             upload_blocked: boolean;
         };
         StreamAppend: {
+            /** @description Attributes to set if the append is stored. null removes one, and others stay. */
+            attrs?: {
+                [key: string]: unknown;
+            } | null;
             close?: boolean | null;
             content_type?: string | null;
             /** @description Create the stream if it is missing. */
@@ -800,6 +848,8 @@ export interface components {
             content_type: string;
             /** Format: int64 */
             created_at_ms: number;
+            /** @description The end of what a fork has inherited. */
+            fork_offset: number | null;
             incarnation: string;
             /** Format: int64 */
             last_write_at_ms: number;
@@ -824,6 +874,8 @@ export interface components {
             created_at_ms: number;
             expires_at: string | null;
             first_record: number | null;
+            /** @description The end of what a fork has inherited. */
+            fork_offset: number | null;
             has_forks: boolean;
             incarnation: string;
             /** Format: int64 */
@@ -875,6 +927,11 @@ export interface components {
             last_response?: string;
             /** Format: int64 */
             lease_ttl_ms: number;
+            /**
+             * Format: int64
+             * @description Only for a pool.
+             */
+            leased_streams?: number;
             next_attempt_at: string | null;
             /** @description The parameter after of the next page. */
             next_cursor: string | null;
@@ -888,7 +945,7 @@ export interface components {
             streams: components["schemas"]["LinkedStream"][];
             subscription_id: string;
             /** @enum {string} */
-            type: "webhook" | "pull-wake";
+            type: "webhook" | "pull-wake" | "pool";
             wake_stream: string | null;
             webhook: components["schemas"]["Webhook"] | null;
         };
@@ -904,6 +961,11 @@ export interface components {
             last_response?: string;
             /** Format: int64 */
             lease_ttl_ms: number;
+            /**
+             * Format: int64
+             * @description Only for a pool.
+             */
+            leased_streams?: number;
             next_attempt_at: string | null;
             pattern: string | null;
             paused: boolean;
@@ -914,7 +976,7 @@ export interface components {
             status: "active" | "paused" | "failed";
             subscription_id: string;
             /** @enum {string} */
-            type: "webhook" | "pull-wake";
+            type: "webhook" | "pull-wake" | "pool";
             wake_stream: string | null;
             webhook: components["schemas"]["Webhook"] | null;
         };
@@ -941,7 +1003,7 @@ export interface components {
             retry_now?: boolean | null;
             streams?: string[] | null;
             /** @description Like pattern, streams and wake_stream, it must be the stored value. */
-            type?: ("webhook" | "pull-wake") | null;
+            type?: ("webhook" | "pull-wake" | "pool") | null;
             /** @description For the type pull-wake. */
             wake_stream?: string | null;
             /** @description For the type webhook. */
@@ -976,6 +1038,22 @@ export interface components {
             commit: string;
             name: string;
             version: string;
+        };
+        WakeResult: {
+            code?: string;
+            detail?: string;
+            next_wake: boolean;
+            ok: boolean;
+            skipped?: string[];
+            /**
+             * Format: int64
+             * @description The status of the same request for this wake alone.
+             */
+            status: number;
+        };
+        /** @description The response to a request with the member wakes, in its order. */
+        WakeResults: {
+            results: components["schemas"]["WakeResult"][];
         };
         Webhook: {
             signing: components["schemas"]["WebhookSigning"];
@@ -1031,6 +1109,8 @@ export type JwkSet = components['schemas']['JwkSet'];
 export type Key = components['schemas']['Key'];
 export type KeyListing = components['schemas']['KeyListing'];
 export type Lease = components['schemas']['Lease'];
+export type LeaseAck = components['schemas']['LeaseAck'];
+export type LeaseRelease = components['schemas']['LeaseRelease'];
 export type LimitChanges = components['schemas']['LimitChanges'];
 export type Limits = components['schemas']['Limits'];
 export type LinkedStream = components['schemas']['LinkedStream'];
@@ -1047,6 +1127,8 @@ export type NewSplit = components['schemas']['NewSplit'];
 export type NewStream = components['schemas']['NewStream'];
 export type NewSubscription = components['schemas']['NewSubscription'];
 export type Node = components['schemas']['Node'];
+export type PoolWake = components['schemas']['PoolWake'];
+export type PoolWakes = components['schemas']['PoolWakes'];
 export type Problem = components['schemas']['Problem'];
 export type Producer = components['schemas']['Producer'];
 export type ProducerListing = components['schemas']['ProducerListing'];
@@ -1080,6 +1162,8 @@ export type SubscriptionUpdate = components['schemas']['SubscriptionUpdate'];
 export type Top = components['schemas']['Top'];
 export type Usage = components['schemas']['Usage'];
 export type Version = components['schemas']['Version'];
+export type WakeResult = components['schemas']['WakeResult'];
+export type WakeResults = components['schemas']['WakeResults'];
 export type Webhook = components['schemas']['Webhook'];
 export type WebhookDestination = components['schemas']['WebhookDestination'];
 export type WebhookSigning = components['schemas']['WebhookSigning'];

@@ -10,7 +10,7 @@ import { Choice } from "../ui/controls"
 import { type Column, Pager, Table, Top } from "../ui/layout"
 import { ErrorText, Name } from "../ui/text"
 import { Refused } from "./refused"
-import { PauseButton, pendingText, RetryButton } from "./subscription"
+import { leasedText, PauseButton, pendingText, RetryButton } from "./subscription"
 
 /** Without `bucket`, it shows the first one that has subscriptions. */
 export function Subscriptions({ bucket }: { bucket?: string }) {
@@ -61,10 +61,12 @@ function List({ bucket }: { bucket: string }) {
       <PauseButton bucket={bucket} subscription={it} class="plain" />
     </>
   )
+  const hasPool = page.data?.subscriptions.some((it) => it.type === "pool")
   const columns: Column<SubscriptionEntry>[] = [
     { title: "Subscription", cell: link },
     { title: "State", cell: (it) => <span class={it.last_error ? "error" : ""}>{it.status}</span> },
     { title: "Pending", cell: pendingText },
+    ...(hasPool ? [{ title: "Leased", cell: leasedText }] : []),
     { title: "Last error", cell: (it) => <Name text={it.last_error ?? "none"} /> },
     { title: "", cell: actions },
   ]
