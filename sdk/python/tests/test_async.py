@@ -109,7 +109,7 @@ async def test_more_streams_than_a_connection_takes_are_followed(async_client, n
     await asyncio.gather(*(stream.create() for stream in streams))
     followers = asyncio.gather(*(collect(stream.follow()) for stream in streams))
     connections = async_client._session.part(shared_reads.SharedReads).connections
-    await until(lambda: len(connections.get("demo", ())) == 3)
+    await until(lambda: len(connections.get(("demo", False), ())) == 3)
     await asyncio.gather(*(stream.close(number) for number, stream in enumerate(streams)))
     assert await followers == [[number] for number in range(5)]
     assert connections == {}
@@ -129,17 +129,17 @@ async def test_an_event_that_arrives_while_a_join_replaces_its_request_is_delive
         if b'"messages":[1]' in chunk and not is_holding.is_set():
             is_holding.set()
             # Continues in the step of the event loop that follows the start of the next request.
-            while len(connections["demo"][0]._positions) < 2:
+            while len(connections["demo", False][0]._positions) < 2:
                 await asyncio.sleep(0)
         return chunk
 
     monkeypatch.setattr(_OpenResponse, "read", hold_the_message)
     following = asyncio.create_task(collect(first.follow()))
-    await until(lambda: connections and connections["demo"][0]._has_event)
+    await until(lambda: connections and connections["demo", False][0]._has_event)
     await first.append(1)
     await is_holding.wait()
     joining = asyncio.create_task(collect(second.follow()))
-    await until(lambda: len(connections["demo"][0]._positions) == 2)
+    await until(lambda: len(connections["demo", False][0]._positions) == 2)
     await asyncio.gather(first.close(), second.close())
     assert await following == [1]
     assert await joining == []

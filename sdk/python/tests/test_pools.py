@@ -16,7 +16,7 @@ from headwater_client import AsyncHeadwater, Cancellation, Cancelled, Gap, Headw
 from headwater_client import StateDefinition as Definition
 from support import GUARD_SECONDS, other_tasks, until
 from test_stream import refused
-from test_subscriptions import acknowledged, running
+from test_subscriptions import acknowledged, running, subscribe
 
 LONG_LEASE_MS = 600_000
 SHORT_LEASE_MS = 1500
@@ -413,3 +413,51 @@ async def test_a_successor_resumes_the_session_of_another_process(server, async_
     expected = [{"step": step, "worker": worker} for step, worker in enumerate(workers)]
     assert await messages_of(bucket.stream("session.a")) == expected
     assert attempts == [1 if end == signal.SIGTERM else 2]
+
+
+async def test_a_worker_with_a_wake_stream_ends_its_wake_with_the_last_ack(
+    server, async_client, name
+):
+    bucket, subscription = await subscribe(
+        async_client, name, wake_stream="wakes", lease_ms=LONG_LEASE_MS
+    )
+    await asyncio.gather(*(bucket.stream(f"job-{each}").append(1) for each in "ab"))
+    acks = []
+
+    async def record(request):
+        if request.url.path.endswith("/ack"):
+            acks.append(json.loads(request.content))
+
+    async with (
+        watched(server, record) as client,
+        running(client.bucket(name).subscription("jobs").work(lambda *_: None)),
+    ):
+        await acknowledged(subscription)
+        assert (await subscription.info()).holder is None
+    assert [(len(each["acks"]), each["done"]) for each in acks[:2]] == [(1, False), (1, True)]
+
+
+async def test_an_ack_that_the_server_refuses_fails_no_other_of_its_request(
+    server, async_client, name
+):
+    _, agents = await new_pool(async_client, name, "abcd")
+    errors, handled = [], []
+
+    async def spoil_first_ack_of_a(request):
+        if not errors and any("inbox.a" in str(wake) for wake in wakes_in(request)):
+            request.stream = httpx.ByteStream(request.content.replace(b'"inbox.a"', b"123456789"))
+
+    async with watched(server, spoil_first_ack_of_a) as client:
+        work = (
+            client.bucket(name)
+            .subscription("agents")
+            .work(
+                lambda name, _: handled.append(name),
+                on_error=lambda name, _: errors.append(name),
+                concurrency=4,
+            )
+        )
+        async with running(work):
+            await acknowledged(agents)
+    assert errors == ["inbox.a"]
+    assert Counter(handled) == {"inbox.a": 2, "inbox.b": 1, "inbox.c": 1, "inbox.d": 1}

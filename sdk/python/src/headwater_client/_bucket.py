@@ -103,7 +103,12 @@ class AsyncBucket:
         return kept_handles(new_handle, max_handles)
 
     def list(
-        self, *, prefix: str = "", attrs: bool = False, newest_first: bool = False
+        self,
+        *,
+        prefix: str = "",
+        attrs: bool = False,
+        attr: str | None = None,
+        newest_first: bool = False,
     ) -> AsyncGenerator[StreamEntry, None]:
         """Yields the streams of the bucket, and fetches them as they are needed.
 
@@ -114,16 +119,21 @@ class AsyncBucket:
 
         `Bucket.list` describes the arguments.
         """
-        return entries(self._pages(prefix, attrs, newest_first))
+        return entries(self._pages(prefix, attrs, attr, newest_first))
 
     async def changes(
-        self, after: str | None = None, *, prefix: str = "", retry_for: float | None = None
+        self,
+        after: str | None = None,
+        *,
+        prefix: str = "",
+        attrs: bool = False,
+        retry_for: float | None = None,
     ) -> AsyncGenerator[Changes, None]:
         """Yields which streams have changed, and then waits for further changes.
 
         `Bucket.changes` describes the arguments.
         """
-        feed = ChangeFeed(self._session, self._id, prefix, after)
+        feed = ChangeFeed(self._session, self._id, prefix, after, attrs=attrs)
         try:
             while True:
                 page = await self._session.retry(feed.next_page, self._session.following(retry_for))
@@ -145,6 +155,8 @@ class AsyncBucket:
         deletions: bool = False,
         bootstrap: bool = False,
         skip_gaps: bool | None = None,
+        times: bool = False,
+        skip_inherited: bool = False,
         retry_for: float | None = None,
         on_caught_up: Callable[[], object] | None = None,
     ) -> AsyncGenerator[BucketBatch, None]:
@@ -171,6 +183,8 @@ class AsyncBucket:
             skip_gaps,
             retry_for,
             on_caught_up,
+            times,
+            skip_inherited,
         )
         async with aclosing(follower.batches()) as lists:
             async for batches in lists:
@@ -186,11 +200,13 @@ class AsyncBucket:
         return list_subscriptions(self._session, self._id)
 
     def _pages(
-        self, prefix: str, attrs: bool, newest_first: bool
+        self, prefix: str, attrs: bool, attr: str | None, newest_first: bool
     ) -> AsyncGenerator[builtins.list[StreamEntry], None]:
         query = {"prefix": checked_text("a prefix", prefix)}
         if attrs:
             query["attrs"] = "true"
+        if attr is not None:
+            query["attr"] = checked_text("attr", attr)
         if newest_first:
             query["order"] = "last_write"
         return pages(self._session, f"/{self._id}/streams", query, "streams", _entry)

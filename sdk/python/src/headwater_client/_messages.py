@@ -5,6 +5,7 @@ import marshal
 import struct
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from decimal import Decimal
 from functools import partial
 from typing import Any
 
@@ -59,6 +60,21 @@ def from_json(text: bytes | bytearray) -> Any:
         return _decode_fast(text)
     except (msgspec.DecodeError, ValueError):
         return json.loads(text)
+
+
+def from_json_with_decimals(text: bytes) -> Any:
+    """`int` refuses thousands of digits. One stream's attributes must not fail a whole page."""
+    try:
+        return from_json(text)
+    except ValueError:
+        return json.loads(text, parse_int=_number)
+
+
+def _number(digits: str) -> int | Decimal:
+    try:
+        return int(digits)
+    except ValueError:
+        return Decimal(digits)
 
 
 def to_utf8(text: str) -> bytes:

@@ -100,7 +100,12 @@ class Bucket:
         return kept_handles(new_handle, max_handles)
 
     def list(
-        self, *, prefix: str = "", attrs: bool = False, newest_first: bool = False
+        self,
+        *,
+        prefix: str = "",
+        attrs: bool = False,
+        attr: str | None = None,
+        newest_first: bool = False,
     ) -> Generator[StreamEntry, None, None]:
         """Yields the streams of the bucket, and fetches them as they are needed.
 
@@ -112,22 +117,29 @@ class Bucket:
         Args:
             prefix: Selects the streams whose ids begin with it.
             attrs: Includes the attributes of each stream.
+            attr: Selects the streams that have an attribute with this value, as in `status=failed`.
             newest_first: Sorts by the last write instead of the id.
         """
-        for page in iterate(self._bucket._pages(prefix, attrs, newest_first)):
+        for page in iterate(self._bucket._pages(prefix, attrs, attr, newest_first)):
             yield from page
 
     def changes(
-        self, after: str | None = None, *, prefix: str = "", retry_for: float | None = None
+        self,
+        after: str | None = None,
+        *,
+        prefix: str = "",
+        attrs: bool = False,
+        retry_for: float | None = None,
     ) -> Generator[Changes, None, None]:
         """Yields which streams have changed, and then waits for further changes.
 
         Args:
             after: The `next` of an earlier result. Without it, the first result has all streams.
             prefix: Selects the streams whose ids begin with it.
+            attrs: Includes the attributes of each stream, for a live list.
             retry_for: Limits the seconds of retries after a failure.
         """
-        return iterate(self._bucket.changes(after, prefix=prefix, retry_for=retry_for))
+        return iterate(self._bucket.changes(after, prefix=prefix, attrs=attrs, retry_for=retry_for))
 
     def follow(
         self,
@@ -137,6 +149,8 @@ class Bucket:
         deletions: bool = False,
         bootstrap: bool = False,
         skip_gaps: bool | None = None,
+        times: bool = False,
+        skip_inherited: bool = False,
         retry_for: float | None = None,
         on_caught_up: Callable[[], object] | None = None,
     ) -> Generator[BucketBatch, None, None]:
@@ -156,6 +170,11 @@ class Bucket:
             deletions: A stream that has a position and is gone yields a batch with `deleted`.
             bootstrap: As in `Stream.read`.
             skip_gaps: As in `Stream.read`.
+            times: Gives the batches of JSON streams the `times` of their messages. Not with
+                `bootstrap`.
+            skip_inherited: Leaves out the messages that a fork has from its source. You then get
+                them from nobody if the source is deleted, trimmed or outside the `prefix`. Not with
+                `bootstrap`.
             retry_for: Limits the seconds of retries after a failure.
             on_caught_up: Is called once your loop has processed all that the bucket had at the
                 start, and again whenever it has processed all known changes. Its exception ends the
@@ -172,6 +191,8 @@ class Bucket:
             skip_gaps,
             retry_for,
             on_caught_up,
+            times,
+            skip_inherited,
         )
         for batches in iterate(follower.batches(), as_task=True):
             yield from batches

@@ -71,7 +71,7 @@ class StateHandle(Generic[State]):
 
         Raises:
             Conflict: Other writers came first 1,000 times.
-            Exception: What `decide` or `fold` raises. Events on which `fold` raises are not stored.
+            Exception: What `decide`, `fold` or `attrs` raises. The events are then not stored.
         """
         with updating([self]):
             return run(self._handle.update(decide, key=key))

@@ -1,11 +1,10 @@
 """Listings that come in pages."""
 
-import json
 from collections.abc import AsyncGenerator, Callable
-from decimal import Decimal
 from functools import partial
 from typing import Any, TypeVar
 
+from .._messages import from_json_with_decimals
 from .._session import Session
 from . import Request
 
@@ -16,7 +15,7 @@ async def pages(
     session: Session, path: str, query: dict[str, str], member: str, parse: Callable[[Any], T]
 ) -> AsyncGenerator[list[T], None]:
     while True:
-        page = await session.retry(partial(_page, session, Request("GET", path, query)))
+        page = await session.retry(partial(page_of, session, Request("GET", path, query)))
         yield [parse(entry) for entry in page[member]]
         if not page["has_more"]:
             return
@@ -29,17 +28,10 @@ async def entries(listing: AsyncGenerator[list[T], None]) -> AsyncGenerator[T, N
             yield entry
 
 
-async def _page(session: Session, request: Request) -> Any:
+async def page_of(session: Session, request: Request) -> Any:
+    """One attempt to get JSON that can have the attributes of streams."""
     response = await session.send(request)
     try:
         return response.json()
     except ValueError:
-        return json.loads(response.body, parse_int=_number)
-
-
-def _number(digits: str) -> int | Decimal:
-    """`int` refuses thousands of digits. One stream's attributes must not fail the whole page."""
-    try:
-        return int(digits)
-    except ValueError:
-        return Decimal(digits)
+        return from_json_with_decimals(response.body)

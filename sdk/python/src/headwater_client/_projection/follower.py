@@ -5,7 +5,9 @@ from contextlib import aclosing, closing
 from dataclasses import dataclass
 
 from .._address import BEGINNING
-from .._errors import STREAM_ENDED, HeadwaterError, ignoring, with_remark
+from .._errors import STREAM_ENDED, HeadwaterError, ignoring, with_remark, without_member
+from .._messages import is_json_type
+from .._read.reader import OLDEST
 from .._results import Batch, BucketBatch, Gap
 from .._session import Session
 from .._stream import AsyncStream
@@ -32,10 +34,14 @@ class BucketFollower:
     skip_gaps: bool | None
     retry_for: float | None
     on_caught_up: Callable[[], object] | None
+    times: bool
+    skip_inherited: bool
 
     def __post_init__(self) -> None:
         if not (self.on_caught_up is None or callable(self.on_caught_up)):
             raise TypeError("on_caught_up takes a function")
+        if self.bootstrap and (self.times or self.skip_inherited):
+            raise ValueError("a bootstrap has no times and no skip_inherited")
         # Streams that have a position, and that the current listing has not named yet.
         self._unlisted: set[str] = set()
         self._snapshots = SnapshotReads(self.session, self._stream_of)
@@ -44,7 +50,7 @@ class BucketFollower:
 
     async def batches(self) -> Batches:
         retries = self.session.following(self.retry_for)
-        reads = GroupReads(self.session, self.bucket)
+        reads = GroupReads(self.session, self.bucket, self.times)
         is_listing, has_news = False, True
         async with aclosing(feed_pages(self.session, self.bucket, self.prefix, retries)) as pages:
             async for page in pages:
@@ -107,6 +113,8 @@ class BucketFollower:
                 continue
             tail, incarnation = entry["tail_offset"], entry.get("incarnation")
             offset, replaced = self.positions.resume(entry["stream_id"], tail, incarnation)
+            if self.skip_inherited:
+                offset = _after_inherited(entry, offset)
             if not (offset == "-1" or offset.isdecimal()):
                 yield Unread(entry, offset, replaced)
                 continue
@@ -145,6 +153,7 @@ class BucketFollower:
             {"offset": unread.offset},
             self.session.following(self.retry_for),
             self.skip_gaps,
+            times=self.times and is_json_type(unread.entry["content_type"]),
             bootstrap=self.bootstrap,
             opened=self._snapshots.take(unread),
         )
@@ -172,6 +181,19 @@ class BucketFollower:
         if not (self.positions.delete(stream_id) and self.deletions):
             return []
         return [BucketBatch([], "-1", True, False, stream_id=stream_id, deleted=True)]
+
+
+def _after_inherited(entry: Entry, offset: str) -> str:
+    """Raises an offset to the beginning of a fork's own messages."""
+    if "fork_offset" not in entry:
+        raise without_member("fork_offset", "skip_inherited")
+    if offset == OLDEST:
+        position = entry.get("retained_offset", 0)
+    elif offset == "-1" or offset.isdecimal():
+        position = max(int(offset), 0)
+    else:
+        return offset
+    return f"{entry['fork_offset']:020}" if position < (entry["fork_offset"] or 0) else offset
 
 
 def _has_only_empty_snapshot(stream: Unread, batch: Batch) -> bool:

@@ -6,12 +6,11 @@ import time
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
-from .._address import shared_path
 from .._errors import HeadwaterError
-from .._http import SLOWEST_UPLOAD_BYTES, json_request
+from .._http import SLOWEST_UPLOAD_BYTES
 from .._http.retries import ONCE_IN_BACKGROUND, is_temporary
 from .._http.suspensions import Suspensions
-from .._read.shared_reads import MAX_STREAMS
+from .._read.shared_reads import MAX_STREAMS, lacks_times, read_request
 from .._results import Batch, BucketBatch, Gap
 from .._session import Session
 from .feed import Entry
@@ -52,6 +51,9 @@ class Unread:
         messages = result["messages"]
         if "encoding" in result:
             messages = [base64.b64decode(message) for message in messages]
+        times = result.get("times")
+        if self.batch and self.batch.times:
+            times = self.batch.times + (times or [])
         self.batch = BucketBatch(
             self.batch.messages + messages if self.batch else messages,
             result["next_offset"],
@@ -59,6 +61,7 @@ class Unread:
             result["closed"],
             result.get("incarnation"),
             self.gap,
+            times,
             record=self.batch.record if self.batch else result.get("record_start"),
             stream_id=result["stream"],
             replaced=self.replaced,
@@ -88,9 +91,10 @@ def _suspensions_of_client(_: Session) -> Suspensions:
 class GroupReads:
     """Those of one reader."""
 
-    def __init__(self, session: Session, bucket: str) -> None:
+    def __init__(self, session: Session, bucket: str, times: bool = False) -> None:
         self._session = session
         self._bucket = bucket
+        self._times = times
         self._has_succeeded = False
         self._refused = session.part(_suspensions_of_client)
 
@@ -117,7 +121,7 @@ class GroupReads:
             it.entry["stream_id"]: {"offset": it.start, "incarnation": it.entry.get("incarnation")}
             for it in wanted
         }
-        request = json_request("POST", shared_path("read", self._bucket), {"streams": positions})
+        request = read_request(self._bucket, positions, self._times)
         deadline = time.monotonic() + self._session.timeout
         first_seconds = FIRST_RESPONSE_SECONDS + len(request.body or b"") // SLOWEST_UPLOAD_BYTES
         had_succeeded = self._has_succeeded
@@ -141,6 +145,9 @@ class GroupReads:
             # After a success, one stall is more likely a frozen server than a proxy.
             if not is_temporary(error) or (has_stalled and not had_succeeded):
                 self._refused.add(self._bucket)
+            return None
+        if self._times and any(map(lacks_times, page["streams"])):
+            self._refused.add(self._bucket)
             return None
         self._has_succeeded = True
         return {result["stream"]: result for result in page["streams"]}

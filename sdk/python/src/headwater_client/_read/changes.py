@@ -4,9 +4,11 @@ import time
 from typing import Any
 
 from .._address import checked_text
-from .._errors import HeadwaterError, incomplete
+from .._errors import HeadwaterError, incomplete, without_member
 from .._http import Request
+from .._http.listing import page_of
 from .._http.suspensions import SUSPENSION_SECONDS
+from .._messages import from_json_with_decimals
 from .._scheduler import Signal
 from .._session import Session
 from .events import REOPEN_SECONDS, first_event_seconds, read_events
@@ -24,6 +26,7 @@ class ChangeFeed:
         prefix: str,
         after: str | None,
         max_listing: int | None = None,
+        attrs: bool = False,
     ) -> None:
         self._session = session
         self._path = f"/-/changes/{bucket}"
@@ -32,6 +35,8 @@ class ChangeFeed:
             self._query["after"] = after
         if max_listing:
             self._query["max_listing"] = str(max_listing)
+        if attrs:
+            self._query["attrs"] = "true"
         self._waits = False
         self._polls_until = 0.0
         self._listener: _Listener | None = None
@@ -47,7 +52,9 @@ class ChangeFeed:
             if self._waits:
                 request.query["live"] = "long-poll"
                 request.headers |= self._session.prefer_wait
-            page = (await self._session.send(request)).json()
+            page = await page_of(self._session, request)
+        if "attrs" in self._query and any(map(_lacks_attrs, page["streams"])):
+            raise without_member("attrs", "that option of changes")
         self._query["after"], self._waits = page["next"], True
         return page
 
@@ -89,7 +96,9 @@ class _Listener:
         self._has_event = False
         self._page: Page | None = None
         self._writes_before_page = 0
-        self.task = session.scheduler.spawn(read_events(session, request, self._receive))
+        self.task = session.scheduler.spawn(
+            read_events(session, request, self._receive, from_json_with_decimals)
+        )
         self.task.add_done_callback(self._changed.notify)
 
     @property
@@ -125,6 +134,10 @@ class _Listener:
         self._has_event = True
         self._changed.notify()
         return True
+
+
+def _lacks_attrs(entry: dict[str, Any]) -> bool:
+    return entry["status"] != "Deleted" and "attrs" not in entry
 
 
 def _has_news(page: Page) -> bool:

@@ -18,24 +18,31 @@ def first_event_seconds(session: Session) -> float:
     return min(FIRST_EVENT_SECONDS, 0.8 * session.timeout)
 
 
-async def read_events(session: Session, request: Request, receive: Callable[[Any], bool]) -> None:
+async def read_events(
+    session: Session,
+    request: Request,
+    receive: Callable[[Any], bool],
+    parse: Callable[[bytes], Any] = from_json,
+) -> None:
     """Passes on each whole event, until the response ends or `receive` returns false.
 
     The response also ends when the client forgets its token.
     """
-    await session.until_token_is_forgotten(_read_events(session, request, receive))
+    await session.until_token_is_forgotten(
+        _read_events(session, request, lambda data: receive(parse(data)))
+    )
 
 
-async def _read_events(session: Session, request: Request, receive: Callable[[Any], bool]) -> None:
+async def _read_events(
+    session: Session, request: Request, receive: Callable[[bytes], bool]
+) -> None:
     request.query["live"] = "sse"
     request.headers |= {"Accept": EVENT_STREAM, "Accept-Encoding": "identity"}
     response = await session.open(request)
     try:
         require_type(response, EVENT_STREAM)
         parser = EventParser()
-        await response.read_into(
-            lambda chunk: all(receive(from_json(data)) for data in parser.feed(chunk))
-        )
+        await response.read_into(lambda chunk: all(map(receive, parser.feed(chunk))))
     finally:
         response.close()
 

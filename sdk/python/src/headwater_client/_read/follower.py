@@ -1,5 +1,6 @@
 """A reader's place on a shared connection."""
 
+from collections.abc import Sequence
 from typing import Any
 
 from .._results import Batch
@@ -12,18 +13,26 @@ class Follower:
     """`offset` is behind the messages that wait for the reader."""
 
     def __init__(
-        self, name: str, offset: str, incarnation: str | None, has_limit: bool, record: int | None
+        self,
+        name: str,
+        offset: str,
+        incarnation: str | None,
+        has_limit: bool,
+        record: int | None,
+        has_times: bool,
     ) -> None:
         self.name = name
         self.offset = offset
         self.incarnation = incarnation
         # Only the reader's own requests keep a limit on retries.
         self.has_limit = has_limit
+        self.has_times = has_times
         self.has_left = False
         self.was_slow = False
         self.error: Exception | None = None
         self._changed = Signal()
         self._messages: list[Any] = []
+        self._times: list[int | None] = []
         # That of the next batch, in a JSON stream.
         self._record = record
         self._bytes = 0
@@ -48,11 +57,24 @@ class Follower:
         record = self._record
         self._record = None if record is None else record + len(messages)
         up_to_date, closed = self._is_up_to_date, self._is_closed
-        return Batch(messages, self.offset, up_to_date, closed, self.incarnation, record=record)
+        times = None
+        if self.has_times:
+            times, self._times = self._times, []
+        return Batch(
+            messages, self.offset, up_to_date, closed, self.incarnation, times=times, record=record
+        )
 
-    def deliver(self, messages: list[Any], offset: str, up_to_date: bool, closed: bool) -> None:
+    def deliver(
+        self,
+        messages: list[Any],
+        times: Sequence[int | None],
+        offset: str,
+        up_to_date: bool,
+        closed: bool,
+    ) -> None:
         if messages or closed or up_to_date > self._is_up_to_date:
             self._messages += messages
+            self._times += times
             self._bytes += int(offset) - int(self.offset)
             self.offset, self._is_up_to_date, self._is_closed = offset, up_to_date, closed
             self._has_batch = True

@@ -99,11 +99,13 @@ class Reader:
 
     async def _shared_batch(self) -> Batch | None:
         session, offset = self._session, self._position.get("offset", "")
-        can_join = session.shares_live_reads and not self._times and offset.isdecimal()
+        can_join = session.shares_live_reads and offset.isdecimal()
         if not self._joined and self._waits and can_join:
             has_limit = self._retries.seconds < math.inf
             name, incarnation = self._address.name, self._pin.incarnation
-            follower = Follower(name, offset, incarnation, has_limit, self._next_record)
+            follower = Follower(
+                name, offset, incarnation, has_limit, self._next_record, self._times
+            )
             if connection := session.part(SharedReads).join(self._address.bucket, follower):
                 self._joined = connection, follower
         if not self._joined:

@@ -1,4 +1,4 @@
-"""Follows many streams of a bucket with one request to `/-/read`.
+"""Follows many streams of a bucket with one request to `/-/read`, and another for those with times.
 
 A connection only passes on messages. After any other event its follower leaves, and the reader
 sends a request of its own, which gets the messages or the error.
@@ -6,6 +6,7 @@ sends a request of its own, which gets the messages or the error.
 
 import base64
 import time
+from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any, NamedTuple
 
@@ -30,23 +31,35 @@ KEEP_ALIVE_SECONDS = 20.0
 MAX_UNWANTED_ENTRIES = 16
 
 
+def read_request(bucket: str, streams: Mapping[str, object], times: bool) -> Request:
+    request = json_request("POST", shared_path("read", bucket), {"streams": streams})
+    if times:
+        request.query["times"] = "true"
+    return request
+
+
+def lacks_times(entry: dict[str, Any]) -> bool:
+    """Whether an entry shows that an older server has ignored the parameter `times`."""
+    return bool(entry.get("messages")) and "encoding" not in entry and "times" not in entry
+
+
 class SharedReads:
     def __init__(self, session: Session) -> None:
         self.session = session
         self.refused = Suspensions()
         self.buffered = Suspensions()
-        # Only connections that have followers.
-        self.connections: dict[str, list[Connection]] = {}
+        # Only connections that have followers, by their bucket and whether they have times.
+        self.connections: dict[tuple[str, bool], list[Connection]] = {}
 
     def join(self, bucket: str, follower: Follower) -> "Connection | None":
         """None if the reader has to send its own request."""
         if bucket in self.refused:
             return None
-        connections = self.connections.setdefault(bucket, [])
+        connections = self.connections.setdefault((bucket, follower.has_times), [])
         suitable = [each for each in connections if follower.name in each.followers]
         suitable += [each for each in connections if len(each.followers) < MAX_STREAMS]
         if not suitable:
-            suitable.append(Connection(self, bucket))
+            suitable.append(Connection(self, bucket, follower.has_times))
             connections += suitable
         return suitable[0] if suitable[0].add(follower) else None
 
@@ -61,12 +74,13 @@ class _Refused(Exception):
 
 
 class Connection:
-    def __init__(self, reads: SharedReads, bucket: str) -> None:
+    def __init__(self, reads: SharedReads, bucket: str, has_times: bool) -> None:
         self.followers: dict[str, list[Follower]] = {}
         self._reads = reads
         self._session = reads.session
         self._scheduler = reads.session.scheduler
         self._bucket = bucket
+        self._has_times = has_times
         # Where the next entry of each stream of the present request begins.
         self._positions: dict[str, _Position] = {}
         self._changed = Signal()
@@ -101,10 +115,10 @@ class Connection:
         if not self.followers:
             self._task.cancel()
             self._timer.cancel()
-            connections = self._reads.connections
-            connections[self._bucket].remove(self)
-            if not connections[self._bucket]:
-                del connections[self._bucket]
+            connections, key = self._reads.connections, (self._bucket, self._has_times)
+            connections[key].remove(self)
+            if not connections[key]:
+                del connections[key]
 
     def _all(self) -> list[Follower]:
         return [follower for followers in self.followers.values() for follower in followers]
@@ -187,7 +201,7 @@ class Connection:
             streams[name] = (
                 {"offset": offset, "incarnation": incarnation} if incarnation else offset
             )
-        request = json_request("POST", shared_path("read", self._bucket), {"streams": streams})
+        request = read_request(self._bucket, streams, self._has_times)
         request.is_shared = True
         return request
 
@@ -220,7 +234,13 @@ class Connection:
     def _dispatch(self, entry: dict[str, Any], start: _Position) -> None:
         name, messages = entry["stream"], entry["messages"]
         followers = list(self.followers.get(name, ()))
-        if entry["status"] != 200 or (entry.get("beyond_tail") and not start.incarnation):
+        if self._has_times and lacks_times(entry):
+            raise _Refused
+        if (
+            entry["status"] != 200
+            or (entry.get("beyond_tail") and not start.incarnation)
+            or (self._has_times and "encoding" in entry)
+        ):
             for follower in followers:
                 self.remove(follower)
             return
@@ -240,7 +260,7 @@ class Connection:
             elif follower.offset == start.offset:
                 # A reader may change its messages.
                 own = deepcopy(messages) if index else messages
-                follower.deliver(own, end, entry["up_to_date"], closed)
+                follower.deliver(own, entry.get("times", ()), end, entry["up_to_date"], closed)
             if closed or follower.offset < end:
                 self.remove(follower)
 

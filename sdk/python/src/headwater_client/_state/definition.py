@@ -59,6 +59,13 @@ class StateDefinition(Generic[State]):
     """Converts a state to a JSON value. Sets, tuples, classes and integer keys need it."""
     decode: Callable[[Any], State] = _unchanged
     """Converts the result of `encode` back to an equal state."""
+    attrs: Callable[[State], Mapping[str, object]] | None = None
+    """Returns a summary of the new state, which each update stores in one step with its events.
+
+    It sets the attributes that it names, `None` removes one, and others stay. `Bucket.list` and
+    `Bucket.changes` show them. They are exact if each writer uses this definition. The credential
+    needs the action `create`. If the function raises, the update stores nothing.
+    """
 
     if TYPE_CHECKING:
         # With this union as the type of the field, code could not use `initial` as a state.
@@ -73,6 +80,7 @@ class StateDefinition(Generic[State]):
             migrate: Mapping[int, Callable[[Any], State]] = ...,
             encode: Callable[[State], Any] = ...,
             decode: Callable[[Any], State] = ...,
+            attrs: Callable[[State], Mapping[str, object]] | None = None,
         ) -> None: ...
 
     def __post_init__(self) -> None:
@@ -82,9 +90,12 @@ class StateDefinition(Generic[State]):
             raise ValueError("the version of a state is an integer from 1")
         if not isinstance(self.migrate, Mapping) or set(map(type, self.migrate)) - {int}:
             raise TypeError("migrate maps versions to functions, as in {1: convert}")
-        for function in (self.fold, self.encode, self.decode, *self.migrate.values()):
+        attrs = _unchanged if self.attrs is None else self.attrs
+        for function in (self.fold, self.encode, self.decode, attrs, *self.migrate.values()):
             if not callable(function) or inspect.iscoroutinefunction(function):
-                raise TypeError("fold, migrate, encode and decode take functions without async")
+                raise TypeError(
+                    "fold, migrate, encode, decode and attrs take functions without async"
+                )
 
 
 def has_own_encode(definition: StateDefinition[State]) -> bool:

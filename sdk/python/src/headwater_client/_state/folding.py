@@ -1,11 +1,12 @@
 """Calls the `initial` and the `fold` of a definition."""
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from inspect import iscoroutinefunction
 from types import CoroutineType
 from typing import Any, Generic
 
+from .._messages import content_to_json
 from .definition import State, StateDefinition
 from .initial import detaching, is_factory
 from .values import Copies, copy_of
@@ -68,6 +69,16 @@ class Reducer(Generic[State]):
             if state is None and had_state:
                 raise FoldFailure(NoResult(NO_RESULT), index)
         return Folded(state, before.event_count + len(events))
+
+    def summary(self, folded: Folded[State]) -> bytes:
+        """The result of the definition's `attrs`, as JSON."""
+        assert self.definition.attrs
+        attrs = self.definition.attrs(folded.for_application())
+        if isinstance(attrs, CoroutineType):
+            raise _asynchronous(attrs, "attrs")
+        if not isinstance(attrs, Mapping):
+            raise TypeError(f"attrs must return a dict, not {type(attrs).__name__}")
+        return content_to_json(dict(attrs))
 
     def restored(self, convert: Callable[[Any], State], snapshot: object) -> Folded[State]:
         """`convert` is `decode`, or a function of `migrate`."""

@@ -63,7 +63,7 @@ class Loader(Generic[State]):
     def keep(self) -> Kept[State]:
         """Gives the handle the present state."""
         assert self._publisher
-        self._guard_state()
+        self._guard(self.folded)
         kept = Kept(self.folded, self.offset, self.endpoint.incarnation, self._publisher)
         self._remember(kept)
         return kept
@@ -97,7 +97,7 @@ class Loader(Generic[State]):
     async def assume_empty(self) -> None:
         """Sets the state of a stream that does not exist yet."""
         await self._reset()
-        self._guard_state()
+        self._guard(self.folded)
 
     async def after_new(self, events: list[Any]) -> Folded[State]:
         """The state after events that are not stored yet."""
@@ -107,13 +107,20 @@ class Loader(Generic[State]):
             error = failure.error
         raise error
 
+    async def summary_of(self, folded: Folded[State]) -> bytes:
+        """The attributes for a state, as JSON. It is empty if the definition has no `attrs`."""
+        if self._definition.attrs is None:
+            return b""
+        self._guard(folded)
+        return await self._call(self._reducer.summary, folded)
+
     async def _reset(self) -> None:
         self.folded = await self._call(self._reducer.initial)
         self.offset = BEGINNING
 
-    def _guard_state(self) -> None:
+    def _guard(self, folded: Folded[State]) -> None:
         if not self._reducer.is_immutable:
-            self.folded.copies = self.folded.copies or Copies(self.folded.state)
+            folded.copies = folded.copies or Copies(folded.state)
 
     async def _fold_stored(self, events: list[Any]) -> None:
         """Folds the events that begin at `offset`."""

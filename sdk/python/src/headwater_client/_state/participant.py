@@ -80,7 +80,9 @@ class Participant(Generic[State]):
         """The events are folded first: one that `fold` refuses would stop every reader."""
         append = self.loader.endpoint.new_append(events)
         append.expect_offset = self.loader.offset
-        return Proposal(append, await self.loader.after_new(self.events_in(append)))
+        next_state = await self.loader.after_new(self.events_in(append))
+        append.attrs = await self.loader.summary_of(next_state)
+        return Proposal(append, next_state)
 
     async def protect_from_rule(self) -> None:
         """Raises if a retention rule could discard the events that the command appends."""
