@@ -211,6 +211,8 @@ pub struct Unread {
     pub is_beyond_tail: bool,
     /// Each message as JSON text, and its end.
     pub messages: Vec<(String, u64)>,
+    /// Their times, if the entry has that member.
+    pub times: Option<Vec<u64>>,
     /// Whether the stream is closed.
     pub closed: bool,
     /// Its incarnation.

@@ -7,6 +7,7 @@ use crate::rng::Rng;
 
 pub mod mixed;
 mod multi;
+pub mod pool;
 mod scope;
 pub mod subscription;
 pub mod usage;

@@ -85,6 +85,12 @@ pub enum InjectedFault {
     HalfStored,
     /// An editor may close a stream.
     EditorCloses,
+    /// `Stream-Lease` is ignored.
+    NoFence,
+    /// A claim takes more streams than its limit.
+    NoClaimLimit,
+    /// Each wake is a first attempt.
+    NoAttempts,
 }
 
 impl InjectedFault {
@@ -133,6 +139,9 @@ impl InjectedFault {
         Self::EditorCloses,
     ];
 
+    /// The faults that need cases with pools.
+    pub const POOLS: [Self; 3] = [Self::NoFence, Self::NoClaimLimit, Self::NoAttempts];
+
     /// Returns the settings that the server gets instead of the model's.
     pub fn settings(self, settings: Settings) -> Settings {
         match self {
@@ -173,6 +182,12 @@ impl InjectedFault {
                 edit(&mut ask.body, "/atomic", |is_atomic| *is_atomic = json!(false));
             }
             Self::EditorCloses if ask.header("stream-closed").is_some() => ask.is_of_editor = false,
+            Self::NoFence => without(&mut ask, "Stream-Lease"),
+            Self::NoClaimLimit => edit(&mut ask.body, "/limit", |limit| {
+                if limit == 1 {
+                    *limit = json!(2);
+                }
+            }),
             Self::NoSequence => without(&mut ask, "Stream-Seq"),
             Self::NoRecordMatch => without(&mut ask, "Stream-Record-Match"),
             Self::NoIfMatch => without(&mut ask, "If-Match"),
@@ -219,6 +234,7 @@ impl InjectedFault {
             Self::NoGapReport if ask.resource.ends_with("/claim") => {
                 edit(&mut answer.body, "/streams/0/discarded", |gap| *gap = Value::Null);
             }
+            Self::NoAttempts => edit(&mut answer.body, "/wakes/0/attempt", |it| *it = json!(1)),
             Self::AlwaysActive => edit(&mut answer.body, "/status", |status| {
                 if status == "failed" {
                     *status = json!("active");

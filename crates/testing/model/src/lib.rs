@@ -10,7 +10,8 @@
 //!
 //! Gaps: background work runs only between requests, and a crash loses no write. There is no
 //! `--paused` and no limit of links, and there are too few streams to fill a wake. A write soon
-//! after a start may end one delay of a stalled subscription.
+//! after a start may end one delay of a stalled subscription. No claim waits, and a case has either
+//! pools or other subscriptions.
 
 pub mod ask;
 pub mod check;

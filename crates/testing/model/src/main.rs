@@ -57,6 +57,9 @@ struct Kind {
     /// Check the limit of idempotency keys while the free memory changes.
     #[arg(long, conflicts_with_all = ["mixed", "usage", "split"])]
     keys: bool,
+    /// Mixed cases with pools and leased writes, restores and the fences of splits.
+    #[arg(long, conflicts_with_all = ["mixed", "usage", "split", "keys"])]
+    pools: bool,
     /// Random requests in a case [default: 40, or 100 with one of the flags above].
     #[arg(long)]
     steps: Option<u64>,
@@ -73,6 +76,7 @@ impl Kind {
             (self.usage, Workload::Usage),
             (self.split, Workload::Split),
             (self.keys, Workload::Keys),
+            (self.pools, Workload::Pools),
         ];
         flags.into_iter().find_map(|(is_set, workload)| is_set.then_some(workload))
     }

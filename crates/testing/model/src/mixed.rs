@@ -33,6 +33,8 @@ pub enum Workload {
     Usage,
     /// Like `Mixed`, with the fences of splits, and a move of the bucket at the end.
     Split,
+    /// Like `Mixed`, with pools and leased writes, and with restores and the fences of splits.
+    Pools,
     /// New and repeated keys on a stream with about 10,000, while the free memory changes.
     Keys,
 }
@@ -83,6 +85,7 @@ fn run_case(
     let mut steps = (0..plan.steps).filter(|step| !skip.contains(step));
     let step = match workload {
         Workload::Mixed | Workload::Split => step,
+        Workload::Pools => pool_step,
         Workload::Usage => usage::step,
         Workload::Keys => keys::step,
     };
@@ -119,6 +122,16 @@ fn step(case: &mut Case, rng: &mut Rng<'_>) -> Result<(), String> {
         case.check_deliveries()?;
     }
     restart.map_or(Ok(()), |stop| case.restart(stop))
+}
+
+fn pool_step(case: &mut Case, rng: &mut Rng<'_>) -> Result<(), String> {
+    match rng.below(100) {
+        0..3 => case.back_up(),
+        3..5 => case.restore()?,
+        5 => case.interrupt(rng)?,
+        _ => {}
+    }
+    step(case, rng)
 }
 
 /// Reduces a failing case by leaving out steps, first many at a time.

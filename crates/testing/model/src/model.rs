@@ -16,6 +16,7 @@ mod buckets;
 mod create;
 mod extras;
 mod feed;
+mod fence;
 mod identity;
 mod multi;
 mod quota;
@@ -28,7 +29,7 @@ mod write;
 pub use access::Access;
 pub use create::EPOCH_MS;
 pub use quota::Settings;
-pub use subscription::{Deliveries, Subscription};
+pub use subscription::{Deliveries, SentWake, Subscription};
 pub use write::frames;
 
 /// Bucket and name of a stream. The bucket is empty for base-protocol streams.
@@ -105,6 +106,8 @@ pub struct Stream {
     content_type: String,
     /// All messages from offset 0 on. JSON messages include their separator.
     messages: Vec<Vec<u8>>,
+    /// The times of those that are older than the last step of the clock, or inherited.
+    times: Vec<u64>,
     /// Whether it is closed.
     pub closed: bool,
     closed_by: Option<(String, u64, u64)>,
@@ -152,6 +155,7 @@ impl Stream {
             sends_outdated_tag: false,
             content_type: content_type.to_owned(),
             messages: Vec::new(),
+            times: Vec::new(),
             closed: false,
             closed_by: None,
             life: Life::Endless,
@@ -302,10 +306,20 @@ impl Stream {
             "last_write_at_ms": self.written_at,
             "snapshot_offset": self.snapshot.as_ref().map(|snapshot| snapshot.offset),
             "retained_offset": self.retained,
+            "fork_offset": (self.inherited > 0).then_some(self.inherited),
         });
         if let Some(rule) = self.retention.rule.text() {
             entry["retention_rule"] = rule.into();
             entry["retention_waits_for"] = json!(self.retention.waits_for);
+        }
+        entry
+    }
+
+    /// Its entry in the response to `ask`, which may ask for the attributes too.
+    fn entry_for(&self, ask: &Ask, id: &str) -> Value {
+        let mut entry = self.entry(id);
+        if ask.param("attrs") == Some("true") {
+            entry["attrs"] = self.attributes.clone();
         }
         entry
     }
@@ -330,6 +344,9 @@ pub struct Model {
     pub subscriptions: BTreeMap<Key, Subscription>,
     /// The tokens of the change feed, each with the state that it stands for.
     pub feed_tokens: Vec<(String, feed::BucketCopy)>,
+    /// The wakes of all pools so far, even of deleted ones.
+    pub wakes: Vec<SentWake>,
+    subscriptions_created: u64,
     /// The time of creation and the default rule of each bucket.
     buckets: BTreeMap<String, (u64, rule::Rule)>,
     /// The members of the requests that have set the limits of each bucket.
@@ -373,7 +390,7 @@ impl Model {
         let incarnation =
             |model: &mut Self| Some(model.stream(key.as_ref()?).ok()?.incarnation.clone());
         let before = incarnation(self);
-        let expect = self.dispatch(ask).unwrap_or_else(|refusal| refusal);
+        let expect = self.dispatch_with_lease(ask).unwrap_or_else(|refusal| refusal);
         // A client without the permission learns nothing about the stream.
         let shown = before.or(incarnation(self)).filter(|_| expect.status != 401);
         let mut expect = expect.with_some("stream-incarnation", shown);
@@ -404,8 +421,8 @@ impl Model {
             return Ok(());
         }
         let body = serde_json::from_slice(&answer.body).unwrap_or_default();
-        match ask.subscription().and_then(|(key, _)| self.subscriptions.get_mut(&key)) {
-            Some(subscription) => subscription.learn(body),
+        match ask.subscription() {
+            Some((key, verb)) => self.learn_subscription(ask, &key, verb, body),
             None if ask.resource == "append" => self.learn_created(ask, &body),
             None if ask.resource == "usage" => self.learn_usage(&ask.bucket, &body),
             None if ask.resource == "changes" => self.learn_changes(ask, &body),
@@ -501,6 +518,7 @@ impl Model {
     /// Advances the clock.
     pub fn pass(&mut self, ms: u64) {
         for stream in self.streams.values_mut() {
+            stream.times.resize(stream.messages.len(), self.now);
             stream.retention.times.resize(stream.messages.len(), self.now);
         }
         self.now += ms;
@@ -516,7 +534,9 @@ impl Model {
         }
         for (key, subscription) in &mut self.subscriptions {
             self.coverage.count("restart during a lease", subscription.is_leased());
-            subscription.restart(&live(&self.streams, &key.0));
+            let has_leases = subscription.pool.leases().next().is_some();
+            self.coverage.count("pool: lease outlasts a restart", has_leases);
+            subscription.restart(&live(&self.streams, &key.0), self.now);
         }
     }
 

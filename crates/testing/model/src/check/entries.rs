@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
 use serde_json::value::RawValue;
 
 use crate::ask::{Body, Entry, Unread};
@@ -29,8 +30,8 @@ pub(super) fn check(body: &[u8], wanted: &[Entry], page_bytes: u64) -> Result<()
             Err(other) => unreachable!("a refusal has a problem, not {other:?}"),
         }
     }
-    // Base64 makes a tiny message up to seven times as long.
-    if left > 0 && (sent == 0 || (sent + left) * 7 * wanted.len() as u64 <= page_bytes) {
+    // Base64 or its time makes a tiny message up to eight times as long.
+    if left > 0 && (sent == 0 || (sent + left) * 8 * wanted.len() as u64 <= page_bytes) {
         return Err(format!("the page ends after {sent} bytes, and lacks {left}"));
     }
     Ok(())
@@ -51,6 +52,11 @@ fn check_messages(entry: &Object<'_>, unread: &Unread) -> Result<u64, String> {
     has(entry, "incarnation", &format!("\"{}\"", unread.incarnation))?;
     has(entry, "up_to_date", &is_up_to_date.to_string())?;
     has(entry, "closed", &(is_up_to_date && unread.closed).to_string())?;
+    match &unread.times {
+        Some(times) => has(entry, "times", &json!(times[..wanted.len()]).to_string())?,
+        None if entry.contains_key("times") => return Err("it has times".to_owned()),
+        None => {}
+    }
     if unread.is_beyond_tail {
         has(entry, "beyond_tail", "true")?;
     } else if entry.contains_key("beyond_tail") {

@@ -4,7 +4,9 @@ use serde_json::json;
 
 pub use super::scope::Scope;
 use super::scope::{BUCKET, STREAMS};
-use super::{any, append, bucket, create, head, multi, named, parameters, publish, subscription};
+use super::{
+    any, append, bucket, create, head, multi, named, parameters, pool, publish, subscription,
+};
 use crate::ask::{Ask, Surface};
 use crate::model::{Access, Model, Stream};
 use crate::rng::Rng;
@@ -26,7 +28,8 @@ const RULES: [&str; 11] = [
 
 /// Generates the request of a step.
 pub fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
-    let ask = any_request(rng, model, scope);
+    let mut ask = any_request(rng, model, scope);
+    pool::add_lease(rng, model, &mut ask);
     let is_append = ask.method == "POST" && ["", "append"].contains(&ask.resource.as_str());
     let is_of_editor = is_append && model.settings.access != Access::Open && rng.one_in(2);
     Ask { is_of_editor, ..ask }
@@ -36,6 +39,9 @@ fn any_request(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
     if !scope.is_base && !model.has_bucket(BUCKET) {
         let ask = scope.on_bucket("PUT", "");
         return if rng.one_in(2) { with_rule(rng, ask) } else { ask };
+    }
+    if scope.has_pools && rng.one_in(4) {
+        return subscription::ask(rng, model, scope);
     }
     match rng.below(100) {
         0..33 => subscription::ask(rng, model, scope),
@@ -118,5 +124,6 @@ fn changes(rng: &mut Rng<'_>, model: &Model, mut ask: Ask) -> Ask {
         2 => ask.query.push(("live", "long-poll".to_owned())),
         _ => {}
     }
+    ask.query.extend(rng.one_in(2).then(|| ("attrs", "true".to_owned())));
     ask
 }

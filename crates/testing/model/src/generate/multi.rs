@@ -24,6 +24,12 @@ pub(super) fn append(rng: &mut Rng<'_>, model: &Model, scope: &Scope, mut ask: A
         }
     }
     let is_atomic = resends || rng.one_in(2);
+    for element in &mut appends {
+        if rng.one_in(8) {
+            element["attrs"] =
+                json!({ rng.pick(&["a", "b"]): rng.pick(&[None, Some(1), Some(2)]) });
+        }
+    }
     ask.body = json!({ "appends": appends, "atomic": is_atomic }).to_string().into_bytes();
     if !frames.is_empty() {
         head(&mut ask, "Content-Type", "application/vnd.headwater.frames".to_owned());
@@ -112,5 +118,6 @@ pub(super) fn read(rng: &mut Rng<'_>, model: &Model, scope: &Scope, ask: Ask) ->
         let at = from_tail.map_or(at, |position| format!("tail-{}", tail.abs_diff(position)));
         streams.insert(key.1, at.into());
     }
-    Ask { body: json!({ "streams": streams }).to_string().into_bytes(), ..ask }
+    let query = Vec::from_iter(rng.one_in(2).then(|| ("times", "true".to_owned())));
+    Ask { query, body: json!({ "streams": streams }).to_string().into_bytes(), ..ask }
 }

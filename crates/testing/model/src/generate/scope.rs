@@ -15,6 +15,8 @@ pub(super) const STREAMS: [&str; 9] = ["s1", "s1", "s1", "s2", "s2", "s2", "t u"
 pub struct Scope {
     /// Whether it uses the base surface instead of a bucket.
     pub is_base: bool,
+    /// Whether its subscriptions are pools.
+    pub has_pools: bool,
     /// The receivers of webhooks.
     pub urls: [String; 3],
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::scope::{STREAMS, Scope};
-use super::{head, place};
+use super::{head, place, pool};
 use crate::ask::Ask;
 use crate::json::elements;
 use crate::model::{Model, Subscription};
@@ -19,9 +19,19 @@ pub(super) fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
     let Some(found) = model.subscriptions.get(&(stream.0.clone(), id.to_owned())) else {
         return if rng.one_in(20) { claim } else { scope.request("PUT", id, &config(rng, scope)) };
     };
+    if found.is_pool() && !rng.one_in(4) {
+        return pool::ask(rng, model, scope, (id, found));
+    }
     let mut position =
         json!({ "stream": stream.1, "offset": place(rng, model.streams.get(&stream)) });
-    match rng.below(if found.has_pending() || found.is_leased() { 60 } else { 24 }) {
+    let has_work = found.has_pending() || found.is_leased();
+    match rng.below(if found.is_pool() {
+        23
+    } else if has_work {
+        60
+    } else {
+        24
+    }) {
         0 => scope.request("DELETE", id, &Value::Null),
         1 => scope.request("PUT", id, &found.config),
         2 => scope.request("PUT", id, &config(rng, scope)),
@@ -47,7 +57,9 @@ pub(super) fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
 }
 
 fn config(rng: &mut Rng<'_>, scope: &Scope) -> Value {
-    let mut config = if rng.one_in(3) {
+    let mut config = if scope.has_pools {
+        json!({ "type": "pool" })
+    } else if rng.one_in(3) {
         json!({ "type": "webhook", "webhook": webhook(rng, scope) })
     } else {
         json!({ "type": "pull-wake", "wake_stream": scope.key(rng.pick(&["w1", "w2"])).1 })

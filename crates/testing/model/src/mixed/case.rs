@@ -58,11 +58,16 @@ impl Case {
         let replay_bytes_max = rng.pick(&[4 << 10, 1 << 20]);
         let replies = [&[Done][..], &[Accepted], &[Failed, Done, Failed, Failed, Failed, Accepted]];
         let receivers = replies.map(Receiver::start);
-        let scope = Scope { is_base: rng.one_in(5), urls: receivers.each_ref().map(Receiver::url) };
+        let urls = receivers.each_ref().map(Receiver::url);
+        let scope = Scope { is_base: rng.one_in(5), has_pools: workload == Workload::Pools, urls };
         model.settings.producers = rng.one_in(3).then_some(1);
         model.settings.access = if log_id % 5 < 3 { Access::Keys } else { Access::Open };
         if workload == Workload::Keys {
             model.settings = Settings::default();
+        }
+        if workload == Workload::Pools {
+            // These cases write less, and no wake events.
+            model.settings.bucket_bytes = model.settings.bucket_bytes.map(|bytes| bytes / 8);
         }
         let settings = fault.map_or(model.settings, |fault| fault.settings(model.settings));
         let host = SteppedHost::start(settings, log_id, replay_bytes_max);

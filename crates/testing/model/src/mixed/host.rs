@@ -117,6 +117,9 @@ impl SteppedHost {
         headwater_datadir::restore(backup, &disk, directory_id).expect("the restore succeeds");
         self.machine.disk = Arc::new(disk);
         self.restart(Stop::Crash);
+        // As the command `restore` does, before the server that clients use starts.
+        self.engine.mark_restored().expect("the disk does not fail");
+        self.restart(Stop::Clean);
     }
 
     fn server(&self) -> &SteppedServer {

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 
 use super::case::Case;
 use crate::ask::Ask;
+use crate::generate::pool::{claim, complete_ack};
 use crate::generate::subscription::acknowledge_all;
 use crate::json::{elements, text};
 use crate::model::{Key, Subscription};
@@ -36,6 +37,9 @@ impl Case {
 
     /// Processes the wake of a subscription, if there is one.
     fn work(&mut self, key: &Key) -> Result<(), String> {
+        if self.model.subscriptions[key].is_pool() {
+            return self.work_in_pool(key);
+        }
         if self.model.subscriptions[key].is_claimable() {
             let claim = format!("{}/claim", key.1);
             self.exchange(&self.scope.request("POST", &claim, &json!({ "worker": "last" })))?;
@@ -48,6 +52,18 @@ impl Case {
                 self.read_pending(&key.0, link)?;
             }
             self.exchange(&acknowledge_all(&self.scope, &key.1, &subscription))?;
+        }
+        self.check_deliveries()
+    }
+
+    /// Claims all ready streams of a pool, and processes all its wakes.
+    fn work_in_pool(&mut self, key: &Key) -> Result<(), String> {
+        self.exchange(&claim(&self.scope, &key.1, "last", 500))?;
+        let sent = self.model.wakes.clone();
+        for wake in self.model.subscriptions[key].pool.running(&sent) {
+            self.read_pending(&key.0, &wake["streams"][0])?;
+            let path = format!("{}/ack", key.1);
+            self.exchange(&self.scope.request("POST", &path, &complete_ack(wake)))?;
         }
         self.check_deliveries()
     }

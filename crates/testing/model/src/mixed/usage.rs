@@ -11,7 +11,7 @@ pub(super) fn step(case: &mut Case, rng: &mut Rng<'_>) -> Result<(), String> {
     case.model.read_bytes.get_or_insert_default();
     match rng.below(50) {
         0 => case.restart(rng.pick(&[Stop::Clean, Stop::Crash]))?,
-        1 => case.saved = Some(Saved { disk: case.host.backup(), model: case.model.clone() }),
+        1 => case.back_up(),
         2 => case.restore()?,
         3..12 => case.pass(100 * rng.below(30))?,
         _ => {}
@@ -29,8 +29,12 @@ impl Case {
         Ok(())
     }
 
+    pub(super) fn back_up(&mut self) {
+        self.saved = Some(Saved { disk: self.host.backup(), model: self.model.clone() });
+    }
+
     /// Replaces the server by one on the last backup, if there is one.
-    fn restore(&mut self) -> Result<(), String> {
+    pub(super) fn restore(&mut self) -> Result<(), String> {
         let Some(Saved { disk, model }) = self.saved.take() else { return Ok(()) };
         self.note(format_args!("restore"));
         self.connection = None;

@@ -65,7 +65,7 @@ impl Model {
                     && id.starts_with(prefix)
                     && ask.param("after").is_none_or(|after| id.as_str() > after)
             })
-            .map(|((_, id), stream)| stream.entry(id))
+            .map(|((_, id), stream)| stream.entry_for(ask, id))
             .collect();
         let has_more = entries.len() > limit;
         entries.truncate(limit);

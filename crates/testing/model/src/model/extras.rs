@@ -25,7 +25,10 @@ impl Model {
         check_content_type(content_type)?;
         let (now, trims) = (self.now, ask.surface == Surface::Ds);
         let at = self.stream(key)?.place(&named)?;
-        let room = self.snapshot_room(key, at, trims);
+        let mut room = self.snapshot_room(key, at, trims);
+        if self.has_ended_lease(ask) {
+            room.exact = room.by_length;
+        }
         let stream = self.stream(key)?;
         if at < stream.retained {
             let expect = Expect::problem(410, "SNAPSHOT_STALE")

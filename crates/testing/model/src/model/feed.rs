@@ -30,7 +30,7 @@ impl Model {
         for entry in body["streams"].as_array().ok_or("the changes have no streams")? {
             let name = entry["stream_id"].as_str().unwrap_or_default();
             let deleted = json!({ "stream_id": name, "status": "Deleted" });
-            let wanted = streams.get(name).map_or(deleted, |stream| stream.entry(name));
+            let wanted = streams.get(name).map_or(deleted, |stream| stream.entry_for(ask, name));
             if *entry != wanted || !is_selected(name) || reported.contains(&name) {
                 return Err(format!(
                     "the change {entry} is not selected, repeated, or not {wanted}"

@@ -71,7 +71,7 @@ impl Model {
             let mut single = single_append(&key, element, &mut payloads);
             single.is_of_editor = ask.is_of_editor;
             let may_create = element["create"] == true && element["incarnation"].is_null();
-            match after.check_permissions(&single, may_create) {
+            match after.check_permissions(&single, may_create || element["attrs"].is_object()) {
                 Err(refusal) if is_atomic => return Err(refusal),
                 permitted => appends.push((element, key, single, permitted)),
             }
@@ -90,7 +90,9 @@ impl Model {
                 let is_new = stream.incarnation == "*";
                 result["incarnation"] = if is_new { ANY } else { &stream.incarnation }.into();
                 let part = Part { element, has_changed: writes != Some(stream.writes) };
-                if part.is_dropped() {
+                if part.has_changed {
+                    merge(&mut stream.attributes, &element["attrs"]);
+                } else if part.has_producer() {
                     result["duplicate"] = true.into();
                 }
                 parts.push(part);
@@ -147,7 +149,7 @@ impl Model {
             let mut single = Ask::of_key(&key);
             single.query.push(("offset", offset.as_str().unwrap_or_default().to_owned()));
             let entry = match self.read(&single, &key) {
-                Ok(_page) => Ok(self.unread(&single, &key)),
+                Ok(_page) => Ok(self.unread(&single, &key, ask.param("times").is_some())),
                 Err(refusal) => Err(refusal.body),
             };
             entries.push((name.clone(), entry));
@@ -156,7 +158,7 @@ impl Model {
     }
 
     /// What a stream has from the offset of a read that succeeds.
-    fn unread(&self, single: &Ask, key: &Key) -> Unread {
+    fn unread(&self, single: &Ask, key: &Key, with_times: bool) -> Unread {
         let stream = &self.streams[key];
         let from = stream.start_of(single);
         let text = |message: &Vec<u8>| {
@@ -168,9 +170,13 @@ impl Model {
         };
         let ends = stream.boundaries().into_iter().skip(1);
         let messages = stream.messages.iter().map(text).zip(ends).filter(|(_, end)| *end > from);
+        let messages: Vec<_> = messages.collect();
+        let time = |index| stream.times.get(index).copied().unwrap_or(self.now);
+        let unread = stream.messages.len() - messages.len()..stream.messages.len();
+        let times = (with_times && stream.is_json()).then(|| unread.map(time).collect());
         let (closed, incarnation) = (stream.closed, stream.incarnation.clone());
         let is_beyond_tail = from > stream.tail();
-        Unread { from, is_beyond_tail, messages: messages.collect(), closed, incarnation }
+        Unread { from, is_beyond_tail, messages, times, closed, incarnation }
     }
 }
 
@@ -179,6 +185,17 @@ fn parse(ask: &Ask) -> (Value, impl Iterator<Item = &[u8]>) {
     let is_framed = ask.header("content-type").is_some_and(|kind| kind.ends_with("frames"));
     let parts = frames(&ask.body).filter(|_| is_framed).unwrap_or(vec![&ask.body]);
     (serde_json::from_slice(parts[0]).unwrap_or_default(), parts.into_iter().skip(1))
+}
+
+/// Sets the members that `changes` names, and removes those for which it has null.
+fn merge(attributes: &mut Value, changes: &Value) {
+    let members = attributes.as_object_mut().expect("attributes are an object");
+    for (name, value) in changes.as_object().into_iter().flatten() {
+        match value {
+            Value::Null => members.remove(name),
+            _ => members.insert(name.clone(), value.clone()),
+        };
+    }
 }
 
 fn key_in(ask: &Ask, stream: &Value) -> Key {

@@ -28,12 +28,22 @@ impl Model {
         Ok(Expect::empty(204).with("stream-next-offset", offset(stream.tail())))
     }
 
-    /// Returns to the state of a backup. The time goes on, and no incarnation stays.
+    /// Returns to the state of a backup. The time goes on, and no incarnation or lease stays.
     pub fn restore(&mut self, saved: Self) {
         let later = std::mem::replace(self, saved);
         self.pass(later.now - self.now);
-        self.restart();
         (self.coverage, self.incarnations) = (later.coverage, later.incarnations);
+        (self.wakes, self.subscriptions_created) = (later.wakes, later.subscriptions_created);
+        for subscription in self.subscriptions.values_mut() {
+            let has_leases = subscription.pool.leases().next().is_some();
+            self.coverage.count("pool: restore ends a lease", has_leases);
+            subscription.pool.end_all_leases();
+        }
+        self.restart();
+        for stream in self.streams.values_mut() {
+            stream.tag = None;
+        }
+        self.feed_tokens.clear();
         self.coverage.count("usage: restore lowers a total", later.read_bytes != self.read_bytes);
         self.usage_incarnations.clear();
         self.outdated_usage_incarnations.extend(later.usage_incarnations.into_values());

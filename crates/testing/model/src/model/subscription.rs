@@ -5,16 +5,22 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Value, json};
 
-use super::{EPOCH_MS, Key, Live, Model, Stream, offset};
-use crate::ask::{ANY, UNCHECKED};
+use super::{EPOCH_MS, Key, Live, Model, Stream, live, offset};
+use crate::ask::{ANY, Ask, Expect, UNCHECKED};
+use crate::json::elements;
 
 mod delivery;
 mod expiries;
+mod pool;
+mod pool_worker;
 mod requests;
 mod wake;
 mod worker;
 
 pub use delivery::Deliveries;
+pub use pool::SentWake;
+
+const DELAY_MS_MAX: u64 = 60_000;
 
 /// A subscription.
 #[derive(Debug, Clone, Default)]
@@ -23,6 +29,8 @@ pub struct Subscription {
     pub config: Value,
     /// The last claim or webhook, as the server has sent it.
     pub lease: Value,
+    /// Empty for the other types.
+    pub pool: pool::Pool,
     created_at: u64,
     explicit: BTreeSet<String>,
     /// Cursors by the id of their stream.
@@ -45,7 +53,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Its wake stream, unless it sends webhooks.
+    /// Its wake stream, if it is a pull-wake.
     pub fn wake_stream(&self) -> Option<&str> {
         self.config["wake_stream"].as_str()
     }
@@ -115,7 +123,7 @@ impl Subscription {
     }
 
     /// Its entry in the listing.
-    fn entry(&self, id: &str) -> Value {
+    fn entry(&self, id: &str, now: u64) -> Value {
         let config = &self.config;
         let is_failed = self.has_pending() && (self.failures > 0 || self.stalls >= 2);
         let status = match (self.paused, is_failed) {
@@ -127,7 +135,7 @@ impl Subscription {
         let has_error = is_failed || (self.has_pending() && !self.expiries.left.is_empty());
         let last_error =
             has_error.then_some(ANY).or((self.expiries.count > 0).then_some(UNCHECKED));
-        json!({
+        let mut entry = json!({
             "id": id,
             "subscription_id": id,
             "type": config["type"],
@@ -145,11 +153,15 @@ impl Subscription {
             "pending_since": (!self.pending.is_empty()).then_some(ANY),
             "next_attempt_at": (is_failed && !self.paused && self.retry.is_some()).then_some(ANY),
             "last_error": last_error,
-        })
+        });
+        if self.is_pool() {
+            self.describe_pool(&mut entry, now);
+        }
+        entry
     }
 
     /// Takes the token of a claim, and the jitter of a delay, from a response.
-    pub(super) fn learn(&mut self, body: Value) -> Result<(), String> {
+    fn learn(&mut self, body: Value) -> Result<(), String> {
         if let Some((text, window)) = body["next_attempt_at"].as_str().zip(self.retry.clone()) {
             let at = parse_time(text).filter(|at| window.contains(at));
             let at = at.ok_or_else(|| format!("the next attempt is not within {window:?}"))?;
@@ -169,12 +181,47 @@ impl Subscription {
 }
 
 impl Model {
+    /// Checks what the server has chosen in a response about a subscription, and takes it over.
+    pub(super) fn learn_subscription(
+        &mut self,
+        ask: &Ask,
+        key: &Key,
+        verb: &str,
+        body: Value,
+    ) -> Result<(), String> {
+        let Some(found) = self.subscriptions.get_mut(key) else { return Ok(()) };
+        let live = live(&self.streams, &key.0);
+        if !found.is_pool() {
+            return found.learn(body);
+        }
+        if verb != "claim" {
+            return found.check_pool_entry(&body, &live);
+        }
+        let claim = serde_json::from_slice(&ask.body).unwrap_or_default();
+        self.wakes.extend(elements(&body["wakes"]).map(|wake| SentWake {
+            pool_id: key.1.clone(),
+            pool_number: found.pool.number,
+            json: wake.clone(),
+        }));
+        found.learn_claim((&claim, &body["wakes"]), &live, self.now, &mut self.coverage)
+    }
+
     /// The lowest cursor on a stream, and its subscription.
     pub(super) fn slowest(&self, key: &Key) -> Option<(u64, &str)> {
         let linking =
             self.subscriptions.iter().filter(|(at, it)| at.0 == key.0 && it.links(&key.1));
         linking.map(|(at, it)| (it.cursor(&self.streams[key]), at.1.as_str())).min()
     }
+}
+
+fn invalid() -> Expect {
+    Expect::problem(400, "INVALID_REQUEST")
+}
+
+/// When a delay that begins now may end.
+fn delay_window(doublings: u32, now: u64) -> RangeInclusive<u64> {
+    let ms = (1000 << doublings.min(20)).min(DELAY_MS_MAX);
+    now + ms * 4 / 5..=now + ms * 6 / 5
 }
 
 /// A time of the first day, as RFC 3339.

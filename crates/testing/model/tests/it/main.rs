@@ -75,7 +75,7 @@ fn agree_on_cases(workload: Workload, seed: u64, cases: u64) -> Coverage {
 #[test]
 fn mixed_cases_agree_on_the_fixed_seed_and_reach_every_counted_situation() {
     let Coverage(counts) = agree_on_cases(Workload::Mixed, 1, if is_quick() { 10 } else { 50 });
-    let of_mixed = counts.iter().filter(|(situation, _)| !situation.starts_with("usage: "));
+    let of_mixed = counts.iter().filter(|(situation, _)| !situation.contains(": "));
     let reached = of_mixed.filter(|(_, cases)| **cases > 0).count();
     assert!(reached == 28 || (is_quick() && reached > 0), "{counts:#?}");
 }
@@ -104,13 +104,23 @@ fn split_cases_agree_during_fences_and_after_the_move() {
     assert!(agree_on_cases(Workload::Split, 1, 15).0["split: bucket moves"] > 0);
 }
 
+#[test]
+fn pool_cases_agree_and_reach_every_counted_situation() {
+    let Coverage(counts) = agree_on_cases(Workload::Pools, 1, if is_quick() { 5 } else { 30 });
+    let of_pools = counts.iter().filter(|(situation, _)| situation.starts_with("pool: "));
+    let reached = of_pools.filter(|(_, cases)| **cases > 0).count();
+    assert!(reached == 13 || (is_quick() && reached > 0), "{counts:#?}");
+}
+
 /// The same cases pass without a fault.
 #[test]
 fn mixed_cases_detect_every_injected_fault() {
-    for fault in InjectedFault::MIXED.into_iter().step_by(stride()) {
+    let of_mixed = InjectedFault::MIXED.map(|fault| (Workload::Mixed, fault));
+    let of_pools = InjectedFault::POOLS.map(|fault| (Workload::Pools, fault));
+    for (workload, fault) in of_mixed.into_iter().chain(of_pools).step_by(stride()) {
         let plan = Plan { seed: 1, steps: mixed::STEPS, fault: Some(fault) };
         assert!(
-            !mixed::run(Workload::Mixed, &plan, 0, 50, 1).failures.is_empty(),
+            !mixed::run(workload, &plan, 0, 50, 1).failures.is_empty(),
             "{fault:?} was not found"
         );
     }

@@ -81,6 +81,7 @@ impl Model {
                     .count("webhook reports a gap", webhook.body.to_string().contains("discarded"));
                 subscription.apply_reply(webhook, &live, self.now);
             }
+            subscription.pool.turn += 1;
         }
         let is_all = sent.events.is_empty() && sent.webhooks.is_empty();
         if is_all { Ok(()) } else { Err(format!("no wake is due for {sent:?}")) }

@@ -2,14 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::Subscription;
+use super::pool::End;
+use super::{Subscription, invalid, pool_worker};
 use crate::ask::{ANY, Ask, Expect, UNCHECKED};
 use crate::json::{elements, text};
-use crate::model::{Answer, Key, Live, Model, live};
-
-pub(super) fn invalid() -> Expect {
-    Expect::problem(400, "INVALID_REQUEST")
-}
+use crate::model::{Answer, Key, Live, Model, Stream, live};
 
 impl Model {
     /// A request on `{subscriptions}/{id}/{verb}`.
@@ -29,10 +26,16 @@ impl Model {
         let found = self.subscriptions.get_mut(key);
         let found = found.ok_or(Expect::problem(404, "SUBSCRIPTION_NOT_FOUND"))?;
         let answer = match (ask.method, verb) {
-            ("GET", "") => Ok(Expect::json(200, found.show(&key.1, &live))),
-            ("PATCH", "") => found.update(&key.1, &body, &live),
+            ("GET", "") => Ok(Expect::json(200, found.show(ask, &key.1, &live, now))),
+            ("PATCH", "") => {
+                found.update(&body).map(|()| found.show_updated(ask, &key.1, &live, now))
+            }
             ("POST", "streams") => found.link(&body, &live),
-            ("POST", "seek") => found.seek(&cursors?, &live),
+            ("POST", "seek") => found.seek(&cursors?, &live, now),
+            ("POST", "claim") if found.is_pool() => pool_worker::claim(&body),
+            ("POST", _) if found.is_pool() => {
+                found.acknowledge_wakes((ask, &body), &self.wakes, &live, now, &mut self.coverage)
+            }
             ("POST", "claim") => found.claim(&body, &live, now, &mut self.coverage),
             ("POST", _) => {
                 found.check_token(ask, verb, &body)?;
@@ -52,7 +55,7 @@ impl Model {
         new.link(&new.config.clone(), &live)?;
         match self.subscriptions.get(key) {
             Some(old) if old.config == new.config => {
-                return Ok(Expect::json(200, old.show(&key.1, &live)));
+                return Ok(Expect::json(200, old.show(ask, &key.1, &live, self.now)));
             }
             Some(_) => return Err(Expect::problem(409, "SUBSCRIPTION_ALREADY_EXISTS")),
             None => {}
@@ -63,15 +66,18 @@ impl Model {
             return Err(Expect::problem(409, "SUBSCRIPTION_LIMIT"));
         }
         let linked = live.iter().filter(|(name, _)| new.links(name));
-        new.cursors = linked.map(|(_, stream)| (stream.id, stream.tail())).collect();
-        let expect = Expect::json(201, new.show(&key.1, &live));
+        new.cursors = linked.filter_map(|(_, stream)| new.first_cursor(stream)).collect();
+        new.find_pending(&live);
+        self.subscriptions_created += 1;
+        new.pool.number = self.subscriptions_created;
+        let expect = Expect::json(201, new.show(ask, &key.1, &live, self.now));
         self.subscriptions.insert(key.clone(), new);
         Ok(expect.with("location", format!("http://HOST{}", ask.target())))
     }
 
     fn list_subscriptions(&self, bucket: &str) -> Expect {
         let all = self.subscriptions.iter().filter(|(key, _)| key.0 == bucket);
-        let entries: Vec<_> = all.map(|(key, it)| it.entry(&key.1)).collect();
+        let entries: Vec<_> = all.map(|(key, it)| it.entry(&key.1, self.now)).collect();
         let quota = json!({ "used": entries.len(), "max": self.limits_of(bucket).subscriptions });
         let page = json!({
             "prefix": "",
@@ -107,28 +113,39 @@ impl Model {
 }
 
 impl Subscription {
-    fn show(&self, id: &str, live: &Live<'_>) -> Value {
-        let mut shown = self.entry(id);
+    fn show(&self, ask: &Ask, id: &str, live: &Live<'_>, now: u64) -> Value {
+        let mut shown = self.entry(id, now);
         shown["streams"] = self.streams_json(live, |_, stream| Some(stream.tail()));
+        if self.is_pool() {
+            shown["streams"] =
+                self.pool_links(&shown["streams"], ask.param("active").is_some(), live);
+        }
         shown["next_cursor"] = Value::Null;
         shown["has_more"] = false.into();
         shown
     }
 
-    fn update(&mut self, id: &str, body: &Value, live: &Live<'_>) -> Answer {
+    fn update(&mut self, body: &Value) -> Result<(), Expect> {
         let changes = |name: &str| body.get(name).is_some_and(|new| *new != self.config[name]);
         if changes("type")
             || changes("pattern")
-            || (changes("webhook") && self.wake_stream().is_some())
+            || (changes("webhook") && self.config["type"] != "webhook")
         {
             return Err(invalid());
         }
-        if changes("webhook") {
+        let is_retry = body["retry_now"] == true;
+        if is_retry && self.paused {
+            return Err(Expect::problem(409, "SUBSCRIPTION_PAUSED"));
+        }
+        if is_retry {
+            self.pool.end_delays();
+        } else if changes("webhook") {
             self.reset();
         } else if self.paused && body["paused"] == false {
             let leased = self.wake.clone().filter(|_| self.is_leased());
             self.reset();
             self.wake = leased;
+            self.pool.end_delays();
         }
         self.paused = body["paused"].as_bool().unwrap_or(self.paused);
         for name in ["webhook", "lease_ttl_ms", "description"] {
@@ -136,12 +153,26 @@ impl Subscription {
                 self.config[name] = value.clone();
             }
         }
-        // The next wake may begin before or after the response.
-        let mut shown = self.show(id, live);
-        for name in ["generation", "status", "next_attempt_at", "last_error"] {
-            shown[name] = UNCHECKED.into();
+        Ok(())
+    }
+
+    /// Except in a pool, the next wake may begin before or after the response to an update.
+    fn show_updated(&self, ask: &Ask, id: &str, live: &Live<'_>, now: u64) -> Expect {
+        let mut shown = self.show(ask, id, live, now);
+        if !self.is_pool() {
+            for name in ["generation", "status", "next_attempt_at", "last_error"] {
+                shown[name] = UNCHECKED.into();
+            }
         }
-        Ok(Expect::json(200, shown))
+        Expect::json(200, shown)
+    }
+
+    /// The id of a stream that is newly linked, and its cursor, unless it needs none.
+    fn first_cursor(&self, stream: &Stream) -> Option<(u64, u64)> {
+        if self.is_pool() {
+            return (stream.retained > 0).then_some((stream.id, stream.retained));
+        }
+        Some((stream.id, stream.tail()))
     }
 
     fn link(&mut self, body: &Value, live: &Live<'_>) -> Answer {
@@ -151,7 +182,7 @@ impl Subscription {
         }
         for name in names() {
             let new = live.get(name).filter(|_| !self.links(name));
-            self.cursors.extend(new.map(|stream| (stream.id, stream.tail())));
+            self.cursors.extend(new.and_then(|stream| self.first_cursor(stream)));
             self.explicit.insert(name.to_owned());
         }
         Ok(Expect::empty(204))
@@ -165,10 +196,14 @@ impl Subscription {
         Expect::empty(204)
     }
 
-    fn seek(&mut self, cursors: &[(&str, u64)], live: &Live<'_>) -> Answer {
+    fn seek(&mut self, cursors: &[(&str, u64)], live: &Live<'_>, now: u64) -> Answer {
         cursors.iter().try_for_each(|(name, at)| self.check_position(name, live[name], *at))?;
         self.cursors.extend(cursors.iter().map(|(name, at)| (live[name].id, *at)));
         self.reset();
+        for (name, _) in cursors {
+            self.pool.forget_stalls(live[name].id);
+            self.end_lease(name, End::Released, live, now);
+        }
         Ok(Expect::empty(204))
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::Subscription;
+use super::pool::Arrival;
+use super::{Subscription, delay_window};
 use crate::coverage::Coverage;
 use crate::model::Live;
 
-const DELAY_MS_MAX: u64 = 60_000;
 const CLAIM_WAIT_MS_MAX: u64 = 3_600_000;
 
 #[derive(Debug, Clone, Default)]
@@ -77,10 +77,14 @@ impl Subscription {
         self.pending = pending.values().map(|it| (it.id, it.writes)).collect();
         self.unannounced.retain(|id| self.pending.contains_key(id));
         self.update_expiries(live);
+        if self.is_pool() {
+            self.update_queue(live, Arrival::OlderMessages);
+        }
     }
 
     /// The server does not store [`News`].
-    pub(in crate::model) fn restart(&mut self, live: &Live<'_>) {
+    pub(in crate::model) fn restart(&mut self, live: &Live<'_>, now: u64) {
+        self.pool.restart(now);
         self.news = News::Nothing;
         self.expiries.count += u32::from(self.expiries.count > 0 || self.is_leased());
         self.pending.clear();
@@ -88,6 +92,9 @@ impl Subscription {
     }
 
     pub(super) fn note_changes(&mut self, live: &Live<'_>, wake_streams: &[String]) {
+        if self.is_pool() {
+            self.update_queue(live, Arrival::Write);
+        }
         self.wake_streams = wake_streams.to_vec();
         for (name, stream) in self.pending_streams(live) {
             let is_wake_stream = wake_streams.iter().any(|it| it == name);
@@ -102,6 +109,10 @@ impl Subscription {
 
     /// Ends the wake if it is over. Returns whether a delivery is due.
     pub(super) fn advance(&mut self, live: &Live<'_>, now: u64, coverage: &mut Coverage) -> bool {
+        if self.is_pool() {
+            self.advance_pool(live, now, coverage);
+            return false;
+        }
         let wake = self.wake.clone().unwrap_or_default();
         if wake.lease_until.is_some_and(|until| until <= now) {
             coverage.count("lease ends", true);
@@ -190,7 +201,6 @@ impl Subscription {
     }
 
     fn delay(&mut self, doublings: u32, now: u64) {
-        let ms = (1000 << doublings.min(20)).min(DELAY_MS_MAX);
-        self.retry = Some(now + ms * 4 / 5..=now + ms * 6 / 5);
+        self.retry = Some(delay_window(doublings, now));
     }
 }

@@ -2,8 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::Subscription;
-use super::requests::invalid;
+use super::{Subscription, invalid};
 use crate::ask::{ANY, Ask, Expect};
 use crate::coverage::Coverage;
 use crate::json::{elements, text};
@@ -89,11 +88,7 @@ impl Subscription {
                 continue;
             }
             let stream = stream.unwrap_or(&missing);
-            self.check_position(name, stream, at)?;
-            if at < self.cursor(stream) {
-                return Err(Expect::problem(409, "INVALID_OFFSET"));
-            }
-            moved.extend((at > self.cursor(stream)).then_some((stream.id, at)));
+            moved.extend(self.moves_cursor(name, stream, at)?.then_some((stream.id, at)));
         }
         self.extend_lease(moved, live, now);
         self.find_pending(live);
@@ -144,6 +139,20 @@ impl Subscription {
             (None, None) if at == 0 => !self.explicit.contains(name),
             (None, None) => self.links(name),
         }
+    }
+
+    /// Checks the offset of an ack, and returns whether it is beyond the cursor.
+    pub(super) fn moves_cursor(
+        &self,
+        name: &str,
+        stream: &Stream,
+        at: u64,
+    ) -> Result<bool, Expect> {
+        self.check_position(name, stream, at)?;
+        if at < self.cursor(stream) {
+            return Err(Expect::problem(409, "INVALID_OFFSET"));
+        }
+        Ok(at > self.cursor(stream))
     }
 
     /// Checks that the cursor of a stream can be at an offset.
