@@ -7,6 +7,7 @@ import time
 import uuid
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
+from dataclasses import replace
 from functools import reduce
 from typing import Any
 
@@ -24,16 +25,18 @@ def decide(_cents: int) -> list[object]:
 
 
 ACCOUNT = StateDefinition(name="account", version=1, initial=0, fold=fold)
+WITH_ATTRS = replace(ACCOUNT, attrs=lambda cents: {"cents": cents})
 
 
 async def command_of(bucket: AsyncBucket, account: int, way: str) -> Callable[[], Awaitable[int]]:
     """A function that deposits a cent, and returns the balance."""
     stream = bucket.stream(f"account-{account}")
-    if kept := stream.state(ACCOUNT, snapshots=True) if way == "kept" else None:
+    definition = WITH_ATTRS if way == "attrs" else ACCOUNT
+    if kept := None if way == "new" else stream.state(definition, snapshots=True):
         await kept.load()
 
     async def deposit() -> int:
-        return (await (kept or stream.state(ACCOUNT, snapshots=True)).update(decide)).state
+        return (await (kept or stream.state(definition, snapshots=True)).update(decide)).state
 
     return deposit
 
@@ -64,9 +67,9 @@ async def concurrent(bucket: AsyncBucket, updates: int, way: str) -> float:
     return time.perf_counter() - began
 
 
-async def rebuild(bucket: AsyncBucket, events: int) -> float:
+async def rebuild(bucket: AsyncBucket, events: int, times: bool = False) -> float:
     began, cents = time.perf_counter(), 0
-    async with aclosing(bucket.follow()) as batches:
+    async with aclosing(bucket.follow(times=times)) as batches:
         while cents < events:
             cents = reduce(fold, (await anext(batches)).messages, cents)
     assert cents == events

@@ -293,7 +293,7 @@ async def test_a_stopped_worker_keeps_its_leases_until_its_handlers_return(
     server, async_client, name
 ):
     before = asyncio.all_tasks()
-    _, agents = await new_pool(async_client, name, "ab", lease_ms=3000)
+    _, agents = await new_pool(async_client, name, "ab", lease_ms=4500)
     started, heartbeats, may_return = [], [], asyncio.Event()
 
     async def hang_first_heartbeat(request):

@@ -23,7 +23,9 @@ def write_answer(
 
     Raises `Conflict` if another writer has started. If `tokens` raises, the answer ends with
     `error`, and the exception is raised again. A cancellation ends it with `stopped`.
-    With a blocking stream, `tokens` is iterated in another thread.
+    With a blocking stream, `tokens` is iterated in another thread, so a stopped generator ends only
+    when it yields its next token. If `tokens` blocks an event loop, a thread sends the answer's
+    heartbeats; for an asynchronous iterator, only after the loop has been blocked for 4 seconds.
 
     ```python
     from headwater_client import write_answer

@@ -39,6 +39,11 @@ class Headwater:
     credential and no `token`. Each call then sends its own requests, and a state handle reads with
     the caller's credential before `decide` sees a state.
 
+    A call sends its request in the calling thread if the client has an open connection. Other
+    threads open connections, and send shared requests, those of writers, workers and answers, and
+    all requests through your own `http`. Besides one for each such request, a process has up to
+    three threads.
+
     Args:
         url: The address of the server, such as `http://127.0.0.1:4437`.
         token: An API key, a JWT, the token of a link, or a function that returns one. Each request

@@ -288,6 +288,8 @@ class Stream:
     def bootstrap(self, *, skip_gaps: bool = False) -> Iterator[Bootstrap]:
         """Reads the snapshot and all later messages. Take the messages inside the block.
 
+        It keeps only the snapshot and one message in memory.
+
         ```python
         with stream.bootstrap() as start:
             for message in start.messages:

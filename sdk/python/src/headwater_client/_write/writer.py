@@ -42,7 +42,8 @@ class AsyncWriter(WriterPosition):
 
     Leaving an `async with` block flushes, unless the task is cancelled: the messages are then
     sent in the background. After a failed request, each call raises the error, and `unsent` has
-    the remaining messages.
+    the remaining messages. When the client is closed or `asyncio.run` ends, a writer keeps sending
+    for up to 2 seconds.
     """
 
     async def append(self, message: object) -> None:
