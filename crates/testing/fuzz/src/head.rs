@@ -2,7 +2,7 @@
 
 use headwater_core::access::{Action, Scope, Subject};
 use headwater_core::content::{CONTENT_TYPE_BYTES_MAX, ContentType};
-use headwater_core::ids::{Offset, StreamId};
+use headwater_core::ids::{Offset, StreamId, StreamName};
 use headwater_core::invalid::{Invalid, SHOWN_CHARS_MAX, code};
 use headwater_core::lifetime::Lifetime;
 use headwater_core::wire::accept::Representation;
@@ -212,15 +212,13 @@ fn headers(map: &HeaderMap) {
         let Some(text) = text else { return };
         assert!(text.len() <= ATTRIBUTES_BYTES_MAX && text.starts_with('{') && text.ends_with('}'));
     });
-    check(
-        fields
-            .conditions(&headwater_core::ids::StreamName::on_base("/a").expect("a valid name"), 0),
-        |conditions| {
-            let is_there = |name| map.contains_key(name);
-            assert_eq!(conditions.if_match.is_some(), is_there("if-match"));
-            assert_eq!(conditions.expected_offset.is_some(), is_there("stream-expected-offset"));
-        },
-    );
+    let stream = StreamName::on_base("/a").expect("a valid name");
+    check(fields.conditions(&stream, 0), |conditions| {
+        let is_there = |name| map.contains_key(name);
+        assert_eq!(conditions.if_match.is_some(), is_there("if-match"));
+        assert_eq!(conditions.expected_offset.is_some(), is_there("stream-expected-offset"));
+        assert_eq!(conditions.lease.is_some(), is_there("stream-lease"));
+    });
     let digests = ContentDigest::all(map);
     assert!(digests.len() <= 2 && (digests.is_empty() || map.contains_key("content-digest")));
     check(fields.closed(), drop);

@@ -1,17 +1,21 @@
-//! The parsers behind subscriptions and retention rules: bodies, URLs, patterns, rules and tokens.
+//! The parsers behind subscriptions and retention rules: bodies, URLs, patterns, rules, tokens and
+//! leases.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headwater_core::entry::{Entry, SubscriptionChange};
 use headwater_core::glob::Glob;
 use headwater_core::ids::{BucketId, NodeTime, SubscriptionName};
+use headwater_core::invalid::code;
 use headwater_core::retention_rule::RetentionRule;
 use headwater_core::values::{Definition, Secret};
 use headwater_core::webhook_policy::{Allowed, WebhookPolicy};
 use headwater_core::webhook_url::WebhookUrl;
 use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery};
+use headwater_core::wire::lease;
 use headwater_core::wire::path::{self, Target};
-use headwater_core::wire::subscription::{STREAMS_MAX, SubscriptionBody};
+use headwater_core::wire::subscription::{CLAIM_LIMIT_MAX, STREAMS_MAX, SubscriptionBody};
 
 /// Input: a JSON body. Each of its lines is also given to the other parsers.
 pub(crate) fn run(data: &[u8]) {
@@ -39,6 +43,13 @@ pub(crate) fn run(data: &[u8]) {
         {
             assert_eq!(ChangeToken::parse(&token.to_string()), Ok(token));
         }
+        for bucket in ["", "demo"] {
+            let parse = |text: &str| lease::parse(text, bucket, code::INVALID_HEADER).ok();
+            if let Some(name) = parse(line) {
+                assert_eq!(name.pool.bucket().as_str(), bucket);
+                assert_eq!(parse(&lease::encode(&name)), Some(name));
+            }
+        }
         if let Ok(Target::Subscription { name, .. }) = path::parse(line) {
             let encoded = path::encode_subscription(&name);
             let again = path::parse(&encoded);
@@ -54,9 +65,27 @@ fn has_literal_parts(glob: &Glob, name: &str) -> bool {
     rest.is_some_and(|rest| rest.ends_with(glob.suffix()))
 }
 
+/// The requests of a pool's workers stay within their limits, and name each wake once.
+fn pool_bodies(pool: &SubscriptionName, body: &SubscriptionBody) {
+    assert!((1..=CLAIM_LIMIT_MAX).contains(&body.claim_limit().unwrap_or(1)));
+    let (acks, releases) = (body.pool_acks(pool).ok(), body.pool_releases(pool).ok());
+    for wakes in acks.iter().chain(&releases) {
+        let generations: BTreeSet<_> = wakes.acks.iter().map(|it| it.fence.generation).collect();
+        assert_eq!(generations.len(), wakes.acks.len());
+        assert!((1..=if wakes.is_list { STREAMS_MAX } else { 1 }).contains(&wakes.acks.len()));
+    }
+    if let Some(wakes) = acks {
+        let offsets: usize = wakes.acks.iter().map(|ack| ack.offsets.len()).sum();
+        assert!(offsets <= STREAMS_MAX);
+        assert_eq!(offsets, wakes.incarnations.len(), "the handler pairs them");
+    }
+}
+
 /// Recovery must be able to read each configuration that is accepted.
 fn body(bucket: &BucketId, data: &[u8]) {
     let Ok(body) = SubscriptionBody::parse(bucket, data) else { return };
+    let name = SubscriptionName::new(bucket.clone(), "a").expect("a valid id");
+    pool_bodies(&name, &body);
     assert!(body.ack().map_or(0, |ack| ack.offsets.len()) <= STREAMS_MAX);
     assert!(body.cursors().map_or(0, |cursors| cursors.len()) <= STREAMS_MAX);
     let (update, Ok(config)) = (body.update(), body.config()) else { return };
@@ -68,7 +97,6 @@ fn body(bucket: &BucketId, data: &[u8]) {
         secret,
         server_url,
     }));
-    let name = SubscriptionName::new(bucket.clone(), "a").expect("a valid id");
     let entry = Entry::Subscription(name, Box::new(created));
     assert_eq!(Entry::decode(&entry.encode()), Ok(entry));
 }
