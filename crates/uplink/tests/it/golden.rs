@@ -26,7 +26,9 @@ use headwater_core::retention_rule::RetentionRule;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::{Conditions, IfMatch, Tag};
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::values::{Life, ProducerStamp, Properties, Snapshot, Volatile, WaitsFor};
+use headwater_core::values::{
+    LeaseName, Life, ProducerStamp, Properties, Snapshot, Volatile, WaitsFor, WakeId,
+};
 use headwater_engine::Preparedness::{Cold, Off, Prepared, Preparing};
 use headwater_uplink::wire::{Accepted, Piece, Query, RateKey, Refused, Shortage, Tokens};
 use headwater_uplink::wire::{
@@ -68,8 +70,10 @@ fn append(body: Body) -> Append {
 }
 
 fn calls() -> Vec<Call> {
+    let pool = SubscriptionName::new(bucket(), "p").expect("a valid id");
+    let lease = Some(Box::new(LeaseName { pool, generation: 12, id: WakeId(13) }));
     let conditions = Conditions {
-        lease: None,
+        lease: lease.clone(),
         incarnation: None,
         if_match: Some(IfMatch::Tags(vec![Tag::Read(TAG), Tag::Text("t".into())])),
         if_none_match: Some(IfMatch::Any),
@@ -77,7 +81,7 @@ fn calls() -> Vec<Call> {
     };
     let many = |lifetime, body| {
         let new = NewStream { lifetime, rule: Some(rule()), attributes: Some("{}".into()) };
-        StreamAppend::new(append(body), conditions.clone(), Some(new))
+        StreamAppend::new(append(body), conditions.clone(), Some(new)).with_attrs(Some("{}".into()))
     };
     let appends = vec![
         many(Ttl::from_seconds(11).map(Lifetime::Ttl), Body::Frames(Messages::of(&[b"a", b"bc"]))),
@@ -103,7 +107,7 @@ fn calls() -> Vec<Call> {
         Call::Join(ID, 2),
         Call::AwaitCreation(bucket(), vec![name()]),
         Call::Append(append(Body::Message("m".into())), conditions.clone()),
-        Call::MultiAppend(MultiAppend { bucket: bucket(), appends, is_atomic: true, lease: None }),
+        Call::MultiAppend(MultiAppend { bucket: bucket(), appends, is_atomic: true, lease }),
         Call::BucketRate(bucket(), Tokens::Request),
         Call::JoinBucket(bucket()),
         Call::CountReads(vec![(bucket(), 300)]),
