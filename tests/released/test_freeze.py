@@ -64,6 +64,7 @@ class Freeze(FixtureTest):
         scopes = json.dumps({"scopes": [f"{bucket}:read,append"]})
         key = self.member(server, f"POST /-/keys{AS_ROOT}{JSON} -d {scopes}", "token")
         subscription = {"type": "pull-wake", "pattern": "job-*", "wake_stream": "wakes"}
+        pool = {"type": "pool", "pattern": "inbox.*", "lease_ttl_ms": 600_000}
         for write, rest in [
             (f"PUT /-/limits/{bucket}", '-d {"max_streams":100}'),
             (f"PUT /{bucket}/orders", f'-H Stream-Attrs: {{"of":"{bucket}"}} -d ["{bucket}",2]'),
@@ -72,11 +73,15 @@ class Freeze(FixtureTest):
             (f"PUT /{bucket}/fork", f"-H Stream-Forked-From: /{bucket}/orders -d 4"),
             (f"PUT /{bucket}/wakes", "-d []"),
             (f"PUT /-/subscriptions/{bucket}/jobs", f"-d {json.dumps(subscription)}"),
+            (f"PUT /-/subscriptions/{bucket}/agents", f"-d {json.dumps(pool)}"),
+            (f"PUT /{bucket}/inbox.a", "-d 1"),
+            (f"POST /-/subscriptions/{bucket}/agents/claim", '-d {"worker":"w","limit":1}'),
         ]:
             self.send(server, f"{write}{AS_ROOT}{JSON} {rest}")
         paths = ["streams", "orders", "orders/attrs", "orders/bootstrap", "fork"]
         paths = [f"/{bucket}/{path}" for path in paths]
-        paths += [f"/-/limits/{bucket}", f"/-/subscriptions/{bucket}/jobs"]
+        paths += [f"/-/limits/{bucket}"]
+        paths += [f"/-/subscriptions/{bucket}/{name}" for name in ("jobs", "agents")]
         return key, [f"GET {path}{AS_ROOT}" for path in paths]
 
     def saved_by_clients(self, server, bucket, key):
