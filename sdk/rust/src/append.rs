@@ -9,6 +9,7 @@ mod spacing;
 use std::sync::Arc;
 
 use http::Method;
+use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -104,7 +105,7 @@ impl AsyncStream {
         options: AppendOptions<'_>,
     ) -> Result<Appended> {
         let messages = messages.into_iter().map(Into::into).collect();
-        let mut sender = self.prepare_append(messages, options)?;
+        let mut sender = self.prepare_append(messages, options, None)?;
         let is_plain = options.expect_offset.is_none() && options.key.is_none() && !options.close;
         sender.may_join = is_plain && can_join(&sender.append);
         sender.send(self.session.patience()).await
@@ -114,6 +115,7 @@ impl AsyncStream {
         &self,
         messages: Vec<Message>,
         options: AppendOptions<'_>,
+        attrs: Option<&RawValue>,
     ) -> Result<Sender> {
         message::check(&messages, &self.content_type)?;
         let content = Content {
@@ -121,6 +123,7 @@ impl AsyncStream {
             is_batch: false,
             expect_offset: options.expect_offset.map(str::to_owned),
             close: options.close,
+            attrs: attrs.map(RawValue::to_owned),
         };
         let producer = options.key.map(|key| Producer::new(key, 0));
         self.sender(content, producer)
@@ -172,6 +175,8 @@ pub(crate) struct Content {
     pub(crate) is_batch: bool,
     pub(crate) expect_offset: Option<String>,
     pub(crate) close: bool,
+    /// The attributes that it sets. Only `/-/append` takes them.
+    pub(crate) attrs: Option<Box<RawValue>>,
 }
 
 impl Content {
@@ -181,9 +186,10 @@ impl Content {
         self.is_batch && self.messages.len() > 1
     }
 
-    /// With the length before each message.
+    /// With the length before each message, and with the attributes.
     fn bytes(&self) -> usize {
-        self.messages.iter().map(|message| message.0.len() + size_of::<u32>()).sum()
+        let frames = self.messages.iter().map(|message| message.0.len() + size_of::<u32>());
+        frames.chain(self.attrs.as_ref().map(|attrs| attrs.get().len())).sum()
     }
 }
 
@@ -265,7 +271,7 @@ impl Sender {
             let _place = session.request_limit.enter(&path.scope, session.settings.timeout).await?;
             return alone::send(&this).await;
         }
-        let shared_route = format!("/-/append{}", path.scope);
+        let shared_route = shared::route(path);
         let sent_at = Instant::now();
         let may_join = self.may_join && !self.has_retried();
         let turn = match self.route {

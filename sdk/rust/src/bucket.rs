@@ -6,7 +6,9 @@ use serde_json::Value;
 
 use crate::error::{HeadwaterError, Result, ignoring};
 use crate::items::Items;
+use crate::lease::Lease;
 use crate::path::is_bucket_id;
+use crate::request::Request;
 use crate::session::Session;
 use crate::stream::AsyncStream;
 
@@ -16,6 +18,7 @@ pub struct AsyncBucket {
     pub(crate) session: Session,
     /// `/` and the id.
     pub(crate) path: String,
+    lease: Option<Lease>,
 }
 
 /// What a listing contains.
@@ -55,6 +58,28 @@ pub struct StreamEntry {
     pub(crate) snapshot_offset: Option<u64>,
     #[serde(default)]
     pub(crate) retained_offset: u64,
+    #[serde(default, rename = "fork_offset", deserialize_with = "inherited")]
+    pub(crate) inherited: Inherited,
+}
+
+/// What a stream has from the source of its fork.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) enum Inherited {
+    /// The server does not say.
+    #[default]
+    Unknown,
+    Nothing,
+    UpTo(u64),
+}
+
+impl StreamEntry {
+    /// For a fork, the offset after the messages that it has inherited.
+    pub fn fork_offset(&self) -> Option<String> {
+        match self.inherited {
+            Inherited::UpTo(offset) => Some(format!("{offset:020}")),
+            Inherited::Unknown | Inherited::Nothing => None,
+        }
+    }
 }
 
 impl AsyncBucket {
@@ -63,7 +88,32 @@ impl AsyncBucket {
             let detail = format!("a bucket id has 4 to 64 of a-z 0-9 _ -, unlike {id:?}");
             return Err(HeadwaterError::bad_argument(detail));
         }
-        Ok(Self { session, path: format!("/{id}") })
+        Ok(Self { session, path: format!("/{id}"), lease: None })
+    }
+
+    /// A handle whose writes to streams fail with `FENCED` once `lease` has ended. So the next
+    /// worker of a pool sees all that this one has written, and nothing follows.
+    ///
+    /// That includes its writers, state handles and their snapshots. Such a refusal also cancels
+    /// the handler. The worker flushes the handle's writers before each ack, and fails the batch if
+    /// one has lost messages without returning its error.
+    ///
+    /// The handle is cheap, and uses the same connections. Fails if `lease` is missing, as it is in
+    /// other subscriptions than pools.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # use serde_json::json;
+    /// # async fn run(bucket: AsyncBucket, delivery: Delivery) -> Result<(), BoxError> {
+    /// let mine = bucket.with_lease(&delivery.lease)?;
+    /// mine.stream("session-7")?.append(json!({ "type": "step" })).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn with_lease<'a>(&self, lease: impl Into<Option<&'a Lease>>) -> Result<Self> {
+        let Some(lease) = lease.into().filter(|lease| !lease.as_str().is_empty()) else {
+            return Err(HeadwaterError::bad_argument("the lease is missing: only a pool has one"));
+        };
+        Ok(Self { lease: Some(lease.clone()), ..self.clone() })
     }
 
     /// Creates the bucket, unless it exists.
@@ -82,7 +132,8 @@ impl AsyncBucket {
 
     /// A handle of a stream. Checks the name, and sends no request.
     pub fn stream(&self, id: &str) -> Result<AsyncStream> {
-        AsyncStream::new(self.session.clone(), &format!("{}/{id}", self.path))
+        let stream = AsyncStream::new(self.session.clone(), &format!("{}/{id}", self.path))?;
+        Ok(AsyncStream { lease: self.lease.clone(), ..stream })
     }
 
     /// The streams. Fetches pages as they are needed.
@@ -97,18 +148,30 @@ impl AsyncBucket {
     /// # Ok(()) }
     /// ```
     pub fn list(&self, options: ListOptions<'_>) -> Items<StreamEntry> {
-        let request = self
-            .session
+        Items::of_listing(self.listing(options), "streams")
+    }
+
+    /// Like [`Self::list`], for the streams with an attribute such as `status=failed`. That is a
+    /// string, number or literal with this text, or an array that contains one.
+    pub fn list_by_attr(&self, attr: &str, options: ListOptions<'_>) -> Items<StreamEntry> {
+        Items::of_listing(self.listing(options).query("attr", attr), "streams")
+    }
+
+    fn listing(&self, options: ListOptions<'_>) -> Request {
+        self.session
             .request(Method::GET, &format!("{}/streams", self.path))
             .query("prefix", options.prefix)
             .query("attrs", options.attrs.then_some("true"))
-            .query("order", options.newest_first.then_some("last_write"));
-        Items::of_listing(request, "streams")
+            .query("order", options.newest_first.then_some("last_write"))
     }
 }
 
 fn offset<'de, D: Deserializer<'de>>(number: D) -> Result<String, D::Error> {
     u64::deserialize(number).map(|offset| format!("{offset:020}"))
+}
+
+fn inherited<'de, D: Deserializer<'de>>(offset: D) -> Result<Inherited, D::Error> {
+    Ok(Option::deserialize(offset)?.map_or(Inherited::Nothing, Inherited::UpTo))
 }
 
 fn is_closed<'de, D: Deserializer<'de>>(status: D) -> Result<bool, D::Error> {

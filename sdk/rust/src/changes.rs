@@ -4,7 +4,8 @@ use std::collections::HashSet;
 use std::{iter, mem};
 
 use http::Method;
-use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
@@ -12,6 +13,7 @@ use crate::bucket::{AsyncBucket, StreamEntry};
 use crate::cancellation::CancelOnDrop;
 use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
+use crate::page::RawMessage;
 use crate::request::Request;
 use crate::response;
 use crate::retry::{Attempt, FIRST_DELAY, Failure};
@@ -36,30 +38,39 @@ pub struct Changes {
 }
 
 #[derive(Deserialize)]
-struct FeedPage {
-    streams: Vec<Change>,
+struct FeedPage<'a> {
+    /// An enum would buffer each entry, which not all attributes survive.
+    #[serde(borrow)]
+    streams: Vec<RawMessage<'a>>,
     next: String,
     complete: bool,
 }
 
+/// The members that show how to read an entry.
 #[derive(Deserialize)]
-#[serde(tag = "status")]
-enum Change {
-    Deleted {
-        stream_id: String,
-    },
-    #[serde(untagged)]
-    Present(StreamEntry),
+struct Change {
+    stream_id: String,
+    status: String,
+    #[serde(default, rename = "attrs", deserialize_with = "is_present")]
+    has_attrs: bool,
+}
+
+fn is_present<'de, D: Deserializer<'de>>(member: D) -> Result<bool, D::Error> {
+    IgnoredAny::deserialize(member).map(|_| true)
 }
 
 impl Changes {
-    fn parse(json: &[u8]) -> Result<Self> {
-        let FeedPage { streams: changes, next, complete } = response::json(json)?;
+    fn parse(json: &[u8], needs_attrs: bool) -> Result<Self> {
+        let FeedPage { streams: entries, next, complete } = response::json(json)?;
         let (mut streams, mut deleted) = (Vec::new(), Vec::new());
-        for change in changes {
-            match change {
-                Change::Present(entry) => streams.push(entry),
-                Change::Deleted { stream_id } => deleted.push(stream_id),
+        for RawMessage(entry) in entries {
+            let Change { stream_id, status, has_attrs } = response::json(entry.as_bytes())?;
+            if status == "Deleted" {
+                deleted.push(stream_id);
+            } else if needs_attrs && !has_attrs {
+                return Err(HeadwaterError::outdated_server("attributes in its change feed"));
+            } else {
+                streams.push(response::json(entry.as_bytes())?);
             }
         }
         Ok(Self { streams, deleted, next, complete })
@@ -83,6 +94,12 @@ impl AsyncBucket {
         Feed::new(self, after, prefix).into_items()
     }
 
+    /// Like [`Self::changes`], with the [attributes](StreamEntry::attrs) of each stream. Together
+    /// with [`ATTRS`](crate::VersionedState::ATTRS), a live list needs no further request.
+    pub fn changes_with_attrs(&self, after: Option<&str>, prefix: &str) -> Items<Changes> {
+        Feed { has_attrs: true, ..Feed::new(self, after, prefix) }.into_items()
+    }
+
     /// Yields all changes that wait for the reader as one item, so that it reads them in a group.
     ///
     /// Fails with 413 instead of yielding a whole listing of more than `max_listing` streams.
@@ -102,6 +119,7 @@ struct Feed {
     prefix: String,
     after: Option<String>,
     max_listing: Option<&'static str>,
+    has_attrs: bool,
     merges_backlog: bool,
     /// The events that a task receives.
     connection: Option<(mpsc::Receiver<Vec<u8>>, CancelOnDrop)>,
@@ -118,6 +136,7 @@ impl Feed {
             prefix: prefix.to_owned(),
             after: after.map(str::to_owned),
             max_listing: None,
+            has_attrs: false,
             merges_backlog: false,
             connection: None,
             has_answered: false,
@@ -140,10 +159,10 @@ impl Feed {
             && !events.is_closed()
             && let Some(event) = events.recv().await
         {
-            let mut changes = Changes::parse(&event)?;
+            let mut changes = Changes::parse(&event, self.has_attrs)?;
             let backlog = if self.merges_backlog { events.len() } else { 0 };
             for later in iter::from_fn(|| events.try_recv().ok()).take(backlog) {
-                changes.merge(Changes::parse(&later)?);
+                changes.merge(Changes::parse(&later, self.has_attrs)?);
             }
             return Ok(changes);
         }
@@ -165,7 +184,7 @@ impl Feed {
         if !catches_up && !self.session.pauses.has(&self.route) {
             match sse::open(self.request(), "changes").await {
                 Ok(Some((first, events))) => {
-                    let changes = Changes::parse(&first)?;
+                    let changes = Changes::parse(&first, self.has_attrs)?;
                     let (sender, receiver) = mpsc::channel(MAX_QUEUED_EVENTS);
                     self.connection =
                         Some((receiver, CancelOnDrop::spawn(receive(events, sender))));
@@ -178,7 +197,7 @@ impl Feed {
             }
         }
         let request = self.request().long_poll(self.has_answered && !catches_up);
-        Ok(Changes::parse(request.attempt().await?.body())?)
+        Ok(Changes::parse(request.attempt().await?.body(), self.has_attrs)?)
     }
 
     fn request(&self) -> Request {
@@ -187,6 +206,7 @@ impl Feed {
             .query("prefix", self.prefix.as_str())
             .query("after", self.after.as_deref())
             .query("max_listing", self.max_listing)
+            .query("attrs", self.has_attrs.then_some("true"))
     }
 }
 

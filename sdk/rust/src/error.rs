@@ -163,6 +163,11 @@ impl HeadwaterError {
         Self::Invalid(format!("{CONNECTION_LABEL}{cause}"))
     }
 
+    /// For a response without a member that a request has asked for.
+    pub(crate) fn outdated_server(missing: &str) -> Self {
+        Self::bad_connection(format!("the server sends no {missing}: upgrade it to 0.13 or later"))
+    }
+
     /// Sets the source of a refusal.
     pub(crate) fn caused_by(mut self, cause: Self) -> Self {
         if let Self::Refused { source, .. } = &mut self {

@@ -23,6 +23,11 @@ use crate::stream::AsyncStream;
 #[derive(Default)]
 struct Connections(Mutex<HashMap<String, Vec<Arc<Connection>>>>);
 
+/// Reads with times have their own route, so that their cost and their failures stay there.
+pub(crate) fn read_route(scope: &str, has_times: bool) -> String {
+    format!("/-/read{scope}{}", if has_times { "?times=true" } else { "" })
+}
+
 /// A follower on a connection. Dropping it leaves.
 pub(crate) struct Membership {
     connection: Arc<Connection>,
@@ -32,9 +37,14 @@ pub(crate) struct Membership {
 
 impl Membership {
     /// `None` if the follower has to long-poll.
-    pub(crate) fn join(stream: &AsyncStream, offset: &str, patience: Patience) -> Option<Self> {
+    pub(crate) fn join(
+        stream: &AsyncStream,
+        offset: &str,
+        has_times: bool,
+        patience: Patience,
+    ) -> Option<Self> {
         let AsyncStream { session, path, .. } = stream;
-        let (route, name) = (format!("/-/read{}", path.scope), path.name.clone());
+        let (route, name) = (read_route(&path.scope, has_times), path.name.clone());
         if !session.settings.shares_live_reads() || session.pauses.has(&route) {
             return None;
         }
@@ -56,7 +66,7 @@ impl Membership {
 
         connection.changed.notify_one();
         if is_new {
-            connection.start(session.clone(), route);
+            connection.start(session.clone(), route, has_times);
         }
         Some(Self { connection, name, inbox })
     }

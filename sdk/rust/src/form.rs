@@ -18,6 +18,8 @@ pub(crate) const MAY_BE_STORED: &str = "the write may have been stored";
 /// A refusal of the server has this text within its first [`REFUSAL_BYTES`].
 const PROBLEM_TYPE: &str = "urn:headwater:error:";
 const REFUSAL_BYTES: usize = 1024;
+/// The listing of a subscription's streams needs only those.
+const SUBSCRIPTION: &str = "lease_ttl_ms|streams";
 
 /// What each successful response to a request has.
 #[derive(Debug, Clone, Copy)]
@@ -34,13 +36,13 @@ enum Form {
     Receipt,
     /// The receipt of an append or a close.
     Append,
-    /// A receipt, or a JSON object with this member.
+    /// A receipt, or an [`Self::Object`] with these members.
     ReceiptOr(&'static str),
     /// The results of a batch.
     Batch,
     /// Any JSON object.
     Attributes,
-    /// A JSON object with this member.
+    /// A JSON object with one of these members, which `|` separates.
     Object(&'static str),
     NotHtml,
     Any,
@@ -74,7 +76,7 @@ impl ResponseForm {
 
     /// Whether the result of this write has the values of its JSON.
     pub(crate) fn repeats_settings(self) -> bool {
-        matches!(self.form, Form::ReceiptOr("lease_ttl_ms" | "bucket_id"))
+        matches!(self.form, Form::ReceiptOr(SUBSCRIPTION | "bucket_id"))
     }
 
     /// Whether [`ResponseForm::check`] needs the body of this response.
@@ -166,11 +168,9 @@ impl ResponseForm {
                 let results: Vec<Members<'_>> = serde_json::from_slice(body)?;
                 Ok(results.first().is_some_and(|first| first.contains_key("status")))
             }
-            // The listing of a subscription's streams needs only those.
-            Form::Object(member @ "lease_ttl_ms") | Form::ReceiptOr(member @ "lease_ttl_ms") => {
-                Ok(members()?.keys().any(|name| name == member || name == "streams"))
+            Form::Object(names) | Form::ReceiptOr(names) => {
+                members().map(|members| names.split('|').any(|name| members.contains_key(name)))
             }
-            Form::Object(member) | Form::ReceiptOr(member) => Ok(members()?.contains_key(member)),
             _ => members().map(|_| true),
         }
     }
@@ -261,11 +261,13 @@ fn of_stream(method: &str, resource: &[&str]) -> Form {
 fn of_subscriptions(method: &str, rest: &[&str]) -> Form {
     match (method, rest) {
         ("GET", []) => Form::Object("subscriptions"),
-        ("GET", [_]) => Form::Object("lease_ttl_ms"),
-        ("PUT" | "PATCH", [_]) => Form::ReceiptOr("lease_ttl_ms"),
-        ("POST", [_, "claim"]) => Form::Object("wake_id"),
-        ("POST", [_, "ack" | "callback"]) => Form::ReceiptOr("next_wake"),
-        ("POST", [_, "seek" | "streams" | "release"]) | ("DELETE", _) => Form::Receipt,
+        ("GET", [_]) => Form::Object(SUBSCRIPTION),
+        ("PUT" | "PATCH", [_]) => Form::ReceiptOr(SUBSCRIPTION),
+        ("POST", [_, "claim"]) => Form::Object("wake_id|wakes"),
+        ("POST", [_, "ack"]) => Form::ReceiptOr("next_wake|results"),
+        ("POST", [_, "callback"]) => Form::ReceiptOr("next_wake"),
+        ("POST", [_, "release"]) => Form::ReceiptOr("results"),
+        ("POST", [_, "seek" | "streams"]) | ("DELETE", _) => Form::Receipt,
         _ => Form::NotHtml,
     }
 }

@@ -91,6 +91,14 @@ impl Batch {
         self.record?.checked_add(self.messages.len() as u64)
     }
 
+    /// Puts the messages of the batch before it at its beginning.
+    pub(crate) fn prepend(&mut self, mut earlier: Self) {
+        earlier.messages.append(&mut self.messages);
+        earlier.times.append(&mut self.times);
+        (self.messages, self.times, self.record) =
+            (earlier.messages, earlier.times, earlier.record);
+    }
+
     /// No messages, at the present end of an open stream.
     pub(crate) fn empty(offset: String, incarnation: Option<String>) -> Self {
         Self {

@@ -3,6 +3,7 @@
 mod alone;
 mod feed;
 mod group;
+mod options;
 mod positions;
 mod snapshots;
 mod unread;
@@ -11,32 +12,20 @@ use std::collections::{HashSet, VecDeque};
 use std::future::ready;
 use std::mem;
 
-use futures_util::TryStreamExt as _;
+use futures_util::{TryStreamExt as _, stream};
 
 use self::alone::OwnRead;
 use self::feed::{Feed, FeedPage};
 use self::group::GroupReader;
+pub use self::options::{BucketFollowOptions, ProjectionOptions};
 pub use self::positions::Position;
 use self::positions::{BEGINNING, Positions};
 use self::snapshots::SnapshotReader;
 pub use self::unread::BucketBatch;
 use self::unread::{History, Unread};
 use crate::bucket::AsyncBucket;
-use crate::error::{GONE_CODES, Result};
+use crate::error::{GONE_CODES, HeadwaterError, Result};
 use crate::items::Items;
-
-/// What [`AsyncBucket::follow`] yields.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct BucketFollowOptions<'a> {
-    /// Only streams whose names begin with it.
-    pub prefix: &'a str,
-    /// Yields a batch with [`BucketBatch::deleted`] for a stream that has a position and is gone.
-    pub deletions: bool,
-    /// Begins with the snapshot if a stream has no position, or if that was discarded.
-    pub bootstrap: bool,
-    /// Continues after discarded messages with a gap, instead of failing with `OFFSET_TRIMMED`.
-    pub skip_gaps: bool,
-}
 
 /// What [`AsyncBucket::follow_with_progress`] yields.
 #[derive(Debug, Clone)]
@@ -100,17 +89,46 @@ impl AsyncBucket {
         positions: impl IntoIterator<Item = (String, Position)>,
         options: BucketFollowOptions<'_>,
     ) -> Items<BucketItem> {
+        self.follow_with(positions, options.into())
+    }
+
+    /// Like [`AsyncBucket::follow_with_progress`], with times, or without the messages that forks
+    /// have inherited.
+    ///
+    /// ```no_run
+    /// # use headwater_client::*;
+    /// # async fn run(bucket: AsyncBucket) -> Result<(), BoxError> {
+    /// let sessions = BucketFollowOptions { prefix: "session-", ..Default::default() };
+    /// let options = ProjectionOptions::from(sessions).with_times().skip_inherited();
+    /// let mut items = bucket.follow_with([], options);
+    /// while let Some(BucketItem::Batch(batch)) = items.next().await.transpose()? {
+    ///     println!("{} has messages from {:?}", batch.stream_id, batch.times);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn follow_with(
+        &self,
+        positions: impl IntoIterator<Item = (String, Position)>,
+        options: ProjectionOptions<'_>,
+    ) -> Items<BucketItem> {
+        let ProjectionOptions { basic: options, has_times, skips_inherited } = options;
+        let BucketFollowOptions { bootstrap, skip_gaps, .. } = options;
+        if bootstrap && (has_times || skips_inherited) {
+            let reason = "`bootstrap` cannot be combined with `with_times` or `skip_inherited`";
+            return Items::new(stream::iter([Err(HeadwaterError::bad_argument(reason))]));
+        }
         let follower = Box::new(Follower {
             bucket: self.clone(),
             reports_deletions: options.deletions,
-            history: History { bootstrap: options.bootstrap, skip_gaps: options.skip_gaps },
+            skips_inherited,
+            history: History { bootstrap, skip_gaps, has_times },
             feed: Feed::new(self.clone(), options.prefix),
             positions: Positions::new(positions, options.prefix),
             unlisted: HashSet::new(),
             deleted: Vec::new(),
             waiting: VecDeque::new(),
             group: VecDeque::new(),
-            group_reader: GroupReader::default(),
+            group_reader: GroupReader::new(self, has_times),
             snapshot_reader: SnapshotReader::default(),
             own_read: None,
             progress: Progress::Starting,
@@ -125,6 +143,7 @@ impl AsyncBucket {
 struct Follower {
     bucket: AsyncBucket,
     reports_deletions: bool,
+    skips_inherited: bool,
     history: History,
     feed: Feed,
     positions: Positions,
@@ -200,10 +219,9 @@ impl Follower {
         }
         if self.waiting.is_empty() {
             let page = Box::pin(self.feed.next()).await?;
-            self.compare(page);
+            self.compare(page)?;
         } else {
-            self.group =
-                Box::pin(self.group_reader.read_next(&self.bucket, &mut self.waiting)).await;
+            self.group = Box::pin(self.group_reader.read_next(&mut self.waiting)).await;
         }
         Ok(None)
     }
@@ -229,7 +247,7 @@ impl Follower {
         }
     }
 
-    fn compare(&mut self, page: FeedPage) {
+    fn compare(&mut self, page: FeedPage) -> Result<()> {
         if self.progress == Progress::Starting {
             self.progress = Progress::CatchingUp;
         }
@@ -238,12 +256,16 @@ impl Follower {
         }
         for entry in page.streams {
             self.unlisted.remove(&entry.stream_id);
-            let resumption = self.positions.resume(&entry);
+            let mut resumption = self.positions.resume(&entry);
+            if self.skips_inherited {
+                resumption.skip_inherited(&entry)?;
+            }
             self.waiting.extend(Unread::of(entry, resumption, self.history));
         }
         self.deleted = page.deleted;
         if page.ends_listing {
             self.deleted.extend(mem::take(&mut self.unlisted));
         }
+        Ok(())
     }
 }

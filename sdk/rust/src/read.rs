@@ -116,7 +116,7 @@ impl Start {
         }
     }
 
-    /// Fills [`Batch::times`], on a JSON stream. Such a follower long-polls.
+    /// Fills [`Batch::times`], on a JSON stream. Such followers share a second connection.
     #[must_use]
     pub fn with_times(self) -> Self {
         Self { has_times: true, ..self }
@@ -321,8 +321,9 @@ impl Reader {
 
     /// `None` if the reader has to send its own request.
     async fn shared_batch(&mut self) -> Result<Option<Batch>> {
-        if self.membership.is_none() && self.is_up_to_date && !self.position.has_times {
-            self.membership = Membership::join(&self.stream, &self.position.value, self.patience);
+        if self.membership.is_none() && self.is_up_to_date {
+            let Start { value: offset, has_times, .. } = &self.position;
+            self.membership = Membership::join(&self.stream, offset, *has_times, self.patience);
         }
         let Some(membership) = &self.membership else { return Ok(None) };
         let news = membership.next(self.quiet_time).await;

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::error::{HeadwaterError, Result};
 use crate::form::ResponseForm;
+use crate::lease::Lease;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
@@ -41,6 +42,7 @@ pub(crate) struct Request {
     headers: Vec<(Cow<'static, str>, String)>,
     body: Bytes,
     pin: Option<IncarnationPin>,
+    lease: Option<Lease>,
     patience: Patience,
     token: Option<Arc<str>>,
     is_long_poll: bool,
@@ -59,6 +61,7 @@ impl Session {
             headers: Vec::new(),
             body: Bytes::new(),
             pin: None,
+            lease: None,
             token: None,
             is_long_poll: false,
             redirect: None,
@@ -109,6 +112,12 @@ impl Request {
         Self { pin: pin.cloned(), ..self }.query("incarnation", pin.and_then(IncarnationPin::get))
     }
 
+    /// Makes a write to streams require `lease`.
+    pub(crate) fn leased(self, lease: Option<&Lease>) -> Self {
+        let Some(lease) = lease.filter(|_| !self.is_read()) else { return self };
+        Self { lease: Some(lease.clone()), ..self }.header("stream-lease", lease.as_str())
+    }
+
     /// The request for the next page of a listing, if the last one had a `cursor`.
     pub(crate) fn next_page(&self, cursor: Option<&str>) -> Option<Self> {
         // A server that repeats a cursor would cause an endless loop.
@@ -125,16 +134,19 @@ impl Request {
         Self { token: Some(token.into()), ..self }
     }
 
-    /// The wait ends before the timeout, whatever the server's setting.
     pub(crate) fn long_poll(self, waits: bool) -> Self {
-        if !waits {
-            return self;
-        }
+        if waits { self.query("live", "long-poll").waiting() } else { self }
+    }
+
+    /// The wait ends before the timeout, whatever the server's setting.
+    pub(crate) fn waiting(self) -> Self {
         let seconds = (self.session.settings.timeout / 4 * 3).as_secs();
         let wait = format!("wait={}", seconds.clamp(1, MAX_LONG_POLL_SECONDS));
-        Self { is_long_poll: true, ..self }
-            .query("live", "long-poll")
-            .header("prefer", wait.as_str())
+        Self { is_long_poll: true, ..self }.header("prefer", wait.as_str())
+    }
+
+    pub(crate) fn waits(&self) -> bool {
+        self.is_long_poll
     }
 
     /// Retries until the whole response has arrived.
@@ -416,6 +428,9 @@ impl Request {
             session.has_answered.store(true, Ordering::Relaxed);
         } else if is_missing && session.has_answered.load(Ordering::Relaxed) {
             failure.kind = Kind::Lasting;
+        }
+        if let Some(lease) = &self.lease {
+            lease.note_refusal(&failure.error);
         }
         let is_own_token = self.token.is_none() && status == StatusCode::UNAUTHORIZED;
         if is_own_token && session.settings.credentials.forget(token) {

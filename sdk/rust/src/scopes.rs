@@ -73,7 +73,7 @@ impl AsyncStream {
     {
         // The list belongs to the name, whatever incarnation or content type the handle has.
         let by_name = Self { pin: None, ..self.clone() }.with_content_type(JSON);
-        let queues = if self.session.settings.credential_varies() {
+        let queues = if self.session.settings.credential_varies() || self.lease.is_some() {
             ScopeQueues::default()
         } else {
             self.session.scope_queues.clone()

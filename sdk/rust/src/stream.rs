@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use crate::attributes;
 use crate::error::{Result, ignoring};
+use crate::lease::Lease;
 use crate::message::JSON;
 use crate::path::{StreamPath, escape};
 use crate::pin::IncarnationPin;
@@ -24,6 +25,8 @@ pub struct AsyncStream {
     pub(crate) content_type: String,
     pub(crate) path: Arc<StreamPath>,
     pub(crate) pin: Option<IncarnationPin>,
+    /// Each write requires it.
+    pub(crate) lease: Option<Lease>,
 }
 
 /// The configuration of a new stream.
@@ -74,7 +77,7 @@ pub struct Link {
 impl AsyncStream {
     pub(crate) fn new(session: Session, path: &str) -> Result<Self> {
         let path = Arc::new(StreamPath::new(path)?);
-        Ok(Self { session, content_type: JSON.to_owned(), path, pin: None })
+        Ok(Self { session, content_type: JSON.to_owned(), path, pin: None, lease: None })
     }
 
     /// Sets the type for creating and appending, such as `text/plain; charset=utf-8`.
@@ -143,6 +146,7 @@ impl AsyncStream {
     /// Creates the stream at the path `to`, with this one's messages up to `offset` or to its end.
     pub async fn fork(&self, to: &str, offset: Option<&str>) -> Result<Self> {
         let fork = Self::new(self.session.clone(), to)?.with_content_type(&self.content_type);
+        let fork = Self { lease: self.lease.clone(), ..fork };
         // The request cannot name the incarnation of its source.
         if self.incarnation().is_some() {
             self.head().await?;
@@ -246,14 +250,16 @@ impl AsyncStream {
     }
 
     pub(crate) fn request(&self, method: Method) -> Request {
-        self.session.request(method, &self.path.encoded).pinned(self.pin.as_ref())
+        self.request_to(method, &self.path.encoded)
     }
 
     pub(crate) fn resource(&self, method: Method, name: &str) -> Request {
         let separator = if self.path.scope.is_empty() { "/~/" } else { "/" };
-        self.session
-            .request(method, &[&self.path.encoded, separator, name].concat())
-            .pinned(self.pin.as_ref())
+        self.request_to(method, &[&self.path.encoded, separator, name].concat())
+    }
+
+    fn request_to(&self, method: Method, path: &str) -> Request {
+        self.session.request(method, path).pinned(self.pin.as_ref()).leased(self.lease.as_ref())
     }
 }
 

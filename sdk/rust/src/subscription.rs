@@ -1,9 +1,17 @@
 //! Subscriptions: their configuration, state, links and cursors.
 
+mod claim;
+mod combiner;
 mod delays;
-mod lease;
+mod grant;
 mod options;
+mod pages;
+mod pool;
 mod processing;
+mod pull_wake;
+mod report;
+mod reservation;
+mod slot_requests;
 mod webhook;
 mod webhook_keys;
 mod worker;
@@ -11,7 +19,7 @@ mod worker;
 use std::time::Duration;
 
 use http::Method;
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 pub use self::options::WorkOptions;
@@ -26,6 +34,8 @@ use crate::path::segment;
 use crate::request::Request;
 use crate::session::Session;
 use crate::stream::AsyncStream;
+
+const POOL_TYPE: &str = "pool";
 
 /// Durable cursors for streams of one bucket, or of the base surface.
 ///
@@ -44,7 +54,16 @@ pub struct AsyncSubscription {
 pub struct SubscriptionConfig(Value);
 
 impl SubscriptionConfig {
-    /// For workers, which follow the JSON stream `wake_stream`. The application creates it.
+    /// For any number of workers. Each pending stream is leased to one of them at a time.
+    ///
+    /// Existing streams start at their oldest message. After its first pool, a server cannot be
+    /// rolled back to a version without pools.
+    pub fn pool() -> Self {
+        Self(json!({ "type": POOL_TYPE }))
+    }
+
+    /// For one active worker, which follows the JSON stream `wake_stream`. The application creates
+    /// that stream.
     pub fn pull(wake_stream: &str) -> Self {
         Self(json!({ "type": "pull-wake", "wake_stream": wake_stream }))
     }
@@ -66,7 +85,8 @@ impl SubscriptionConfig {
         self.with("streams", streams)
     }
 
-    /// How long a wake lasts without a request of its worker: 1 to 600 seconds. Default: 30.
+    /// How long a wake lasts without a request of its worker: 1 to 600 seconds. Default: 60 for a
+    /// pool, and otherwise 30.
     #[must_use]
     pub fn lease(self, lease: Duration) -> Self {
         self.with("lease_ttl_ms", u64::try_from(lease.as_millis()).unwrap_or(u64::MAX))
@@ -90,6 +110,9 @@ impl SubscriptionConfig {
 pub struct SubscriptionInfo {
     /// Its id.
     pub id: String,
+    /// Whether it is a [pool](SubscriptionConfig::pool).
+    #[serde(default, rename = "type", deserialize_with = "is_pool")]
+    pub is_pool: bool,
     /// `active`, `paused` or `failed`.
     pub status: String,
     /// Why it has failed, or at which stream a lease has expired.
@@ -105,8 +128,10 @@ pub struct SubscriptionInfo {
     pub lease_ttl_ms: u64,
     /// A text for people.
     pub description: Option<String>,
-    /// The worker that has the lease.
+    /// The worker that has the lease. A pool has [one for each stream](LinkedStream::holder).
     pub holder: Option<String>,
+    /// In a pool, the number of streams that workers have.
+    pub leased_streams: Option<u64>,
     /// The number of streams with messages after their cursors.
     #[serde(default)]
     pub pending_streams: u64,
@@ -129,6 +154,16 @@ pub struct LinkedStream {
     pub discarded: Option<Gap>,
     /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
+    /// In a pool, the worker that has its lease.
+    pub holder: Option<String>,
+    /// When that worker has claimed it, in RFC 3339.
+    pub leased_since: Option<String>,
+    /// In a pool, its [`Delivery::attempt`].
+    pub attempt: Option<u64>,
+}
+
+fn is_pool<'de, D: Deserializer<'de>>(name: D) -> Result<bool, D::Error> {
+    String::deserialize(name).map(|name| name == POOL_TYPE)
 }
 
 fn collection(scope: &str) -> String {
@@ -200,7 +235,8 @@ impl AsyncSubscription {
         self.patch(json!({ "webhook": { "url": url } })).await
     }
 
-    /// Sets the cursors of streams to offsets, all or none. It ends the current wake.
+    /// Sets the cursors of streams to offsets, all or none. It ends the current wake, or in a
+    /// pool the leases of these streams.
     pub async fn seek(&self, cursors: &[(&str, &str)]) -> Result<()> {
         let cursor =
             |(stream, offset): &(&str, &str)| json!({ "stream": stream, "offset": offset });
@@ -208,7 +244,7 @@ impl AsyncSubscription {
         self.request(Method::POST, "/seek").json_body(&body).send().await.map(drop)
     }
 
-    /// Adds streams. The cursor of an existing stream starts at its end.
+    /// Adds streams. An existing stream starts at its end, or in a pool at its oldest message.
     pub async fn link(&self, streams: &[&str]) -> Result<()> {
         let body = json!({ "streams": streams });
         self.request(Method::POST, "/streams").json_body(&body).send().await.map(drop)

@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use crate::append::Content;
 use crate::cancellation::{Cancellation, cancelled};
 use crate::error::{HeadwaterError, Result};
+use crate::lease::{Lease, Unflushed, UnreportedLoss};
 use crate::message::{self, JSON, Message, is_type};
 use crate::producer::Producer;
 use crate::retry::Patience;
@@ -56,6 +57,8 @@ struct Queue {
     is_sending: bool,
     error: Option<HeadwaterError>,
     report: Report,
+    /// Keeps the worker of the stream's lease from acknowledging.
+    loss: Option<UnreportedLoss>,
     /// Each call that waits has a clone.
     waiting: Arc<()>,
 }
@@ -124,7 +127,8 @@ impl AsyncWriter {
             })
         });
         if !was_sending.await? {
-            tokio::spawn(Sending(Some(self.0.clone())).run());
+            let unflushed = self.0.stream.lease.as_ref().map(Lease::begin_sending);
+            tokio::spawn(Sending { shared: Some(self.0.clone()), _unflushed: unflushed }.run());
         }
         Ok(())
     }
@@ -193,6 +197,9 @@ impl AsyncWriter {
                 let mut queue = self.0.queue.lock();
                 if let Some(error) = queue.error.clone() {
                     queue.report = Report::Done;
+                    if let Some(loss) = queue.loss.take() {
+                        loss.mark_reported();
+                    }
                     return Err(error);
                 }
                 if let Some(result) = step(&mut queue) {
@@ -217,17 +224,20 @@ impl Drop for AsyncWriter {
 }
 
 /// The task that empties the queue. If it panics or its runtime drops it, the writer fails.
-struct Sending(Option<Arc<Shared>>);
+struct Sending {
+    shared: Option<Arc<Shared>>,
+    _unflushed: Option<Unflushed>,
+}
 
 impl Sending {
     async fn run(mut self) {
-        let Some(shared) = self.0.clone() else { return };
+        let Some(shared) = self.shared.clone() else { return };
         let result = tokio::select! {
             biased;
             () = cancelled(shared.cancellation.as_ref()) => Err(HeadwaterError::Cancelled),
             result = shared.drain() => result,
         };
-        self.0 = None;
+        self.shared = None;
         if let Err(error) = result {
             shared.fail(error);
         }
@@ -236,7 +246,7 @@ impl Sending {
 
 impl Drop for Sending {
     fn drop(&mut self) {
-        if let Some(shared) = &self.0 {
+        if let Some(shared) = &self.shared {
             shared.fail(HeadwaterError::network("the sending task has ended"));
         }
     }
@@ -308,6 +318,9 @@ impl Shared {
     fn fail(&self, error: HeadwaterError) {
         let mut queue = self.queue.lock();
         queue.is_sending = false;
+        if queue.report != Report::Done {
+            queue.loss = self.stream.lease.as_ref().map(|lease| lease.note_loss(error.clone()));
+        }
         queue.error = Some(error);
         if queue.report == Report::ByWaitingCall && Arc::strong_count(&queue.waiting) == 1 {
             queue.report = Report::AsWarning;

@@ -62,7 +62,7 @@ impl Heartbeat {
         let Self { sender, task } = self;
         drop(task);
         if sender.has_sent.load(Relaxed) && !sender.appends_tokens.load(Relaxed) {
-            let delete = sender.answer.session.request(Method::DELETE, &sender.path);
+            let delete = sender.request(&sender.answer.session, Method::DELETE, &sender.path);
             drop(timeout(INTERVAL, send_once(delete)).await);
         }
     }
@@ -104,7 +104,7 @@ impl Sender {
                 result => return result,
             }
         }
-        let append = session.request(Method::POST, &self.answer.path.encoded);
+        let append = self.request(session, Method::POST, &self.answer.path.encoded);
         let token = json!({ "type": "token", "text": "" });
         send_once(append.pinned(self.answer.pin.as_ref()).json_body(&token)).await
     }
@@ -113,18 +113,22 @@ impl Sender {
         // Others only compare the value with an earlier one.
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let attrs = json!({ "heartbeat": u64::try_from(now.as_millis()).unwrap_or_default() });
-        let set = session.request(Method::PUT, &format!("{}/attrs", self.path));
+        let set = self.request(session, Method::PUT, &format!("{}/attrs", self.path));
         match send_once(set.json_body(&attrs)).await {
             Err(error) if error.code() == Some("STREAM_NOT_FOUND") => {}
             result => return result,
         }
-        let create = session
-            .request(Method::PUT, &self.path)
+        let create = self
+            .request(session, Method::PUT, &self.path)
             .header("content-type", JSON)
             .header("stream-attrs", attrs.to_string().as_str())
             .header("stream-closed", "true")
             .header("stream-ttl", TTL_SECONDS);
         send_once(create).await
+    }
+
+    fn request(&self, session: &Session, method: Method, path: &str) -> Request {
+        session.request(method, path).leased(self.answer.lease.as_ref())
     }
 }
 

@@ -1,15 +1,16 @@
-//! An append in its own request, to the URL of its stream.
+//! An append in its own request.
 
 use std::slice;
 
 use http::{Method, StatusCode};
 use serde::Deserialize;
 
+use super::shared::{self, Grouping};
 use super::{Append, Appended, Try};
 use crate::error::HeadwaterError;
 use crate::form::MAY_BE_STORED;
 use crate::message::{encode, push_frame};
-use crate::response::{self, header, incarnation, next_offset, refusal};
+use crate::response::{self, broken_off, header, incarnation, next_offset, refusal};
 use crate::retry::Attempt;
 
 #[derive(Deserialize)]
@@ -23,6 +24,13 @@ struct FrameResult {
 
 pub(super) async fn send(this: &Try) -> Attempt<Appended> {
     let Append { stream, content, producer } = &*this.append;
+    // The URL of the stream would store the messages without the attributes.
+    if content.attrs.is_some() {
+        let (route, tries) = (shared::route(&stream.path), [this]);
+        let exchange = shared::exchange(&stream.session, &route, &tries, Grouping::Independent);
+        let (mut results, _token) = Box::pin(exchange).await?;
+        return results.pop().ok_or_else(broken_off)?.of(&this.append);
+    }
     let content_type = stream.content_type.as_str();
     let request = if content.has_many_numbers() {
         let mut frames = Vec::with_capacity(content.bytes());

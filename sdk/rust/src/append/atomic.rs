@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use serde_json::value::RawValue;
 use tokio::time::Instant;
 
 use super::shared::{self, Grouping};
@@ -17,6 +18,7 @@ pub(crate) struct Conditional<'a> {
     pub(crate) stream: &'a AsyncStream,
     pub(crate) offset: &'a str,
     pub(crate) messages: &'a [Message],
+    pub(crate) attrs: Option<&'a RawValue>,
 }
 
 /// Without a key, each append has a temporary producer, so the server recognises a retry as a
@@ -36,7 +38,7 @@ impl AtomicSender {
     ) -> Result<Self> {
         let prepare = |append: &Conditional<'_>| {
             let options = AppendOptions { expect_offset: Some(append.offset), key, close: false };
-            append.stream.prepare_append(append.messages.to_vec(), options)
+            append.stream.prepare_append(append.messages.to_vec(), options, append.attrs)
         };
         Ok(Self {
             first: prepare(first)?,
@@ -74,7 +76,7 @@ impl AtomicSender {
         };
         let tries = self.tries();
         let tries: Vec<&Try> = tries.iter().collect();
-        let route = format!("/-/append{}", path.scope);
+        let route = shared::route(path);
         let (results, _token) = shared::exchange(session, &route, &tries, self.grouping).await?;
         results.into_iter().zip(tries).map(|(result, this)| result.of(&this.append)).collect()
     }

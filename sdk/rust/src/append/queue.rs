@@ -1,4 +1,5 @@
-//! The appends that wait for a request of their bucket.
+//! The appends that wait for a request of their bucket. A lease covers a whole request, so each
+//! lease has its own queue.
 
 mod join;
 
@@ -25,10 +26,16 @@ const MAX_REQUEST_BYTES: usize = 512 << 10;
 #[derive(Default)]
 struct Queues {
     /// Those with a request in flight or a waiting append.
-    by_route: Mutex<HashMap<String, Queue>>,
+    by_key: Mutex<HashMap<Key, Queue>>,
     /// Set by the first success of a shared request. Another server of the protocol has no such
     /// route, and its offsets need not count bytes.
     is_headwater: AtomicBool,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash)]
+struct Key {
+    route: String,
+    lease: Option<String>,
 }
 
 #[derive(Default)]
@@ -86,15 +93,16 @@ pub(super) struct Permit(Place);
 struct Place {
     session: Session,
     queues: Arc<Queues>,
-    route: String,
+    key: Key,
 }
 
 /// The task that sends the waiting appends. If its runtime drops it, they are retried.
 struct Dispatch(Option<Place>);
 
 pub(super) async fn enter(session: &Session, route: &str, this: Try, may_join: bool) -> Turn {
-    let place =
-        Place { session: session.clone(), queues: session.shared(), route: route.to_owned() };
+    let lease = this.append.stream.lease.as_ref().map(|lease| lease.as_str().to_owned());
+    let key = Key { route: route.to_owned(), lease };
+    let place = Place { session: session.clone(), queues: session.shared(), key };
     let (reply, turn) = oneshot::channel();
     let place_in_line = place.update(|queue| {
         if queue.waiting.is_empty() && queue.end_of_pause().is_none() {
@@ -118,11 +126,11 @@ pub(super) async fn wait(turn: oneshot::Receiver<Turn>) -> Turn {
 
 impl Place {
     fn update<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
-        let mut queues = self.queues.by_route.lock();
-        let queue = queues.entry(self.route.clone()).or_default();
+        let mut queues = self.queues.by_key.lock();
+        let queue = queues.entry(self.key.clone()).or_default();
         let result = change(queue);
         if queue.in_flight == 0 && queue.waiting.is_empty() {
-            queues.remove(&self.route);
+            queues.remove(&self.key);
         }
         result
     }
@@ -212,7 +220,7 @@ async fn send(permit: Permit, mut group: Vec<Waiting>) {
     };
     let tries: Vec<_> = tries.iter().collect();
     let outcomes = tokio::select! {
-        outcomes = shared::send(&permit.0.session, &permit.0.route, &tries) => outcomes,
+        outcomes = shared::send(&permit.0.session, &permit.0.key.route, &tries) => outcomes,
         () = all_cancelled => return,
     };
     if outcomes.iter().any(|outcome| matches!(outcome, Outcome::Sent(Ok(_)))) {

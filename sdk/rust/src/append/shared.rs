@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use http::Method;
 use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
 
 use super::{Append, Appended, Try};
 use crate::error::{HeadwaterError, Result};
+use crate::lease::ENDED_CODE;
 use crate::message::{FRAMES, JSON, push_frame};
+use crate::path::StreamPath;
 use crate::response::{self, broken_off, has_type, refusal};
 use crate::retry::{Attempt, Failure, Kind};
 use crate::session::Session;
@@ -57,6 +60,8 @@ struct Entry<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     incarnation: Option<&'a str>,
     close: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attrs: Option<&'a RawValue>,
 }
 
 #[derive(Serialize)]
@@ -88,6 +93,10 @@ pub(super) struct EntryResult {
     duplicate: bool,
 }
 
+pub(super) fn route(path: &StreamPath) -> String {
+    format!("/-/append{}", path.scope)
+}
+
 /// One attempt. Returns an outcome for each append.
 pub(super) async fn send(session: &Session, route: &str, tries: &[&Try]) -> Vec<Outcome> {
     let failure = match exchange(session, route, tries, Grouping::Independent).await {
@@ -105,21 +114,23 @@ pub(super) async fn send(session: &Session, route: &str, tries: &[&Try]) -> Vec<
     if !matches!(failure.kind, Kind::Final | Kind::Lasting) {
         return vec![Outcome::Sent(Err(failure)); tries.len()];
     }
-    // These two are about one of the appends, not about the route.
-    if !matches!(failure.error.status(), Some(400 | 413)) {
+    // These are about one of the appends or their lease, not about the route.
+    if !matches!(failure.error.status(), Some(400 | 413)) && !failure.error.has_code(&[ENDED_CODE])
+    {
         session.pauses.add(route);
     }
     vec![Outcome::Refused; tries.len()]
 }
 
-/// Also returns the token of the request.
+/// Also returns the token of the request. The lease of one append covers all of them.
 pub(super) async fn exchange(
     session: &Session,
     route: &str,
     tries: &[&Try],
     grouping: Grouping,
 ) -> Attempt<(Vec<EntryResult>, Arc<str>)> {
-    let request = session.request(Method::POST, route);
+    let lease = tries.iter().find_map(|this| this.append.stream.lease.as_ref());
+    let request = session.request(Method::POST, route).leased(lease);
     // The wait for a token counts in the ages.
     let token = request.authorize().await?;
     let request = request.body(FRAMES, encode(tries, grouping)?);
@@ -149,6 +160,7 @@ fn encode(tries: &[&Try], grouping: Grouping) -> Result<Vec<u8>> {
             expected_offset: content.expect_offset.as_deref(),
             incarnation: stream.incarnation(),
             close: content.close,
+            attrs: content.attrs.as_deref(),
         }
     });
     let atomic = grouping != Grouping::Independent;
@@ -166,7 +178,11 @@ impl EntryResult {
         let Self { status, code, detail, retry_after, next_offset, incarnation, .. } = self;
         let Some(offset) = next_offset.filter(|_| status < 300) else {
             let retry_after = retry_after.map(Duration::from_secs);
-            return Err(refusal(status, code, detail.unwrap_or_default(), retry_after).into());
+            let error = refusal(status, code, detail.unwrap_or_default(), retry_after);
+            if let Some(lease) = &append.stream.lease {
+                lease.note_refusal(&error);
+            }
+            return Err(error.into());
         };
         if let Some((pin, received)) = append.stream.pin.as_ref().zip(incarnation.as_ref()) {
             pin.check(received)?;

@@ -5,7 +5,10 @@ use crate::bucket::{AsyncBucket, ListOptions, StreamEntry};
 use crate::cancellation::Cancellation;
 use crate::changes::Changes;
 use crate::error::Result;
-use crate::projection::{BucketBatch, BucketFollowOptions, BucketItem, Position};
+use crate::lease::Lease;
+use crate::projection::{
+    BucketBatch, BucketFollowOptions, BucketItem, Position, ProjectionOptions,
+};
 use crate::subscription::SubscriptionInfo;
 
 /// A named group of streams.
@@ -20,6 +23,11 @@ impl Bucket {
     #[must_use]
     pub fn with_cancellation(&self, cancellation: &Cancellation) -> Self {
         Self { inner: self.inner.clone(), runner: Runner::new(cancellation) }
+    }
+
+    /// A handle whose writes to streams require `lease`: see [`AsyncBucket::with_lease`].
+    pub fn with_lease<'a>(&self, lease: impl Into<Option<&'a Lease>>) -> Result<Self> {
+        Ok(Self { inner: self.inner.with_lease(lease)?, runner: self.runner.clone() })
     }
 
     /// Creates the bucket, unless it exists.
@@ -51,6 +59,15 @@ impl Bucket {
         self.runner.iterate(self.inner.list(options))
     }
 
+    /// The streams with an attribute such as `status=failed`: see [`AsyncBucket::list_by_attr`].
+    pub fn list_by_attr(
+        &self,
+        attr: &str,
+        options: ListOptions<'_>,
+    ) -> impl Iterator<Item = Result<StreamEntry>> + use<> {
+        self.runner.iterate(self.inner.list_by_attr(attr, options))
+    }
+
     /// The changes since a token at once, or all streams without one. Then waits for more.
     pub fn changes(
         &self,
@@ -58,6 +75,15 @@ impl Bucket {
         prefix: &str,
     ) -> impl Iterator<Item = Result<Changes>> + use<> {
         self.runner.iterate(self.inner.changes(after, prefix))
+    }
+
+    /// Like [`Self::changes`], with the [attributes](StreamEntry::attrs) of each stream.
+    pub fn changes_with_attrs(
+        &self,
+        after: Option<&str>,
+        prefix: &str,
+    ) -> impl Iterator<Item = Result<Changes>> + use<> {
+        self.runner.iterate(self.inner.changes_with_attrs(after, prefix))
     }
 
     /// The new messages of many streams: see [`AsyncBucket::follow`].
@@ -88,6 +114,15 @@ impl Bucket {
         options: BucketFollowOptions<'_>,
     ) -> impl Iterator<Item = Result<BucketItem>> + use<P> {
         self.runner.iterate(self.inner.follow_with_progress(positions, options))
+    }
+
+    /// With times, or without inherited messages: see [`AsyncBucket::follow_with`].
+    pub fn follow_with<P: IntoIterator<Item = (String, Position)>>(
+        &self,
+        positions: P,
+        options: ProjectionOptions<'_>,
+    ) -> impl Iterator<Item = Result<BucketItem>> + use<P> {
+        self.runner.iterate(self.inner.follow_with(positions, options))
     }
 
     /// A handle of a subscription. Sends no request.

@@ -186,8 +186,9 @@ impl Headwater {
         mut on_error: impl FnMut(&str, BoxError),
     ) -> Result<()> {
         let caller = CallersRuntime::current();
-        self.runner.run_on_this_thread(self.inner.process_wake(
+        self.runner.run_on_this_thread(self.inner.process_wake_awaiting_handlers(
             wake,
+            WorkOptions::default(),
             |delivery| ready(caller.run(|| handler(delivery))),
             |stream, error| caller.run(|| on_error(stream, error)),
         ))
@@ -204,7 +205,7 @@ impl Headwater {
     ) -> Result<()> {
         let caller = CallersRuntime::current();
         thread::scope(|scope| {
-            self.runner.run_on_this_thread(self.inner.process_wake_with(
+            self.runner.run_on_this_thread(self.inner.process_wake_awaiting_handlers(
                 wake,
                 options,
                 |delivery| handlers::spawn(scope, &caller, &handler, delivery),

@@ -57,12 +57,13 @@ impl Subscription {
         self.runner.run(self.inner.set_webhook_url(url))
     }
 
-    /// Sets the cursors of streams to offsets, all or none. It ends the current wake.
+    /// Sets the cursors of streams to offsets, all or none. It ends the current wake, or in a
+    /// pool the leases of these streams.
     pub fn seek(&self, cursors: &[(&str, &str)]) -> Result<()> {
         self.runner.run(self.inner.seek(cursors))
     }
 
-    /// Adds streams. The cursor of an existing stream starts at its end.
+    /// Adds streams. An existing stream starts at its end, or in a pool at its oldest message.
     pub fn link(&self, streams: &[&str]) -> Result<()> {
         self.runner.run(self.inner.link(streams))
     }
@@ -79,7 +80,8 @@ impl Subscription {
 
     /// Runs a worker on this thread: see [`AsyncSubscription::work`].
     ///
-    /// A cancellation takes effect when the handler returns.
+    /// A cancellation takes effect when the handler returns. A handler that has lost its lease
+    /// finds [`Delivery::cancellation`] cancelled, and its batch is not acknowledged.
     ///
     /// ```no_run
     /// # use headwater_client::*;
@@ -98,8 +100,9 @@ impl Subscription {
         mut on_error: impl FnMut(&str, BoxError),
     ) -> Result<()> {
         let caller = CallersRuntime::current();
-        self.runner.run_on_this_thread(self.inner.work(
+        self.runner.run_on_this_thread(self.inner.work_awaiting_handlers(
             worker,
+            WorkOptions::default(),
             |delivery| ready(caller.run(|| handler(delivery))),
             |stream, error| caller.run(|| on_error(stream, error)),
         ))
@@ -125,7 +128,7 @@ impl Subscription {
     ) -> Result<()> {
         let caller = CallersRuntime::current();
         thread::scope(|scope| {
-            self.runner.run_on_this_thread(self.inner.work_with(
+            self.runner.run_on_this_thread(self.inner.work_awaiting_handlers(
                 worker,
                 options,
                 |delivery| handlers::spawn(scope, &caller, &handler, delivery),

@@ -34,9 +34,9 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn start(self: &Arc<Self>, session: Session, route: String) {
+    pub(super) fn start(self: &Arc<Self>, session: Session, route: String, has_times: bool) {
         let has_answered = AtomicBool::new(false);
-        let task = Task { connection: self.clone(), session, route, has_answered };
+        let task = Task { connection: self.clone(), session, route, has_times, has_answered };
         tokio::spawn(async move { task.run().await });
     }
 
@@ -51,6 +51,7 @@ struct Task {
     connection: Arc<Connection>,
     session: Session,
     route: String,
+    has_times: bool,
     /// Whether the present request has had an event or a complete response.
     has_answered: AtomicBool,
 }
@@ -141,7 +142,7 @@ impl Task {
 
     /// Returns whether a stream had news.
     fn deliver(&self, json: &[u8]) -> Result<bool, Failure> {
-        let entries = Entry::parse_all(json)?;
+        let entries = Entry::parse_all(json, self.has_times)?;
         let has_news = entries.iter().any(Entry::has_news);
         self.has_answered.store(true, Ordering::Relaxed);
         self.connection.roster.lock().deliver(entries);
@@ -150,7 +151,7 @@ impl Task {
     }
 
     fn sse_route(&self) -> String {
-        format!("{}?live=sse", self.route)
+        format!("{} with SSE", self.route)
     }
 
     /// In one step with the check, keeps further followers from joining.

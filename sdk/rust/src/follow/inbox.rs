@@ -42,10 +42,9 @@ impl Inbox {
             return false;
         }
         let sizes = batch.messages.iter().map(|message| message.0.len() + size_of::<Message>());
-        content.bytes += sizes.sum::<usize>();
-        if let Some(mut earlier) = content.batch.take() {
-            earlier.messages.append(&mut batch.messages);
-            batch.messages = earlier.messages;
+        content.bytes += sizes.sum::<usize>() + size_of_val(&batch.times[..]);
+        if let Some(earlier) = content.batch.take() {
+            batch.prepend(earlier);
         }
         content.batch = Some(batch);
         drop(content);

@@ -62,6 +62,9 @@ struct RawEntry<'a> {
     status: u16,
     #[serde(borrow)]
     messages: Vec<RawMessage<'a>>,
+    #[serde(default)]
+    times: Vec<Option<u64>>,
+    record_next: Option<u64>,
     next_offset: Option<String>,
     incarnation: Option<String>,
     encoding: Option<String>,
@@ -72,8 +75,15 @@ struct RawEntry<'a> {
 }
 
 impl Entry {
-    pub(crate) fn parse_all(json: &[u8]) -> Result<Vec<Self>> {
-        response::json::<Answer<'_>>(json)?.streams.into_iter().map(Self::decode).collect()
+    /// With `needs_times`, it fails like a route that does not work if a JSON entry lacks them.
+    pub(crate) fn parse_all(json: &[u8], needs_times: bool) -> Result<Vec<Self>> {
+        let Answer { streams } = response::json(json)?;
+        let lacks_times =
+            |raw: &RawEntry<'_>| raw.encoding.is_none() && raw.times.len() != raw.messages.len();
+        if needs_times && streams.iter().any(lacks_times) {
+            return Err(HeadwaterError::bad_connection("the response has no times"));
+        }
+        streams.into_iter().map(Self::decode).collect()
     }
 
     fn decode(raw: RawEntry<'_>) -> Result<Self> {
@@ -89,7 +99,9 @@ impl Entry {
             STANDARD.decode(text).map(Message).map_err(HeadwaterError::bad_connection)
         };
         let messages = raw.messages.iter().map(decode).collect::<Result<_>>()?;
-        let batch = Batch { messages, up_to_date, closed, ..Batch::empty(offset, raw.incarnation) };
+        let record = raw.record_next.and_then(|next| next.checked_sub(raw.messages.len() as u64));
+        let empty = Batch::empty(offset, raw.incarnation);
+        let batch = Batch { messages, times: raw.times, up_to_date, closed, record, ..empty };
         Ok(Self { stream, batch: Some(batch) })
     }
 
@@ -219,7 +231,7 @@ mod tests {
         let entry =
             format!(r#"{{"stream":"a","status":200,"messages":[{message}],"next_offset":"43"}}"#);
         let mut entries =
-            Entry::parse_all(format!(r#"{{"streams":[{entry}]}}"#).as_bytes()).unwrap();
+            Entry::parse_all(format!(r#"{{"streams":[{entry}]}}"#).as_bytes(), false).unwrap();
         assert_eq!(entries.remove(0).batch.unwrap().messages, [message.into()]);
     }
 }

@@ -9,7 +9,9 @@ use crate::bootstrap::{AsyncBootstrap, OnCut};
 use crate::bucket::AsyncBucket;
 use crate::error::{Result, TRIMMED_CODE};
 use crate::items::Items;
+use crate::message::{JSON, is_type};
 use crate::page::{Batch, ReadOptions};
+use crate::read::Start;
 use crate::response::broken_off;
 use crate::retry::{Failure, Kind};
 use crate::stream::AsyncStream;
@@ -58,12 +60,14 @@ impl OwnRead {
             return Ok(self.unread.advance(batch));
         }
         self.bootstrap = None;
-        let History { bootstrap, skip_gaps } = self.history;
+        let History { bootstrap, skip_gaps, has_times } = self.history;
         if !mem::take(&mut self.unread.needs_snapshot) {
-            let options = ReadOptions { skip_gaps: skip_gaps && !bootstrap };
-            let pages = self
-                .pages
-                .get_or_insert_with(|| self.stream.follow_with(&self.unread.offset, options));
+            let pages = self.pages.get_or_insert_with(|| {
+                let options = ReadOptions { skip_gaps: skip_gaps && !bootstrap };
+                let start = Start::with_options(&self.unread.offset, options);
+                let has_times = has_times && is_type(&self.unread.entry.content_type, JSON);
+                self.stream.follow_from(if has_times { start.with_times() } else { start })
+            });
             match pages.next().await.ok_or_else(broken_off)? {
                 Err(error) if bootstrap && error.has_code(&[TRIMMED_CODE]) => self.pages = None,
                 page => return Ok(self.unread.advance(page?)),

@@ -5,7 +5,9 @@ use std::mem;
 
 use serde::{Deserialize, Serialize};
 
-use crate::bucket::StreamEntry;
+use crate::bucket::{Inherited, StreamEntry};
+use crate::error::{HeadwaterError, Result};
+use crate::page::OLDEST;
 
 pub(super) const BEGINNING: &str = "-1";
 /// At least so many are remembered, and at most twice as many.
@@ -24,6 +26,22 @@ pub struct Position {
 pub(super) struct Resumption {
     pub(super) offset: String,
     pub(super) replaced: bool,
+}
+
+impl Resumption {
+    /// Raises the offset to the end of what a fork has inherited.
+    pub(super) fn skip_inherited(&mut self, entry: &StreamEntry) -> Result<()> {
+        let fork_offset = match entry.inherited {
+            Inherited::Unknown => return Err(HeadwaterError::outdated_server("offsets of forks")),
+            Inherited::Nothing => return Ok(()),
+            Inherited::UpTo(offset) => offset,
+        };
+        let oldest = (self.offset == OLDEST).then_some(entry.retained_offset);
+        if bytes_before(&self.offset).or(oldest).is_some_and(|position| position < fork_offset) {
+            self.offset = format!("{fork_offset:020}");
+        }
+        Ok(())
+    }
 }
 
 pub(super) struct Positions {

@@ -30,6 +30,9 @@ pub struct BucketBatch {
     pub gap: Option<Gap>,
     /// The messages, in order.
     pub messages: Vec<Message>,
+    /// With [`with_times`](crate::ProjectionOptions::with_times), the time of each message of a
+    /// JSON stream in Unix milliseconds. It is `None` if none is stored, as in a copy.
+    pub times: Vec<Option<u64>>,
     /// The offset after them.
     pub offset: String,
     /// Identifies the stream of the offset.
@@ -65,6 +68,7 @@ impl BucketBatch {
             snapshot,
             gap,
             messages,
+            times: batch.times,
             offset,
             incarnation,
             up_to_date,
@@ -73,11 +77,12 @@ impl BucketBatch {
     }
 }
 
-/// What may stand for the earlier messages of a stream.
+/// What may stand for the earlier messages of a stream, and whether messages have their times.
 #[derive(Clone, Copy)]
 pub(super) struct History {
     pub(super) bootstrap: bool,
     pub(super) skip_gaps: bool,
+    pub(super) has_times: bool,
 }
 
 #[derive(Clone)]
@@ -137,9 +142,8 @@ impl Unread {
     pub(super) fn receive(&mut self, batch: Option<Batch>) {
         self.start = batch.as_ref().filter(|it| !it.up_to_date).map(|it| it.offset.clone());
         let Some(mut batch) = batch else { return };
-        if let Some(mut earlier) = self.batch.take() {
-            earlier.messages.append(&mut batch.messages);
-            batch.messages = earlier.messages;
+        if let Some(earlier) = self.batch.take() {
+            batch.prepend(earlier);
         }
         self.batch = Some(Batch { gap: self.gap.clone(), ..batch });
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use crate::error::{HeadwaterError, Result};
 use crate::snapshot_info::{Owner, SnapshotInfo};
@@ -61,8 +62,18 @@ pub trait VersionedState:
     ///
     /// By default, an update tries its events on a clone before it appends them, because a stored
     /// event at which `fold` panics stops every reader. With `true`, it folds them after the
-    /// append, and clones only if you still hold the state of the previous result.
+    /// append, and clones only if you still hold the state of the previous result. It has no effect
+    /// together with [`Self::ATTRS`], which needs the new state before the append.
     const INFALLIBLE_FOLD: bool = false;
+
+    /// A summary of the state, such as `Some(|job| json!({ "status": job.status }))`. Each update
+    /// stores it in the stream's attributes, in one step with its events, so that listings and the
+    /// change feed agree with those events.
+    ///
+    /// It returns a JSON object. Only its members are set, and null removes one. If it panics, or
+    /// the attributes would exceed 16 KiB, the update stores nothing. Updates then need the action
+    /// `create`. After a plain append, and in a new fork, the next update repairs the summary.
+    const ATTRS: Option<fn(&Self) -> Value> = None;
 
     /// Converts the snapshot of another version, which can also be a newer one. A snapshot that
     /// names no version has 0, and can hold any bytes. With `None`, the stream is folded from its

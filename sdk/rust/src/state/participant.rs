@@ -160,7 +160,8 @@ impl<S: VersionedState> Participant for Typed<'_, S> {
 
     fn conditional(&self) -> Option<Conditional<'_>> {
         let Folded { stream, offset, .. } = self.folded.as_ref()?;
-        Some(Conditional { stream, offset, messages: &self.proposal.messages })
+        let Proposal { messages, attrs, .. } = &self.proposal;
+        Some(Conditional { stream, offset, messages, attrs: attrs.as_deref() })
     }
 
     fn result(&self) -> AnyUpdated {
@@ -215,7 +216,7 @@ impl<S: VersionedState> Participant for Typed<'_, S> {
 
     fn advance(&mut self, appended: Appended) -> BoxFuture<'_, Result<AnyUpdated>> {
         Box::pin(async move {
-            let Proposal { messages, next } = mem::take(&mut self.proposal);
+            let Proposal { messages, next, .. } = mem::take(&mut self.proposal);
             if let Some(folded) = &mut self.folded {
                 folded.advance(next, &messages, appended).await?;
             }

@@ -10,6 +10,7 @@ use super::handle_set::{Erased, HandleSet};
 use super::participant::AnyState;
 use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
+use crate::lease::Lease;
 
 /// The server's limit for one request.
 const MAX_STREAMS: usize = 1000;
@@ -20,6 +21,8 @@ const MAX_STREAMS: usize = 1000;
 /// 1,000 different streams of one bucket. `decide` gets their states in the same form, and returns
 /// events for each stream. It refuses with an error or without any event. Events for only some
 /// streams are an error, since the server cannot check that the other states are still current.
+///
+/// If a handle has a [lease](crate::AsyncBucket::with_lease), the append to all streams needs it.
 ///
 /// Only the first stream keeps the `key`. So a duplicate has only the events of that stream. All
 /// else is as in [`update`](super::AsyncStateHandle::update).
@@ -73,13 +76,17 @@ fn check_handles(members: &[Erased<'_>]) -> Result<()> {
         return refuse(&format!("takes at most {MAX_STREAMS} handles"));
     }
     let first = first.handle.stream();
-    let mut names = HashSet::new();
+    let (mut names, mut leases) = (HashSet::new(), HashSet::new());
     for stream in members.iter().map(|member| member.handle.stream()) {
         if !stream.session.is_same(&first.session) {
             return refuse("needs handles of one client");
         }
         if stream.path.scope != first.path.scope {
             return refuse("needs streams of one bucket");
+        }
+        leases.extend(stream.lease.as_ref().map(Lease::as_str));
+        if leases.len() > 1 {
+            return refuse("takes at most one lease");
         }
         if !names.insert(&stream.path.name) {
             return refuse(&format!("has the stream {:?} twice", stream.path.name));

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::cancellation::Cancellation;
 use crate::error::{HeadwaterError, Result};
@@ -40,7 +40,8 @@ impl fmt::Debug for WorkOptions {
 impl WorkOptions {
     /// How many streams are processed side by side, each in order. Default: 1.
     ///
-    /// A subscription has one lease, so further workers are only spares.
+    /// In a pool, each further worker adds its own. Other subscriptions have one lease, so further
+    /// workers are only spares.
     #[must_use]
     pub fn concurrency(self, streams: usize) -> Self {
         Self { concurrency: streams, ..self }
@@ -49,7 +50,7 @@ impl WorkOptions {
     /// Stops in order when `stop` completes, such as [`Cancellation::cancelled`].
     ///
     /// No further handler starts. The running ones finish, and their batches are acknowledged.
-    /// The call then releases the lease, and returns `Ok`. It fails if the server does not respond
+    /// The call then releases its leases, and returns `Ok`. It fails if the server does not respond
     /// to one of these requests within 10 seconds.
     ///
     /// A handler that has found a [`Cancellation`] cancelled may return early: its batch is not
@@ -101,6 +102,24 @@ impl Stop {
             biased;
             () = self.0.cancelled() => None,
             output = operation => Some(output),
+        }
+    }
+
+    /// Like [`Self::interrupt`], but `operation` gets at least `time`.
+    pub(super) async fn interrupt_after<T>(
+        &self,
+        time: Duration,
+        operation: impl Future<Output = T>,
+    ) -> Option<T> {
+        let earliest = Instant::now() + time;
+        let stopped = async {
+            self.0.cancelled().await;
+            sleep_until(earliest).await;
+        };
+        tokio::select! {
+            biased;
+            output = operation => Some(output),
+            () = stopped => None,
         }
     }
 

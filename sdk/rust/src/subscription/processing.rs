@@ -1,20 +1,26 @@
-//! Reads the pending streams of a wake, calls the handler, and acknowledges.
+//! Reads the pending streams of a wake, calls the handler, and acknowledges. All types of
+//! subscriptions use it.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
+use super::LinkedStream;
 use super::delays::Delays;
-use super::lease::{Grant, Lease, is_lost};
+use super::grant::{Grant, Holding};
 use super::options::Stop;
-use super::{AsyncSubscription, LinkedStream};
-use crate::cancellation::watching;
+use super::pages::Pages;
+use super::report::Report;
+use super::reservation::{Reservation, ended};
+use crate::cancellation::{Cancellation, watching};
 use crate::error::{BoxError, GONE_CODES, HeadwaterError, Result};
-use crate::page::{Batch, Gap};
-use crate::read::Start;
-use crate::retry::Patience;
+use crate::lease::Lease;
+use crate::page::Batch;
+use crate::warning::warn;
 
 /// What the handler of a subscription gets. It can get the same messages again.
 #[derive(Debug, Clone)]
@@ -24,14 +30,36 @@ pub struct Delivery {
     pub stream: String,
     /// Its messages. The batch has a gap if messages before them were discarded.
     pub batch: Batch,
+    /// In a pool, the stream's lease: see [`with_lease`](crate::AsyncBucket::with_lease).
+    pub lease: Option<Lease>,
+    /// In a pool, 1 plus the failures and expired leases since the stream's cursor has moved. It
+    /// begins at 1 again after a restart of the server, and is always 1 in other subscriptions.
+    ///
+    /// Five attempts take only 15 seconds, so do not give up on a message for its count alone.
+    pub attempt: u64,
+    /// Is cancelled when another worker may have the stream. An asynchronous handler is dropped
+    /// then. A blocking one should return, and can pass this to `with_cancellation` of a handle.
+    pub cancellation: Cancellation,
+}
+
+/// Runs the future of a handler until the cancellation of its delivery.
+pub(super) async fn cancellable(
+    cancellation: Cancellation,
+    handling: impl Future<Output = Result<(), BoxError>>,
+) -> Result<(), BoxError> {
+    tokio::select! {
+        biased;
+        () = cancellation.cancelled() => Err(HeadwaterError::Cancelled.into()),
+        result = handling => result,
+    }
 }
 
 /// The application's functions, and how they are run.
 pub(super) struct Processor<H, R> {
-    /// It is locked only to make the future of a delivery.
+    /// It is locked only to make the future of a delivery. That future always runs to its end.
     handler: Mutex<H>,
     on_error: Mutex<R>,
-    concurrency: usize,
+    pub(super) concurrency: usize,
     pub(super) stop: Stop,
 }
 
@@ -64,6 +92,13 @@ impl From<HeadwaterError> for Failed {
     }
 }
 
+/// A wake that is being processed.
+struct Turn {
+    reservation: Reservation,
+    /// The last ack of the only one that is left also ends the wake.
+    unfinished_streams: AtomicUsize,
+}
+
 impl<H, F, R> Processor<H, R>
 where
     H: FnMut(Delivery) -> F,
@@ -74,14 +109,15 @@ where
         Self { handler: Mutex::new(handler), on_error: Mutex::new(on_error), concurrency, stop }
     }
 
-    /// Returns when no handler runs any more.
+    /// Returns when no handler runs any more, and the wake has ended.
     pub(super) async fn process(
         &self,
         grant: Grant,
-        streams: &[LinkedStream],
+        mut streams: Vec<LinkedStream>,
     ) -> Result<Processed> {
-        let subscription = grant.subscription.clone();
-        let lease = Lease::new(grant);
+        streams.retain(|linked| linked.has_pending);
+        let reservation = Reservation::new(grant);
+        let turn = Turn { reservation, unfinished_streams: streams.len().into() };
         let mut processed = Processed::default();
         let mut waiting = streams.iter();
         let mut running = FuturesUnordered::new();
@@ -89,96 +125,122 @@ where
             while running.len() < self.concurrency
                 && processed.lost.is_none()
                 && !self.stop.is_requested()
-                && let Some(linked) = waiting.find(|linked| linked.has_pending)
+                && let Some(linked) = waiting.next()
             {
-                running.push(self.process_stream(&subscription, &lease, linked));
+                running.push(self.process_stream(&turn, linked));
             }
             let Some(stream) = running.next().await else { break };
+            turn.unfinished_streams.fetch_sub(1, Ordering::Relaxed);
             processed.add(stream);
         }
         drop(running);
-        if processed.lost.is_none() {
-            processed.has_more &= self.stop.limit(lease.finish()).await?;
-        }
+        let is_interrupted = self.stop.is_requested();
+        processed.has_more &= self.stop.limit(turn.reservation.finish(is_interrupted)).await?;
         Ok(processed)
     }
 
-    async fn process_stream(
-        &self,
-        subscription: &AsyncSubscription,
-        lease: &Lease,
-        linked: &LinkedStream,
-    ) -> Processed {
-        let delays = subscription.session.shared::<Delays>();
-        let key = format!("{}/{}", subscription.path, linked.stream);
-        let mut processed = Processed { retry_at: delays.end(&key), ..Processed::default() };
+    async fn process_stream(&self, turn: &Turn, linked: &LinkedStream) -> Processed {
+        let grant = turn.reservation.grant();
+        // The server delays the failed streams of a pool.
+        let delays = grant.lease().is_none().then(|| {
+            let key = format!("{}/{}", grant.subscription.path, linked.stream);
+            (grant.subscription.session.shared::<Delays>(), key)
+        });
+        let retry_at = delays.as_ref().and_then(|(delays, key)| delays.end(key));
+        let mut processed = Processed { retry_at, ..Processed::default() };
         if processed.retry_at.is_some() {
             return processed;
         }
-        let result = self.read(subscription, lease, linked, &mut processed.has_more).await;
-        if processed.has_more {
-            delays.clear(&key);
+        let result = self.read(turn, linked, &mut processed.has_more).await;
+        if let Some((delays, key)) = delays.as_ref().filter(|_| processed.has_more) {
+            delays.clear(key);
         }
         let error = match result {
             Ok(()) => return processed,
-            Err(Failed::Request(error)) if error.has_code(&GONE_CODES) => return processed,
-            Err(Failed::Request(error)) if is_lost(&error) => {
+            Err(Failed::Request(error)) if turn.reservation.lost().is_cancelled() => {
                 return Processed { lost: Some(error), ..processed };
             }
+            Err(Failed::Request(error)) if error.has_code(&GONE_CODES) => return processed,
             Err(Failed::Request(error)) => error.into(),
             Err(Failed::Handler(error)) => error,
         };
-        processed.retry_at = Some(delays.extend(&key));
         (self.on_error.lock())(&linked.stream, error);
-        processed
+        let retry_at = delays.map(|(delays, key)| delays.extend(&key));
+        Processed { retry_at, ..processed }
     }
 
     /// Ends at the tail that the wake names, so that a busy stream does not delay the others.
     async fn read(
         &self,
-        subscription: &AsyncSubscription,
-        lease: &Lease,
+        Turn { reservation, unfinished_streams }: &Turn,
         linked: &LinkedStream,
         has_moved: &mut bool,
     ) -> Result<(), Failed> {
-        let LinkedStream { stream: name, incarnation, .. } = linked;
-        let stream = subscription.stream(name)?.with_incarnation(incarnation.as_deref());
-        let start = Start::offset(&linked.acked_offset).skip_gaps();
-        let mut batches = stream.batches(start, Patience::Unlimited, |batch| batch.up_to_date);
-        let mut discarded = linked.discarded.clone();
+        let mut pages = Pages::new(reservation.grant(), linked);
+        let mut attempt = match reservation.grant().holding {
+            Holding::Subscription(_) => 1,
+            Holding::Stream { attempt, .. } => attempt,
+        };
         loop {
-            let next = tokio::select! {
-                next = self.stop.interrupt(batches.next()) => next.flatten(),
-                error = lease.lost() => Some(Err(error)),
+            let next = reservation.unless_lost(Box::pin(pages.next()));
+            let Some(Some(batch)) = self.stop.interrupt(next).await.transpose()? else {
+                return Ok(());
             };
-            let Some(mut batch) = next.transpose()? else { return Ok(()) };
-            if let Some(earlier) = discarded.take() {
-                let to_offset = batch.gap.map_or(earlier.to_offset, |later| later.to_offset);
-                batch.gap = Some(Gap { from_offset: earlier.from_offset, to_offset });
-            }
-            if batch.messages.is_empty() && batch.gap.is_none() {
-                return Ok(());
-            }
-            let mut ack = json!({ "stream": name, "offset": batch.offset });
-            if let (None, Some(read)) = (incarnation, &batch.incarnation) {
-                ack["incarnation"] = read.as_str().into();
-            }
+            let ack = ack_of(linked, &batch);
             let is_last = batch.offset >= linked.tail_offset;
-            if self.stop.interrupt(lease.check()).await.transpose()?.is_none() {
+            if self.stop.interrupt(reservation.check()).await.transpose()?.is_none() {
                 return Ok(());
             }
-            let handle = || (self.handler.lock())(Delivery { stream: name.clone(), batch });
-            let (handled, saw_cancellation) = watching(async { handle().await }).await;
-            handled.map_err(Failed::Handler)?;
-            // The handler may have left out the rest of its batch.
-            if saw_cancellation && self.stop.is_imminent().await {
+            let delivery = Delivery {
+                stream: linked.stream.clone(),
+                batch,
+                lease: reservation.grant().lease().cloned(),
+                attempt,
+                cancellation: reservation.lost().clone(),
+            };
+            if !self.handle(reservation, &linked.stream, delivery).await? {
                 return Ok(());
             }
-            let is_skipped = !self.stop.limit(lease.acknowledge(ack)).await?.skipped.is_empty();
-            *has_moved = true;
+            let is_done = is_last && unfinished_streams.load(Ordering::Relaxed) == 1;
+            let report = if is_done { Report::Done(Some(ack)) } else { Report::Ack(ack) };
+            let is_skipped = !self.stop.limit(reservation.send(report)).await?.skipped.is_empty();
+            (*has_moved, attempt) = (true, 1);
             if is_last || is_skipped {
                 return Ok(());
             }
         }
     }
+
+    /// Returns whether the batch may be acknowledged.
+    async fn handle(
+        &self,
+        reservation: &Reservation,
+        stream: &str,
+        delivery: Delivery,
+    ) -> Result<bool, Failed> {
+        let handle = || (self.handler.lock())(delivery);
+        let (handled, saw_cancellation) = watching(async { handle().await }).await;
+        if reservation.lost().is_cancelled() {
+            warn(format_args!("the lease of {stream} was lost, so its handler was cancelled"));
+            return Err(ended().into());
+        }
+        handled.map_err(Failed::Handler)?;
+        if let Some(lease) = reservation.grant().lease() {
+            let flushed = async { Ok(self.stop.limit(lease.flush()).await) };
+            reservation
+                .unless_lost(flushed)
+                .await?
+                .map_err(|error| Failed::Handler(error.into()))?;
+        }
+        // The handler may have left out the rest of its batch.
+        Ok(!(saw_cancellation && self.stop.is_imminent().await))
+    }
+}
+
+fn ack_of(linked: &LinkedStream, batch: &Batch) -> Value {
+    let mut ack = json!({ "stream": linked.stream, "offset": batch.offset });
+    if let (None, Some(read)) = (&linked.incarnation, &batch.incarnation) {
+        ack["incarnation"] = read.as_str().into();
+    }
+    ack
 }

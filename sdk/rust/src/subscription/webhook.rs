@@ -9,9 +9,9 @@ use ring::signature::{ED25519, UnparsedPublicKey};
 use serde::{Deserialize, Deserializer};
 
 use super::LinkedStream;
-use super::lease::Grant;
+use super::grant::{Grant, Holding, WakeToken};
 use super::options::WorkOptions;
-use super::processing::{Delivery, Processor};
+use super::processing::{Delivery, Processor, cancellable};
 use super::webhook_keys::WebhookKeys;
 use crate::client::AsyncHeadwater;
 use crate::error::{BoxError, HeadwaterError, Result};
@@ -86,6 +86,21 @@ impl AsyncHeadwater {
         &self,
         wake: &Wake,
         options: WorkOptions,
+        mut handler: impl FnMut(Delivery) -> F,
+        on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()>
+    where
+        F: Future<Output = Result<(), BoxError>>,
+    {
+        let handler = |it: Delivery| cancellable(it.cancellation.clone(), handler(it));
+        self.process_wake_awaiting_handlers(wake, options, handler, on_error).await
+    }
+
+    /// Waits for a handler that has lost its lease, since a thread cannot be dropped.
+    pub(crate) async fn process_wake_awaiting_handlers<F>(
+        &self,
+        wake: &Wake,
+        options: WorkOptions,
         handler: impl FnMut(Delivery) -> F,
         on_error: impl FnMut(&str, BoxError),
     ) -> Result<()>
@@ -97,15 +112,16 @@ impl AsyncHeadwater {
             Some(bucket) => self.bucket(bucket)?.subscription(&wake.subscription_id)?,
             None => self.subscription(&wake.subscription_id)?,
         };
-        let grant = Grant {
-            subscription,
+        let token = WakeToken {
             wake_id: wake.wake_id.clone(),
             generation: wake.generation,
             token: wake.callback_token.clone(),
-            claimed_for: None,
         };
+        let grant =
+            Grant { subscription, claimed_for: None, holding: Holding::Subscription(token) };
         let process = |concurrency, stop| async move {
-            Processor::new(handler, on_error, concurrency, stop).process(grant, &wake.streams).await
+            let processor = Processor::new(handler, on_error, concurrency, stop);
+            processor.process(grant, wake.streams.clone()).await
         };
         options.run(process).await?.lost.map_or(Ok(()), Err)
     }

@@ -1,44 +1,10 @@
-//! The loop of a worker: claim, process, and wait for the next wake.
+//! Runs the worker that fits the type of a subscription.
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use futures_util::FutureExt as _;
-use http::Method;
-use serde::Deserialize;
-use serde_json::json;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
-
-use super::lease::Grant;
-use super::options::{Stop, WorkOptions};
-use super::processing::{Delivery, Processed, Processor};
-use super::{AsyncSubscription, LinkedStream, SubscriptionInfo};
-use crate::cancellation::CancelOnDrop;
+use super::options::WorkOptions;
+use super::processing::{Delivery, Processor, cancellable};
+use super::{AsyncSubscription, SubscriptionInfo, pool, pull_wake};
 use crate::error::{BoxError, HeadwaterError, Result};
-use crate::message::Message;
-use crate::read::Start;
-use crate::response;
-use crate::retry::{FIRST_DELAY, Patience};
-use crate::stream::AsyncStream;
-
-/// A worker claims at this interval even without a wake.
-const CLAIM_INTERVAL: Duration = Duration::from_secs(5);
-const NOTHING_TO_CLAIM: [&str; 3] = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"];
-
-#[derive(Deserialize)]
-struct Claim {
-    wake_id: String,
-    generation: u64,
-    token: String,
-    lease_ttl_ms: u64,
-    streams: Vec<LinkedStream>,
-}
-
-#[derive(Deserialize)]
-struct WakeEvent {
-    subscription_id: String,
-}
+use crate::retry::Patience;
 
 impl AsyncSubscription {
     /// Calls `handler` for each batch of each pending stream, and acknowledges it afterwards.
@@ -47,7 +13,12 @@ impl AsyncSubscription {
     /// come again after a delay of 1 to 60 seconds, and other streams go on. The worker runs until
     /// it is dropped, or the server refuses a claim. `worker` is a name for people.
     ///
-    /// A drop cuts the running handler off. [`Self::work_with`] can stop in order.
+    /// A drop cuts the running handlers off. [`Self::work_with`] can stop in order. A handler is
+    /// also dropped, and its batch not acknowledged, if the server has ended its lease, or if no
+    /// heartbeat has succeeded for the duration of a lease.
+    ///
+    /// In a pool, tasks of the worker send its reads, acks and heartbeats with the client's
+    /// credential. They lack the caller's task-local and thread-local values.
     ///
     /// ```no_run
     /// # use headwater_client::*;
@@ -86,101 +57,43 @@ impl AsyncSubscription {
         &self,
         worker: &str,
         options: WorkOptions,
+        mut handler: impl FnMut(Delivery) -> F,
+        on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()>
+    where
+        F: Future<Output = Result<(), BoxError>>,
+    {
+        let handler = |it: Delivery| cancellable(it.cancellation.clone(), handler(it));
+        self.work_awaiting_handlers(worker, options, handler, on_error).await
+    }
+
+    /// Waits for a handler that has lost its lease, since a thread cannot be dropped.
+    pub(crate) async fn work_awaiting_handlers<F>(
+        &self,
+        worker: &str,
+        options: WorkOptions,
         handler: impl FnMut(Delivery) -> F,
         on_error: impl FnMut(&str, BoxError),
     ) -> Result<()>
     where
         F: Future<Output = Result<(), BoxError>>,
     {
-        let work = |concurrency, stop| {
-            self.claim_and_process(worker, Processor::new(handler, on_error, concurrency, stop))
+        let work = |concurrency, stop| async move {
+            let processor = Processor::new(handler, on_error, concurrency, stop);
+            let info = self.info_request().patience(Patience::Unlimited);
+            let Some(info) = processor.stop.interrupt(info.json()).await else { return Ok(()) };
+            match info? {
+                SubscriptionInfo { is_pool: true, .. } => {
+                    pool::work(self, worker, &processor).await
+                }
+                SubscriptionInfo { wake_stream: Some(wakes), .. } => {
+                    pull_wake::work(self, &wakes, worker, &processor).await
+                }
+                _ => Err(HeadwaterError::bad_argument(
+                    "a subscription with a webhook has no workers",
+                )),
+            }
         };
         options.run(work).await
-    }
-
-    async fn claim_and_process<H, F, R>(
-        &self,
-        worker: &str,
-        processor: Processor<H, R>,
-    ) -> Result<()>
-    where
-        H: FnMut(Delivery) -> F,
-        F: Future<Output = Result<(), BoxError>>,
-        R: FnMut(&str, BoxError),
-    {
-        let stop = &processor.stop;
-        let info = self.info_request().patience(Patience::Unlimited);
-        let Some(info) = stop.interrupt(info.json::<SubscriptionInfo>()).await else {
-            return Ok(());
-        };
-        let Some(wake_stream) = info?.wake_stream else {
-            return Err(HeadwaterError::bad_argument(
-                "a subscription with a webhook has no workers",
-            ));
-        };
-        let woken = Arc::new(Notify::new());
-        let watch = watch(self.stream(&wake_stream)?, self.id.clone(), woken.clone());
-        let _watching = CancelOnDrop::spawn(watch);
-        while !stop.is_requested() {
-            let began = Instant::now();
-            let processed = match self.claim(worker, stop).await? {
-                Some((grant, streams)) => processor.process(grant, &streams).await?,
-                None => Processed::default(),
-            };
-            if !processed.has_more {
-                stop.interrupt(wait_for_work(&woken, processed.retry_at, began)).await;
-            }
-        }
-        Ok(())
-    }
-
-    /// `None` if there is nothing to claim, or after a stop. A stop ends only the wait for a retry,
-    /// because a claim that is under way can get the lease.
-    async fn claim(&self, worker: &str, stop: &Stop) -> Result<Option<(Grant, Vec<LinkedStream>)>> {
-        let request = self.request(Method::POST, "/claim").json_body(&json!({ "worker": worker }));
-        let mut retry = self.session.retry(Patience::Unlimited);
-        let Claim { wake_id, generation, token, lease_ttl_ms, streams } = loop {
-            let attempt = stop.limit(request.attempt().map(Ok)).await?;
-            match attempt.and_then(|response| Ok(response::json(response.body())?)) {
-                Ok(claim) => break claim,
-                Err(failure) if failure.error.has_code(&NOTHING_TO_CLAIM) => return Ok(None),
-                Err(failure) => match stop.interrupt(retry.wait(failure)).await {
-                    Some(waited) => waited?,
-                    None => return Ok(None),
-                },
-            }
-        };
-        let subscription = self.clone();
-        let claimed_for = Some(Duration::from_millis(lease_ttl_ms));
-        Ok(Some((Grant { subscription, wake_id, generation, token, claimed_for }, streams)))
-    }
-}
-
-/// Waits for a wake, for the retry of a failed stream, or for the next regular claim.
-async fn wait_for_work(woken: &Notify, retry_at: Option<Instant>, last_claim: Instant) {
-    let latest = Instant::now() + CLAIM_INTERVAL;
-    let next_claim = retry_at.map_or(latest, |retry_at| retry_at.min(latest));
-    timeout_at(next_claim, woken.notified()).await.ok();
-    // Claims that only find failed streams cause further wakes.
-    if retry_at.is_some() {
-        sleep_until(last_claim + FIRST_DELAY).await;
-    }
-}
-
-/// Follows the wake stream. If that fails, the claims at each interval still find all work.
-async fn watch(wakes: AsyncStream, id: String, woken: Arc<Notify>) {
-    let is_own = |it: &Message| it.parse().is_ok_and(|it: WakeEvent| it.subscription_id == id);
-    loop {
-        let start = Start::offset("now").skip_gaps();
-        let mut batches = wakes.batches(start, Patience::Unlimited, |batch| batch.closed);
-        // A wake can occur between the last claim and the first batch.
-        let mut is_first = true;
-        while let Some(Ok(batch)) = batches.next().await {
-            if is_first || batch.gap.is_some() || batch.messages.iter().any(is_own) {
-                woken.notify_one();
-            }
-            is_first = false;
-        }
-        sleep(CLAIM_INTERVAL).await;
     }
 }

@@ -5,7 +5,7 @@
 use futures_util::{TryStreamExt as _, stream};
 use headwater_client::{
     AnswerEvent, AsyncBucket, AsyncHeadwater, BoxError, Cancellation, Delivery, EndReason,
-    HeadwaterError, Result, Stream, SubscriptionConfig,
+    HeadwaterError, Result, Stream, SubscriptionConfig, WorkOptions,
 };
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -35,16 +35,18 @@ async fn answer(chat: &AsyncBucket) -> Result<EndReason, BoxError> {
 }
 
 async fn send_mails(chat: &AsyncBucket, outbox: mpsc::Sender<String>) -> Result<()> {
-    chat.stream("wakes")?.create().await?;
     let mailer = chat.subscription("mailer")?;
-    mailer.create(&SubscriptionConfig::pull("wakes").pattern("mail-*")).await?;
+    mailer.create(&SubscriptionConfig::pool().pattern("mail-*")).await?;
     let handler = async |delivery: Delivery| {
+        let sent = chat.with_lease(&delivery.lease)?.stream("sent")?;
         for message in delivery.batch.messages {
             outbox.send(message.parse()?).await?;
+            sent.append(message).await?;
         }
         Ok(())
     };
-    mailer.work("worker-1", handler, |stream, error| eprintln!("{stream}: {error}")).await
+    let options = WorkOptions::default().concurrency(20);
+    mailer.work_with("worker-1", options, handler, |name, error| eprintln!("{name}: {error}")).await
 }
 
 fn follow_until_cancelled(room: &Stream) {
@@ -65,14 +67,17 @@ async fn the_examples_run() -> Result<(), BoxError> {
     assert_eq!(batches[0].messages[0].parse::<AnswerEvent>()?, AnswerEvent::Start);
 
     let ((outbox, mut sent), own) = (mpsc::channel(1), chat.clone());
+    chat.stream("sent")?.create().await?;
     tokio::spawn(async move { send_mails(&own, outbox).await });
-    chat.subscription("mailer")?
-        .create(&SubscriptionConfig::pull("wakes").pattern("mail-*"))
-        .await?;
     let mail = chat.stream("mail-1")?;
     mail.create().await?;
     mail.append(json!("Ada")).await?;
     assert_eq!(timeout(GUARD, sent.recv()).await?.as_deref(), Some("Ada"));
+    let recorded = timeout(GUARD, async {
+        let batches = chat.stream("sent")?.follow("-1");
+        batches.try_any(async |batch| batch.messages == [json!("Ada").into()]).await
+    });
+    assert!(recorded.await??);
 
     follow_until_cancelled(
         &headwater_client::Headwater::new(&server.url(), None).stream("chat/mail-1")?,

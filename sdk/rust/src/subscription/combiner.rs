@@ -1,0 +1,104 @@
+//! Makes one request of the calls that the slots of a worker make at about the same time.
+//!
+//! No call waits for a timer. Calls share a request if they are made in one turn of the worker's
+//! task, or while the most requests are in flight.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Poll;
+use std::{iter, mem};
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot};
+
+/// So many acks fit into the 256 KiB that the server accepts.
+const MAX_CALLS_PER_REQUEST: usize = 200;
+/// More than the heartbeats within one lease, so that those without a response delay no other.
+const MAX_OPEN_REQUESTS: usize = 4;
+
+/// Returns the result of each call, in order.
+type Exchange<C, R> = dyn Fn(Vec<C>) -> BoxFuture<'static, Vec<R>> + Send + Sync;
+
+pub(super) struct Combiner<C, R> {
+    exchange: Box<Exchange<C, R>>,
+    open_requests: Semaphore,
+    queue: Mutex<Queue<C, R>>,
+}
+
+struct Queue<C, R> {
+    /// Each has a slot that waits for it, or has given up since the last request began.
+    waiting: VecDeque<(C, oneshot::Sender<R>)>,
+    /// Whether a task is about to take the first ones.
+    has_task: bool,
+}
+
+impl<C: Send + 'static, R: Send + 'static> Combiner<C, R> {
+    pub(super) fn new<F>(exchange: impl Fn(Vec<C>) -> F + Send + Sync + 'static) -> Arc<Self>
+    where
+        F: Future<Output = Vec<R>> + Send + 'static,
+    {
+        Arc::new(Self {
+            exchange: Box::new(move |calls| Box::pin(exchange(calls))),
+            open_requests: Semaphore::new(MAX_OPEN_REQUESTS),
+            queue: Mutex::new(Queue { waiting: VecDeque::new(), has_task: false }),
+        })
+    }
+
+    /// `None` if the exchange has no result for it. A request ends with the last of its callers.
+    pub(super) async fn call(self: &Arc<Self>, call: C) -> Option<R> {
+        let (reply, result) = oneshot::channel();
+        self.queue.lock().waiting.push_back((call, reply));
+        let_other_slots_run().await;
+        self.spawn_if_needed();
+        result.await.ok()
+    }
+
+    fn spawn_if_needed(self: &Arc<Self>) {
+        let mut queue = self.queue.lock();
+        if !queue.waiting.is_empty() && !mem::replace(&mut queue.has_task, true) {
+            drop(queue);
+            tokio::spawn(self.clone().send_next());
+        }
+    }
+
+    async fn send_next(self: Arc<Self>) {
+        let _place = self.open_requests.acquire().await;
+        let (calls, mut replies) = self.take();
+        self.spawn_if_needed();
+        let all_cancelled = async {
+            for reply in &mut replies {
+                reply.closed().await;
+            }
+        };
+        let results = tokio::select! {
+            biased;
+            () = all_cancelled => return,
+            results = (self.exchange)(calls) => results,
+        };
+        for (reply, result) in replies.into_iter().zip(results) {
+            drop(reply.send(result));
+        }
+    }
+
+    fn take(&self) -> (Vec<C>, Vec<oneshot::Sender<R>>) {
+        let mut queue = self.queue.lock();
+        queue.has_task = false;
+        let waiting = iter::from_fn(|| queue.waiting.pop_front());
+        waiting.filter(|(_, reply)| !reply.is_closed()).take(MAX_CALLS_PER_REQUEST).unzip()
+    }
+}
+
+/// Tokio's `yield_now` would never end if a blocking client is called inside a task.
+async fn let_other_slots_run() {
+    let mut has_yielded = false;
+    let yield_once = poll_fn(|context| {
+        if mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    });
+    yield_once.await;
+}
