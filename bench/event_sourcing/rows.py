@@ -76,6 +76,33 @@ def rebuild(options: Namespace) -> None:
             _medians("peak MiB of the client", [[side.peak_mebibytes() for side in sides]])
 
 
+def extras(options: Namespace) -> None:
+    """The rates with a summary and with times, as shares of the rates without them."""
+    streams: int = options.streams
+
+    def with_attrs(side: Side) -> float:
+        job = {"streams": streams, "events": EVENTS}
+        plain, extra = (
+            side.seconds("commands", side.accounts(streams, EVENTS - 1), way=way, **job)
+            for way in ("kept", "attrs")
+        )
+        return plain / extra
+
+    def with_times(side: Side) -> float:
+        bucket, events = side.accounts(streams, EVENTS), streams * EVENTS
+        plain, extra = (
+            side.seconds("rebuild", bucket, events=events, times=times) for times in (False, True)
+        )
+        return plain / extra
+
+    heading(f"share of the plain rate on {streams:,} streams", *_packages(options))
+    with _server() as node, start(_packages(options), node) as sides:
+        for title, share in {"commands, attrs": with_attrs, "rebuild, times": with_times}.items():
+            # The first round lets the runtime compile the code.
+            _, *rounds = (list(map(share, sides)) for _ in range(options.rounds + 1))
+            row(title, *(f"{median(shares):.2f}" for shares in zip(*rounds, strict=True)))
+
+
 def store(options: Namespace) -> None:
     """Each rebuild has a new server with an empty data directory."""
     bucket = Store(options.latency_ms / 1000)

@@ -9,18 +9,18 @@ import { decide, fold, forEachAccount, serve, timed } from "./worker.mjs"
 
 const client = new Headwater(process.argv[2], process.argv[3])
 
-/** @param {Account} stream */
-const handleOf = (stream) =>
-  stream.state({ name: "balance", version: 1, initial: 0, fold }, { snapshots: true })
+const BALANCE = { name: "balance", version: 1, initial: 0, fold }
+const WITH_ATTRS = { ...BALANCE, attrs: (/** @type {number} */ cents) => ({ cents }) }
 
 /**
  * A function that deposits a cent, and returns the balance.
  * @type {(stream: Account, way: string) => Promise<() => Promise<number>>}
  */
 async function commandOf(stream, way) {
-  const kept = way === "kept" ? handleOf(stream) : undefined
+  const handle = () => stream.state(way === "attrs" ? WITH_ATTRS : BALANCE, { snapshots: true })
+  const kept = way === "new" ? undefined : handle()
   await kept?.load()
-  return async () => (await (kept ?? handleOf(stream)).update(decide)).state
+  return async () => (await (kept ?? handle()).update(decide)).state
 }
 
 await serve({
@@ -83,10 +83,10 @@ await serve({
       await client.bucket(bucket).subscription("jobs").work(handler, options)
     }),
 
-  rebuild: ({ bucket, events }) =>
+  rebuild: ({ bucket, events, times }) =>
     timed(async () => {
       let cents = 0
-      for await (const { messages } of client.bucket(bucket).follow()) {
+      for await (const { messages } of client.bucket(bucket).follow({ times })) {
         cents = /** @type {import("./worker.mjs").Deposit[]} */ (messages).reduce(fold, cents)
         if (cents >= events) break
       }

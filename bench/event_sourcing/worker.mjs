@@ -6,7 +6,7 @@ const CONCURRENCY = 16
 
 /**
  * @typedef {{ type: "deposited", data: { cents: number } }} Deposit
- * @typedef {{ bucket: string, streams: number, events: number, way: string, account: number, updates: number, entries: number, immutable: boolean, concurrency: number }} Job
+ * @typedef {{ bucket: string, streams: number, events: number, way: string, account: number, updates: number, entries: number, immutable: boolean, concurrency: number, times?: boolean }} Job
  */
 
 /** @returns {Deposit[]} */

@@ -876,6 +876,14 @@ const GROUPS = {
       programs: ["nginx"],
       reads: ["sdk/python", "sdk/typescript"],
     },
+    pool_bench: {
+      purpose: "each row of bench/pool works on each side; measures nothing",
+      seconds: 40,
+      run: "bench/pools/test",
+      needs: ["debug", "linters", "minio", "python_libraries", "typescript_package"],
+      programs: ["redis-server"],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
     wallet: {
       purpose: "the wallet equals a model despite latency, dropped requests and kill -9",
       seconds: 120,

@@ -1,0 +1,104 @@
+// usage: node worker.mjs SIDE URL
+// Answers each line of JSON, which names a work and its queue, with the work's seconds.
+
+import { createInterface } from "node:readline"
+import { setTimeout as sleep } from "node:timers/promises"
+import { Redis } from "ioredis"
+
+// The linters run without a build of the package.
+const PACKAGE = "../../sdk/typescript/dist/index.js"
+const { Headwater } = await import(PACKAGE)
+
+/** The name of the pool, and of the consumer group. */
+const WORKERS = "workers"
+/** Between two appends, so that each finds the workers idle. */
+const PAUSE_MS = 150
+
+/** @typedef {{ work: string, queue: string, count: number, slots: number }} Job */
+/** @typedef {[string, [string, string[]][]][] | null} RedisRead */
+
+const [side = "", url = ""] = process.argv.slice(2)
+const client = side === "headwater" ? new Headwater(url) : new Redis(url, { protocol: 2 })
+
+/** Runs a pool until `count` handlers have finished and are acknowledged. @param {Job} job */
+async function drainPool({ queue, count, slots }) {
+  const stop = new AbortController()
+  let left = count
+  const handle = () => {
+    if (--left === 0) setImmediate(() => stop.abort())
+  }
+  const pool = client.bucket(queue).subscription(WORKERS)
+  await pool.work(handle, { concurrency: slots, signal: stop.signal })
+}
+
+/** @param {Job} job */
+async function drainRedis({ queue, slots }) {
+  const [readers, size] = side === "redis" ? [slots, 1] : [1, slots]
+  const consume = async (/** @type {unknown} */ _, /** @type {number} */ reader) => {
+    const group = ["GROUP", WORKERS, `reader-${reader}`, "COUNT", size]
+    for (;;) {
+      /** @type {RedisRead} */
+      const read = await client.xreadgroup(...group, "STREAMS", queue, ">")
+      const entries = read?.[0]?.[1]
+      if (!entries) return
+      for (const [, fields] of entries) JSON.parse(fields[1] ?? "")
+      await client.xack(queue, WORKERS, ...entries.map(([id]) => id))
+    }
+  }
+  await Promise.all(Array.from({ length: readers }, consume))
+}
+
+/** @param {Job} job */
+async function drain(job) {
+  const began = performance.now()
+  await (side === "headwater" ? drainPool(job) : drainRedis(job))
+  return [(performance.now() - began) / 1000]
+}
+
+/**
+ * The times of the appends, and then those from each response to the handler.
+ * @param {Job} job
+ */
+async function wakeUp({ queue, count, slots }) {
+  const bucket = client.bucket(queue)
+  const stop = new AbortController()
+  let handled = (/** @type {number} */ _) => {}
+  const options = { concurrency: slots, signal: stop.signal }
+  const working = bucket.subscription(WORKERS).work(() => handled(performance.now()), options)
+  const appends = []
+  const delays = []
+  for (let number = 0; number < count; number++) {
+    const stream = bucket.stream(`inbox.${number}`)
+    await stream.create()
+    await sleep(PAUSE_MS)
+    /** @type {Promise<number>} */
+    const arrival = new Promise((resolve) => {
+      handled = resolve
+    })
+    const began = performance.now()
+    await stream.append([number])
+    const stored = performance.now()
+    appends.push((stored - began) / 1000)
+    delays.push(((await arrival) - stored) / 1000)
+  }
+  stop.abort()
+  await working
+  return [...appends, ...delays]
+}
+
+/** Starts `count` workers, which run until the process ends. @param {Job} job */
+async function idle({ queue, count, slots }) {
+  for (let number = 0; number < count; number++) {
+    const pool = new Headwater(url).bucket(queue).subscription(WORKERS)
+    pool.work(() => process.exit(1), { concurrency: slots })
+  }
+  return []
+}
+
+/** @type {Record<string, (job: Job) => Promise<number[]>>} */
+const WORKS = { drain, wakeUp, idle }
+for await (const line of createInterface(process.stdin)) {
+  const job = JSON.parse(line)
+  console.log(JSON.stringify(await WORKS[job.work]?.(job)))
+}
+process.exit()

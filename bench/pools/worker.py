@@ -1,0 +1,65 @@
+"""usage: python worker.py SIDE URL
+
+Answers each line of JSON, which names a queue to drain, with the seconds that this has taken.
+"""
+
+import asyncio
+import contextlib
+import json
+import sys
+import time
+from typing import Any
+
+from headwater_client import AsyncHeadwater
+from redis.asyncio import Redis
+
+#: The name of the pool, and of the consumer group.
+WORKERS = "workers"
+
+
+async def drain_pool(client: AsyncHeadwater, queue: str, count: int, slots: int) -> None:
+    """Runs a pool until `count` handlers have finished and are acknowledged."""
+    left, finished = count, asyncio.Event()
+
+    async def handle(_name: str, _batch: object) -> None:
+        nonlocal left
+        left -= 1
+        if left == 0:
+            finished.set()
+
+    pool = client.bucket(queue).subscription(WORKERS)
+    working = asyncio.create_task(pool.work(handle, concurrency=slots))
+    await finished.wait()
+    working.cancel()
+    with contextlib.suppress(asyncio.CancelledError):
+        await working
+
+
+async def drain_redis(client: Redis, queue: str, readers: int, size: int) -> None:
+    async def consume(reader: int) -> None:
+        while True:
+            read: Any = await client.xreadgroup(WORKERS, f"reader-{reader}", {queue: ">"}, size)
+            if not read:
+                return
+            entries = read[0][1]
+            for _, fields in entries:
+                json.loads(fields[b"message"])
+            await client.xack(queue, WORKERS, *(entry_id for entry_id, _ in entries))
+
+    await asyncio.gather(*map(consume, range(readers)))
+
+
+async def main(side: str, url: str) -> None:
+    client = AsyncHeadwater(url) if side == "headwater" else Redis.from_url(url, protocol=2)
+    for line in sys.stdin:
+        job = json.loads(line)
+        began = time.perf_counter()
+        if isinstance(client, AsyncHeadwater):
+            await drain_pool(client, job["queue"], job["count"], job["slots"])
+        else:
+            readers, size = (job["slots"], 1) if side == "redis" else (1, job["slots"])
+            await drain_redis(client, job["queue"], readers, size)
+        print(json.dumps([time.perf_counter() - began]), flush=True)
+
+
+asyncio.run(main(*sys.argv[1:]))
