@@ -40,8 +40,8 @@ impl Engine {
         self.subscriptions.settle_pending(Some(name))
     }
 
-    /// Like [`Self::settle_pending`] for all subscriptions, but without the streams that only a scan
-    /// finds, which can take seconds after a start.
+    /// Like [`Self::settle_pending`] for all subscriptions, but without the streams that only a
+    /// scan finds, which can take seconds after a start.
     pub fn settle_changes(&self) -> impl FnMut() -> bool {
         self.distribute_changes();
         self.subscriptions.settle_pending(None)

@@ -1,4 +1,4 @@
-//! The text of a lease (`protocol.md` §25.9): `hwl_{generation}_{wake id}_{pool}`. The pool is
+//! The text of a lease (`protocol.md` §25.9): `hwp_{generation}_{wake id}_{pool}`. The pool is
 //! `{bucket}/{id}` in base64url, since an id can have characters that a header cannot.
 
 use base64::Engine as _;
@@ -8,7 +8,7 @@ use crate::ids::{BucketId, SubscriptionName};
 use crate::invalid::{Invalid, code, shown};
 use crate::values::{LeaseName, WakeId};
 
-const PREFIX: &str = "hwl_";
+const PREFIX: &str = "hwp_";
 
 /// The member `lease` of a wake.
 pub fn encode(LeaseName { pool, generation, id }: &LeaseName) -> String {

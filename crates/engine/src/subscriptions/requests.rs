@@ -4,17 +4,21 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use headwater_core::command::{Command, Undecided};
+use headwater_core::command::{Command, Decision, Undecided};
 use headwater_core::ids::{NodeTime, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::subscription::{Ack, Fence, Position, SubscriptionCommand, Update, Verb};
 use headwater_core::values::{Definition, Secret, Subscription, SubscriptionConfig, Tail};
 use headwater_os::random;
+use headwater_storage::Use;
 
 use super::links::{Acknowledged, Lease};
 use super::scan::SCAN_PAGE;
 use super::{SubscriptionNo, Subscriptions, Tracker};
 use crate::{DurableResult, EngineError, PendingOutcome, Recording, SubmitOptions};
+
+/// The room in the log that the creation of a usual subscription needs, in bytes.
+const CREATION_BYTES: u64 = 1_024;
 
 type Submitted<T> = Result<DurableResult<T>, EngineError>;
 
@@ -47,21 +51,30 @@ impl Subscriptions {
         page.next
     }
 
-    /// Fails if [`Self::create`] would be refused now. That may not be durable.
+    /// Fails if [`Self::create`] would fail now. A refusal may not be durable.
     pub fn check_create(
         &self,
         name: &SubscriptionName,
         definition: Arc<Definition>,
-    ) -> Result<(), Refusal> {
-        let [subscriptions, links] = self.tracker.lock().quotas(name.bucket());
-        let (name, verb) = (name.clone(), Verb::Create(definition, Vec::new()));
+        cursors: Vec<(StreamId, Offset)>,
+    ) -> Result<Result<(), Refusal>, EngineError> {
+        let tracker = self.tracker.lock();
+        let [subscriptions, links] = tracker.quotas(name.bucket());
+        let (name, verb) = (name.clone(), Verb::Create(definition, cursors));
         let command = SubscriptionCommand { name, verb, random: 0, subscriptions, links };
         let command = Command::Subscription(Box::new(command));
-        let now = self.clock.now();
-        match self.shards.lock(&[command.shard()]).view(|view| command.decide(view, now)) {
-            Err(Undecided::Refuse(refusal)) => Err(refusal),
-            _ => Ok(()),
+        let (locked, now) = (self.shards.lock(&[command.shard()]), self.clock.now());
+        let refusal = match locked.view(|view| command.decide(view, now)) {
+            Ok(Decision::Write(group, _)) => tracker.usage.refuse_enlarging(&locked, &group),
+            Err(Undecided::Refuse(refusal)) => Some(refusal),
+            _ => None,
+        };
+        drop((locked, tracker));
+        if let Some(refusal) = refusal {
+            return Ok(Err(refusal));
         }
+        drop(self.log.store.reserve(CREATION_BYTES, Use::Normal)?);
+        Ok(Ok(()))
     }
 
     /// Creates a subscription, or confirms its configuration. Returns whether it is new. A pool
@@ -240,8 +253,8 @@ impl Subscriptions {
     }
 
     /// Returns a step to repeat until it returns false. The pending streams of the subscription
-    /// then include all changes that were distributed before this call, and all that its scan finds.
-    /// Without a subscription, no scan is awaited.
+    /// then include all changes that were distributed before this call, and all that its scan
+    /// finds. Without a subscription, no scan is awaited.
     pub(crate) fn settle_pending(&self, name: Option<&SubscriptionName>) -> impl FnMut() -> bool {
         let batch = self.tracker.lock().fan_out.batches + 1;
         move || {

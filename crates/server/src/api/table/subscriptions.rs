@@ -5,7 +5,7 @@ use headwater_core::access::Action;
 use headwater_core::wire::path;
 
 use crate::api::handlers::subscription::keys::JWK_SET;
-use crate::api::handlers::subscription::{self, claim, update, worker};
+use crate::api::handlers::subscription::{self, claim, show, update, worker};
 use crate::api::route::Handler::{Bucket, Server, Subscription};
 use crate::api::route::docs::{AFTER, JSON, LIMIT, NO_CONTENT, PREFIX, TIMEOUT};
 use crate::api::route::row::{delete, get, patch, post, put};
@@ -14,9 +14,7 @@ use crate::http::access::permission::Permission;
 
 pub(super) const ROUTES: &[Route] = &[
     get("{subscriptions}", RouteName::ListSubscriptions, Permission::Subscribe)
-        .owner(Bucket(|owner, call, _, id| {
-            Box::pin(subscription::list(owner, call.app, call.head, id))
-        }))
+        .owner(Bucket(|owner, call, _, id| Box::pin(show::list(owner, call.app, call.head, id))))
         .docs("Subscriptions", "List the subscriptions")
         .returns::<contract::SubscriptionListing>()
         .query(&[PREFIX, AFTER, LIMIT]),
@@ -35,7 +33,7 @@ pub(super) const ROUTES: &[Route] = &[
         .success(&[(200, Some(JSON)), (201, Some(JSON))])
         .response_headers("location"),
     get("{subscriptions}/{id}", RouteName::ShowSubscription, Permission::Subscribe)
-        .owner(Subscription(|owner, call, name, _| Box::pin(subscription::show(owner, call, name))))
+        .owner(Subscription(|owner, call, name, _| Box::pin(show::show(owner, call, name))))
         .docs("Subscription", "Show a subscription with a page of its streams")
         .returns::<contract::Subscription>()
         .query(&[

@@ -11,8 +11,9 @@ use http::StatusCode;
 
 use super::access::visible_subscription;
 use super::permissions::SubscriberPermissions;
+use super::positions::{locate_all, refuse_acks_in_release, without_replaced};
 use super::token_check::{bearer_of, check_fence, verify_token};
-use super::{locate_all, or_refuse, read_body, refuse_acks_in_release, without_replaced};
+use super::{or_refuse, read_body};
 use crate::api::{App, Call};
 use crate::common::limits::RateLimited;
 use crate::http::access::admission::{Admission, Admitted};

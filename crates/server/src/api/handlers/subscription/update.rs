@@ -9,7 +9,9 @@ use http::StatusCode;
 
 use super::access::{check_streams, visible_subscription};
 use super::permissions::SubscriberPermissions;
-use super::{locate, or_refuse, read_body, settle_pending, with_links};
+use super::positions::locate;
+use super::show::with_links;
+use super::{or_refuse, read_body, settle_pending};
 use crate::api::Call;
 use crate::http::{HandlerResult, respond};
 use crate::node::OwnerHandle;

@@ -8,8 +8,9 @@ use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::wait_for_disk;
 use http::StatusCode;
 
+use super::positions::{locate, refuse_acks_in_release};
 use super::token_check::{check_fence, verify_token};
-use super::{is_pool, locate, pool, read_body, refuse_acks_in_release, settle_pending};
+use super::{is_pool, pool, read_body, settle_pending};
 use crate::api::Call;
 use crate::common::limits::RateLimited;
 use crate::http::{HandlerResult, respond};
