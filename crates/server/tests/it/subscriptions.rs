@@ -9,6 +9,7 @@ mod gaps;
 mod keys;
 mod links;
 mod paused;
+mod pools;
 mod pull;
 mod receiver;
 mod requests;
