@@ -14,8 +14,7 @@ use crate::account::{Booking, PREFIX};
 const LEASE: Duration = Duration::from_secs(10);
 
 pub async fn subscribe(bucket: &AsyncBucket) -> Result<AsyncSubscription> {
-    bucket.stream("wakes")?.create().await?;
-    let config = SubscriptionConfig::pull("wakes").pattern(&format!("{PREFIX}*")).lease(LEASE);
+    let config = SubscriptionConfig::pool().pattern(&format!("{PREFIX}*")).lease(LEASE);
     let subscription = bucket.subscription("receipts")?;
     subscription.create(&config).await?;
     Ok(subscription)

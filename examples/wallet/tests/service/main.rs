@@ -82,7 +82,7 @@ fn a_shutdown_ends_live_responses_and_leaves_no_lease() -> Result<(), BoxError> 
     assert!(wallet.terminate()?.success());
     assert!(totals.count() > 0);
     let info = bucket.subscription("receipts")?.info()?;
-    assert_eq!((info.holder, info.pending_streams), (None, 0));
+    assert_eq!((info.leased_streams, info.pending_streams), (Some(0), 0));
     assert_eq!(receipts(&bucket, "ada").len(), 50);
     Ok(())
 }
