@@ -37,14 +37,15 @@ pub(crate) enum Verb {
     /// Resume a paused subscription from its cursors.
     #[command(after_help = "Example:\n  headwater subscription resume demo/mail")]
     Resume(update::Patch),
-    /// Retry a failed delivery now, instead of after its delay.
+    /// Retry a failed delivery, or the failing streams of a pool, now instead of after a delay.
     #[command(after_help = "Example:\n  headwater subscription retry demo/mail")]
     Retry(update::Patch),
     Seek(seek::Args),
     /// Remove a subscription and its cursors.
     #[command(after_help = "Example:\n  headwater subscription rm demo/mail --yes")]
     Rm(Remove),
-    /// Add streams to a subscription. Their cursors start at their current ends.
+    /// Add streams to a subscription. They start at their current ends, but in a pool at their
+    /// oldest message.
     #[command(after_help = "Example:\n  headwater subscription link demo/mail refunds returns")]
     Link(Links),
     /// Remove streams from a subscription. Streams that match its pattern stay linked.
@@ -82,7 +83,7 @@ pub(crate) struct Links {
 
 const EXAMPLES: &str = "\
 Examples:
-  headwater subscription create demo/mail --pattern 'order-*' --wake-stream wakes
+  headwater subscription create demo/mail --pattern 'order-*' --pool
   headwater subscription claim demo/mail > wake.json
   headwater subscription ack demo/mail wake.json";
 

@@ -173,6 +173,8 @@ fn advice(code: &str) -> Option<&'static str> {
         }
         "WEBHOOK_KEY_LIMIT" => "try again in 10 minutes, when old keys are no longer published",
         "ALREADY_CLAIMED" => "try again when that worker is done, or its lease is over",
+        "LEASE_LIMIT" => "try again when workers have finished some streams of the pool",
+        "UPGRADE_INCOMPLETE" => "upgrade all nodes first; `headwater cluster status` lists them",
         "NO_PENDING_WORK" => "`headwater tail` on the wake stream shows when there is work",
         "FENCED" | "TOKEN_EXPIRED" => {
             "claim again; `headwater subscription ack --extend` keeps a lease during long work"

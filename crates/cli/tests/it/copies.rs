@@ -140,6 +140,7 @@ fn restore_names_receivers_and_the_paused_flag() {
     }
     let counts = json(&done.ok());
     assert!(counts["webhooks"] == 1 && counts["pull_wakes"] == 1, "{counts}");
+    assert_eq!(counts["pools"], 0);
 }
 
 #[test]

@@ -42,11 +42,12 @@ fn a_restore_with_nothing_to_decide_needs_no_further_step() {
 
 #[test]
 fn whatever_would_take_effect_stops_the_server_until_go_live() {
-    let cases: [(&[&str], &str); 4] = [
+    let cases: [(&[&str], &str); 5] = [
         (&["key", "create", "--scope=demo:read"], "revoked since (1 key)"),
         (&["create", "demo/a", "--ttl=1d"], "have expired, or when they do (1 stream)"),
         (&["create", "demo/a", "--retention=max-age=1d"], "retention rules (1 stream)"),
         (&["subscription", "create", "demo/s", "--stream=a", "--wake-stream=w"], "gives out work"),
+        (&["subscription", "create", "demo/s", "--stream=a", "--pool"], "out work (1 pool)"),
     ];
     for (command, effect) in cases {
         let original = Directory::new();

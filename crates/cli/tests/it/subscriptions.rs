@@ -44,7 +44,7 @@ fn subscriptions_are_managed_in_buckets_and_on_the_base_surface() {
         let output = mail.run("create", &PULL[..2]).fails_with(4);
         assert!(output.contains("`headwater subscription rm`"), "{output}");
         let listed = server.run(&["subscription", "ls", namespace]).ok();
-        assert_eq!(listed, "mail\tpull-wake\tactive\t0\torder-*\t-\t-\n");
+        assert_eq!(listed, "mail\tpull-wake\tactive\t0\torder-*\t-\t-\t-\n");
         assert_eq!(server.run(&["subscription", "ls", namespace, "--prefix=x"]).ok(), "");
 
         mail.run("link", &[stream, "z"]).ok();
@@ -88,6 +88,53 @@ fn ack_acknowledges_only_the_claimed_offsets() {
     append();
     assert_eq!(mail.with_wake("ack", &wake, &[]).ok(), "acks\t1\nnext_wake\ttrue\nskipped\t[]\n");
     assert_eq!(mail.streams("acked_offset"), ["00000000000000000002"]);
+}
+
+#[test]
+fn a_pool_gives_each_claim_one_stream_and_shows_holders_and_failing_streams() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let pool = Subscription(&server, &["demo/agents"]);
+    for name in ["a", "b", "c"] {
+        server.create_json(&format!("demo/inbox.{name}"), "1");
+    }
+    assert!(pool.run("create", &["--pattern=inbox.*"]).fails_with(2).contains("--pool"));
+    pool.run("create", &["--pattern=inbox.*", "--pool", "--wake-stream=w"]).fails_with(2);
+    let created = json(&pool.run("create", &["--pattern=inbox.*", "--pool", "--json"]).ok());
+    assert!(created["lease_ttl_ms"] == 60_000 && created["pending_streams"] == 3, "{created}");
+    pool.run("update", &["--lease=10m"]).ok();
+    assert!(pool.run("update", &["--webhook", &server.url]).fails_with(1).contains("of a pool"));
+
+    let claim = |worker| pool.run("claim", &["--worker", worker]).ok();
+    let [a, b, c] = ["first", "second", "third"].map(claim);
+    assert!(pool.run("claim", &[]).fails_with(4).contains("no stream is ready"));
+    pool.with_wake("ack", &a, &["--extend"]).ok();
+    pool.with_wake("ack", &c, &[]).ok();
+    pool.with_wake("release", &b, &[]).ok();
+    assert!(pool.with_wake("ack", &b, &[]).fails_with(4).contains("hint: claim again"));
+    for attempt in [1, 2] {
+        let wake = claim("second");
+        assert_eq!(json(&wake)["attempt"], attempt);
+        pool.with_wake("ack", &wake, &["--offset=inbox.b=0"]).ok();
+    }
+
+    let active = lines(&pool.run("show", &["--active", "--json"]).ok());
+    let [held, failing] = &active[..] else { panic!("{active:?}") };
+    assert!(held["path"] == "inbox.a" && held["holder"] == "first", "{held}");
+    assert!(held["leased_since"].is_string() && held["attempt"] == 1, "{held}");
+    assert!(failing["holder"].is_null() && failing["attempt"] == 3, "{failing}");
+    let listed = server.run(&["subscription", "ls", "demo"]).ok();
+    assert!(listed.starts_with("agents\tpool\tfailed\t2\t") && listed.ends_with("\t1\n"));
+    assert!(listed.contains("\"inbox.b\" has failed 2 times"), "{listed}");
+    pool.run("retry", &[]).ok();
+    claim("fourth");
+    assert_eq!(pool.streams("holder"), [Value::from("first"), "fourth".into(), Value::Null]);
+    pool.run("seek", &["--all", "--offset=now"]).ok();
+    assert_eq!(pool.run("show", &["--active"]).ok(), "");
+
+    let mail = Subscription(&server, &["demo/mail"]);
+    mail.run("create", PULL).ok();
+    assert!(mail.run("show", &["--active"]).fails_with(2).contains("is not a pool"));
 }
 
 #[test]

@@ -15,8 +15,9 @@ use crate::units::DurationArg;
 
 /// Create a subscription.
 ///
-/// Existing streams start at their current ends, and streams created later at their beginning.
-/// Repeating the command with the same settings has no effect and is no error.
+/// Existing streams start at their current ends, but in a pool at their oldest message. Streams
+/// created later start at their beginning. Repeating the command with the same settings has no
+/// effect and is no error.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 #[command(group = ArgGroup::new("links").required(true).multiple(true))]
@@ -30,6 +31,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", group = "links")]
     stream: Vec<String>,
 
+    /// Share the streams among workers. Each stream has one worker at a time.
+    #[arg(long, group = "delivery")]
+    pool: bool,
+
     /// Send wakes to this URL.
     #[arg(long, value_name = "URL", group = "delivery")]
     webhook: Option<String>,
@@ -38,7 +43,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME", group = "delivery")]
     wake_stream: Option<String>,
 
-    /// Time allowed for processing a wake, from 1s to 10m [default: 30s].
+    /// Time allowed for processing a wake, from 1s to 10m [default: 30s, or 60s with --pool].
     #[arg(long, value_name = "DURATION")]
     lease: Option<DurationArg>,
 
@@ -56,12 +61,16 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 Examples:
+  headwater subscription create demo/agents --pattern 'inbox.*' --pool
   headwater subscription create demo/index --pattern 'doc-*' --webhook https://example.com/hook
   headwater subscription create /v1/stream/mail --pattern 'orders/**' --wake-stream wakes/mail";
 
 pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
-    let r#type =
-        if args.webhook.is_some() { SubscriptionType::Webhook } else { SubscriptionType::PullWake };
+    let r#type = match args {
+        Args { pool: true, .. } => SubscriptionType::Pool,
+        Args { webhook: Some(_), .. } => SubscriptionType::Webhook,
+        _ => SubscriptionType::PullWake,
+    };
     let settings = SubscriptionSettings {
         pattern: args.pattern.clone(),
         streams: Some(args.stream.clone()),

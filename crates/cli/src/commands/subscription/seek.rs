@@ -5,7 +5,7 @@ use headwater_contract::{Cursor, LinkedStream, Seek};
 use http::Method;
 use serde_json::json;
 
-use super::target::Target;
+use super::target::{Selection, Target};
 use crate::client::{retry, typed};
 use crate::confirm;
 use crate::failure::{Failure, Outcome};
@@ -13,7 +13,8 @@ use crate::output::screen::{Screen, say};
 
 /// Move cursors back to replay messages, or forward to skip them.
 ///
-/// This ends the current wake. Asks for confirmation if stdin is a terminal.
+/// This ends the current wake, or in a pool the leases of these streams. Asks for confirmation if
+/// stdin is a terminal.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 #[command(group = ArgGroup::new("cursors").required(true))]
@@ -75,7 +76,7 @@ pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
 
 fn existing_streams(target: &Target) -> Result<Vec<String>, Failure> {
     let mut streams = Vec::new();
-    target.each_page_of_links(|links| {
+    target.each_page_of_links(Selection::All, |links| {
         for link in links {
             let LinkedStream { path, incarnation, .. } = typed::parse(link)?;
             streams.extend(incarnation.is_some().then_some(path));

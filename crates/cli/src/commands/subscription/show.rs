@@ -1,15 +1,17 @@
 //! `headwater subscription ls` and `show`.
 
-use headwater_contract::{DiscardedRange, LinkedStream, SubscriptionQuotas, member};
+use headwater_contract::{
+    DiscardedRange, LinkedStream, SubscriptionQuotas, SubscriptionType, member,
+};
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::target::Target;
+use super::target::{Selection, Target};
 use crate::client::selection::Namespace;
 use crate::client::server_args::TableArgs;
 use crate::client::{Client, typed};
-use crate::failure::Outcome;
-use crate::output::screen::{Field, Screen, printable, say};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::screen::{Field, Screen, print, printable, say};
 use crate::output::table::{Column, Kind, Table};
 
 /// List the subscriptions of a bucket.
@@ -29,12 +31,19 @@ pub(crate) struct List {
 }
 
 /// Show the settings and the state of a subscription.
+///
+/// On a terminal, it also lists the first streams of a pool that are leased or have stalled.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Example:\n  headwater subscription show demo/mail --streams")]
+#[command(after_help = SHOW_EXAMPLES)]
 pub(crate) struct Show {
     /// List its streams and their cursors instead.
     #[arg(long)]
     streams: bool,
+
+    /// List the streams of a pool that are leased or have stalled, with their workers. A stream is
+    /// failing from its third attempt on.
+    #[arg(long, conflicts_with = "streams")]
+    active: bool,
 
     /// Print one JSON object per line.
     #[arg(long)]
@@ -44,6 +53,14 @@ pub(crate) struct Show {
     target: Target,
 }
 
+const SHOW_EXAMPLES: &str = "\
+Examples:
+  headwater subscription show demo/mail --streams
+  headwater subscription show demo/agents --active";
+
+/// The most streams that follow the settings of a pool on a terminal.
+const ACTIVE_SHOWN_MAX: usize = 20;
+
 const SUBSCRIPTIONS: &[Column] = &[
     Column::new(member!(SubscriptionEntry.subscription_id), Kind::Text),
     Column::new(member!(SubscriptionEntry.r#type), Kind::Text),
@@ -52,6 +69,7 @@ const SUBSCRIPTIONS: &[Column] = &[
     Column::new(member!(SubscriptionEntry.pattern), Kind::Text).optional(1),
     Column::new(member!(SubscriptionEntry.holder), Kind::Text).optional(2),
     Column::new(member!(SubscriptionEntry.last_error), Kind::Text).optional(3),
+    Column::new(member!(SubscriptionEntry.leased_streams), Kind::Number).optional(2),
     Column::new(member!(SubscriptionEntry.paused), Kind::JsonOnly),
 ];
 
@@ -63,6 +81,18 @@ const LINKS: &[Column] = &[
     Column::new(member!(LinkedStream.has_pending), Kind::Text).optional(1),
     Column::new(member!(LinkedStream.discarded), Kind::JsonOnly),
     Column::new(member!(LinkedStream.incarnation), Kind::JsonOnly),
+    Column::new(member!(LinkedStream.holder), Kind::JsonOnly),
+    Column::new(member!(LinkedStream.leased_since), Kind::JsonOnly),
+    Column::new(member!(LinkedStream.attempt), Kind::JsonOnly),
+];
+
+const ACTIVE_LINKS: &[Column] = &[
+    Column::new(member!(LinkedStream.path), Kind::Text),
+    Column::new(member!(LinkedStream.holder), Kind::Text),
+    Column::new(member!(LinkedStream.leased_since), Kind::Text),
+    Column::new(member!(LinkedStream.attempt), Kind::Number),
+    Column::new(member!(LinkedStream.acked_offset), Kind::Number).optional(1),
+    Column::new(member!(LinkedStream.tail_offset), Kind::Number).optional(2),
 ];
 
 fn with_optional_slash(text: &str) -> Result<Namespace, &'static str> {
@@ -85,17 +115,45 @@ pub(super) fn list(args: &List, screen: Screen) -> Outcome {
     Ok(())
 }
 
-pub(super) fn show(Show { streams, json, target }: &Show, screen: Screen) -> Outcome {
-    if !streams {
-        let subscription = target.send(Method::GET, "?limit=1", None, "show")?.json()?;
-        return screen.record(&fields(&subscription), *json);
+pub(super) fn show(Show { streams, active, json, target }: &Show, screen: Screen) -> Outcome {
+    if *streams {
+        return print_links(target, Selection::All, Table::new(LINKS, screen, *json));
     }
-    let mut table = Table::new(LINKS, screen, *json);
-    target.each_page_of_links(|links| {
+    let subscription = target.send(Method::GET, "?limit=1", None, "show")?.json()?;
+    let is_pool = subscription[member!(SubscriptionEntry.r#type)] == json!(SubscriptionType::Pool);
+    let table = Table::new(ACTIVE_LINKS, screen, *json);
+    match (active, is_pool) {
+        (true, true) => print_links(target, Selection::Active, table),
+        (true, false) => Err(Failure::new(Exit::Usage, format!("{target} is not a pool"))
+            .hint("without --active, this shows the holder of its only lease")),
+        (false, _) => {
+            screen.record(&fields(&subscription), *json)?;
+            let shows_active = is_pool && screen.stdout_is_terminal() && !json;
+            if shows_active { print_first_active(target, table) } else { Ok(()) }
+        }
+    }
+}
+
+fn print_links(target: &Target, selection: Selection, mut table: Table) -> Outcome {
+    target.each_page_of_links(selection, |links| {
         table.print(links)?;
         links.iter().for_each(report_discarded);
         Ok(())
     })
+}
+
+fn print_first_active(target: &Target, mut table: Table) -> Outcome {
+    let query = format!("?active=true&limit={ACTIVE_SHOWN_MAX}");
+    let page = target.send(Method::GET, &query, None, "show")?.json()?;
+    if let Some(links) = page[member!(Subscription.streams)].as_array().filter(|it| !it.is_empty())
+    {
+        print(b"\n")?;
+        table.print(links)?;
+    }
+    if page[member!(Page.has_more)] == true {
+        say("more streams are leased or have stalled: --active lists all");
+    }
+    Ok(())
 }
 
 /// Prints a note on stderr if retention has passed the cursor of `link`.
@@ -107,7 +165,7 @@ pub(super) fn report_discarded(link: &Value) {
     }
 }
 
-pub(super) fn fields(subscription: &Value) -> [Field; 18] {
+pub(super) fn fields(subscription: &Value) -> [Field; 19] {
     let field = |name| (name, subscription[name].clone());
     let webhook = &subscription[member!(SubscriptionEntry.webhook)];
     let signing = &webhook[member!(Webhook.signing)];
@@ -130,5 +188,6 @@ pub(super) fn fields(subscription: &Value) -> [Field; 18] {
         field(member!(SubscriptionEntry.paused)),
         field(member!(SubscriptionEntry.pending_since)),
         field(member!(SubscriptionEntry.last_response)),
+        field(member!(SubscriptionEntry.leased_streams)),
     ]
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::client::selection::Namespace;
 use crate::client::server_args::ServerArgs;
-use crate::client::{Client, Response};
+use crate::client::{Call, Client, Response};
 use crate::failure::{Failure, Outcome};
 
 /// A subscription and its server.
@@ -31,6 +31,14 @@ struct Address {
     id: String,
 }
 
+/// Which of the linked streams to list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selection {
+    All,
+    /// Those of a pool that are leased or have stalled.
+    Active,
+}
+
 impl Target {
     fn path(&self) -> String {
         format!("{}/{}", self.address.namespace.subscriptions_path(), escape(&self.address.id))
@@ -44,17 +52,31 @@ impl Target {
         body: Option<Value>,
         verb: &str,
     ) -> Result<Response, Failure> {
-        Client::new(&self.server)?
+        self.call(&Client::new(&self.server)?, method, suffix, verb).send_json(body)
+    }
+
+    /// The request of [`Self::send`], before it is sent.
+    pub(super) fn call<'a>(
+        &self,
+        client: &'a Client,
+        method: Method,
+        suffix: &str,
+        verb: &str,
+    ) -> Call<'a> {
+        client
             .call(method, &(self.path() + suffix), format_args!("{verb} {self}"))
             .about(self.address.namespace.subject())
-            .send_json(body)
     }
 
     /// Calls `each` with the linked streams of each page.
-    pub(super) fn each_page_of_links(&self, each: impl FnMut(&[Value]) -> Outcome) -> Outcome {
+    pub(super) fn each_page_of_links(
+        &self,
+        selection: Selection,
+        each: impl FnMut(&[Value]) -> Outcome,
+    ) -> Outcome {
         let client = Client::new(&self.server)?;
-        let call = client.call(Method::GET, &self.path(), format!("list the streams of {self}"));
-        call.about(self.address.namespace.subject())
+        self.call(&client, Method::GET, "", "list the streams of")
+            .query_if("active", (selection == Selection::Active).then_some(true))
             .each_page(member!(Subscription.streams), each)
             .map(drop)
     }

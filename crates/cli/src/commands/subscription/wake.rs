@@ -13,13 +13,14 @@ use serde_json::json;
 
 use super::show::report_discarded;
 use super::target::Target;
+use crate::client::Client;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Screen, print, printable, say};
 
-/// Claim the pending streams of a pull-wake subscription.
+/// Claim one stream of a pool, or the pending streams of a pull-wake subscription.
 ///
-/// Prints the wake as JSON, which `ack` and `release` read. Exits with 4 if no stream is pending,
-/// or if another worker has the lease.
+/// Prints the wake as JSON, which `ack` and `release` read. It does not wait: it exits with 4 if no
+/// stream is pending, or if other workers have the leases.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Example:\n  headwater subscription claim demo/mail > wake.json")]
 pub(crate) struct Claim {
@@ -89,8 +90,17 @@ struct Wake {
 }
 
 pub(super) fn claim(args: &Claim, screen: Screen) -> Outcome {
-    let body = json!(contract::Claim { limit: None, worker: args.worker.clone() });
-    let wake = args.target.send(Method::POST, "/claim", Some(body), "claim")?.json()?;
+    let Claim { worker, target, .. } = args;
+    // Only a pool has a limit, can wait, and responds with a list.
+    let body = json!(contract::Claim { limit: Some(1), worker: worker.clone() });
+    let client = Client::new(&target.server)?;
+    let call = target.call(&client, Method::POST, "/claim", "claim").header("prefer", "wait=0");
+    let response = call.send_json(Some(body))?.json()?;
+    let wakes = response[member!(PoolWakes.wakes)].as_array();
+    let wake = wakes.map_or(Some(&response), |wakes| wakes.first()).ok_or_else(|| {
+        Failure::new(Exit::Conflict, format!("cannot claim {target}: no stream is ready"))
+            .hint("`headwater subscription show` tells whether it is paused, and what is pending")
+    })?;
     wake[member!(Lease.streams)].as_array().into_iter().flatten().for_each(report_discarded);
     if screen.stdout_is_terminal() && !args.json {
         return print(format!("{wake:#}\n").as_bytes());
