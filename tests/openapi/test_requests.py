@@ -31,13 +31,14 @@ APPEND = {
     "expected_offset": START,
     "incarnation": None,
     "close": False,
+    "attrs": None,
     "create": {"ttl_seconds": 60, "expires_at": None, "retention_rule": None, "attrs": {}},
 }
 
 #: The example of each schema of a request, with all of its members that can occur together.
 EXAMPLES = {
     "Ack": ACK,
-    "Claim": {"worker": "w"},
+    "Claim": {"worker": "w", "limit": 1},
     "LimitChanges": LIMITS,
     "MultiAppend": {"appends": [APPEND], "atomic": False},
     "MultiRead": {"streams": {"s": {"offset": "-1", "incarnation": None}, "t": "now"}},
@@ -61,9 +62,17 @@ EXAMPLES = {
     "SubscriptionUpdate": {**SETTINGS, "webhook": None, "paused": False, "retry_now": False},
 }
 
+#: The same for the wakes of a pool, by the last part of their path. The test fills in the lease.
+POOL_EXAMPLES = {
+    "ack": ("LeaseAck", {"lease": "", "acks": [CURSOR], "done": False}),
+    "release": ("LeaseRelease", {"lease": ""}),
+}
+
 #: The changes that a schema cannot judge. A type needs its destination, and a burst its rate.
+#: Only a pool reads the limit of a claim.
 #: Limits refuse unknown members, but ignore those of their response.
 BEYOND_THE_SCHEMA = {
+    ("Claim", "limit"),
     ("NewSubscription", "wake_stream"),
     ("LimitChanges", "max_request_rate"),
     ("LimitChanges", "unknown"),
@@ -86,6 +95,11 @@ def variants(value):
                 yield inner, {**value, name: changed}
 
 
+def schema_of(operation):
+    content = operation.get("requestBody", {}).get("content", {})
+    return content.get("application/json", {}).get("schema", {})
+
+
 class Requests(unittest.TestCase):
     def setUp(self):
         environment = {"HEADWATER_ROOT_KEY": ROOT_KEY}
@@ -104,9 +118,9 @@ class Requests(unittest.TestCase):
         """Method, path and name of the schema of each operation on a bucket or the server."""
         for path, item in self.document["paths"].items():
             for method, operation in item.items():
-                content = operation.get("requestBody", {}).get("content", {})
-                reference = content.get("application/json", {}).get("schema", {}).get("$ref", "")
-                name = reference.rpartition("/")[2]
+                schema = schema_of(operation)
+                # The other choices are those of a pool.
+                name = schema.get("anyOf", [schema])[0].get("$ref", "").rpartition("/")[2]
                 if name not in ("", "JsonContent") and path.startswith("/-/"):
                     yield method.upper(), path, name
 
@@ -120,22 +134,36 @@ class Requests(unittest.TestCase):
         operations = list(self.operations())
         self.assertEqual({name for _, _, name in operations}, set(EXAMPLES))
         for method, path, name in operations:
-            schema = {"$ref": f"#/components/schemas/{name}", **self.document}
-            validator = jsonschema_rs.Draft202012Validator(schema)
+            schema = {"$ref": f"#/components/schemas/{name}"}
             token = wake_token if name in ("Ack", "Release") else ROOT_KEY
             for member, body in [("", EXAMPLES[name]), *variants(EXAMPLES[name])]:
-                if (name, member) in BEYOND_THE_SCHEMA:
-                    continue
-                with self.subTest(f"{method} {path}", body=body):
-                    status, response = self.ask(method, path, body, token)
-                    # A conflict with the state, such as an old wake, is found after the parsing.
-                    self.assertIn(status, (200, 201, 204, 400, 409), response)
-                    self.assertEqual(status != 400, validator.is_valid(body), response)
+                if (name, member) not in BEYOND_THE_SCHEMA:
+                    self.compare(schema, method, path, body, token)
+
+    def test_the_same_holds_for_one_or_more_wakes_of_a_pool(self):
+        self.assertEqual(self.ask("PUT", SUBSCRIPTION, {"type": "pool", "pattern": "s"})[0], 201)
+        self.assertEqual(self.ask("POST", "/demo/s", 1)[0], 204)
+        [wake] = self.ask("POST", f"{SUBSCRIPTION}/claim", EXAMPLES["Claim"])[1]["wakes"]
+        for verb, (_, example) in POOL_EXAMPLES.items():
+            path, one = f"{SUBSCRIPTION}/{verb}", {**example, "lease": wake["lease"]}
+            schema = schema_of(self.document["paths"][path]["post"])
+            for valid in (one, {"wakes": [one]}):
+                for _, body in [("", valid), *variants(valid)]:
+                    self.compare(schema, "POST", path, body)
+
+    def compare(self, schema, method, path, body, token=ROOT_KEY):
+        validator = jsonschema_rs.Draft202012Validator({**schema, **self.document})
+        with self.subTest(f"{method} {path}", body=body):
+            status, response = self.ask(method, path, body, token)
+            # A conflict with the state, such as an old wake, is found after the parsing.
+            self.assertIn(status, (200, 201, 204, 400, 409), response)
+            self.assertEqual(status != 400, validator.is_valid(body), response)
 
     def test_the_examples_have_each_member_of_their_schemas(self):
         schemas = self.document["components"]["schemas"]
         nested = {"StreamAppend": APPEND, "Cursor": CURSOR}
         nested |= {"ProducerStamp": APPEND["producer"], "NewStream": APPEND["create"]}
+        nested |= dict(POOL_EXAMPLES.values())
         for name, example in (EXAMPLES | nested).items():
             left_out = {"webhook"} if name == "NewSubscription" else set()
             self.assertEqual(set(schemas[name]["properties"]) - left_out, set(example), name)
