@@ -157,7 +157,10 @@ impl Credential {
     fn end(&self, operation: &Operation) -> End {
         let Operation { needs, about, .. } = operation;
         if needs == "token of a wake" {
-            return End::Unknown;
+            // The workers of a pool may also send a credential that may claim.
+            let is_of_pool = !operation.path.ends_with("/callback") && !self.is_link;
+            let may_claim = self.scopes.iter().flatten().any(|it| allows(*it, "subscribe", *about));
+            return if is_of_pool && may_claim { End::Allowed } else { End::Unknown };
         }
         let is_open = ["none", "a valid credential, or none"].contains(&needs.as_str());
         if is_open || ALLOWED_TO_ALL.iter().any(|own| allows(*own, needs, *about)) {
