@@ -121,7 +121,7 @@ fn address(raw: &str) {
         let encoded = path::encode(*surface, name, resource);
         assert!(encoded.bytes().all(|byte| byte.is_ascii_graphic()), "{encoded:?}");
         assert_eq!(path::parse(&encoded).as_ref(), Ok(&target), "its own address leads to it");
-        assert_eq!(headwater_core::ids::StreamName::from_stored(name.key()).as_ref(), Some(name));
+        assert_eq!(StreamName::from_stored(name.key()).as_ref(), Some(name));
         let disposition = content_disposition(name.local());
         assert!(disposition.is_ascii() && HeaderValue::from_str(&disposition).is_ok());
         assert_eq!(disposition.matches('"').count(), 2, "{disposition}");

@@ -23,6 +23,7 @@ fn a_heartbeat_extends_only_its_own_lease_and_commits_nothing() {
     clock.pass(SECOND);
     reaches(&server, LEASED, 1.0);
     server.send(heartbeat(&dead)).problem(409, "FENCED");
+    assert!(measured(&server, LOG_BYTES).unwrap() > before, "the expiry is in the log");
     server.send(ack(&dead, Some(3), true)).problem(409, "FENCED");
     server.send(release(&dead)).problem(409, "FENCED");
     server.send(heartbeat(&alive)).expect(200);

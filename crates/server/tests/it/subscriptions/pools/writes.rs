@@ -12,7 +12,7 @@ use crate::metrics::reaches;
 use crate::subscriptions::{BASE_SUB, Subscription};
 use crate::support::{Headwater, Request, delete, get, head, post, put, request};
 
-/// A write to a stream. Its method and path are those of the OpenAPI document.
+/// A write to a stream. Its method and path are as in `/-/openapi.json`.
 struct Write {
     method: &'static str,
     resource: &'static str,
