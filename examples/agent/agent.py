@@ -1,32 +1,27 @@
-"""An agent whose session is a stream. Start it again with the same name, and it resumes."""
+"""A worker that runs agent sessions. Start as many copies as you need."""
 
+import asyncio
 import os
-import sys
-import time
-import uuid
+import signal
+from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 
-from headwater_client import Headwater, StateDefinition, Stream
+from headwater_client import AsyncHeadwater, Batch, StateDefinition
 
+URL, KEY = os.getenv("STREAM_URL", "http://127.0.0.1:4437"), os.getenv("STREAM_KEY")
 PLAN = ["read the ticket", "find the bug", "write a test", "fix the bug", "run tests", "reply"]
 
 
 @dataclass
 class State:
+    status: str = "new"
     steps: list[str] = field(default_factory=list)
-    runner: str | None = None
-    must_stop: bool = False
-    outcome: str | None = None
 
     def apply(self, event: dict[str, str]) -> "State":
-        if event["type"] == "started":
-            self.runner = event["runner"]
-        elif event["type"] == "step":
+        if event["type"] == "step":
             self.steps.append(event["result"])
-        elif event["type"] == "stop":
-            self.must_stop = True
-        elif event["type"] == "ended":
-            self.outcome = event["outcome"]
+        elif event["type"] == "status":
+            self.status = event["status"]
         return self
 
 
@@ -35,45 +30,43 @@ SESSION = StateDefinition(
     version=1,
     initial=State(),
     fold=State.apply,
+    attrs=lambda state: {"status": state.status, "steps": len(state.steps)},
     encode=asdict,
     decode=lambda json: State(**json),
 )
 
 
-def take_step(steps: list[str]) -> str | None:
-    """Stands in for a language model and its tools. Returns None when the task is done."""
-    time.sleep(3)
-    return PLAN[len(steps)] if len(steps) < len(PLAN) else None
+async def take_step(state: State) -> dict[str, str]:
+    """Stands in for a language model and its tools."""
+    await asyncio.sleep(3)
+    if len(state.steps) == len(PLAN):
+        return {"type": "status", "status": "done"}
+    return {"type": "step", "result": PLAN[len(state.steps)]}
 
 
-def next_event(state: State) -> dict[str, str]:
-    if state.must_stop:
-        return {"type": "ended", "outcome": "stopped"}
-    if (result := take_step(state.steps)) is None:
-        return {"type": "ended", "outcome": "done"}
-    return {"type": "step", "result": result}
+async def run(inbox: str, batch: Batch) -> None:
+    mine = bucket.with_lease(batch.lease)
+    session = mine.stream(inbox.replace("inbox.", "session.", 1)).state(SESSION, snapshots=True)
+
+    async def advance(state: State) -> State:
+        event = await take_step(state)
+        return (await session.update(lambda now: [event] if now == state else [])).state
+
+    state = (await session.load()).state
+    while state.status == "running":
+        state = await advance(state)
 
 
-def run(session: Stream) -> State:
-    handle = session.state(SESSION, snapshots=True)
-    me = uuid.uuid4().hex
-
-    def store(event: dict[str, str]) -> State:
-        return handle.update(lambda state: [event] if state.runner == me else []).state
-
-    state = handle.update(lambda _: [{"type": "started", "runner": me}]).state
-    while state.runner == me and not state.outcome:
-        state = store(next_event(state))
-    return state
+async def main() -> None:
+    signal.signal(signal.SIGTERM, signal.getsignal(signal.SIGINT))  # A deploy acts like Ctrl-C.
+    async with client:
+        agents = bucket.subscription("agents")
+        await agents.create(pattern="inbox.*", pool=True, lease_ms=10_000)
+        await agents.work(run, concurrency=20)
 
 
-def main(name: str) -> None:
-    url = os.environ.get("STREAM_URL", "http://127.0.0.1:4437")
-    with Headwater(url, os.environ.get("STREAM_KEY")) as client:
-        session = client.bucket("demo").stream(name).with_incarnation()
-        session.create(attrs={"title": "Fix a bug"}, inherit_rule=False, if_missing=True)
-        print(run(session).outcome or "a newer copy of the agent has taken over")
-
-
+client = AsyncHeadwater(URL, KEY)
+bucket = client.bucket("demo")
 if __name__ == "__main__":
-    main(sys.argv[1])
+    with suppress(KeyboardInterrupt):
+        asyncio.run(main())
