@@ -651,12 +651,19 @@ const GROUPS = {
     },
     docs: {
       purpose: "the commands in the pages work",
-      seconds: 63,
+      seconds: 78,
       run: [
         "tests/support/run --skip test_contributing. --skip test_guides. --skip test_site. \\",
         "  tests/docs",
       ],
-      needs: ["debug", "suite", "minio", "python_libraries", "typescript_package"],
+      needs: [
+        "debug",
+        "suite",
+        "minio",
+        "python_libraries",
+        "typescript_package",
+        "python_package",
+      ],
     },
   },
 
@@ -882,6 +889,14 @@ const GROUPS = {
       run: "bench/pools/test",
       needs: ["debug", "linters", "minio", "python_libraries", "typescript_package"],
       programs: ["redis-server"],
+      reads: ["sdk/python", "sdk/typescript"],
+    },
+    sessions: {
+      purpose: "200 sessions in a pool store each step once despite kills, freezes and a failover",
+      seconds: 19,
+      run: "tests/stores/run minio tests/support/run tests/sessions",
+      needs: ["debug", "minio", "typescript_package", "python_package"],
+      programs: [MINIO],
       reads: ["sdk/python", "sdk/typescript"],
     },
     wallet: {
