@@ -11,6 +11,8 @@ use crate::message::is_type;
 use crate::transport::Body;
 
 pub(crate) const PROBLEM: &str = "application/problem+json";
+/// The length of Headwater's offsets.
+pub(crate) const OFFSET_DIGITS: usize = 20;
 const MAX_ERROR_BYTES: usize = 1 << 20;
 
 pub(crate) fn has_protocol_header(headers: &HeaderMap) -> bool {

@@ -74,7 +74,8 @@ fn a_read_of_many_streams_has_the_time_of_each_json_message_on_request() {
     let streams = json!({ "a": offset(2), "fork": "-1", "missing": "-1", "text": "-1" });
     let times = |query| {
         let page = server.send(read_many(query, streams.clone())).expect(200).value();
-        json!(Vec::from_iter(page["streams"].as_array().unwrap().iter().map(|it| &it["times"])))
+        let streams = page["streams"].as_array().unwrap();
+        streams.iter().map(|it| it["times"].clone()).collect::<Value>()
     };
     let expected = json!([[start, start + 7], [start, start + 14, start + 14], null, null]);
     assert_eq!(times("times=true"), expected);

@@ -5,10 +5,8 @@ use std::io;
 use http::{HeaderMap, StatusCode};
 
 use super::OLDEST;
-use crate::response::header;
+use crate::response::{OFFSET_DIGITS, header};
 
-/// The length of Headwater's offsets.
-const OFFSET_DIGITS: usize = 20;
 /// The offsets of the official servers have this prefix before their number.
 const FIRST_GENERATION: &str = "0000000000000000_";
 

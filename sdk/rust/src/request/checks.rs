@@ -6,9 +6,7 @@ use serde_json::Value;
 use super::Request;
 use crate::error::Result;
 use crate::form::ResponseForm;
-use crate::response::header;
-
-const OFFSET_DIGITS: usize = 20;
+use crate::response::{OFFSET_DIGITS, header};
 
 impl Request {
     /// Fails unless a success is the server's response to this request, whose body was `sent`.

@@ -93,7 +93,7 @@ impl Schedule {
     }
 
     /// Counts a failure of a blocking attempt, and returns the delay before the next one. The last
-    /// attempt is at the end of the patience, towards which at most `counted_max` of the time counts.
+    /// attempt is at the end of the patience, to which at most `counted_max` of the time counts.
     pub fn delay_after_failure(&mut self, counted_max: Duration) -> Option<Duration> {
         let elapsed = self.failed_at.map_or(Duration::ZERO, |at| at.elapsed()).min(counted_max);
         let (delay, is_in_time) = self.after_failure(Duration::ZERO);
