@@ -298,3 +298,8 @@ test("a handler outlasts the JWT with which its stream was claimed", async (t) =
   await jobs.has(0, 0)
   assert.deepEqual([worker.calls.length, worker.errors], [1, []])
 })
+
+test("a subscription without a destination is refused with the three choices", async () => {
+  const created = client.bucket("demo").subscription("forgetful").create({ pattern: "job-*" })
+  await assert.rejects(created, { name: "TypeError", message: /pool: true, a wakeStream or/ })
+})

@@ -155,7 +155,7 @@ pub(crate) fn prefix_needs_bucket() -> Failure {
 pub(crate) const STREAMS: &[Column] = &stream_columns(member!(StreamEntry.stream_id));
 const BASE_STREAMS: &[Column] = &stream_columns(member!(StreamEntry.path));
 
-const fn stream_columns(name: &'static str) -> [Column; 12] {
+const fn stream_columns(name: &'static str) -> [Column; 13] {
     [
         Column::new(name, Kind::Text),
         Column::new(member!(StreamEntry.status), Kind::Status),
@@ -169,5 +169,6 @@ const fn stream_columns(name: &'static str) -> [Column; 12] {
         Column::new(member!(StreamEntry.retention_rule), Kind::Text).optional(1),
         Column::new(member!(StreamEntry.retention_waits_for), Kind::Text).optional(1),
         Column::new(member!(StreamEntry.incarnation), Kind::JsonOnly),
+        Column::new(member!(StreamEntry.fork_offset), Kind::JsonOnly),
     ]
 }

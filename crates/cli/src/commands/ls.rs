@@ -65,7 +65,7 @@ enum Order {
 const EXAMPLES: &str = "\
 Columns of streams: stream_id (path with --base), status, content_type, tail_offset,
 snapshot_offset, retained_offset, created_at_ms, last_write_at_ms, next_record, retention_rule,
-retention_waits_for, and with --json incarnation
+retention_waits_for, and with --json incarnation and fork_offset
 
 Columns of buckets: bucket_id, streams, created_at_ms, retention_rule
 

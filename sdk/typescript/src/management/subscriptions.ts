@@ -72,6 +72,9 @@ export class SubscriptionRequests {
 
   create(options: SubscriptionOptions) {
     const { pattern, streams, pool, wakeStream, webhookUrl, leaseMs, description } = options
+    if (!pool && wakeStream === undefined && webhookUrl === undefined) {
+      throw new TypeError("a subscription needs pool: true, a wakeStream or a webhookUrl")
+    }
     const otherType = webhookUrl === undefined ? "pull-wake" : "webhook"
     return this.#send("PUT", "", {
       type: pool ? "pool" : otherType,
