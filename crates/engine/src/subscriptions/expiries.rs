@@ -177,6 +177,10 @@ impl Tracker {
     /// The tails that the next wake announces, in the order in which its worker gets them.
     pub(super) fn next_announcement(&mut self, no: SubscriptionNo) -> Vec<Tail> {
         let Some(tracked) = self.tracked.get_mut(&no) else { return Vec::new() };
+        // A wake that the fence of a split refuses must not use up the turn of any stream.
+        if self.shards.check_bucket(|| Some(tracked.name.bucket().as_str())).is_err() {
+            return tracked.pending.tails(&self.shards).take(1).collect();
+        }
         let may_be_narrow =
             self.shards.with_subscription(&tracked.name, Subscription::allows_narrow_wake);
         let pending = tracked.pending.next_wake(&self.shards, may_be_narrow == Ok(true));
