@@ -158,6 +158,10 @@ where
         let error = match result {
             Ok(()) => return processed,
             Err(Failed::Request(error)) if turn.reservation.lost().is_cancelled() => {
+                let stream = &linked.stream;
+                warn(format_args!(
+                    "the lease of {stream} was lost, so its batch comes again if it is pending"
+                ));
                 return Processed { lost: Some(error), ..processed };
             }
             Err(Failed::Request(error)) if error.has_code(&GONE_CODES) => return processed,
@@ -198,7 +202,7 @@ where
                 attempt,
                 cancellation: reservation.lost().clone(),
             };
-            if !self.handle(reservation, &linked.stream, delivery).await? {
+            if !self.handle(reservation, delivery).await? {
                 return Ok(());
             }
             let is_done = is_last && unfinished_streams.load(Ordering::Relaxed) == 1;
@@ -212,16 +216,10 @@ where
     }
 
     /// Returns whether the batch may be acknowledged.
-    async fn handle(
-        &self,
-        reservation: &Reservation,
-        stream: &str,
-        delivery: Delivery,
-    ) -> Result<bool, Failed> {
+    async fn handle(&self, reservation: &Reservation, delivery: Delivery) -> Result<bool, Failed> {
         let handle = || (self.handler.lock())(delivery);
         let (handled, saw_cancellation) = watching(async { handle().await }).await;
         if reservation.lost().is_cancelled() {
-            warn(format_args!("the lease of {stream} was lost, so its handler was cancelled"));
             return Err(ended().into());
         }
         handled.map_err(Failed::Handler)?;

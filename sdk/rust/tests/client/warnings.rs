@@ -3,11 +3,13 @@
 use std::env;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use headwater_client::{Headwater, Result, State, VersionedState};
 use serde::{Deserialize, Serialize};
 
+use crate::pools::{LONG_LEASE, pool, work};
 use crate::server::Server;
 use crate::state::create;
 
@@ -91,5 +93,31 @@ fn a_client_without_a_server_warns_once_with_the_origin_and_the_cause() -> Resul
     let warnings: Vec<_> = stderr.lines().filter(|line| line.starts_with(warning)).collect();
     assert_eq!(warnings.len(), 1, "{stderr}");
     assert!(warnings[0].contains("refused") && !warnings[0].contains("secret"), "{stderr}");
+    Ok(())
+}
+
+/// The seek ends the first lease, and only the refusal of its last ack shows that.
+fn program_that_loses_a_lease() -> Result<()> {
+    let server = Server::new();
+    let jobs = pool(&server, LONG_LEASE, 1)?;
+    let is_first = AtomicBool::new(true);
+    let errors = work(&jobs, 1, |_| {
+        if is_first.swap(false, Relaxed) {
+            jobs.seek(&[("job-0", "oldest")])?;
+        }
+        Ok(())
+    })?;
+    assert!(errors.is_empty(), "{errors:?}");
+    Ok(())
+}
+
+#[test]
+fn a_worker_warns_once_of_a_lost_lease() -> Result<()> {
+    if env::var(LOG_VARIABLE).is_ok() {
+        return program_that_loses_a_lease();
+    }
+    let [_, stderr] = run_program("a_worker_warns_once", "stderr");
+    let warning = "the lease of job-0 was lost, so its batch comes again";
+    assert_eq!(stderr.matches(warning).count(), 1, "{stderr}");
     Ok(())
 }
