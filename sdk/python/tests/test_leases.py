@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from headwater_client import HeadwaterError, StateDefinition, update_all, write_answer, write_scopes
-from test_pools import in_thread, messages_of, new_pool, watched
+from test_pools import assert_lost, in_thread, messages_of, new_pool, watched
 from test_stream import refused
 from test_subscriptions import acknowledged, running
 
@@ -152,4 +152,5 @@ async def test_a_refused_write_cancels_its_handler(async_client, name):
     has_ended = asyncio.Event()
     async with running(agents.work(handle, on_error=lambda *error: events.append(error))):
         await has_ended.wait()
-    assert (events, await messages_of(bucket.stream("session.a"))) == ([], [])
+    assert_lost(events)
+    assert await messages_of(bucket.stream("session.a")) == []

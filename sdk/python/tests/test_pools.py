@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 from collections import Counter
 from contextlib import asynccontextmanager, contextmanager, suppress
 
@@ -219,7 +220,7 @@ async def test_a_handler_that_has_lost_its_lease_is_cancelled(async_client, name
         await agents.delete()
         await agents.create(pattern="inbox.*", wake_stream="wakes", lease_ms=SHORT_LEASE_MS)
         await agents.seek({"inbox.a": "oldest"})
-    events = []
+    events, errors = [], []
 
     async def handle(_, batch):
         assert bool(batch.lease) == (kind == "pool")
@@ -230,9 +231,83 @@ async def test_a_handler_that_has_lost_its_lease_is_cancelled(async_client, name
                 await asyncio.Event().wait()
             events.append("cancelled")
 
-    async with running(agents.work(handle)):
+    async with running(agents.work(handle, on_error=lambda *error: errors.append(error))):
         await acknowledged(agents)
     assert events[:3] == ["started", "cancelled", "started"]
+    assert_lost(errors[:1])
+
+
+def assert_lost(errors):
+    [(stream_id, error)] = errors
+    assert (stream_id, error.code) == ("inbox.a", "FENCED")
+    assert "the lease of 'inbox.a' was lost, so its batch comes again" in str(error)
+
+
+@pytest.mark.parametrize("cause", ["seek", "expiry"])
+async def test_a_lease_that_ends_while_the_loop_is_blocked_is_reported_once(
+    client, async_client, name, cause
+):
+    lease_ms = LONG_LEASE_MS if cause == "seek" else SHORT_LEASE_MS
+    _, agents = await new_pool(async_client, name, lease_ms=lease_ms)
+    blocking, calls, errors = client.bucket(name).subscription("agents"), [], []
+
+    async def handle(_, batch):
+        calls.append(batch)
+        if len(calls) == 1:
+            if cause == "seek":
+                blocking.seek({"inbox.a": "oldest"})
+            while blocking.info().leased_streams:
+                time.sleep(0.05)
+        else:
+            await asyncio.Event().wait()
+
+    async with running(agents.work(handle, on_error=lambda *error: errors.append(error))):
+        await until(lambda: len(calls) == 2 and errors)
+    assert_lost(errors)
+
+
+async def test_a_lost_response_to_the_last_ack_is_no_lost_lease(server, async_client, name):
+    _, agents = await new_pool(async_client, name)
+    responses, errors = [], []
+
+    async def lose_first(response):
+        if response.url.path.endswith("/ack"):
+            responses.append(response)
+            if len(responses) == 1:
+                raise httpx.ReadError("lost")
+
+    async with (
+        httpx.AsyncClient(event_hooks={"response": [lose_first]}, trust_env=False) as http,
+        AsyncHeadwater(server.url, server.token, http=http) as client,
+    ):
+        bucket = client.bucket(name)
+        pool = bucket.subscription("agents")
+        work = pool.work(lambda *_: None, on_error=lambda *error: errors.append(error))
+        async with running(work):
+            await until(lambda: len(responses) == 2)
+            await bucket.stream("inbox.a").append(2)
+            await acknowledged(agents)
+    assert errors == []
+
+
+async def test_a_generator_is_refused_as_a_handler(async_client, name):
+    _, agents = await new_pool(async_client, name)
+
+    def generator(*_):
+        yield
+
+    async def asynchronous(*_):
+        yield
+
+    def give_up(_, error):
+        raise error
+
+    for handler in generator, asynchronous:
+        with pytest.raises(TypeError, match="must not be a generator"):
+            await agents.work(handler)
+        with pytest.raises(TypeError, match="must not be a generator"):
+            await agents.work(lambda *_, hidden=handler: hidden(), on_error=give_up)
+    assert await counts(agents) == (1, 0)
 
 
 @pytest.mark.parametrize("concurrency", [1, 2])
@@ -241,6 +316,7 @@ async def test_a_blocking_handler_sees_that_it_has_lost_its_lease(
 ):
     _, agents = await new_pool(async_client, name)
     bucket, seen, has_begun = client.bucket(name), [], threading.Event()
+    errors = []
 
     def handle(_, batch):
         if has_begun.is_set():
@@ -256,12 +332,39 @@ async def test_a_blocking_handler_sees_that_it_has_lost_its_lease(
         seen.append("refused")
 
     async with in_thread(
-        bucket.subscription("agents"), handle, concurrency=concurrency
+        bucket.subscription("agents"),
+        handle,
+        on_error=lambda *error: errors.append(error),
+        concurrency=concurrency,
     ) as shutdown:
         await acknowledged(agents)
-        await until(lambda: len(seen) == 3)
+        await until(lambda: len(seen) == 3 and errors)
         assert not shutdown.cancelled
     assert seen == [False, True, "refused"]
+    assert_lost(errors)
+
+
+@pytest.mark.parametrize("concurrency", [1, 2])
+async def test_a_blocking_worker_ends_if_it_loses_a_lease_during_its_stop(
+    client, async_client, name, concurrency
+):
+    _, agents = await new_pool(async_client, name)
+    bucket, leases, may_return, errors = client.bucket(name), [], threading.Event(), []
+
+    def handle(_, batch):
+        leases.append(batch.lease)
+        may_return.wait(GUARD_SECONDS)
+
+    options = {"on_error": lambda *error: errors.append(error), "concurrency": concurrency}
+    async with in_thread(bucket.subscription("agents"), handle, **options) as shutdown:
+        await until(lambda: leases)
+        shutdown.cancel()
+        await agents.pause()
+        await agents.seek({"inbox.a": "oldest"})
+        with refused("FENCED"):
+            await async_client.bucket(name).with_lease(leases[0]).stream("session.a").append(1)
+        may_return.set()
+    assert_lost(errors)
 
 
 async def test_a_handler_is_cancelled_when_no_heartbeat_succeeds(server, async_client, name):

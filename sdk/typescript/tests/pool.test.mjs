@@ -5,6 +5,7 @@ import { generateKeyPairSync, randomUUID, sign } from "node:crypto"
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
+import { buffer } from "node:stream/consumers"
 import { test } from "node:test"
 import { Headwater } from "headwater-client"
 import { startServer } from "../../../tests/support/server.mjs"
@@ -21,6 +22,12 @@ async function proxied(t) {
   const acks = () =>
     Promise.all(proxy.matching(/\/ack/).map(async ({ body }) => JSON.parse(await body)))
   return Object.assign(proxy, { client: new Headwater(proxy.url), acks })
+}
+
+function assertLost(errors, ids) {
+  const expected = (id) =>
+    `FENCED: the lease of ${id} was lost, so its batch comes again if it is pending`
+  assert.deepEqual(errors.map(({ message }) => message).sort(), ids.map(expected))
 }
 
 test("workers share the streams, and each stream is handled once and in order", async (t) => {
@@ -185,6 +192,40 @@ for (const [type, create] of Object.entries({
   pool: (options) => newPool(client, 1, options),
   "wake stream": withWakeStream,
 })) {
+  test(`${type}: a lease whose last acknowledgement is refused is reported once`, async (t) => {
+    const jobs = await create({ leaseMs: 600_000 })
+    const worker = work(t, client, jobs)
+    const first = await worker.call(0)
+    await jobs.pool.seek({ "job-0": "oldest" })
+    first.end()
+    await worker.call(1)
+    await until(() => worker.errors.length > 0)
+    await worker.stop()
+    assertLost(worker.errors, ["job-0"])
+  })
+
+  test(`${type}: a stop releases what a young claim brings`, async (t) => {
+    const [jobs, proxy] = [await create({ leaseMs: 600_000 }), await proxied(t)]
+    // The claim stays young on a busy machine.
+    const now = performance.now()
+    t.mock.method(performance, "now", () => now)
+    const stopped = new Promise((resolve) => {
+      proxy.inject(/\/claim/, async ({ response, forward }) => {
+        const upstream = await forward()
+        const body = await buffer(upstream)
+        resolve(worker.stop())
+        response.writeHead(upstream.statusCode, upstream.headers).end(body)
+      })
+    })
+    const worker = work(t, proxy.client, jobs)
+    await stopped
+    await until(async () => {
+      const { holder, leasedStreams } = await jobs.pool.info()
+      return !holder && !leasedStreams
+    })
+    assert.deepEqual([worker.calls, worker.errors, proxy.matching(/\/claim/).length], [[], [], 1])
+  })
+
   test(`${type}: the lease outlasts a hung heartbeat and a stop, until one last request`, async (t) => {
     const [jobs, proxy] = [await create(LEASE), await proxied(t)]
     proxy.inject(/\/ack/, hang)
@@ -210,6 +251,7 @@ test("without heartbeats, a handler is cancelled, and its batch is not acknowled
   assert.equal(calls[0].signal.reason.code, "UNREACHABLE")
   for (const call of calls) call.end()
   await until(() => proxy.matching(/\/release/).length > 0)
+  assertLost(worker.errors.slice(0, 2), jobs.ids)
   const heartbeat = { wakes: calls.map(({ lease }) => ({ lease })) }
   const inOrder = ({ wakes }) => new Set(wakes.map((wake) => JSON.stringify(wake)))
   for (const body of await proxy.acks()) assert.deepEqual(inOrder(body), inOrder(heartbeat))
@@ -232,6 +274,13 @@ test("a lost response to the last acknowledgement repeats nothing", async (t) =>
   await jobs.has(0, 0)
   await worker.stop()
   assert.deepEqual([worker.calls.length, worker.errors], [1, []])
+})
+
+test("a generator is refused as a handler", async () => {
+  for (const handler of [function* () {}, async function* () {}]) {
+    const working = client.bucket("demo").subscription("jobs").work(handler)
+    await assert.rejects(working, { name: "TypeError", message: /must not be a generator/ })
+  }
 })
 
 test("an exception of onError ends the worker", async (t) => {

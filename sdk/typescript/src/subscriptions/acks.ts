@@ -111,6 +111,7 @@ async function post<R>(
   const retries = unlimitedRetries(context)
   const onRetry = (error: unknown) => {
     if ((stop.aborted && !request.signal) || wakes.every(({ isOver }) => isOver)) throw error
+    if (!request.signal) for (const wake of wakes) wake.hasRepeatedEnd = wake.isEnding
     retries.onRetry(error)
   }
   try {

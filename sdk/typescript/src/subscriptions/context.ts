@@ -34,8 +34,8 @@ export interface ProcessOptions extends CallOptions {
   /** How many streams are processed side by side, each in its own order. Default: 1. */
   concurrency?: number
   /**
-   * Gets the handler's exceptions, whose messages come again, and each `FOREIGN_RESPONSE` to a
-   * claim, a read or an acknowledgement. Default: `console.error`.
+   * Gets the handler's exceptions and `FENCED` for each lost lease, whose messages come again, and
+   * each `FOREIGN_RESPONSE` to a claim, a read or an acknowledgement. Default: `console.error`.
    */
   onError?: (error: unknown) => void
   /** For a webhook, the `leaseMs` of the subscription. Default: 30,000. */

@@ -13,6 +13,12 @@ export class HeldWake implements HeldLease {
   handlers = 0
   /** The lease is lost or given back, so nothing more is acknowledged. */
   isOver = false
+  /** The refusal or the timeout that has shown the end of the lease. */
+  loss?: unknown
+  /** The request that ends the lease was repeated, so its refusal may follow its own success. */
+  hasRepeatedEnd = false
+  /** The request that ends the lease has begun. */
+  isEnding = false
   readonly #stopListening: () => void
   #renewedAt = -Infinity
   #expiry?: ReturnType<typeof setTimeout>
@@ -39,6 +45,7 @@ export class HeldWake implements HeldLease {
   }
 
   lose(reason: unknown): void {
+    this.loss ??= reason
     this.end()
     this.#cancellation.abort(reason)
   }

@@ -1,7 +1,7 @@
 /** Processes one wake of any type of subscription: read, call the handler, acknowledge. */
 
 import type { Endpoint } from "../endpoint.js"
-import { hasCode, STREAM_ENDED } from "../errors.js"
+import { HeadwaterError, hasCode, isTimeout, STREAM_ENDED } from "../errors.js"
 import { parsePath } from "../path.js"
 import { Pin } from "../pin.js"
 import { type Batch, read } from "../read/reader.js"
@@ -19,6 +19,8 @@ export class Turn {
   readonly #acks: Acks
   /** The acknowledgements that go into the request that ends the lease. */
   readonly #last: Ack[] = []
+  /** The streams whose batches come again if the lease is lost now. */
+  readonly #inProgress = new Set<string>()
   #hasFailed = false
 
   constructor(
@@ -38,10 +40,13 @@ export class Turn {
     const { wake } = this
     let unfinished = streams.length
     const process = async (stream: Pending) => {
+      const { id } = stream.cursor
+      if (!wake.isOver) this.#inProgress.add(id)
       const ack = await this.#processStream(stream).catch((error) => this.#onRequestError(error))
       const isLast = --unfinished === 0 || wake.signal.aborted
-      if (ack && isLast) this.#last.push(ack)
-      else if (ack) await this.#acks.send(wake, [ack]).catch((error) => this.#onRequestError(error))
+      if (ack && isLast) return void this.#last.push(ack)
+      if (ack) await this.#acks.send(wake, [ack]).catch((error) => this.#onRequestError(error))
+      if (!wake.isOver) this.#inProgress.delete(id)
     }
     this.#acks.heartbeats.add(wake)
     try {
@@ -110,13 +115,27 @@ export class Turn {
   async #endLease(): Promise<void> {
     const { wake } = this
     const isInterrupted = wake.isOver || (wake.signal.aborted && this.#last.length === 0)
+    wake.isEnding = true
     try {
       if (!isInterrupted) return void (await this.#acks.send(wake, this.#last, true))
     } catch (error) {
       this.#onRequestError(error)
     }
-    // Without it, the streams wait until the lease expires.
-    if (!hasCode(wake.signal.reason, "FENCED")) await this.#acks.release(wake).catch(() => {})
+    try {
+      this.#reportLoss()
+    } finally {
+      // Without it, the streams wait until the lease expires.
+      if (!hasCode(wake.signal.reason, "FENCED")) await this.#acks.release(wake).catch(() => {})
+    }
+  }
+
+  #reportLoss(): void {
+    const { loss, hasRepeatedEnd } = this.wake
+    if (!loss || this.#inProgress.size === 0 || (hasRepeatedEnd && !isTimeout(loss))) return
+    const ids = [...this.#inProgress].join(", ")
+    const detail = `the lease of ${ids} was lost, so its batch comes again if it is pending`
+    const { onError } = this.#context
+    onError(Object.assign(new HeadwaterError(409, "FENCED", detail), { cause: loss }))
   }
 
   /** The end of a stream leaves nothing to process. */

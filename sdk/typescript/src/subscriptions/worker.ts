@@ -11,7 +11,7 @@ import { encodeSegment } from "../path.js"
 import { GroupReader } from "../projection/group.js"
 import { batches } from "../read/reader.js"
 import type { Session } from "../session.js"
-import { childController, onAbort, sleep, unlessAborted } from "../signals.js"
+import { childController, onAbort, sleep, standardController, unlessAborted } from "../signals.js"
 import { randomId } from "../write/producer.js"
 import { type Acks, acksOfPool, acksOfWake } from "./acks.js"
 import {
@@ -34,6 +34,8 @@ const MIN_EMPTY_CLAIM_MS = 250
 const DEFAULT_LEASE_MS = 30_000
 /** How long a stopped worker waits for the responses to its last acknowledgements. */
 const RELEASE_MS = 1000
+/** A younger claim may have its wakes on their way. A stop waits for them, to release them. */
+const YOUNG_CLAIM_MS = 500
 const NOTHING_TO_CLAIM = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"]
 
 type Claim = WireWake & { token: string; lease_ttl_ms: number }
@@ -50,11 +52,15 @@ export class Worker<T> {
   readonly #reader: GroupReader
   /** The wakes whose leases have not been ended, each with the result of its turn. */
   readonly #turns = new Map<HeldWake, Promise<unknown>>()
+  #lastClaim?: Promise<unknown>
 
   constructor(session: Session, address: Address, handler: Handler<T>, options: ProcessOptions) {
     const { concurrency = 1, contentType = JSON_TYPE, onError = console.error, signal } = options
     if (!(Number.isSafeInteger(concurrency) && concurrency >= 1)) {
       throw new RangeError("concurrency is a whole number from 1")
+    }
+    if (/GeneratorFunction/.test(Object.prototype.toString.call(handler))) {
+      throw new TypeError("the handler must not be a generator, because its body would never run")
     }
     this.#signal = signal
     this.#running = childController(signal)
@@ -85,7 +91,11 @@ export class Worker<T> {
         idle?.abort()
         idle = following && childController(stop)
         const claimedAt = performance.now()
-        const claim = await this.#claim(name, limit)
+        stop.throwIfAborted()
+        const claiming = this.#claim(name, limit)
+        this.#lastClaim = claiming
+        // After a stop, the turns of its wakes only release them.
+        const claim = await claiming
         if (claim && "wakes" in claim) {
           const restMs = claimedAt + MIN_EMPTY_CLAIM_MS - performance.now()
           if (claim.wakes.length > 0) this.#startPoolTurns(claim.wakes)
@@ -120,6 +130,7 @@ export class Worker<T> {
       if (!this.#signal?.aborted) throw error
     } finally {
       this.#running.abort()
+      await this.#lastClaim?.catch(() => {})
       await this.#awaitLastAcks()
     }
   }
@@ -135,20 +146,37 @@ export class Worker<T> {
   }
 
   /** A pool waits for streams. Other subscriptions ignore `limit`, and respond at once. */
-  #claim(worker: string, wakes: number) {
+  async #claim(worker: string, wakes: number) {
     const { session, address, stop, limit } = this.#context
+    const [open, retries] = [standardController(), unlimitedRetries(this.#context)]
+    const youngUntil = performance.now() + YOUNG_CLAIM_MS
+    let timer: ReturnType<typeof setTimeout> | undefined
+    const stopListening = onAbort(stop, () => {
+      const restMs = youngUntil - performance.now()
+      if (restMs > 0) timer = setTimeout(() => open.abort(stop.reason), restMs)
+      else open.abort(stop.reason)
+    })
     const { headers, body } = jsonBody({ worker, limit: wakes })
     const request = {
       method: "POST",
       headers: { ...headers, prefer: waitPreference(session) },
       body,
       limit,
-      signal: stop,
-      ...unlimitedRetries(this.#context),
+      signal: open.signal,
+      ...retries,
+      onRetry(error: unknown) {
+        stop.throwIfAborted()
+        retries.onRetry(error)
+      },
     }
-    return session
-      .open(`${address.path}/claim`, request, readJson<Claim | { wakes: PoolWake[] }>)
-      .catch(ignore(...NOTHING_TO_CLAIM))
+    try {
+      return await session
+        .open(`${address.path}/claim`, request, readJson<Claim | { wakes: PoolWake[] }>)
+        .catch(ignore(...NOTHING_TO_CLAIM))
+    } finally {
+      stopListening()
+      clearTimeout(timer)
+    }
   }
 
   #startPoolTurns(wakes: PoolWake[]): void {

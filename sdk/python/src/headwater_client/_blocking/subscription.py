@@ -112,8 +112,8 @@ class Subscription:
                 it raises, the batch comes again after a delay that grows from about 1 to 60
                 seconds. With asyncio, it can be `async`. The batch also comes again if the handler
                 has seen that it is cancelled.
-            on_error: Gets the id of the stream and the error, which is otherwise logged. Its own
-                exception ends the loop.
+            on_error: Gets the id of the stream and the error, which is otherwise logged. A lost
+                lease is the error `FENCED`. Its own exception ends the loop.
             name: Is shown as the `holder` of the subscription, or of a pool's streams.
             concurrency: How many streams are processed side by side, each in its own order. Above
                 1, the blocking client calls the handler in other threads.

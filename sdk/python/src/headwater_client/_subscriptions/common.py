@@ -1,5 +1,6 @@
 """The paths and values that all modules of subscriptions use."""
 
+import inspect
 from collections.abc import Callable
 from typing import Any
 
@@ -12,6 +13,8 @@ from .._stream import AsyncStream
 Handler = Callable[[str, Batch], object]
 ErrorHandler = Callable[[str, Exception], object]
 
+NO_GENERATOR = "the handler must not be a generator, because its body would never run"
+
 
 class Processing:
     """What the application wants done with the streams of a wake."""
@@ -19,6 +22,8 @@ class Processing:
     def __init__(self, handler: Handler, on_error: ErrorHandler | None, concurrency: int) -> None:
         if type(concurrency) is not int or concurrency < 1:
             raise ValueError("concurrency is a number of streams from 1")
+        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError(NO_GENERATOR)
         self.handler = handler
         self.on_error = on_error
         self.concurrency = concurrency

@@ -13,7 +13,7 @@ from .._errors import STREAM_ENDED, Cancelled, HeadwaterError, log
 from .._http.retries import LIVE
 from .._results import Batch, Cursor, Gap
 from .._session import Session
-from .common import Processing, linked_stream
+from .common import NO_GENERATOR, Processing, linked_stream
 
 Ack = dict[str, str]
 
@@ -33,6 +33,10 @@ class Delivery(ABC):
         self.is_lost = False
         # The server is known to have ended the lease, perhaps at this worker's request.
         self.has_ended = False
+        # The attempts of this worker to end the lease.
+        self.ending_attempts = 0
+        # The streams that have begun, and have neither failed nor been acknowledged to their end.
+        self._in_progress: set[str] = set()
         self._session = session
         self._scheduler = session.scheduler
         self._bucket = bucket
@@ -53,6 +57,15 @@ class Delivery(ABC):
         self.is_lost = True
         self.has_ended |= has_ended
         self.interrupt()
+
+    def note_refusal(self, *, of_ending: bool) -> None:
+        """The server says that the lease has ended, which may be this worker's own doing."""
+        if of_ending and self.ending_attempts > 1:
+            # The response to an earlier attempt may have been lost.
+            self._in_progress.clear()
+        # A heartbeat can overtake the response to the last ack, which then decides.
+        if of_ending or not self.ending_attempts:
+            self.lose(has_ended=True)
 
     def interrupt(self) -> None:
         """Cancels the handlers, but only once: a second time would end their cleanup."""
@@ -103,8 +116,10 @@ class Delivery(ABC):
 
     async def _failure_of(self, cursor: Cursor, first: Batch | None = None) -> Exception | None:
         """Delivers a stream. `first` is the batch at its cursor, if that has been read."""
+        self._in_progress.add(cursor.stream_id)
         try:
             await self._deliver(cursor, first)
+            self._in_progress.discard(cursor.stream_id)
         except Interrupted:
             raise
         except Exception as error:
@@ -113,8 +128,15 @@ class Delivery(ABC):
             if self.is_lost:
                 raise Interrupted from error
             self._handled.pop(cursor.stream_id, None)
+            self._in_progress.discard(cursor.stream_id)
             return error
         return None
+
+    async def _report_loss(self) -> None:
+        """Is called once, when no handler of the wake runs any more."""
+        for name in sorted(self._in_progress) if self.is_lost else ():
+            detail = f"the lease of {name!r} was lost, so its batch comes again if it is pending"
+            await self._report(name, HeadwaterError(detail, 409, "FENCED"))
 
     async def _report(self, name: str, error: Exception) -> None:
         if on_error := self._processing.on_error:
@@ -164,9 +186,6 @@ class Delivery(ABC):
             if is_own_task:
                 raise
             raise RuntimeError("the handler has awaited something that was cancelled") from error
-        finally:
-            if self.is_lost:
-                log.warning("the lease of %r was lost, so its batch comes again", name)
 
     def _handle(self, name: str, batch: Batch, ack: Ack) -> object:
         """A blocking handler also runs to its end if it is interrupted meanwhile."""
@@ -180,5 +199,8 @@ class Delivery(ABC):
         if has_seen_stop():
             raise Interrupted
         if not inspect.isawaitable(result):
+            # A decorator can hide that its function is a generator.
+            if inspect.isgenerator(result) or inspect.isasyncgen(result):
+                raise TypeError(NO_GENERATOR)
             self._handled[name] = ack
         return result

@@ -31,17 +31,19 @@ class Element(NamedTuple):
 async def send_wakes(session: Session, path: str, elements: list[Element]) -> list[Result]:
     """One attempt. It tells each wake whether its lease is extended or has ended."""
     sent_at = session.scheduler.loop.time()
+    for wake, body in elements:
+        wake.ending_attempts += bool(body.get("done"))
     try:
         results = await _results_of(session, path, elements)
     except HeadwaterError as error:
         if error.code not in LEASE_ENDED:
             raise
         results = [error] * len(elements)
-    for (wake, _), result in zip(elements, results, strict=True):
+    for (wake, body), result in zip(elements, results, strict=True):
         if isinstance(result, dict):
             wake.confirm(sent_at)
         elif isinstance(result, HeadwaterError) and result.code in LEASE_ENDED:
-            wake.lose(has_ended=True)
+            wake.note_refusal(of_ending=bool(body.get("done")))
     return results
 
 

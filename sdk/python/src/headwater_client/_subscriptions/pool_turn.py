@@ -38,6 +38,7 @@ class Turn(Delivery):
         self._attempt: int = wake["attempt"]
         self._cursor = cursor = parse_cursor(wake["streams"][0])
         self._held = HeldLease(self._on_fenced_write, set())
+        self._in_progress.add(cursor.stream_id)
         self._changed = Signal()
         self._is_stopped = False
         # The turn has not been cut short, so an end without progress counts as a stall.
@@ -65,6 +66,7 @@ class Turn(Delivery):
                 if shared_read:
                     await self._scheduler.join(shared_read)
                 await self._process()
+            await self._report_loss()
         except (Exception, asyncio.CancelledError) as error:
             self._pool.fail(error)
         finally:

@@ -76,6 +76,7 @@ class WakeRun(Delivery):
         self._watch_lease()
         try:
             await self._run_lanes()
+            await self._report_loss()
             if self._must_pause():
                 await self._scheduler.sleep(FIRST_REPEAT_SECONDS)
             if not (self.is_lost or self.has_ended):
@@ -151,12 +152,13 @@ class WakeRun(Delivery):
         wake, path = self._wake, f"{self._path}/{'callback' if self._is_webhook else 'ack'}"
         body = {"wake_id": wake.wake_id, "generation": wake.generation, "acks": acks, "done": done}
         sent_at = self._scheduler.loop.time()
+        self.ending_attempts += done
         try:
             response = await self._session.send(json_request("POST", path, body, wake.token))
         except HeadwaterError as error:
             if error.code not in WAKE_ENDED:
                 raise
-            self.lose(has_ended=True)
+            self.note_refusal(of_ending=done)
             raise Interrupted from None
         self.confirm(sent_at)
         self.has_ended |= done
