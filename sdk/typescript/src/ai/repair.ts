@@ -31,6 +31,31 @@ interface Part extends ProviderPart {
  * Returns the messages for the model's prompt. A stop or a crash can leave tool calls without a
  * result and reasoning without an answer, which models refuse. The argument is not changed.
  *
+ * | unfinished part | the model gets |
+ * | --- | --- |
+ * | text | the text so far |
+ * | reasoning that is cut off, or is the answer's last part | nothing |
+ * | a tool call that may have begun | an error which says that the call was interrupted |
+ * | a call that lacks its input or approval | nothing |
+ * | a call whose JSON was cut off by the token limit | the failed call, with the input `{}` |
+ * | a call that the provider runs | nothing, unless the provider has paused it |
+ *
+ * A step is one response of the provider. A step that has only blank text is omitted. Otherwise
+ * only steps with an unfinished part change.
+ *
+ * - A provider can pause a call of a tool that it runs itself, either to wait for one of your
+ *   tools, or with Anthropic's `pause_turn`. The prompt keeps that call if the request continues
+ *   the answer, and omits it after a new question.
+ * - From an unfinished step of OpenAI's Responses API, the prompt keeps only the text and the
+ *   calls of your own tools, without OpenAI's item ids.
+ * - The prompt keeps complete reasoning that has a signature, such as Anthropic's.
+ *
+ * The messages of a POST do not say that an answer was stopped, so their parts decide. A step
+ * counts as finished if its last text or call is complete. So does a step that your framework has
+ * closed after an error. A call that Anthropic was running at the stop looks paused, so a retry
+ * can run it again. The messages of `ChatStore.load` do record the stop. There, the last step
+ * counts as unfinished, unless it calls one of your tools.
+ *
  * @example
  * ```ts
  * import { convertToModelMessages, type UIMessage } from "ai"
