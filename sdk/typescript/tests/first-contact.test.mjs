@@ -62,6 +62,19 @@ test("a client warns if its first request hangs", async (t) => {
   assert.match(warnings[0], /no response from http:\/\/127.0.0.1:4437 .* for 5 s/)
 })
 
+test("a first claim that waits for work causes no warning", async (t) => {
+  t.mock.timers.enable({ apis: ["setTimeout"] })
+  const warnings = warningsOf(t)
+  const fetch = async () => {
+    t.mock.timers.tick(5000)
+    const headers = { "content-type": "application/problem+json" }
+    return Response.json({ code: "SUBSCRIPTION_NOT_FOUND" }, { status: 404, headers })
+  }
+  const pool = new Headwater(SERVER, null, { fetch }).bucket("demo").subscription("jobs")
+  await assert.rejects(pool.work(assert.fail), { code: "SUBSCRIPTION_NOT_FOUND" })
+  assert.deepEqual(warnings, [])
+})
+
 test("a failed token function and an outage after a response cause no warning", async (t) => {
   const warnings = warningsOf(t)
   const offline = new TypeError("fetch failed")

@@ -312,9 +312,10 @@ export class Connection {
     // In Node.js 20, new members behind a leading spread are slow.
     const options = { fetch, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
     const init = { method, headers, body, keepalive, signal }
+    const mayWait = Boolean(query.live) || headers.has("prefer")
     const incoming = await (this.#firstContact.hasResponse
       ? exchange(url, init, options)
-      : this.#firstContact.watch(fetch, { signal, isLive: Boolean(query.live) }, (fetch) =>
+      : this.#firstContact.watch(fetch, { signal, mayWait }, (fetch) =>
           exchange(url, init, { ...options, fetch }),
         ))
     return { token, ...incoming }

@@ -11,8 +11,8 @@ const MAX_CAUSES = 8
 
 interface Attempt {
   signal?: AbortSignal
-  /** A live read may wait for messages. */
-  isLive: boolean
+  /** A live read and a pool's claim wait for messages. */
+  mayWait: boolean
 }
 
 export class FirstContact {
@@ -34,7 +34,7 @@ export class FirstContact {
     }
     const silence = `nothing has arrived for ${SILENCE_BEFORE_WARNING_MS / 1000} s`
     const warnOfSilence = () => this.#warn(silence)
-    const timer = attempt.isLive ? undefined : setTimeout(warnOfSilence, SILENCE_BEFORE_WARNING_MS)
+    const timer = attempt.mayWait ? undefined : setTimeout(warnOfSilence, SILENCE_BEFORE_WARNING_MS)
     try {
       return await send(notingFetch)
     } catch (error) {
