@@ -149,13 +149,13 @@ class Reading(ToolsTest):
         self.assertEqual(len(commands), 8)
         for no, command in enumerate(commands):
             command = command.replace("URL", self.url).replace("NAME", "demo")
-            command = command.replace("DIR", f"dir{no}").replace("--at 24h", "--at 1ms")
+            command = command.replace("DIR", f"dir{no}").replace("--at 1h", "--at 1ms")
             if command.startswith("restore-stream"):
                 command += f" --url http://127.0.0.1:{other.port}"
             self.tool(*command.split(), gateway=gateway)
         self.assertEqual({method for method, _, _ in gateway.requests}, {"GET"})
 
-        self.assertEqual([read_all(other, it) for it in ("/demo/a", "/yesterday/a")], [data] * 2)
+        self.assertEqual([read_all(other, it) for it in ("/demo/a", "/earlier/a")], [data] * 2)
         self.assertEqual(other.ask("GET", SNAPSHOT).body, b"state")
         (stream,) = json.loads((self.folder / "SAVED/index.json").read_text())
         self.assertEqual((self.folder / "SAVED" / stream["file"]).read_bytes(), data)
