@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use self::join::Part;
 pub(super) use self::join::can_join;
+use self::join::{Callers, Part};
 use super::Try;
 use super::shared::{self, Outcome};
 use super::spacing::{burst, spacing};
@@ -75,7 +75,28 @@ impl Queue {
 struct Waiting {
     this: Try,
     may_join: bool,
-    reply: oneshot::Sender<Turn>,
+    reply: Reply,
+}
+
+/// Tells an append its turn.
+struct Reply {
+    turn: oneshot::Sender<Turn>,
+    /// Those of a joined append. They are dropped last, so they wake to find the turn.
+    callers: Option<Callers>,
+}
+
+impl Reply {
+    fn send(self, turn: Turn) {
+        drop(self.turn.send(turn));
+    }
+
+    /// Completes when nobody waits for the append any more.
+    async fn cancelled(&mut self) {
+        match &mut self.callers {
+            Some(callers) => callers.cancelled().await,
+            None => self.turn.closed().await,
+        }
+    }
 }
 
 pub(super) enum Turn {
@@ -103,7 +124,8 @@ pub(super) async fn enter(session: &Session, route: &str, this: Try, may_join: b
     let lease = this.append.stream.lease.as_ref().map(|lease| lease.as_str().to_owned());
     let key = Key { route: route.to_owned(), lease };
     let place = Place { session: session.clone(), queues: session.shared(), key };
-    let (reply, turn) = oneshot::channel();
+    let (sender, turn) = oneshot::channel();
+    let reply = Reply { turn: sender, callers: None };
     let place_in_line = place.update(|queue| {
         if queue.waiting.is_empty() && queue.end_of_pause().is_none() {
             queue.begin(1);
@@ -188,7 +210,7 @@ fn take_group(waiting: &mut VecDeque<Waiting>) -> Vec<Waiting> {
     let mut group = Vec::new();
     let mut bytes = 0;
     while let Some(next) = waiting.pop_front() {
-        if next.reply.is_closed() {
+        if next.reply.turn.is_closed() {
             continue;
         }
         bytes += next.this.append.content.bytes();
@@ -205,7 +227,7 @@ async fn send(permit: Permit, mut group: Vec<Waiting>) {
     if group.len() == 1
         && let Some(only) = group.pop()
     {
-        return drop(only.reply.send(Turn::Alone(permit)));
+        return only.reply.send(Turn::Alone(permit));
     }
     let is_headwater = &permit.0.queues.is_headwater;
     if is_headwater.load(Ordering::Relaxed) {
@@ -215,7 +237,7 @@ async fn send(permit: Permit, mut group: Vec<Waiting>) {
         group.into_iter().map(|waiting| (waiting.this, waiting.reply)).unzip();
     let all_cancelled = async {
         for reply in &mut replies {
-            reply.closed().await;
+            reply.cancelled().await;
         }
     };
     let tries: Vec<_> = tries.iter().collect();
@@ -228,6 +250,6 @@ async fn send(permit: Permit, mut group: Vec<Waiting>) {
     }
     drop(permit);
     for (reply, outcome) in replies.into_iter().zip(outcomes) {
-        drop(reply.send(Turn::Shared(outcome)));
+        reply.send(Turn::Shared(outcome));
     }
 }

@@ -1,15 +1,17 @@
 //! Concurrent appends to one stream, which the client joins.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::future::join_all;
 use headwater_client::{AppendOptions, Appended, AsyncHeadwater, AsyncStream, Result};
 use serde_json::Value;
+use tokio::runtime::Builder;
 use tokio::sync::{Notify, watch};
 
 use crate::server::{Server, texts};
-use crate::support::Log;
+use crate::support::{Log, until};
 
 /// `demo/a`, of a client that has had a response to a shared request.
 async fn shared_stream(client: &AsyncHeadwater) -> Result<AsyncStream> {
@@ -98,6 +100,47 @@ async fn a_joined_append_whose_response_is_lost_is_stored_once() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn a_joined_append_whose_runtime_ends_is_stored_once() -> Result<()> {
+    let (server, is_stored) = (Server::new(), Arc::new(Notify::new()));
+    let (is_armed, stored_signal) = (Arc::new(AtomicBool::new(false)), Arc::clone(&is_stored));
+    let holds = Arc::clone(&is_armed);
+    // Holds back the response to a shared request.
+    let slow = Log::default().agent(move |line| {
+        if line.contains("/-/append") && holds.load(Ordering::Relaxed) {
+            stored_signal.notify_one();
+            until(|| !holds.load(Ordering::Relaxed));
+        }
+        false
+    });
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+    let (first, client) = (runtime(), server.async_client().with_http_client(slow));
+    let stream = first.block_on(shared_stream(&client))?;
+    is_armed.store(true, Ordering::Relaxed);
+
+    let (other, sent) = (client.stream("demo/other")?, numbers(20));
+    let mut calls = pin!(append_all(&stream, &sent));
+    first.block_on(async {
+        // Two requests begin at once, so that the calls have to wait.
+        let ahead = async {
+            append_all(&other, &numbers(2)).await;
+            is_stored.notified().await;
+        };
+        tokio::select! {
+            biased;
+            () = ahead => {}
+            _ = &mut calls => panic!("the response is held back"),
+        }
+    });
+    drop(first);
+    is_armed.store(false, Ordering::Relaxed);
+    for appended in runtime().block_on(calls) {
+        assert!(appended?.duplicate);
+    }
+    assert_eq!(texts(server.client().stream("demo/a")?.read("-1")), sent);
+    Ok(())
+}
+
 #[tokio::test]
 async fn a_retry_leaves_out_the_cancelled_calls() -> Result<()> {
     let (server, is_joined) = (Server::new(), Arc::new(Notify::new()));
@@ -112,7 +155,7 @@ async fn a_retry_leaves_out_the_cancelled_calls() -> Result<()> {
         if line.contains("/-/append") {
             joined.notify_one();
         }
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let runtime = Builder::new_current_thread().build().unwrap();
         runtime.block_on(is_away.wait_for(|is_away| !is_away)).ok().map(|_| 503)
     });
     let stream = shared_stream(&server.async_client().with_http_client(proxy)).await?;

@@ -1,8 +1,9 @@
 //! Makes one append of those that wait for the same JSON stream and have no condition.
 //!
-//! The joined append has its own producer. Its callers drive it together, so it ends when the last
-//! of them is cancelled. A retry leaves out the cancelled ones: with the same producer, the server
-//! stores only one attempt, whatever each contains.
+//! The joined append has its own producer. Its callers sleep through the first attempt. Then they
+//! drive it together, so it ends when the last of them is cancelled. A retry leaves out the
+//! cancelled ones: with the same producer, the server stores only one attempt, whatever each
+//! contains.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -11,7 +12,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use tokio::sync::oneshot;
 
-use super::{Turn, Waiting};
+use super::{Reply, Turn, Waiting};
 use crate::append::{Append, Appended, Content, Sender, Try};
 use crate::error::Result;
 use crate::message::{JSON, Message, is_type};
@@ -19,10 +20,19 @@ use crate::message::{JSON, Message, is_type};
 /// The refusals of one message, which no attempt can have stored.
 const INVALID_MESSAGE_CODES: [&str; 2] = ["INVALID_JSON", "JSON_TOO_DEEP"];
 
+/// Its output is `None` if the parts have to be sent separately.
+type Sending = Shared<BoxFuture<'static, Option<Result<Whole>>>>;
+
+/// The callers of a joined append. Dropping it gives each its part, also if a runtime drops the
+/// task of the request: a caller that retried by itself could store its messages twice.
+pub(super) struct Callers {
+    whole: Sending,
+    replies: Vec<oneshot::Sender<Turn>>,
+}
+
 /// One caller's share of a joined append.
 pub(in crate::append) struct Part {
-    /// `None` if the parts have to be sent separately.
-    whole: Shared<BoxFuture<'static, Option<Result<Whole>>>>,
+    whole: Sending,
     index: usize,
 }
 
@@ -32,6 +42,23 @@ struct Whole {
     appended: Appended,
     /// For each part, how far the offset moves for the parts after it.
     bytes_after: Arc<[u64]>,
+}
+
+impl Callers {
+    /// Completes when all of them are cancelled.
+    pub(super) async fn cancelled(&mut self) {
+        for reply in &mut self.replies {
+            reply.closed().await;
+        }
+    }
+}
+
+impl Drop for Callers {
+    fn drop(&mut self) {
+        for (index, reply) in self.replies.drain(..).enumerate() {
+            drop(reply.send(Turn::Joined(Part { whole: self.whole.clone(), index })));
+        }
+    }
 }
 
 impl Part {
@@ -83,13 +110,14 @@ fn join(members: Vec<Waiting>) -> Vec<Waiting> {
     let (content, bytes_after) = concatenate(&parts);
     let Ok(mut sender) = first.this.append.stream.sender(content, None) else { return members };
 
-    let (reply, turn) = oneshot::channel();
-    sender.place_in_line = Some(turn);
+    let (turn, place_in_line) = oneshot::channel();
+    sender.place_in_line = Some(place_in_line);
     let this = Try { append: Arc::clone(&sender.append), first_attempt: None };
     let whole = send(sender, parts, bytes_after).boxed().shared();
-    for (index, member) in members.into_iter().enumerate() {
-        drop(member.reply.send(Turn::Joined(Part { whole: whole.clone(), index })));
-    }
+    // Runs up to the wait for its turn, so that the age of a retry includes the first attempt.
+    drop(whole.clone().now_or_never());
+    let replies = members.into_iter().map(|member| member.reply.turn).collect();
+    let reply = Reply { turn, callers: Some(Callers { whole, replies }) };
     vec![Waiting { this, reply, may_join: false }]
 }
 
