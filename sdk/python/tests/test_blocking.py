@@ -180,6 +180,13 @@ def test_a_client_of_httpx2_has_the_timeout_and_is_cancelled(silent):
             client.stream("demo/a").head()
 
 
+def test_states_and_projections_are_imported_at_their_first_use():
+    program = "import sys; from headwater_client import Headwater; print(*sys.modules)"
+    modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert "headwater_client._state.handle" not in modules
+    assert "headwater_client._projection.follower" not in modules
+
+
 def test_the_package_does_not_import_httpx2():
     program = "import sys, headwater_client; assert 'httpx2' not in sys.modules"
     subprocess.run([sys.executable, "-c", program], check=True, timeout=GUARD_SECONDS)

@@ -33,7 +33,6 @@ from ._results import (
     Wake,
 )
 from ._state.definition import Loaded, StateDefinition, Updated, UpdatedAll
-from ._state.handle import AsyncStateHandle
 from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription
 from ._write.create import CreateOptions
@@ -53,6 +52,7 @@ if TYPE_CHECKING:
     from ._runs.store import AsyncRunStore
     from ._scopes.functions import write_scopes
     from ._scopes.message import Share
+    from ._state.handle import AsyncStateHandle
     from ._update_all import update_all
 
 __all__ = [
@@ -122,6 +122,7 @@ _IMPORTED_ON_USE = {
     "._runs.store": ("AsyncRunStore",),
     "._scopes.functions": ("write_scopes",),
     "._scopes.message": ("Share",),
+    "._state.handle": ("AsyncStateHandle",),
     "._update_all": ("update_all",),
 }
 

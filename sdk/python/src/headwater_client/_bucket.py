@@ -5,7 +5,7 @@ import re
 from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from copy import copy
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._address import BUCKET_ID, checked_text, path_in
 from ._errors import ignoring
@@ -13,18 +13,19 @@ from ._http import Request
 from ._http.listing import entries, pages
 from ._leases import checked_lease
 from ._messages import JSON
-from ._projection.follower import BucketFollower
 from ._projection.positions import Position, Positions
 from ._read.changes import ChangeFeed
 from ._results import BucketBatch, Changes, StreamEntry, SubscriptionInfo
 from ._session import Session
 from ._state.definition import State, StateDefinition
-from ._state.handle import AsyncStateHandle
 from ._state.handles import MAX_HANDLES, kept_handles
 from ._stream import AsyncStream
 from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
 from ._unset import UNSET
 from ._write.create import CreateOptions
+
+if TYPE_CHECKING:
+    from ._state.handle import AsyncStateHandle
 
 
 class AsyncBucket:
@@ -75,7 +76,7 @@ class AsyncBucket:
         create: bool | CreateOptions = False,
         on_error: Callable[[Exception], object] | None = None,
         max_handles: int = MAX_HANDLES,
-    ) -> Callable[[str], AsyncStateHandle[State]]:
+    ) -> Callable[[str], "AsyncStateHandle[State]"]:
         """Returns a function that gives the state handle of a stream by its id. Sends no request.
 
         It keeps the handles that were used last, so a backend does not load a state again for each
@@ -91,7 +92,7 @@ class AsyncBucket:
         `Bucket.states` describes the arguments.
         """
 
-        def new_handle(stream_id: str) -> AsyncStateHandle[State]:
+        def new_handle(stream_id: str) -> "AsyncStateHandle[State]":
             return self.stream(stream_id).state(
                 definition,
                 snapshots=snapshots,
@@ -172,6 +173,9 @@ class AsyncBucket:
 
         `Bucket.follow` describes the arguments.
         """
+        # A program without projections starts faster.
+        from ._projection.follower import BucketFollower
+
         saved = Positions(positions or {}, prefix)
         follower = BucketFollower(
             self._session,

@@ -3,7 +3,7 @@
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from copy import copy
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._address import checked_offset, checked_text, parse_address
 from ._endpoint import Endpoint
@@ -19,7 +19,6 @@ from ._read.reader import Reader, start_of
 from ._results import Appended, AsyncBootstrap, Batch, Head, Link
 from ._session import Session
 from ._state.definition import State, StateDefinition
-from ._state.handle import AsyncStateHandle
 from ._state.options import checked_options
 from ._state.snapshot_body import snapshot_body
 from ._unset import UNSET
@@ -29,6 +28,9 @@ from ._write.outbox import Outbox
 from ._write.producers import named_producer
 from ._write.shared_appends import store
 from ._write.writer import AsyncWriter
+
+if TYPE_CHECKING:
+    from ._state.handle import AsyncStateHandle
 
 
 class AsyncStream:
@@ -168,7 +170,7 @@ class AsyncStream:
         snapshot_every: int | None = None,
         create: bool | CreateOptions = False,
         on_error: Callable[[Exception], object] | None = None,
-    ) -> AsyncStateHandle[State]:
+    ) -> "AsyncStateHandle[State]":
         """Returns a handle that loads, updates and follows the stream's state. Sends no request.
 
         ```python
@@ -180,6 +182,9 @@ class AsyncStream:
 
         `Stream.state` describes the arguments.
         """
+        # A program without states starts faster.
+        from ._state.handle import AsyncStateHandle
+
         options = checked_options(snapshots, snapshot_every, create, on_error)
         return AsyncStateHandle(self._endpoint, definition, options)
 

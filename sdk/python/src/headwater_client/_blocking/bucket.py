@@ -1,10 +1,10 @@
 """The blocking operations on a bucket."""
 
 from collections.abc import Callable, Generator, Mapping
+from typing import TYPE_CHECKING
 
 from .._bucket import AsyncBucket
 from .._messages import JSON
-from .._projection.follower import BucketFollower
 from .._projection.positions import Position, Positions
 from .._results import BucketBatch, Changes, StreamEntry, SubscriptionInfo
 from .._state.definition import State, StateDefinition
@@ -12,9 +12,11 @@ from .._state.handles import MAX_HANDLES, kept_handles
 from .._unset import UNSET
 from .._write.create import CreateOptions
 from .calls import iterate, run
-from .state import StateHandle
 from .stream import Stream
 from .subscription import Subscription
+
+if TYPE_CHECKING:
+    from .state import StateHandle
 
 
 class Bucket:
@@ -67,7 +69,7 @@ class Bucket:
         create: bool | CreateOptions = False,
         on_error: Callable[[Exception], object] | None = None,
         max_handles: int = MAX_HANDLES,
-    ) -> Callable[[str], StateHandle[State]]:
+    ) -> Callable[[str], "StateHandle[State]"]:
         """Returns a function that gives the state handle of a stream by its id. Sends no request.
 
         It keeps the handles that were used last, so a backend does not load a state again for each
@@ -88,7 +90,7 @@ class Bucket:
             max_handles: How many handles are kept, each with its state in memory.
         """
 
-        def new_handle(stream_id: str) -> StateHandle[State]:
+        def new_handle(stream_id: str) -> "StateHandle[State]":
             return self.stream(stream_id).state(
                 definition,
                 snapshots=snapshots,
@@ -180,6 +182,9 @@ class Bucket:
                 start, and again whenever it has processed all known changes. Its exception ends the
                 loop. With asyncio, it can be `async`.
         """
+        # A program without projections starts faster.
+        from .._projection.follower import BucketFollower
+
         bucket, saved = self._bucket, Positions(positions or {}, prefix)
         follower = BucketFollower(
             bucket._session,

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Generator, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .._read.bootstrap import OpenBootstrap
 from .._results import Appended, Batch, Bootstrap, Head, Link
@@ -11,9 +11,11 @@ from .._stream import AsyncStream
 from .._unset import UNSET
 from .._write.create import CreateOptions
 from .calls import iterate, run, soon
-from .state import StateHandle
 from .threads import Threads, is_inherited, threads
 from .writer import Writer
+
+if TYPE_CHECKING:
+    from .state import StateHandle
 
 
 class Stream:
@@ -140,7 +142,7 @@ class Stream:
         snapshot_every: int | None = None,
         create: bool | CreateOptions = False,
         on_error: Callable[[Exception], object] | None = None,
-    ) -> StateHandle[State]:
+    ) -> "StateHandle[State]":
         """Returns a handle that loads, updates and follows the stream's state. Sends no request.
 
         If a retention rule could discard the events, the handle publishes an empty snapshot before
@@ -163,6 +165,9 @@ class Stream:
                 or options such as `{"ttl_seconds": 3600}`.
             on_error: Gets the error of a failed publish, which is otherwise logged.
         """
+        # A program without states starts faster.
+        from .state import StateHandle
+
         handle = self._stream.state(
             definition,
             snapshots=snapshots,

@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Callable
+from functools import lru_cache
 
 from .._errors import HeadwaterError, foreign, of_write
 from .._messages import JSON, media_type
@@ -103,8 +104,11 @@ def _route_of(request: Request) -> str:
     return f"{request.method} {_without_names(request.path)}"
 
 
+@lru_cache
 def _forms_of(route: str) -> tuple[Form, ...]:
-    return next((forms for pattern, forms in FORMS if pattern.match(route)), (_is_not_a_page,))
+    """Compiles only the patterns that it tries, since all of them would delay the start."""
+    fitting = (forms for pattern, forms in FORMS if re.match(pattern, route))
+    return next(fitting, (_is_not_a_page,))
 
 
 def _without_names(path: str) -> str:
@@ -173,8 +177,8 @@ def _has(member: str) -> Form:
     return fits
 
 
-def _route(pattern: str, *forms: Form) -> tuple[re.Pattern[str], tuple[Form, ...]]:
-    return re.compile(pattern), forms
+def _route(pattern: str, *forms: Form) -> tuple[str, tuple[Form, ...]]:
+    return pattern, forms
 
 
 # The first match counts. sdk/typescript has the same routes.
