@@ -47,10 +47,12 @@ def test_json_has_the_values_of_the_standard_library(text):
 
 
 def test_only_what_json_can_hold_is_written():
-    for value in (math.nan, math.inf):
+    cycle = []
+    cycle.append(cycle)
+    for value in (math.nan, math.inf, (-math.inf,), 10**5000, cycle):
         with pytest.raises(ValueError):
             content_to_json({"a": [None, value]})
-    for value in ({1}, b"a"):
+    for value in ({1}, b"a", {b"a": 1}):
         with pytest.raises(TypeError):
             content_to_json([value])
     form = type("Form", (dict,), {"items": lambda _: [("a", "last")]})(a=["first", "last"])

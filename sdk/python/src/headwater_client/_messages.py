@@ -1,12 +1,12 @@
 """Messages as request bodies and as length-prefixed frames."""
 
 import json
-import marshal
 import struct
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from decimal import Decimal
 from functools import partial
+from math import isfinite
 from typing import Any
 
 import msgspec
@@ -21,6 +21,8 @@ LENGTH_BYTES = 4
 _length = struct.Struct(">I")
 # Takes the place of a length between two values of an array.
 _SEPARATOR = int.from_bytes(b",   ", "big")
+
+_PLAIN_TYPES = frozenset([str, int, bool, type(None)])
 
 _new_encoder = partial(json.JSONEncoder, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 _encoder = _new_encoder()
@@ -41,17 +43,36 @@ def to_json(value: object, encoder: json.JSONEncoder = _encoder) -> bytes:
 def content_to_json(value: Any) -> bytes:
     """The application's own values, which can also be models, dataclasses and their fields.
 
-    msgspec is faster, but writes NaN as `null`, a set as a list, and dates in its own way. So its
-    text counts only if it means exactly the value.
+    msgspec is faster, but writes NaN as `null`, a set as a list, and dates in its own way. So it
+    gets only plain values.
     """
     try:
-        # Refuses all but the built-in types. A subclass of `dict` can have its own `items`.
-        marshal.dumps(value)
-        if _decode_fast(text := _encode_fast(value)) == value:
-            return text
+        if _are_plain((value,)):
+            return _encode_fast(value)
     except Exception:
+        # Such as half an emoji, or a value that contains itself.
         pass
     return to_json(value, _content_encoder)
+
+
+def _are_plain(values: Iterable[Any]) -> bool:
+    """Whether JSON has them as they are. A subclass does not count: it can have its own `items`."""
+    for value in values:
+        kind = type(value)
+        if kind in _PLAIN_TYPES:
+            continue
+        if kind is dict:
+            for key in value:
+                if type(key) is not str:
+                    return False
+            if not _are_plain(value.values()):
+                return False
+        elif kind is list or kind is tuple:
+            if not _are_plain(value):
+                return False
+        elif kind is not float or not isfinite(value):
+            return False
+    return True
 
 
 def from_json(text: bytes | bytearray) -> Any:
