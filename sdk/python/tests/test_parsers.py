@@ -3,12 +3,19 @@
 import json
 import math
 import random
+from contextlib import nullcontext
 from datetime import datetime, timezone
 from itertools import pairwise
 
 import pytest
 from headwater_client import HeadwaterError
-from headwater_client._messages import content_to_json, frames_as_array, from_json, join_frames
+from headwater_client._messages import (
+    FrameParser,
+    content_to_json,
+    frames_as_array,
+    from_json,
+    join_frames,
+)
 from headwater_client._read.events import EventParser
 
 VALUES = [0, -1.5, 2**64, -(10**40), 1e300, None, True, "", "ü\n\0", "\ud83d", [], {"a": [{}]}]
@@ -24,6 +31,19 @@ def test_events_do_not_depend_on_line_ends_or_chunks(line_end):
         parser = EventParser()
         chunks = [body[start:end] for start, end in pairwise(cuts)]
         assert [data for chunk in chunks for data in parser.feed(chunk)] == [b"1", b"[2,\n 3]"]
+
+
+@pytest.mark.parametrize("size", [1, 2, 3, 5, 11, 1000])
+def test_a_frame_is_returned_with_its_last_byte(size):
+    frames = [b"", b"a", b"\0" * 300, b"", b"", b"last"]
+    body, parser, found = join_frames(frames), FrameParser(), []
+    ends = [len(join_frames(frames[: index + 1])) for index in range(len(frames))]
+    for start in range(0, len(body), size):
+        found += parser.feed(body[start : start + size])
+        fed = min(start + size, len(body))
+        assert found == frames[: sum(end <= fed for end in ends)]
+        with nullcontext() if fed in ends else pytest.raises(HeadwaterError, match="inside"):
+            parser.end()
 
 
 def test_frames_become_an_array_unless_they_are_cut_inside_a_message():

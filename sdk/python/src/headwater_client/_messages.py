@@ -188,20 +188,25 @@ class FrameParser:
     """Splits a body that arrives in chunks."""
 
     def __init__(self) -> None:
-        self._buffer = bytearray()
+        # What has arrived of the next frame, and how many bytes it needs at least.
+        self._pieces: list[bytes] = []
+        self._missing = LENGTH_BYTES
 
     def feed(self, chunk: bytes) -> list[bytes]:
-        buffer, frames, start = self._buffer, [], 0
-        buffer += chunk
-        while (content := start + LENGTH_BYTES) <= len(buffer):
-            end = content + _length.unpack_from(buffer, start)[0]
-            if end > len(buffer):
+        self._pieces.append(chunk)
+        self._missing -= len(chunk)
+        if self._missing > 0:
+            return []
+        data, frames, start = b"".join(self._pieces), [], 0
+        size, read = len(data), _length.unpack_from
+        while (end := start + LENGTH_BYTES) <= size:
+            if (end := end + read(data, start)[0]) > size:
                 break
-            frames.append(bytes(buffer[content:end]))
+            frames.append(data[start + LENGTH_BYTES : end])
             start = end
-        del buffer[:start]
+        self._pieces, self._missing = [data[start:]], end - size
         return frames
 
     def end(self) -> None:
-        if self._buffer:
+        if any(self._pieces):
             raise incomplete("it ends inside a message")
