@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs"
 /** @param {string} path */
 const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8")
 
-const { exports, dependencies, peerDependencies } = JSON.parse(read("package.json"))
+const { exports, peerDependencies } = JSON.parse(read("package.json"))
 const entryPoints = Object.values(exports).map((path) => path.replace(/^\.\/dist\/|\.js$/g, ""))
 /** Tests import these modules. The package does not export them. */
 const tested = [
@@ -14,12 +14,13 @@ const tested = [
   "ai/chat-log",
   "ai/events",
   "ai/turn",
+  "event-parser",
   "http/foreign",
   "http/forms",
   "state/identity",
   "state/outbox",
 ]
-const external = Object.keys({ ...dependencies, ...peerDependencies })
+const external = Object.keys(peerDependencies)
 
 /** `signLink` is synchronous, so its hash function cannot load on demand, and is bundled. */
 const licences = {

@@ -1,7 +1,7 @@
 /** Requests that wait for news: SSE, long-polls, and the polls of a hidden tab. */
 
-import { createParser } from "eventsource-parser"
 import { ForeignResponse, hasCode, isTimeout, unreachable } from "../errors.js"
+import { EventParser } from "../event-parser.js"
 import { sleep, throwIfAborted } from "../signals.js"
 import type { Connection, Consumer, Request } from "./connection.js"
 import { holdConnection } from "./hidden-tabs.js"
@@ -130,11 +130,8 @@ async function firstEvent<T>({ headers, chunks, cancel }: Incoming) {
 }
 
 async function* parseEvents<T>(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<T, void> {
-  const decoder = new TextDecoder()
-  const texts: string[] = []
-  const parser = createParser({ onEvent: ({ data }) => texts.push(data) })
+  const parser = new EventParser()
   for await (const chunk of chunks) {
-    parser.feed(decoder.decode(chunk, { stream: true }))
-    for (const text of texts.splice(0)) yield JSON.parse(text)
+    for (const { data } of parser.feed(chunk)) yield JSON.parse(data)
   }
 }
