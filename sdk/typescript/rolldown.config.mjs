@@ -32,20 +32,37 @@ const licences = {
   },
 }
 
+/** A file with these modules, and with what they import unless an earlier group has that. */
+const group = (/** @type {string} */ name, /** @type {string[]} */ modules) => ({
+  name,
+  test: (/** @type {string} */ id) =>
+    modules.some((module) => id.replaceAll("\\", "/").endsWith(`/src/${module}.ts`)),
+})
+
+/** With its own file, these are all that the main entry point loads. */
+const groups = [
+  // Each page loads it. Entry points share it, and so have the same classes.
+  group("client", ["headwater", "unframer"]),
+  // Code that loads on demand also uses these, so they must not bring the next group with them.
+  group("helpers", ["deadline", "read/bootstrap", "snapshot-rule", "write/protection"]),
+  group("answers-and-logs", ["answers/drain", "answers/relay", "documents/shared-log"]),
+]
+
 export default {
   input: Object.fromEntries([...entryPoints, ...tested].map((name) => [name, `src/${name}.ts`])),
   external: [/^node:/, ...external.map((name) => new RegExp(`^${name}(/|$)`))],
   // The entry point for React does keep its "use client".
   checks: { moduleLevelDirective: false },
   platform: "neutral",
+  // A page's bundler may keep a variable for each constant.
+  optimization: { inlineConst: { mode: "all" } },
   preserveEntrySignatures: "strict",
   plugins: [licences],
   output: {
     dir: "dist",
     cleanDir: true,
     chunkFileNames: "chunks/[name].js",
-    // The client with all that it imports. Entry points share it, and so have the same classes.
-    codeSplitting: { groups: [{ name: "client", test: /src[\\/]headwater\.ts$/ }] },
+    codeSplitting: { groups },
     comments: { jsdoc: false },
     minifyInternalExports: false,
     sourcemap: true,
