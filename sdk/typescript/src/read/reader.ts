@@ -30,6 +30,8 @@ const loadRanges = onDemand(() => import("./range.js"))
 const CREATION_POLL_MS = 1000
 /** The values of a larger page of JSON outlast the young generation of the garbage collector. */
 const JSON_PAGE_BYTES = 1 << 20
+/** With fewer messages in such a page, further requests cost more than the garbage collector. */
+const MIN_PAGE_MESSAGES = 8
 
 /** The options of `Stream.follow`. */
 export interface FollowOptions extends Omit<ReadOptions, "before">, LiveOptions {
@@ -182,12 +184,13 @@ async function* pages<T>(
     if (end.closed) return
     query = { offset: end.next_offset }
   }
+  let limitsPages = codec.isJson
   for (let upToDate = Boolean(last), isFirst = !last; ; isFirst = false) {
     const limit = nextLimit
     nextLimit = undefined
     const isReconnect = !isFirst && base.retryForMs === Infinity
-    const max_bytes = codec.isJson && !upToDate && query.offset != null && JSON_PAGE_BYTES
-    const fields = { ...base.query, ...query, max_bytes }
+    const max_bytes = limitsPages && !upToDate && query.offset != null && JSON_PAGE_BYTES
+    const fields = { max_bytes, ...base.query, ...query }
     const request: Request = { ...base, limit, isReconnect, query: fields }
     const page: Page<T> = await (upToDate && !limit
       ? connection.live.poll(path.encoded, request, consume)
@@ -198,6 +201,7 @@ async function* pages<T>(
     const gap = query.offset === "oldest" ? gapBetween(wanted, retainedOffset(headers)) : undefined
     // A route can drop that header, and only the end of a stream gives no progress.
     upToDate = headers.has(STREAM_UP_TO_DATE_HEADER) || position.offset === query.offset
+    if (max_bytes && !upToDate && messages.length < MIN_PAGE_MESSAGES) limitsPages = false
     query = { offset: position.offset, cursor: headers.get(STREAM_CURSOR_HEADER) }
     const record = numbered(recordIn(headers, "next"), content.messages.length)
     onPage?.(headers)
