@@ -5,6 +5,7 @@ import type { Bytes } from "../frames.js"
 import { PRODUCER_ID_HEADER } from "../headers.js"
 import { tagOf } from "../kinds.js"
 import { loadManagement } from "../management/load.js"
+import { merged } from "../merged.js"
 import { onDemand } from "../on-demand.js"
 import type { Pin } from "../pin.js"
 import {
@@ -214,7 +215,7 @@ export class Connection {
       const result = isLimited
         ? await this.#withToken(request, async (token) => {
             const limit = request.limit ?? this.#limit ?? (await this.#ownLimit(request))
-            return limit.run(path, { ...request, token }, () => send(token).then(consume))
+            return limit.run(path, merged(request, { token }), () => send(token).then(consume))
           })
         : await consume(await this.#withToken(request, send))
       this.#hasAnswered = true
@@ -292,13 +293,18 @@ export class Connection {
       request.form ??
       streamFormOf(route) ??
       (await loadManagement(this, { signal, retryForMs: 0 })).formOf(route)
-    const query = Object.fromEntries(present(request.query))
+    const query: Record<string, string> = {}
+    eachPresent(request.query, (name, value) => {
+      query[name] = value
+    })
     if (pin?.incarnation) query.incarnation = pin.incarnation
-    const headers = new Headers(present(this.#options.headers))
-    for (const [name, value] of present(request.headers)) headers.set(name, value)
+    const headers = new Headers()
+    eachPresent(this.#options.headers, (name, value) => headers.append(name, value))
+    eachPresent(request.headers, (name, value) => headers.set(name, value))
     if (token?.startsWith(LINK_PREFIX)) query.token = token
     else if (token) headers.set("authorization", `Bearer ${token}`)
-    const url = new URL(`${this.url}${path}?${new URLSearchParams(query)}`)
+    const search = Object.keys(query).length > 0 ? `?${new URLSearchParams(query)}` : ""
+    const url = new URL(this.url + path + search)
     const { fetch = globalThis.fetch } = this.#options
     const onBody = (isStreamed: boolean) => {
       this.hasStreamingFetch = isStreamed
@@ -309,16 +315,13 @@ export class Connection {
     const hasProducer = headers.has(PRODUCER_ID_HEADER)
     const appendRoute = request.isRepeatable ? this.#appendRoute : undefined
     const checks = { route, form, isRaw, pin, body, hasProducer, appendRoute }
-    // In Node.js 20, new members behind a leading spread are slow.
-    const options = { fetch, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
+    const options = { fetch, token, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
     const init = { method, headers, body, keepalive, signal }
+    if (this.#firstContact.hasResponse) return exchange(url, init, options)
     const mayWait = Boolean(query.live) || headers.has("prefer")
-    const incoming = await (this.#firstContact.hasResponse
-      ? exchange(url, init, options)
-      : this.#firstContact.watch(fetch, { signal, mayWait }, (fetch) =>
-          exchange(url, init, { ...options, fetch }),
-        ))
-    return { token, ...incoming }
+    return this.#firstContact.watch(fetch, { signal, mayWait }, (fetch) =>
+      exchange(url, init, { ...options, fetch }),
+    )
   }
 }
 
@@ -345,8 +348,9 @@ function absoluteUrl(url: string | URL): URL {
   return new URL(url, globalThis.document?.baseURI ?? globalThis.location?.href)
 }
 
-function present(fields: Fields = {}): [string, string][] {
-  return Object.entries(fields)
-    .filter(([, value]) => value !== undefined && value !== null && value !== false)
-    .map(([name, value]) => [name, String(value)])
+function eachPresent(fields: Fields | undefined, visit: (name: string, value: string) => void) {
+  for (const name of Object.keys(fields ?? {})) {
+    const value = fields?.[name]
+    if (value !== undefined && value !== null && value !== false) visit(name, String(value))
+  }
 }

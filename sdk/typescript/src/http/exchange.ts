@@ -15,12 +15,13 @@ const MAX_SNAPSHOT_ATTEMPTS = 20
 
 interface ExchangeOptions extends Call, TransferOptions {
   fetch: Fetch
+  token: Incoming["token"]
   pin?: Pin
   appendRoute?: Route
 }
 
 export async function exchange(url: URL, init: Init, options: ExchangeOptions): Promise<Incoming> {
-  const { fetch, pin, onBody } = options
+  const { fetch, token, pin, onBody } = options
   const transfer = new Transfer(init.signal, options)
   const { cancel, timed } = transfer
 
@@ -43,12 +44,13 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     const isStreamed = typeof body?.getReader === "function"
     if (body !== null) onBody(isStreamed)
     // If the request has named its incarnation, the stream is the right one.
-    const isBeyondTail = headers.has("stream-beyond-tail") && !url.searchParams.has("incarnation")
-    if (pin && isBeyondTail) throw replaced("the offset is beyond the end of the stream")
+    if (pin && headers.has("stream-beyond-tail") && !url.searchParams.has("incarnation")) {
+      throw replaced("the offset is beyond the end of the stream")
+    }
     if (pin && !pin.accept(response, init.method)) throw replaced()
     if (!response.ok) throw await refusalOf(response)
     redirects.requireKeptMethod(response, options)
-    const common = { status, headers, cancel, isRedirected: response.redirected }
+    const common = { status, headers, cancel, token, isRedirected: response.redirected }
     const incoming: Incoming =
       body && isStreamed
         ? { chunks: transfer.chunks(body.getReader(), headers), ...common }

@@ -2,7 +2,7 @@
 
 import { parseJson } from "../codec.js"
 import { ForeignResponse, unreachable } from "../errors.js"
-import { concat } from "../frames.js"
+import { type Bytes, concat } from "../frames.js"
 
 export interface Incoming {
   status: number
@@ -13,20 +13,21 @@ export interface Incoming {
   /** The response itself, if its body is not a stream. */
   buffered?: Response
   /** The body, if the check of its form has read it. */
-  whole?: { bytes: Uint8Array; json?: unknown }
+  whole?: { bytes: Bytes; json?: unknown }
   isRedirected?: boolean
   /** The token with which the request was sent. */
   token?: string | null
 }
 
 /** Reads the body, and keeps it for the caller. */
-export async function keepBody(incoming: Incoming): Promise<Uint8Array> {
+export async function keepBody(incoming: Incoming): Promise<Bytes> {
   incoming.whole ??= { bytes: (await readAll(incoming)).body }
   return incoming.whole.bytes
 }
 
 export async function readAll({ headers, chunks, whole }: Incoming) {
-  const parts = whole ? [whole.bytes] : []
+  if (whole) return { headers, body: whole.bytes }
+  const parts = []
   for await (const chunk of chunks) parts.push(chunk)
   return { headers, body: concat(parts) }
 }

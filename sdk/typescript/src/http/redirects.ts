@@ -6,6 +6,7 @@
 import { JSON_TYPE } from "../codec.js"
 import { addNote, ForeignResponse, HeadwaterError } from "../errors.js"
 import type { Bytes } from "../frames.js"
+import { merged } from "../merged.js"
 import { ANSWER_TO_GET, type Call } from "./foreign.js"
 
 export type Fetch = (url: URL, init: RequestInit) => Promise<Response>
@@ -127,16 +128,17 @@ export class Redirects {
   async #send(more: RequestInit): Promise<Response> {
     // Browsers refuse a call of `fetch` as a method.
     const fetch = this.#fetch
-    const response = await fetch(this.#url, { ...this.#init, ...more })
+    const response = await fetch(this.#url, merged(this.#init, more))
     this.#target = targetOf(response, this.#url) ?? this.#target
     return response
   }
 }
 
 /** Where `fetch` has followed a redirect to. React Native's has no `redirected`. */
-export function targetOf({ redirected, url }: Response, requested: URL): string | undefined {
-  if (!url || redirected === false) return undefined
-  const target = shown(url, requested)
+export function targetOf(response: Response, requested: URL): string | undefined {
+  const { redirected } = response
+  if (redirected === false || !response.url) return undefined
+  const target = shown(response.url, requested)
   return redirected || target !== shown(requested.href, requested) ? target : undefined
 }
 

@@ -60,9 +60,8 @@ export class Transfer {
   ): AsyncGenerator<Uint8Array, void> {
     let missingBytes = bodyLength(headers)
     try {
-      // Most writes get an empty body, which is slow to read in Node.js.
-      if (missingBytes === 0 && hasNodeFetch()) return
-      for (;;) {
+      // The end of a body is slow to read in Node.js, and most writes get nothing else.
+      while (missingBytes !== 0 || !hasNodeFetch()) {
         const { done, value } = await this.timed(reader.read())
         missingBytes = done ? 0 : missingBytes - value.length
         if (done) return

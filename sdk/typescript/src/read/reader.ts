@@ -8,6 +8,7 @@ import { STREAM_CLOSED_HEADER, STREAM_CURSOR_HEADER, STREAM_UP_TO_DATE_HEADER } 
 import type { Fields, Request } from "../http/connection.js"
 import type { Incoming } from "../http/incoming.js"
 import type { RequestLimit } from "../http/request-limit.js"
+import { merged } from "../merged.js"
 import { onDemand } from "../on-demand.js"
 import { incarnationOf } from "../pin.js"
 import { sleep } from "../signals.js"
@@ -42,7 +43,7 @@ export interface FollowOptions extends Omit<ReadOptions, "before">, LiveOptions 
 /** Reads up to the tail. */
 export async function* read<T>(endpoint: Endpoint<T>, options: ReadOptions, base: Request = {}) {
   const { before, signal } = options
-  const request = { ...base, signal }
+  const request = merged(base, { signal })
   if (before != null) {
     const { readBefore } = await loadRanges(endpoint.connection, request)
     return yield* readBefore(endpoint, before, options, request)
@@ -79,12 +80,8 @@ async function* textBatches(endpoint: Endpoint<Bytes>, options: FollowOptions, b
 async function* storedBatches<T>(endpoint: Endpoint<T>, options: FollowOptions, base: Request) {
   if (options.times && options.bootstrap) throw new TypeError("a bootstrap has no times")
   const accept = options.times ? RECORDS_TYPE : FRAMES_TYPE
-  const request = {
-    ...base,
-    headers: { accept },
-    query: { times: options.times },
-    pin: endpoint.pin,
-  }
+  const query = { times: options.times }
+  const request = merged(base, { headers: { accept }, query, pin: endpoint.pin })
   let { offset, opened } = options
   let start = startOf(options)
   const { skipGaps = offset === "oldest" } = options
@@ -191,11 +188,11 @@ async function* pages<T>(
     const isReconnect = !isFirst && base.retryForMs === Infinity
     const max_bytes = limitsPages && !upToDate && query.offset != null && JSON_PAGE_BYTES
     const fields = { max_bytes, ...base.query, ...query }
-    const request: Request = { ...base, limit, isReconnect, query: fields }
+    const request: Request = merged(base, { limit, isReconnect, query: fields })
     const page: Page<T> = await (upToDate && !limit
       ? connection.live.poll(path.encoded, request, consume)
       : connection.open(path.encoded, request, consume))
-    const { headers, ...content } = page
+    const { headers, messages, times } = page
     const position = { offset: nextOffset(headers), incarnation: incarnationOf(headers) }
     const closed = headers.has(STREAM_CLOSED_HEADER)
     const gap = query.offset === "oldest" ? gapBetween(wanted, retainedOffset(headers)) : undefined
@@ -203,9 +200,17 @@ async function* pages<T>(
     upToDate = headers.has(STREAM_UP_TO_DATE_HEADER) || position.offset === query.offset
     if (max_bytes && !upToDate && messages.length < MIN_PAGE_MESSAGES) limitsPages = false
     query = { offset: position.offset, cursor: headers.get(STREAM_CURSOR_HEADER) }
-    const record = numbered(recordIn(headers, "next"), content.messages.length)
+    const record = numbered(recordIn(headers, "next"), messages.length)
     onPage?.(headers)
-    yield { ...content, ...record, ...position, upToDate, closed, ...(gap && { gap }) }
+    yield {
+      messages,
+      ...(times && { times }),
+      ...record,
+      ...position,
+      upToDate,
+      closed,
+      ...(gap && { gap }),
+    }
     if (closed) return
     // Entries have JSON only as values.
     const fitsEntries = codec.isJson || !headers.has("stream-record-next")
@@ -236,7 +241,7 @@ async function* sharedBatches<T>(
 
 /** Whether this is a live reader of JSON that begins with the last message, and needs no times. */
 function sharesStart<T>({ codec }: Endpoint<T>, start: Fields, request: Request): boolean {
-  const { tail_records, ...others } = { ...request.query, ...start }
+  const { tail_records, ...others } = merged(request.query ?? {}, start)
   const isLive = request.retryForMs === Infinity
   const hasOthers = Object.values(others).some((value) => value !== undefined && value !== false)
   return isLive && codec.isJson && tail_records === 1 && !hasOthers

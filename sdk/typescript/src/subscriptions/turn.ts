@@ -68,7 +68,7 @@ export class Turn {
       const gap = earlierGap ? { ...(batch.gap ?? earlierGap), from: earlierGap.from } : batch.gap
       earlierGap = undefined
       const hasNews = gap || batch.messages.length > 0
-      if (hasNews && !(await this.#handle({ ...batch, id, ...(gap && { gap }) }))) return undefined
+      if (hasNews && !(await this.#handle({ id, ...batch, ...(gap && { gap }) }))) return undefined
       const ack = { stream: id, offset: batch.offset, incarnation: batch.incarnation }
       // Later messages come with the next wake, so that a busy stream does not starve the others.
       const isLast = batch.upToDate || Number(batch.offset) >= Number(tail)

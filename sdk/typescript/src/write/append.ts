@@ -9,7 +9,7 @@ import {
   PRODUCER_SEQ_HEADER,
   STREAM_CLOSED_HEADER,
 } from "../headers.js"
-import type { Request } from "../http/connection.js"
+import type { Fields, Request } from "../http/connection.js"
 import { type Incoming, readAll, readJson } from "../http/incoming.js"
 import { jsonArray } from "../json-array.js"
 import { incarnationOf, replaced } from "../pin.js"
@@ -146,6 +146,16 @@ class Append<T> {
     return Math.ceil(performance.now() - this.#startedAt)
   }
 
+  #queryOfRetry(): Fields {
+    const retryAgeMs = () => this.#retryAgeMs()
+    return {
+      // The request may first wait for a connection or a token.
+      get retry_age_ms() {
+        return retryAgeMs()
+      },
+    }
+  }
+
   #element(): object {
     this.#request.beforeSend?.()
     const { expectOffset, close } = this.#request
@@ -172,13 +182,7 @@ class Append<T> {
       [PRODUCER_EPOCH_HEADER]: producer?.epoch,
       [PRODUCER_SEQ_HEADER]: producer?.sequence,
     }
-    const retryAgeMs = () => this.#retryAgeMs()
-    const query = {
-      // The request may first wait for a connection or a token.
-      get retry_age_ms() {
-        return retryAgeMs()
-      },
-    }
+    const query = this.#isRetry ? this.#queryOfRetry() : undefined
     const isRepeatable = producer !== null
     const post = {
       method: "POST",
@@ -192,12 +196,12 @@ class Append<T> {
     }
     this.#keep("alone")
     if (this.isBatch) {
-      const batch = { ...post, body: frameAll(messages) }
+      const batch = { body: frameAll(messages), ...post }
       const consume = (incoming: Incoming) => readBatch(incoming, this.#wasShared)
       return connection.attempt(`${path.resources}/append-batch`, batch, consume)
     }
     const body = codec.isJson ? jsonArray(messages) : messages[0]
-    return connection.attempt(path.encoded, { ...post, body }, readAppended)
+    return connection.attempt(path.encoded, { body, ...post }, readAppended)
   }
 }
 
@@ -228,13 +232,13 @@ const isShortText = (text: unknown) => typeof text === "string" && text.length <
 
 async function readAppended(incoming: Incoming): Promise<Appended> {
   const { headers } = await readAll(incoming)
-  const record = (name: string) => Number(headers.get(`stream-record-${name}`) ?? NaN)
+  const numberIn = (name: string) => Number(headers.get(name) ?? NaN)
   return {
     offset: nextOffset(headers),
     incarnation: incarnationOf(headers),
     isDuplicate: incoming.status === 204 && headers.has(PRODUCER_SEQ_HEADER),
-    sequence: Number(headers.get(PRODUCER_SEQ_HEADER) ?? NaN),
-    records: { start: record("start"), next: record("next") },
+    sequence: numberIn(PRODUCER_SEQ_HEADER),
+    records: { start: numberIn("stream-record-start"), next: numberIn("stream-record-next") },
   }
 }
 

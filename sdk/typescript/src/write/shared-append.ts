@@ -99,7 +99,7 @@ export class SharedAppends {
     if (this.#suspended.has(route)) return attempt.alone()
     const queue = this.#queues.get(route) ?? { waiting: [], inFlight: 0, sentAt: 0 }
     this.#queues.set(route, queue)
-    const result = new Promise<Appended>((settle) => queue.waiting.push({ ...attempt, settle }))
+    const result = new Promise<Appended>((settle) => queue.waiting.push({ settle, ...attempt }))
     if (queue.waiting.length === 1) this.#flushSoon(route)
     return unlessAborted(result, attempt.signal)
   }
@@ -175,8 +175,9 @@ export class SharedAppends {
 
 /** The body of `POST /-/append`: its JSON object, and then the messages of all appends. */
 export function framedBody(head: object, appends: { messages: Bytes[] }[]): Bytes {
-  const messages = appends.flatMap((append) => append.messages)
-  return frameAll([utf8(JSON.stringify(head)), ...messages])
+  const parts = [utf8(JSON.stringify(head))]
+  for (const { messages } of appends) for (const message of messages) parts.push(message)
+  return frameAll(parts)
 }
 
 async function resultOf(attempt: Attempt, response: Promise<Results>, index: number) {

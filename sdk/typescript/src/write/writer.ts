@@ -4,6 +4,7 @@ import type { Bytes } from "../frames.js"
 import { STREAM_OFFSET_HEADER } from "../headers.js"
 import type { Request } from "../http/connection.js"
 import { heldLeases } from "../lease.js"
+import { merged } from "../merged.js"
 import { onDemand } from "../on-demand.js"
 import { childController, requireSignal } from "../signals.js"
 import { type AppendRequest, append } from "./append.js"
@@ -266,7 +267,7 @@ export class Writer<T> {
     const alone = page.exists && producer !== null && this.#numbersOf(messages) > 1
     batch.isSent = true
     batch.outlivesPage ||= keepalive
-    const request = { ...base, keepalive, alone }
+    const request = merged(base, { keepalive, alone })
     const appended = await append(this.#endpoint, messages, request, producer && { ...producer })
     const end = appended.isDuplicate
       ? await this.#endOfDuplicate(batch, appended, base)
