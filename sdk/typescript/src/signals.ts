@@ -1,6 +1,8 @@
 /** Waits that end with an `AbortSignal`. */
 
 const listeners = new WeakMap<AbortSignal, Set<() => void>>()
+/** The event listeners that `onAbort` has added. They outlast its calls. */
+export const lastingListeners = new WeakSet<object>()
 
 /**
  * Calls `listener` at the abort, or at once if that has happened. Returns a function that removes
@@ -13,9 +15,11 @@ export function onAbort(signal: AbortSignal | null | undefined, listener: () => 
   const all = listeners.get(signal) ?? new Set()
   if (!listeners.has(signal)) {
     listeners.set(signal, all)
-    signal.addEventListener("abort", () => {
+    const callAll = () => {
       for (const call of all) call()
-    })
+    }
+    lastingListeners.add(callAll)
+    signal.addEventListener("abort", callAll)
   }
   all.add(listener)
   return () => all.delete(listener)

@@ -1,27 +1,26 @@
 /** The signal of one call of a handler, which notices whether the handler has seen the stop. */
 
-import { onAbort, standardController } from "../signals.js"
+import { lastingListeners, standardController } from "../signals.js"
+import type { HeldWake } from "./held-wake.js"
 
 export class HandlerSignal {
   readonly signal: AbortSignal
   /** A handler that has seen the stop may have returned before the end of its batch. */
   hasSeenStop = false
-  /** Detaches it from the worker's signal. */
+  /** Detaches it from the wake. */
   readonly release: () => void
   /** The handler's listeners for `abort`. */
   readonly #listeners = new Set<unknown>()
 
-  constructor(parent: AbortSignal) {
+  constructor(wake: HeldWake) {
     const controller = standardController()
     // Not a proxy, since `fetch` takes only a real signal.
     this.signal = controller.signal
-    // The package's own listener outlasts its calls, so it is added first, and does not count.
-    onAbort(this.signal, () => {})
     this.#trackListeners()
-    this.release = onAbort(parent, () => {
+    this.release = wake.onCancel((reason) => {
       this.hasSeenStop = this.#listeners.size > 0 || Boolean(this.signal.onabort)
-      this.#watch(parent.reason)
-      controller.abort(parent.reason)
+      this.#watch(reason)
+      controller.abort(reason)
     })
   }
 
@@ -29,7 +28,7 @@ export class HandlerSignal {
     const target: EventTarget = this.signal
     const { addEventListener, removeEventListener } = target
     target.addEventListener = (type, listener, options) => {
-      if (type === "abort") this.#listeners.add(listener)
+      if (type === "abort" && !lastingListeners.has(Object(listener))) this.#listeners.add(listener)
       addEventListener.call(target, type, listener, options)
     }
     target.removeEventListener = (type, listener, options) => {

@@ -5,9 +5,8 @@ import { type HeldLease, heldLeases } from "../lease.js"
 import { onAbort, standardController } from "../signals.js"
 
 export class HeldWake implements HeldLease {
-  readonly #cancellation = standardController()
-  /** Aborts when the worker stops, or the lease is lost. */
-  readonly signal = this.#cancellation.signal
+  /** Set when the worker stops, or the lease is lost. */
+  cancellation?: { reason: unknown }
   readonly writers: HeldLease["writers"] = new Set()
   /** The number of handlers that have not returned. */
   handlers = 0
@@ -20,6 +19,8 @@ export class HeldWake implements HeldLease {
   /** The request that ends the lease has begun. */
   isEnding = false
   readonly #stopListening: () => void
+  readonly #onCancel = new Set<(reason: unknown) => void>()
+  #controller?: AbortController
   #renewedAt = -Infinity
   #expiry?: ReturnType<typeof setTimeout>
 
@@ -30,9 +31,22 @@ export class HeldWake implements HeldLease {
     readonly lease?: string,
     public attempt?: number,
   ) {
-    this.#stopListening = onAbort(stop, () => this.#cancellation.abort(stop?.reason))
+    this.#stopListening = onAbort(stop, () => this.#cancel(stop?.reason))
     this.renew(performance.now())
     if (lease) heldLeases.set(lease, this)
+  }
+
+  /** Aborts at the `cancellation`. Most wakes need none, and Node.js is slow to make one. */
+  get signal(): AbortSignal {
+    this.#controller ??= standardController()
+    if (this.cancellation) this.#controller.abort(this.cancellation.reason)
+    return this.#controller.signal
+  }
+
+  /** Calls `listener` at a later `cancellation`. Returns a function that removes it. */
+  onCancel(listener: (reason: unknown) => void): () => void {
+    this.#onCancel.add(listener)
+    return () => this.#onCancel.delete(listener)
   }
 
   /** The server has accepted a request that was sent at this time. */
@@ -47,7 +61,7 @@ export class HeldWake implements HeldLease {
   lose(reason: unknown): void {
     this.loss ??= reason
     this.end()
-    this.#cancellation.abort(reason)
+    this.#cancel(reason)
   }
 
   end(): void {
@@ -62,6 +76,13 @@ export class HeldWake implements HeldLease {
     const flushed = [...this.writers].map((writer) => writer.flush())
     this.writers.clear()
     await Promise.all(flushed)
+  }
+
+  #cancel(reason: unknown): void {
+    if (this.cancellation) return
+    this.cancellation = { reason }
+    this.#controller?.abort(reason)
+    for (const listener of this.#onCancel) listener(reason)
   }
 }
 

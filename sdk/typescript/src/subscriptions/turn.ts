@@ -43,7 +43,7 @@ export class Turn {
       const { id } = stream.cursor
       if (!wake.isOver) this.#inProgress.add(id)
       const ack = await this.#processStream(stream).catch((error) => this.#onRequestError(error))
-      const isLast = --unfinished === 0 || wake.signal.aborted
+      const isLast = --unfinished === 0 || wake.cancellation
       if (ack && isLast) return void this.#last.push(ack)
       if (ack) await this.#acks.send(wake, [ack]).catch((error) => this.#onRequestError(error))
       if (!wake.isOver) this.#inProgress.delete(id)
@@ -72,16 +72,16 @@ export class Turn {
       const ack = { stream: id, offset: batch.offset, incarnation: batch.incarnation }
       // Later messages come with the next wake, so that a busy stream does not starve the others.
       const isLast = batch.upToDate || Number(batch.offset) >= Number(tail)
-      if (isLast || wake.signal.aborted) return ack
+      if (isLast || wake.cancellation) return ack
       await this.#acks.send(wake, [ack])
       wake.attempt &&= 1
     }
   }
 
   async *#batches({ cursor, first }: Pending): AsyncGenerator<Batch<unknown>, void> {
-    const { signal } = this.wake
     const shared = await first
     if (shared) yield shared
+    const { signal } = this.wake
     signal.throwIfAborted()
     const endpoint = { ...endpointOf(this.#context, cursor.id), pin: new Pin(cursor.incarnation) }
     const options = { offset: (shared ?? cursor).offset, skipGaps: true, signal }
@@ -92,9 +92,9 @@ export class Turn {
   async #handle(batch: WorkBatch<unknown>): Promise<boolean> {
     const { wake } = this
     const { handler } = this.#context
-    if (wake.signal.aborted) return false
+    if (wake.cancellation) return false
     if (wake.lease) Object.assign(batch, { lease: wake.lease, attempt: wake.attempt })
-    const own = new HandlerSignal(wake.signal)
+    const own = new HandlerSignal(wake)
     try {
       wake.handlers++
       try {
@@ -114,7 +114,7 @@ export class Turn {
 
   async #endLease(): Promise<void> {
     const { wake } = this
-    const isInterrupted = wake.isOver || (wake.signal.aborted && this.#last.length === 0)
+    const isInterrupted = wake.isOver || (wake.cancellation && this.#last.length === 0)
     wake.isEnding = true
     try {
       if (!isInterrupted) return void (await this.#acks.send(wake, this.#last, true))
@@ -125,7 +125,8 @@ export class Turn {
       this.#reportLoss()
     } finally {
       // Without it, the streams wait until the lease expires.
-      if (!hasCode(wake.signal.reason, "FENCED")) await this.#acks.release(wake).catch(() => {})
+      if (!hasCode(wake.cancellation?.reason, "FENCED"))
+        await this.#acks.release(wake).catch(() => {})
     }
   }
 
@@ -144,7 +145,7 @@ export class Turn {
   }
 
   #report(error: unknown): void {
-    if (this.wake.signal.aborted) return
+    if (this.wake.cancellation) return
     this.#hasFailed = true
     const { onError } = this.#context
     onError(error)
