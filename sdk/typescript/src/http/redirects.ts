@@ -56,7 +56,8 @@ export class Redirects {
     const { status, headers, type } = response
     const location = STATUSES.includes(status) && headers.get("location")
     const isDirect = !location && type !== "opaqueredirect"
-    if (route && route.isDirect !== false) route.isDirect = isDirect
+    // After a 421, Node.js sends the request again, which fails without its copy.
+    if (route && route.isDirect !== false && status !== 421) route.isDirect = isDirect
     if (isDirect) return response
     discard(response)
     this.#target = location ? shown(location, this.#url) : "a URL that the browser hides"
