@@ -77,6 +77,32 @@ for (const [name, attrs, error] of [
   })
 }
 
+test("concurrent updates share a request, and only one with too long a summary fails", async (t) => {
+  const proxy = await openProxy(t, server.url)
+  const definition = { ...SUM, attrs: (sum) => ({ bar: "x".repeat(sum) }) }
+  const { state, attrs } = await newBucket(definition, new Headwater(proxy.url))
+  const sums = [1, 2, 20_000, 3]
+  const addNothing = () => Promise.all(sums.map((sum) => state(`s${sum}`).update(() => [0])))
+  await addNothing()
+  const before = proxy.matching(/\/-\/append/).length
+  await addNothing()
+  assert.equal(proxy.matching(/\/-\/append/).length - before, 1)
+  const updates = await Promise.allSettled(sums.map((sum) => state(`s${sum}`).update(() => [sum])))
+  const codes = updates.map(({ reason }) => reason?.code)
+  assert.deepEqual(codes, [undefined, undefined, "INVALID_ATTRIBUTES", undefined])
+  const bars = await Promise.all(sums.map(async (sum) => (await attrs(`s${sum}`)).bar))
+  assert.deepEqual(bars, ["x", "xx", "", "xxx"])
+})
+
+test("several events of a text stream are stored with their summary, once for a key", async () => {
+  const { bucket, attrs } = await newBucket()
+  const stream = await bucket.stream("log", { contentType: "text/plain" }).create()
+  const lines = stream.state({ ...SUMMARIZED, fold: (count) => count + 1 })
+  for (const key of [undefined, undefined, "a", "a"]) await lines.update(() => ["x", "y"], { key })
+  assert.deepEqual(await messagesOf(stream.read()), [..."xyxyxy"])
+  assert.deepEqual(await attrs("log"), { sum: 6 })
+})
+
 test("if a proxy refuses /-/append, the update fails and takes no other route", async (t) => {
   const proxy = await openProxy(t, server.url)
   const { state } = await newBucket(SUMMARIZED, new Headwater(proxy.url))

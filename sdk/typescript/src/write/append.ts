@@ -33,14 +33,16 @@ export interface AppendRequest
   beforeSend?: () => void
   /** Whether it has several calls. They use the shared route, which a proxy can refuse. */
   isJoined?: () => boolean
+  /** The attributes that it sets. Null removes one. They need `sendElement`. */
+  attrs?: object
+  /** Sends it alone, but not to the stream's own URL, which would ignore the attributes. */
+  sendElement?: (element: () => object) => Promise<Appended>
 }
 
 /** One append of a request for several streams. */
-export interface StreamAppend<T> extends Pick<AppendRequest, "expectOffset" | "close"> {
+export interface StreamAppend<T> extends Pick<AppendRequest, "expectOffset" | "close" | "attrs"> {
   endpoint: Endpoint<T>
   messages: Bytes[]
-  /** The attributes that it sets. Null removes one. */
-  attrs?: object
 }
 
 interface FrameResult {
@@ -94,7 +96,7 @@ class Append<T> {
     this.#messages = messages
     this.#request = request
     this.#producer = producer
-    this.isBatch = !endpoint.codec.isJson && messages.length > 1
+    this.isBatch = !endpoint.codec.isJson && messages.length > 1 && !request.sendElement
     if (!this.#canShare()) this.#form = "alone"
   }
 
@@ -158,17 +160,19 @@ class Append<T> {
 
   #element(): object {
     this.#request.beforeSend?.()
-    const { expectOffset, close } = this.#request
+    const { expectOffset, close, attrs } = this.#request
     const producer = this.#producer && {
       ...this.#producer,
       // If this is stored, the higher epoch fences a later attempt by `append-batch`.
       epoch: this.#producer.epoch + Number(this.isBatch),
     }
-    const append = { endpoint: this.#endpoint, messages: this.#messages, expectOffset, close }
+    const [endpoint, messages] = [this.#endpoint, this.#messages]
+    const append = { endpoint, messages, expectOffset, close, attrs }
     return elementOf(append, producer, this.#retryAgeMs())
   }
 
   async #sendAlone(): Promise<Appended> {
+    if (this.#request.sendElement) return this.#request.sendElement(() => this.#element())
     this.#request.beforeSend?.()
     const { connection, path, codec, pin } = this.#endpoint
     const { expectOffset, expectRecord, close, signal, keepalive, retryForMs } = this.#request
@@ -207,7 +211,7 @@ class Append<T> {
 
 /** An element of `appends` in `POST /-/append`. */
 export function elementOf<T>(
-  { endpoint, messages, expectOffset, close }: StreamAppend<T>,
+  { endpoint, messages, expectOffset, close, attrs }: StreamAppend<T>,
   producer?: Producer | null,
   retryAgeMs?: number,
 ): object {
@@ -225,6 +229,7 @@ export function elementOf<T>(
     expected_offset: expectOffset,
     incarnation: endpoint.pin?.incarnation,
     close,
+    attrs,
   }
 }
 

@@ -20,9 +20,13 @@ export async function appendAtomically<T>(
   key?: Producer,
 ): Promise<Appended[]> {
   const { endpoint, messages, expectOffset, attrs } = appends[0] as StreamAppend<T>
-  // The stream's own URL would ignore the attributes.
-  if (appends.length === 1 && !attrs) {
-    return [await append(endpoint, messages, { expectOffset, ...request }, key)]
+  if (appends.length === 1) {
+    const sendElement = async (element: () => object) => {
+      const [result] = await post(appends, request, () => [element()])
+      return toAppended(result)
+    }
+    const summary = attrs && { attrs, sendElement }
+    return [await append(endpoint, messages, { expectOffset, ...summary, ...request }, key)]
   }
   if (key) return send(appends, request, [key])
   const takeProducers = (taken: Producer[]): Promise<Appended[]> => {
@@ -38,27 +42,34 @@ async function send<T>(
   request: AtomicRequest,
   producers: Producer[],
 ): Promise<Appended[]> {
-  const { connection, path } = (appends[0] as StreamAppend<T>).endpoint
+  const { connection } = (appends[0] as StreamAppend<T>).endpoint
   const startedAt = performance.now()
-  const attempt = (isRetry: boolean) => {
-    const hasAge = isRetry && producers[0]?.isTemporary
-    const post = {
-      method: "POST",
-      headers: { "content-type": FRAMES_TYPE },
-      signal: request.signal,
-      retryForMs: request.retryForMs,
-      // The age of a retry includes its wait for a connection or a token.
-      get body() {
-        const ageMs = hasAge ? Math.ceil(performance.now() - startedAt) : undefined
-        const elements = appends.map((each, index) => ({
-          ...elementOf(each, producers[index], ageMs),
-          attrs: each.attrs,
-        }))
-        return framedBody({ appends: elements, atomic: true }, appends)
-      },
-    }
-    return connection.attempt(`/-/append${path.scope}`, post, readJson<{ results: Result[] }>)
-  }
-  const { results } = await connection.retry(request, attempt)
+  const attempt = (isRetry: boolean) =>
+    post(appends, request, () => {
+      const hasAge = isRetry && producers[0]?.isTemporary
+      const ageMs = hasAge ? Math.ceil(performance.now() - startedAt) : undefined
+      return appends.map((each, index) => elementOf(each, producers[index], ageMs))
+    })
+  const results = await connection.retry(request, attempt)
   return appends.map((_, index) => toAppended(results[index]))
+}
+
+/** One attempt. The `elements` are made last, since the age of a retry includes its waits. */
+async function post<T>(
+  appends: StreamAppend<T>[],
+  { signal, retryForMs }: AtomicRequest,
+  elements: () => object[],
+): Promise<Result[]> {
+  const { connection, path } = (appends[0] as StreamAppend<T>).endpoint
+  const request = {
+    method: "POST",
+    headers: { "content-type": FRAMES_TYPE },
+    signal,
+    retryForMs,
+    get body() {
+      return framedBody({ appends: elements(), atomic: true }, appends)
+    },
+  }
+  const consume = readJson<{ results: Result[] }>
+  return (await connection.attempt(`/-/append${path.scope}`, request, consume)).results
 }
