@@ -60,7 +60,7 @@ test("a board with 2,000 cards in two tabs", async (t) => {
   await t.test("is rendered by the backend, and needs no bootstrap", async () => {
     assert.equal((await (await fetch(url)).text()).match(/<article/g).length, 2000)
     const requests = await page.evaluate(() => performance.getEntries().map(({ name }) => name))
-    assert.match(`${requests}`, /boards\/team\?([^,]*&)?offset=0/)
+    assert.match(`${requests}`, /boards\/team\?offset=0/)
     assert.doesNotMatch(`${requests}`, /bootstrap/)
   })
 

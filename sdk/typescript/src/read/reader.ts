@@ -187,7 +187,7 @@ async function* pages<T>(
     nextLimit = undefined
     const isReconnect = !isFirst && base.retryForMs === Infinity
     const max_bytes = limitsPages && !upToDate && query.offset != null && JSON_PAGE_BYTES
-    const fields = { max_bytes, ...base.query, ...query }
+    const fields = { ...base.query, ...query, max_bytes }
     const request: Request = merged(base, { limit, isReconnect, query: fields })
     const page: Page<T> = await (upToDate && !limit
       ? connection.live.poll(path.encoded, request, consume)
