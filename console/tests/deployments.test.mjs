@@ -100,10 +100,9 @@ test("a standby serves the console, and a tail on it goes on after the failover"
 test("an append that times out at the store is stored once when it is sent again", async (t) => {
   const store = await openProxy(t, process.env.AWS_ENDPOINT_URL)
   let isStalled = false
-  store.always(
-    /^PUT /,
-    heldUntil(() => !isStalled),
-  )
+  const held = heldUntil(() => !isStalled)
+  // The store can close a connection that the proxy reuses, and a 502 would fail the start.
+  store.always(/^PUT /, (exchange) => held(exchange).catch(() => held(exchange)))
   process.env.AWS_ENDPOINT_URL_S3 = store.url
   t.after(() => delete process.env.AWS_ENDPOINT_URL_S3)
   const flags = ["--durable-in", `${process.env.STORE_URL}/${randomUUID()}`]

@@ -15,12 +15,16 @@ const isClientError = ({ status, code }) => !status && !code
 async function user({ t, bucket, client, direct, exists }, path = `/${bucket}/scopes.ada`) {
   /** Each of `delays` holds one load, which has read its list already. */
   const database = { list: { scopes: [] }, loads: 0, delays: [] }
-  const load_url = await listen(t, async (_, response) => {
+  const loadPath = `/load/${bucket}`
+  const origin = await listen(t, async ({ url }, response) => {
+    // A client of an earlier scenario can still retry at this port.
+    if (url !== loadPath) return response.writeHead(404).end()
     const list = JSON.stringify(database.list)
     database.loads++
     await database.delays.shift()?.()
     response.writeHead(list ? 200 : 500).end(list)
   })
+  const load_url = origin + loadPath
   const call = await client()
   const write = (writer = call, members = {}) =>
     writer("write_scopes", { path, load_url, ...members })
