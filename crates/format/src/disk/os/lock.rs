@@ -13,7 +13,18 @@ use crate::error::{Error, FileLocation, Kind, Result, is_full};
 pub(super) const NAME: &str = crate::names::LOCK;
 
 /// Locked files. The operating system releases the locks when the process ends for any reason.
-pub(super) type Lock = Vec<File>;
+pub(super) type Lock = Vec<LockedFile>;
+
+/// A file that is unlocked when it is dropped. Closing it would not do: a child process that
+/// another thread has just started shares the lock until it runs its own program.
+pub(super) struct LockedFile(File);
+
+impl Drop for LockedFile {
+    fn drop(&mut self) {
+        // If this fails, the lock ends with the last descriptor.
+        drop(self.0.unlock());
+    }
+}
 
 /// The type of lock: exclusive, or shared with other readers.
 type Take = fn(&File) -> Result<(), TryLockError>;
@@ -87,10 +98,10 @@ fn open(root: &Path, create: bool) -> io::Result<File> {
     }
 }
 
-fn take(root: &Path, file: File, take: Take) -> Result<File> {
+fn take(root: &Path, file: File, take: Take) -> Result<LockedFile> {
     loop {
         match take(&file) {
-            Ok(()) => return Ok(file),
+            Ok(()) => return Ok(LockedFile(file)),
             Err(TryLockError::WouldBlock) => {
                 let at = FileLocation { path: root.display().to_string(), offset: None };
                 let detail = "another process holds this data directory".to_owned();
@@ -111,4 +122,23 @@ fn is_read_only(error: &io::Error) -> bool {
 
 fn failed(root: &Path, source: io::Error) -> Error {
     Error::io(&root.display().to_string(), "opening", source)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_ends_although_a_starting_child_process_still_has_its_descriptors() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join(crate::names::LOG)).unwrap();
+        // The first lock creates the lock file.
+        for take in [exclusive, exclusive, shared] {
+            let lock = take(root.path()).unwrap();
+            let _inherited: Vec<_> = lock.iter().map(|it| it.0.try_clone().unwrap()).collect();
+            assert_eq!(exclusive(root.path()).err().unwrap().kind, Kind::Locked);
+            drop(lock);
+            exclusive(root.path()).unwrap();
+        }
+    }
 }
