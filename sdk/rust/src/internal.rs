@@ -8,6 +8,7 @@ pub use crate::form::ResponseForm;
 pub use crate::message::push_frame;
 pub use crate::page::{PageLength, offset_number};
 pub use crate::pin::IncarnationPin;
+pub use crate::position::{PageEnd, Position};
 pub use crate::redirect::Redirect;
 use crate::redirect::Trust;
 use crate::retry::Kind;

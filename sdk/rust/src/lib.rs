@@ -48,6 +48,7 @@ mod message;
 mod page;
 mod path;
 mod pin;
+mod position;
 mod producer;
 mod projection;
 mod range;

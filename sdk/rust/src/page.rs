@@ -11,6 +11,7 @@ pub use self::length::{PageLength, offset_number};
 pub(crate) use self::raw_message::RawMessage;
 use crate::error::Result;
 use crate::message::{Message, split_frame};
+use crate::position::PageEnd;
 use crate::response::{self, broken_off, header, incarnation, next_offset};
 
 pub(crate) const OLDEST: &str = "oldest";
@@ -70,6 +71,7 @@ pub struct Batch {
     /// Identifies the stream: see [`Stream::with_incarnation`](crate::Stream::with_incarnation).
     pub incarnation: Option<String>,
     pub(crate) record: Option<u64>,
+    pub(crate) cursor: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -89,6 +91,15 @@ impl Batch {
     /// The number of the message after the batch.
     pub(crate) fn next_record(&self) -> Option<u64> {
         self.record?.checked_add(self.messages.len() as u64)
+    }
+
+    pub(crate) fn end(&self) -> PageEnd {
+        PageEnd {
+            offset: self.offset.clone(),
+            is_up_to_date: self.up_to_date,
+            is_closed: self.closed,
+            cursor: self.cursor.clone(),
+        }
     }
 
     /// Puts the messages of the batch before it at its beginning.
@@ -111,6 +122,7 @@ impl Batch {
             gap: None,
             incarnation,
             record: None,
+            cursor: None,
         }
     }
 
@@ -121,11 +133,11 @@ impl Batch {
         has_times: bool,
     ) -> Result<Self> {
         let (headers, mut body) = (response.headers(), response.body().as_slice());
-        let mut batch = Self::empty(next_offset(headers)?, incarnation(headers));
+        let end = PageEnd::new(next_offset(headers)?, headers);
+        let mut batch = Self::empty(end.offset, incarnation(headers));
         // A route can drop that header, and only the end of a stream gives no progress.
-        batch.up_to_date =
-            headers.contains_key("stream-up-to-date") || start == Some(&batch.offset);
-        batch.closed = headers.contains_key("stream-closed");
+        batch.up_to_date = end.is_up_to_date || start == Some(&batch.offset);
+        (batch.closed, batch.cursor) = (end.is_closed, end.cursor);
         if has_times {
             for line in body.split(|&byte| byte == b'\n').filter(|line| !line.is_empty()) {
                 let Record { time_ms, value } = response::json(line)?;

@@ -12,9 +12,9 @@ use crate::follow::{Membership, News};
 use crate::items::Items;
 use crate::message::FRAMES;
 use crate::page::{Batch, Gap, OLDEST, RECORDS, ReadOptions};
+use crate::position::Position;
 use crate::range::{RangeReader, RangeStart};
-use crate::response::header;
-use crate::retry::{FIRST_DELAY, Patience};
+use crate::retry::Patience;
 use crate::stream::AsyncStream;
 
 /// After these times without a message, a shared connection yields an empty batch.
@@ -24,8 +24,7 @@ const QUIET_TIME: Duration = Duration::from_secs(25);
 /// Where a read begins, and what its batches have.
 #[derive(Debug, Clone)]
 pub struct Start {
-    parameter: &'static str,
-    value: String,
+    position: Position,
     before: Option<u64>,
     skips_gaps: bool,
     has_times: bool,
@@ -107,8 +106,7 @@ impl Start {
 
     fn new(parameter: &'static str, value: String) -> Self {
         Self {
-            parameter,
-            value,
+            position: Position::new(parameter, value),
             before: None,
             skips_gaps: false,
             has_times: false,
@@ -136,13 +134,10 @@ impl Start {
         self.skips_gaps && self.snapshot_use == SnapshotUse::Never
     }
 
-    fn as_offset(&self) -> Option<&str> {
-        (self.parameter == "offset").then_some(&self.value)
-    }
-
     fn as_range_start(&self) -> Option<RangeStart> {
-        let number = self.value.parse().ok()?;
-        match self.parameter {
+        let (parameter, value) = self.position.parameter();
+        let number = value.parse().ok()?;
+        match parameter {
             "record" => Some(RangeStart::Record(number)),
             "tail_records" => Some(RangeStart::Last(number)),
             _ => None,
@@ -234,21 +229,16 @@ impl AsyncStream {
     ) -> Items<Batch> {
         let reader = Reader {
             stream: self.with_incarnation(None),
-            position: start,
+            start,
             patience,
-            cursor: None,
             next_record: None,
-            // The first request never waits: a repeated wait at `now` would skip messages.
-            is_up_to_date: false,
             membership: None,
             quiet_time: FIRST_QUIET_TIME,
         };
         Items::unfold(Some(reader), move |reader| async move {
             let Some(mut reader) = reader else { return Ok(None) };
             let batch = reader.next().await?;
-            reader.position.parameter = "offset";
-            reader.position.value.clone_from(&batch.offset);
-            reader.is_up_to_date = batch.up_to_date;
+            reader.start.position = batch.end().into();
             reader.next_record = batch.next_record();
             let reader = (!is_last(&batch)).then_some(reader);
             Ok(Some((batch, reader)))
@@ -263,25 +253,29 @@ fn refuse(reason: &str) -> Items<Batch> {
 
 struct Reader {
     stream: AsyncStream,
-    position: Start,
+    /// That of the next batch.
+    start: Start,
     patience: Patience,
-    cursor: Option<String>,
     /// That of the next message in a JSON stream, once a page has shown it.
     next_record: Option<u64>,
-    is_up_to_date: bool,
     membership: Option<Membership>,
     quiet_time: Duration,
 }
 
 impl Reader {
+    /// Empty at a start that is no offset.
+    fn offset(&self) -> &str {
+        self.start.position.offset().unwrap_or_default()
+    }
+
     async fn next(&mut self) -> Result<Batch> {
-        match self.position.snapshot_use {
+        match self.start.snapshot_use {
             SnapshotUse::Never => self.messages().await,
             SnapshotUse::AfterTrim => match self.messages().await {
                 Err(error) if error.code() == Some(TRIMMED_CODE) => {
                     let batch = self.snapshot().await?;
                     // Without progress, as from a stale cache, the reader would go round for ever.
-                    if batch.offset > self.position.value { Ok(batch) } else { Err(error) }
+                    if batch.offset.as_str() > self.offset() { Ok(batch) } else { Err(error) }
                 }
                 result => result,
             },
@@ -290,40 +284,37 @@ impl Reader {
     }
 
     async fn snapshot(&mut self) -> Result<Batch> {
-        self.position.snapshot_use = SnapshotUse::AfterTrim;
+        self.start.snapshot_use = SnapshotUse::AfterTrim;
         self.membership = None;
         let mut bootstrap =
             Box::pin(self.stream.fetch_bootstrap(OnCut::Fail, self.patience)).await?;
-        bootstrap.snapshot_batch(&self.position.value, self.position.skips_gaps)
+        bootstrap.snapshot_batch(self.offset(), self.start.skips_gaps)
     }
 
     async fn messages(&mut self) -> Result<Batch> {
         if let Some(batch) = self.shared_batch().await? {
             return Ok(Batch { record: self.next_record, ..batch });
         }
-        let (waits, began) = (self.is_up_to_date, Instant::now());
-        let (batch, cursor) = match self.page(&self.position, waits).await {
+        let (position, began) = (&self.start.position, Instant::now());
+        let batch = match self.page(position).await {
             Err(error)
-                if self.position.continues_at_oldest() && error.code() == Some(TRIMMED_CODE) =>
+                if self.start.continues_at_oldest() && error.code() == Some(TRIMMED_CODE) =>
             {
-                let has_times = self.position.has_times;
-                self.page(&Start { has_times, ..Start::offset(OLDEST) }, false).await
+                self.page(&Position::at(OLDEST)).await
             }
             page => page,
         }?;
-        self.cursor = cursor;
-        // A server that is stopping ends each long-poll at once.
-        if waits && batch.messages.is_empty() && !batch.closed {
-            sleep_until(began + FIRST_DELAY).await;
+        if let Some(interval) = position.interval_after(&batch.end()) {
+            sleep_until(began + interval).await;
         }
         Ok(batch)
     }
 
     /// `None` if the reader has to send its own request.
     async fn shared_batch(&mut self) -> Result<Option<Batch>> {
-        if self.membership.is_none() && self.is_up_to_date {
-            let Start { value: offset, has_times, .. } = &self.position;
-            self.membership = Membership::join(&self.stream, offset, *has_times, self.patience);
+        if self.membership.is_none() && self.start.position.waits() {
+            let (offset, has_times) = (self.offset(), self.start.has_times);
+            self.membership = Membership::join(&self.stream, offset, has_times, self.patience);
         }
         let Some(membership) = &self.membership else { return Ok(None) };
         let news = membership.next(self.quiet_time).await;
@@ -337,8 +328,8 @@ impl Reader {
             }
             News::Quiet => {
                 let incarnation = self.stream.incarnation().map(str::to_owned);
-                let empty = Batch::empty(self.position.value.clone(), incarnation);
-                Ok(Some(Batch { up_to_date: self.is_up_to_date, ..empty }))
+                let empty = Batch::empty(self.offset().to_owned(), incarnation);
+                Ok(Some(Batch { up_to_date: self.start.position.waits(), ..empty }))
             }
             News::Released => {
                 self.membership = None;
@@ -364,24 +355,21 @@ impl Reader {
         }
     }
 
-    /// A page, and the cursor for the next long-poll.
-    async fn page(&self, start: &Start, waits: bool) -> Result<(Batch, Option<String>)> {
-        let request = self
-            .stream
-            .request(Method::GET)
-            .query(start.parameter, start.value.as_str())
-            .query("times", start.has_times.then_some("true"))
-            .query("cursor", self.cursor.as_deref())
-            .long_poll(waits)
-            .header("accept", if start.has_times { RECORDS } else { FRAMES })
+    async fn page(&self, position: &Position) -> Result<Batch> {
+        let has_times = self.start.has_times;
+        let request = position
+            .query()
+            .fold(self.stream.request(Method::GET), |request, (name, it)| request.query(name, it))
+            .query("times", has_times.then_some("true"))
+            .header("accept", if has_times { RECORDS } else { FRAMES })
             .patience(self.patience);
+        let request = if position.waits() { request.waiting() } else { request };
         let page = request.send_and(|response| {
-            let mut batch = Batch::of_page(&response, start.as_offset(), start.has_times)?;
-            if start.as_offset() == Some(OLDEST) {
-                let wanted = self.position.as_offset().unwrap_or_default();
-                batch.gap = Gap::before(response.headers(), wanted);
+            let mut batch = Batch::of_page(&response, position.offset(), has_times)?;
+            if position.offset() == Some(OLDEST) {
+                batch.gap = Gap::before(response.headers(), self.offset());
             }
-            Ok((batch, header(response.headers(), "stream-cursor")))
+            Ok(batch)
         });
         page.await
     }

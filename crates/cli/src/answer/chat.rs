@@ -2,12 +2,13 @@
 //! have what pages have changed since.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use super::Joiner;
 use super::node::Node;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
-use crate::client::page::Pages;
+use crate::client::page::{Pages, Position};
 use crate::client::selection::Namespace;
 use crate::client::{Client, retry};
 use crate::failure::hint::shell;
@@ -33,8 +34,7 @@ struct Log {
     pin: Pin,
     /// Records that are read, but not printed.
     records: VecDeque<String>,
-    offset: String,
-    is_at_end: bool,
+    position: Position,
     is_closed: bool,
 }
 
@@ -51,8 +51,7 @@ impl Chat {
             stream: stream.clone(),
             pin: pin.clone(),
             records: VecDeque::new(),
-            offset: String::new(),
-            is_at_end: false,
+            position: recent_records(),
             is_closed: false,
         };
         match retry::while_stale(|| log.read_recent(client)) {
@@ -114,9 +113,7 @@ impl Chat {
             if self.log.is_closed {
                 return Ok(false);
             }
-            let offset = self.log.offset.clone();
-            let query = [("offset", offset.as_str()), ("live", "long-poll")];
-            retry::while_unavailable(None, || self.log.read(client, &query))?;
+            retry::follow_once(|| self.log.read(client))?;
         }
     }
 }
@@ -125,33 +122,32 @@ impl Log {
     /// Replaces the records by the newest ones.
     fn read_recent(&mut self, client: &Client) -> Outcome {
         self.records.clear();
-        self.offset.clear();
-        self.read(client, &[("tail_records", RECENT_RECORDS)])?;
-        while !self.is_at_end {
-            self.read(client, &[("offset", &self.offset.clone())])?;
+        self.position = recent_records();
+        while !self.position.waits() {
+            self.read(client)?;
         }
         Ok(())
     }
 
-    fn read(&mut self, client: &Client, query: &[(&'static str, &str)]) -> Outcome {
+    /// Reads the next page. Returns the least time from its request to the next one.
+    fn read(&mut self, client: &Client) -> Result<Option<Duration>, Failure> {
         let what = format!("read {}", self.stream);
         let pages =
             Pages { client, stream: &self.stream, pin: &self.pin, what: &what, as_lines: false };
-        let mut page = pages.request(query)?;
+        let mut page = pages.request_at(&self.position)?;
         let body = page.receive(true)?;
-        let page = page.response;
-        let offset = page.promised("stream-next-offset")?;
-        self.is_at_end = page.flag("stream-up-to-date");
-        if offset == self.offset && !self.is_at_end {
-            let why = format_args!("the server returned no progress at offset {offset}");
-            return Err(page.protocol_error(why));
-        }
-        offset.clone_into(&mut self.offset);
-        self.is_closed = self.is_at_end && page.flag("stream-closed");
+        let end = page.end_after(&self.position)?;
+        let interval = self.position.interval_after(&end);
+        self.is_closed = end.is_up_to_date && end.is_closed;
+        self.position = end.into();
         let records = Node::parse(&body).elements();
         self.records.extend(records.into_iter().map(|record| record.json().to_owned()));
-        Ok(())
+        Ok(interval)
     }
+}
+
+fn recent_records() -> Position {
+    Position::new("tail_records", RECENT_RECORDS.to_owned())
 }
 
 fn answer_of(record: &str) -> Option<String> {

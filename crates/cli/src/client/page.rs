@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, Read as _};
 
 use headwater_client::internal::PageLength;
-pub(crate) use headwater_client::internal::offset_number;
+pub(crate) use headwater_client::internal::{PageEnd, Position, offset_number};
 use http::Method;
 
 use super::incarnation::Pin;
@@ -76,6 +76,11 @@ impl Pages<'_> {
         Ok(Page { response, is_framed, length })
     }
 
+    /// Requests the page that follows an earlier one.
+    pub(crate) fn request_at(&self, position: &Position) -> Result<Page, Failure> {
+        self.request(&position.query().collect::<Vec<_>>())
+    }
+
     /// Requests the page at a position from the command line. Only an incarnation from there shows
     /// that an offset beyond the end belongs to this stream.
     pub(crate) fn request_start(&self, name: &str, value: &str) -> Result<Page, Failure> {
@@ -111,6 +116,25 @@ impl Pages<'_> {
 }
 
 impl Page {
+    pub(crate) fn end(&self) -> Result<PageEnd, Failure> {
+        let offset = self.response.promised("stream-next-offset")?;
+        Ok(PageEnd::new(offset.to_owned(), self.response.headers()))
+    }
+
+    /// Like [`Self::end`]. Fails if the page would keep its reader at `position` for ever.
+    pub(crate) fn end_after(&self, position: &Position) -> Result<PageEnd, Failure> {
+        let end = self.end()?;
+        if position.offset() == Some(&end.offset) && !end.is_up_to_date {
+            return Err(self.no_progress(&end));
+        }
+        Ok(end)
+    }
+
+    pub(crate) fn no_progress(&self, PageEnd { offset, .. }: &PageEnd) -> Failure {
+        self.response
+            .protocol_error(format_args!("the server returned no progress at offset {offset}"))
+    }
+
     /// The whole page as bytes, lines or an array. `is_json` is about the stream.
     pub(crate) fn receive(&mut self, is_json: bool) -> Result<Vec<u8>, Failure> {
         let body = self.response.bytes(PAGE_BYTES_MAX)?;

@@ -2,12 +2,13 @@
 
 use std::sync::Once;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use headwater_client::internal::{Backoff, Patience, Schedule};
 use http::StatusCode;
 
-use crate::failure::Failure;
+use crate::failure::{Failure, Outcome};
 use crate::interrupt;
 use crate::output::screen::say;
 
@@ -92,4 +93,14 @@ pub(crate) fn while_unavailable<T>(
             failure.inspect(|failure| notice.before_retry(failure)).is_some()
         },
     )
+}
+
+/// Reads the next page of a stream through any outage. `read` returns the least time from its
+/// request to the next one, which has passed afterwards.
+pub(crate) fn follow_once(read: impl FnMut() -> Result<Option<Duration>, Failure>) -> Outcome {
+    let begun = Instant::now();
+    if let Some(interval) = while_unavailable(None, read)? {
+        thread::sleep(interval.saturating_sub(begun.elapsed()));
+    }
+    Ok(())
 }

@@ -10,7 +10,7 @@ use crate::address::StreamAddress;
 use crate::answer::{Chat, Joiner};
 use crate::client::incarnation::Pin;
 use crate::client::link::OrLink;
-use crate::client::page::{NDJSON, Page, Pages, reaches};
+use crate::client::page::{NDJSON, Page, Pages, Position, reaches};
 use crate::client::server_args::ServerArgs;
 use crate::client::{Client, EARLIEST, snapshot};
 use crate::failure::hint::shell;
@@ -150,13 +150,13 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
     let (is_array, mut has_begun) = (!args.json && is_json(&content_type), false);
     // Behind a faster writer, no page is up to date. If the first page is not the last, the tail
     // must be beyond it; any other is an old response from a cache.
-    let first_end = page.response.promised("stream-next-offset")?.to_owned();
+    let mut end = page.end()?;
+    let first_end = end.offset.clone();
     let tail = LazyCell::new(|| pages.tail().filter(|tail| !reaches(&first_end, tail)));
     let read_pages = |print_array: &dyn Fn(Vec<u8>) -> Outcome| loop {
-        let next = page.response.promised("stream-next-offset")?.to_owned();
-        let mut is_last = page.response.flag("stream-up-to-date");
+        let (next, mut is_last) = (&end.offset, end.is_up_to_date);
         let mut compare_with_tail =
-            || is_last = is_last || tail.as_deref().is_some_and(|tail| reaches(&next, tail));
+            || is_last = is_last || tail.as_deref().is_some_and(|tail| reaches(next, tail));
         if let Some(joiner) = &mut joiner {
             let body = page.receive(true)?;
             compare_with_tail();
@@ -176,15 +176,10 @@ fn read(client: &Client, args: &Args, chat: Option<&mut Chat>) -> Outcome {
         if is_last {
             return Ok(());
         }
-        page = pages.request(&[("offset", &next)])?;
-        let response = &page.response;
-        response.check_reaches(&next)?;
-        if response.header("stream-next-offset") == Some(&next)
-            && !response.flag("stream-up-to-date")
-        {
-            return Err(response
-                .protocol_error(format_args!("the server returned no progress at offset {next}")));
-        }
+        let position = Position::at(next);
+        page = pages.request_at(&position)?;
+        page.response.check_reaches(next)?;
+        end = page.end_after(&position)?;
     };
     pipeline(read_pages, |array| {
         let Some(inner) = elements(&array).filter(|inner| !inner.is_empty()) else { return Ok(()) };

@@ -5,8 +5,7 @@
 
 mod last;
 
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -17,7 +16,7 @@ use crate::address::StreamAddress;
 use crate::answer::{Chat, Joiner};
 use crate::client::incarnation::Pin;
 use crate::client::link::OrLink;
-use crate::client::page::{PAGE_BYTES_MAX, Pages};
+use crate::client::page::{PAGE_BYTES_MAX, Page, PageEnd, Pages, Position};
 use crate::client::server_args::ServerArgs;
 use crate::client::{Client, EARLIEST, retry, snapshot, snapshot_body};
 use crate::commands::read::{OLDEST, OMIT_JSON, Start, earliest_page, not_json, without_records};
@@ -116,13 +115,13 @@ fn start(client: Client, args: Args) -> Result<Follower, Failure> {
     let at_snapshot = args.bootstrap && start.is_none() && amount.is_none();
     // An offset instead of `now`, so that no append from here on is missed.
     let end = || head.promised("stream-next-offset");
-    let position = match (amount, start) {
-        (Some(Amount::Lines(0) | Amount::Bytes(0)), _) => Position::Next(end()?.to_owned()),
-        (Some(amount), _) => Position::Last(Last::new(amount, end()?, &what)?),
-        (None, Some((name, value))) => Position::Start(name, value),
-        _ if at_snapshot || args.join => Position::Start("offset", EARLIEST.to_owned()),
-        _ if json => Position::Start("tail_records", TAIL_RECORDS.to_string()),
-        _ => Position::Next(end()?.to_owned()),
+    let place = match (amount, start) {
+        (Some(Amount::Lines(0) | Amount::Bytes(0)), _) => Place::next(Position::at(end()?)),
+        (Some(amount), _) => Place::Last(Last::new(amount, end()?, &what)?),
+        (None, Some((name, value))) => Place::Start(name, value),
+        _ if at_snapshot || args.join => Place::Start("offset", EARLIEST.to_owned()),
+        _ if json => Place::Start("tail_records", TAIL_RECORDS.to_string()),
+        _ => Place::next(Position::at(end()?)),
     };
     let mut follower = Follower {
         client,
@@ -132,8 +131,8 @@ fn start(client: Client, args: Args) -> Result<Follower, Failure> {
         what,
         json,
         bootstrap: args.bootstrap,
-        position,
-        cursor: None,
+        place,
+        is_closed: false,
     };
     follower.output(Vec::new()).print()?;
     interrupt::exit_on_sigint()?;
@@ -159,14 +158,28 @@ fn amount(args: &Args, is_json: bool) -> Result<Option<Amount>, Failure> {
     }
 }
 
-/// Next position to read.
-enum Position {
+/// Where the next page begins.
+enum Place {
     /// At an offset from the server.
-    Next(String),
+    Next(Position),
     /// At the position from the command line: query parameter and value.
     Start(&'static str, String),
     /// At the last lines or bytes.
     Last(Last),
+}
+
+impl Place {
+    /// A long-poll responds at once if there are messages. So the command need not know that it is
+    /// up to date, and follows through a proxy that drops that header.
+    fn next(position: Position) -> Self {
+        Self::Next(position.waiting())
+    }
+
+    /// The offset from the server.
+    fn offset(&self) -> Option<&str> {
+        let Self::Next(position) = self else { return None };
+        position.offset()
+    }
 }
 
 /// Follows one stream with repeated requests.
@@ -179,20 +192,9 @@ struct Follower {
     bootstrap: bool,
     joiner: Option<Joiner>,
     /// Everything before it was printed.
-    position: Position,
-    /// Cursor from the server, which is sent back, so that caches distinguish followers.
-    cursor: Option<String>,
-}
-
-/// The last printed page.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Printed {
-    /// There are more pages.
-    Page,
-    /// The page reached the current end.
-    All,
-    /// The page reached the end of a closed stream.
-    Last,
+    place: Place,
+    /// Whether that is the end of a closed stream.
+    is_closed: bool,
 }
 
 /// Bytes for stdout, and the command that continues after them.
@@ -215,13 +217,11 @@ impl Output {
 
 impl Follower {
     fn run(&mut self) -> Outcome {
-        let follow = |printer: Printer<'_>| loop {
-            let begun = Instant::now();
-            match retry::while_unavailable(None, || self.step(printer))? {
-                Printed::Page => {}
-                Printed::All => thread::sleep(POLL_INTERVAL.saturating_sub(begun.elapsed())),
-                Printed::Last => return Ok(()),
+        let follow = |printer: Printer<'_>| {
+            while !self.is_closed {
+                retry::follow_once(|| self.step(printer))?;
             }
+            Ok(())
         };
         pipeline(follow, Output::print)?;
         if let Some(joiner) = &mut self.joiner {
@@ -240,7 +240,7 @@ impl Follower {
         {
             (self.stream, self.pin) = (chat.answer(&self.client)?, Pin::default());
             self.what = format!("follow {}", self.stream);
-            (self.position, self.cursor) = (Position::Start("offset", EARLIEST.to_owned()), None);
+            (self.place, self.is_closed) = (Place::Start("offset", EARLIEST.to_owned()), false);
             // A chat keeps only its last two answers.
             if unless_missing(self.run())?.is_none() {
                 say(format_args!("skipping {}, which no longer exists", self.stream));
@@ -249,14 +249,15 @@ impl Follower {
         Ok(())
     }
 
-    /// Prints the next page, or the snapshot in its place.
-    fn step(&mut self, printer: Printer<'_>) -> Result<Printed, Failure> {
+    /// Prints the next page, or the snapshot in its place. Returns the least time from its request
+    /// to the next one.
+    fn step(&mut self, printer: Printer<'_>) -> Result<Option<Duration>, Failure> {
         match self.ask() {
             Ok(part) => self.print(part, printer),
             Err(failure) if failure.retained_offset().is_none() => Err(failure),
             Err(_discarded) if self.bootstrap => {
                 printer(Output::default())?;
-                self.print_snapshot().map(|()| Printed::All)
+                self.print_snapshot().map(|()| Some(POLL_INTERVAL))
             }
             Err(discarded) => Err(discarded.hint(format!(
                 "`headwater tail {} --bootstrap` prints the snapshot and continues after it",
@@ -270,20 +271,14 @@ impl Follower {
         let Self { client, stream, pin, what, .. } = self;
         let as_lines = self.json && self.joiner.is_none();
         let pages = Pages { client, stream, pin, what, as_lines };
-        let page = match &self.position {
-            Position::Last(last) => return last.first_page(&pages),
-            Position::Next(offset) => {
-                let mut query = vec![("offset", offset.as_str()), ("live", "long-poll")];
-                query.extend(self.cursor.as_deref().map(|cursor| ("cursor", cursor)));
-                pages.request(&query)
-            }
-            Position::Start(_, value)
-                if value == OLDEST || (value == EARLIEST && !self.bootstrap) =>
-            {
+        let page = match &self.place {
+            Place::Last(last) => return last.first_page(&pages),
+            Place::Next(position) => pages.request_at(position),
+            Place::Start(_, value) if value == OLDEST || (value == EARLIEST && !self.bootstrap) => {
                 earliest_page(&pages)
             }
             // The server responds at once, with the next offset.
-            Position::Start(name, value) => pages.request_start(name, value),
+            Place::Start(name, value) => pages.request_start(name, value),
         };
         page.map(Part::from)
     }
@@ -308,34 +303,27 @@ impl Follower {
             say(format_args!("the snapshot replaces the messages before offset {offset}"));
             print(&if self.json { snapshot_line(&body, is_json) } else { body })?;
         }
-        self.position = Position::Next(offset);
+        self.place = Place::next(Position::at(&offset));
         self.output(Vec::new()).print()
     }
 
     /// Prints a response after it was received completely. A response that was cut off is not
     /// printed but requested again.
-    fn print(&mut self, part: Part, printer: Printer<'_>) -> Result<Printed, Failure> {
+    fn print(&mut self, part: Part, printer: Printer<'_>) -> Result<Option<Duration>, Failure> {
         let Part { mut page, skipped_len } = part;
-        let response = &page.response;
-        let mut next = response.promised("stream-next-offset")?.to_owned();
-        if let Position::Next(offset) = &self.position
-            && let Err(replaced) = response.check_reaches(offset)
-        {
-            if self.pin.incarnation().is_none() {
-                return Err(replaced);
+        let (end, interval) = match &self.place {
+            Place::Next(position) => {
+                let end = self.end_after(&page, position)?;
+                let interval = position.interval_after(&end);
+                (end, interval)
             }
-            // It is the same stream, so the user waits for an offset beyond its end.
-            next.clone_from(offset);
-        }
-        let cursor = response.header("stream-cursor").map(str::to_owned);
-        let at_end = response.flag("stream-up-to-date");
-        let closed = at_end && response.flag("stream-closed");
+            Place::Start(..) | Place::Last(_) => (page.end()?, None),
+        };
         // Servers with only the base protocol return arrays.
         let is_array = self.json && page.is_array();
         let mut body = page.receive(self.json)?;
-        if body.is_empty() && !at_end {
-            let why = format_args!("the server returned no progress at offset {next}");
-            return Err(page.response.protocol_error(why));
+        if body.is_empty() && !end.is_up_to_date {
+            return Err(page.no_progress(&end));
         }
         if let Some(joiner) = &mut self.joiner {
             joiner.print(&std::mem::take(&mut body))?;
@@ -346,7 +334,9 @@ impl Follower {
             })?;
         }
         body.drain(..skipped_len.min(body.len()));
-        (self.position, self.cursor) = (Position::Next(next), cursor);
+        let at_end = end.is_up_to_date;
+        self.is_closed = at_end && end.is_closed;
+        self.place = Place::next(end.into());
         // While the stream has more pages, the next one arrives during the output of this one.
         if at_end || self.joiner.is_some() {
             printer(Output::default())?;
@@ -354,16 +344,24 @@ impl Follower {
         } else {
             printer(self.output(body))?;
         }
-        Ok(match (closed, at_end) {
-            (true, _) => Printed::Last,
-            (false, true) => Printed::All,
-            (false, false) => Printed::Page,
-        })
+        Ok(interval.or((at_end && !self.is_closed).then_some(POLL_INTERVAL)))
+    }
+
+    /// Where the stream goes on after `page`, which was requested at `position`.
+    fn end_after(&self, page: &Page, position: &Position) -> Result<PageEnd, Failure> {
+        let (end, (_, offset)) = (page.end()?, position.parameter());
+        match page.response.check_reaches(offset) {
+            // It is the same stream, so the user waits for an offset beyond its end.
+            Err(_shorter) if self.pin.incarnation().is_some() => {
+                Ok(PageEnd { offset: offset.to_owned(), ..end })
+            }
+            checked => checked.map(|()| end),
+        }
     }
 
     /// The output of `bytes` that end at the current position.
     fn output(&self, bytes: Vec<u8>) -> Output {
-        let Position::Next(offset) = &self.position else {
+        let Some(offset) = self.place.offset() else {
             return Output { bytes, next_command: None };
         };
         let stream = shell(&self.stream.to_string());

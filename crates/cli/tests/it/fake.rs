@@ -174,6 +174,19 @@ fn tail_exits_with_1_on_a_missing_or_unchanged_next_offset() {
 }
 
 #[test]
+fn tail_keeps_waiting_behind_a_proxy_that_drops_the_header_for_up_to_date() {
+    let last = "Stream-Next-Offset: 13\r\nStream-Up-To-Date: true\r\nStream-Closed: true\r\n";
+    let (url, serving) = serve(vec![
+        answer("200 OK", HEAD, ""),
+        answer("200 OK", "Stream-Next-Offset: 10\r\nStream-Cursor: 5\r\n", "one"),
+        answer("200 OK", last, "two"),
+    ]);
+    assert_eq!(run(&url, &["tail", "demo/x"]).ok(), "onetwo");
+    let requests = serving.join().expect("it served");
+    assert_eq!(requests[2], "GET /demo/x?offset=10&live=long-poll&cursor=5 HTTP/1.1");
+}
+
+#[test]
 fn a_tail_that_falls_behind_retention_continues_through_the_snapshot() {
     let gone = answer("410 Gone", "Stream-Retained-Offset: 20\r\n", "");
     let snapshot = "Content-Type: text/plain\r\nStream-Snapshot-Offset: 25\r\n";
