@@ -280,32 +280,26 @@ pub fn write_array(out: &mut BytesMut, messages: &[u8]) {
     out.put_u8(b']');
 }
 
-/// Writes a message as a line of NDJSON, in parts.
-#[derive(Debug, Clone, Copy)]
-pub struct NdjsonLine {
-    /// Whether the line contains the message's record.
-    pub with_record: bool,
+/// Writes stored bytes as NDJSON of the same length. `ends` are the positions in `bytes` that
+/// follow a separator. The first and the last message may be incomplete.
+pub fn write_lines(out: &mut BytesMut, bytes: &[u8], ends: impl IntoIterator<Item = usize>) {
+    let start = out.len();
+    write_on_one_line(out, bytes);
+    for end in ends {
+        out[start + end - 1] = b'\n';
+    }
 }
 
-impl NdjsonLine {
-    /// Writes the part of the line before the message.
-    pub fn begin(self, out: &mut BytesMut, record: Record, time: Option<WallTime>) {
-        if self.with_record {
-            let time = time.map(|time| format!("\"time_ms\":{},", time.0)).unwrap_or_default();
-            out.put_slice(format!("{{\"record\":{record},{time}\"value\":").as_bytes());
-        }
-    }
+/// Writes what precedes a message in a line of NDJSON that has its record.
+pub fn begin_record_line(out: &mut BytesMut, record: Record, time: Option<WallTime>) {
+    let time = time.map(|time| format!("\"time_ms\":{},", time.0)).unwrap_or_default();
+    out.put_slice(format!("{{\"record\":{record},{time}\"value\":").as_bytes());
+}
 
-    /// Writes a part of the message.
-    pub fn part(self, out: &mut BytesMut, part: &[u8]) {
-        write_on_one_line(out, part);
-    }
-
-    /// Writes the last part of the message, with or without its separator, and ends the line.
-    pub fn end(self, out: &mut BytesMut, part: &[u8]) {
-        write_on_one_line(out, without_separator(part));
-        out.put_slice(if self.with_record { b"}\n" } else { b"\n" });
-    }
+/// Writes the last part of that message, with or without its separator, and ends the line.
+pub fn end_record_line(out: &mut BytesMut, part: &[u8]) {
+    write_on_one_line(out, without_separator(part));
+    out.put_slice(b"}\n");
 }
 
 /// The messages without their last separator. No JSON text ends with a separator, so the function
@@ -315,9 +309,9 @@ pub fn without_separator(messages: &[u8]) -> &[u8] {
     messages.strip_suffix(&[SEPARATOR]).unwrap_or(messages)
 }
 
-/// Writes a message without line breaks. A raw CR or LF can only be white space between tokens, so
-/// a space has the same meaning.
-fn write_on_one_line(out: &mut BytesMut, message: &[u8]) {
+/// Writes a message, or a part of it, without line breaks. A raw CR or LF can only be white space
+/// between tokens, so a space has the same meaning.
+pub fn write_on_one_line(out: &mut BytesMut, message: &[u8]) {
     let start = out.len();
     out.put_slice(message);
     for at in memchr::memchr2_iter(b'\r', b'\n', message) {

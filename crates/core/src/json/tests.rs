@@ -199,12 +199,11 @@ fn the_object_parser_accepts_exactly_one_json_object() {
 }
 
 /// Writes a message in two parts. The second one may consist of the separator only.
-fn write_line(out: &mut BytesMut, record: Option<Record>, message: &[u8]) {
-    let line = NdjsonLine { with_record: record.is_some() };
+fn write_record_line(out: &mut BytesMut, record: Record, message: &[u8]) {
     let (first, last) = message.split_at(message.len() - 1);
-    line.begin(out, record.unwrap_or_default(), None);
-    line.part(out, first);
-    line.end(out, last);
+    begin_record_line(out, record, None);
+    write_on_one_line(out, first);
+    end_record_line(out, last);
 }
 
 #[test]
@@ -216,9 +215,10 @@ fn pages_are_arrays_or_lines() {
     };
     assert_eq!(written(&|out| write_array(out, b"")), "[]");
     assert_eq!(written(&|out| write_array(out, b"{\"a\": 1},2,")), "[{\"a\": 1},2]");
-    let line = written(&|out| write_line(out, None, b"{\r\n\"a\":\"\\n\"},"));
+    let line = written(&|out| write_lines(out, b"{\r\n\"a\":\"\\n\"},", [13]));
     assert_eq!(line, "{  \"a\":\"\\n\"}\n");
-    let line = written(&|out| write_line(out, Some(Record(7)), b"[1,\n2]"));
+    assert_eq!(written(&|out| write_lines(out, b",[1,\n2],[3,", [1, 8])), "\n[1, 2]\n[3,");
+    let line = written(&|out| write_record_line(out, Record(7), b"[1,\n2]"));
     assert_eq!(line, "{\"record\":7,\"value\":[1, 2]}\n");
 }
 
@@ -353,7 +353,7 @@ proptest! {
         let sent = serde_json::to_vec_pretty(&[value]).unwrap();
         let Messages { bytes, .. } = split(&sent).unwrap();
         let mut line = BytesMut::new();
-        write_line(&mut line, None, &bytes);
+        write_lines(&mut line, &bytes, [bytes.len()]);
         prop_assert_eq!(line.iter().filter(|b| matches!(b, b'\n' | b'\r')).count(), 1);
         prop_assert_eq!(Value::from(vec![read(&line)]), read(&sent));
     }

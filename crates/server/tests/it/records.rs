@@ -332,6 +332,25 @@ fn a_line_break_inside_a_message_is_a_space_in_the_line_forms() {
 }
 
 #[test]
+fn a_long_page_of_lines_has_its_length_from_memory_and_from_a_file() {
+    let mut server = Headwater::with(|config| config.read_page_bytes = 4 << 20);
+    // With messages of two bytes, some separator is the first or the last byte of each piece.
+    let mut messages = vec!["1".to_owned(); 200_000];
+    messages.insert(100_000, format!("[{}22]", "1,\n".repeat(200_000)));
+    server.create("/demo/s", "application/json", format!("[{}]", messages.join(",")));
+    for _ in ["memory", "file"] {
+        for first in [0, 100_001] {
+            let lines = messages[first..].iter().map(|it| it.replace('\n', " ") + "\n");
+            let expected: String = lines.collect();
+            let page = server.send(get(format!("/demo/s?record={first}")).header("Accept", NDJSON));
+            assert_eq!(page.need("content-length"), expected.len().to_string());
+            assert!(page.text() == expected);
+        }
+        server.restart();
+    }
+}
+
+#[test]
 fn record_match_is_atomic_with_the_append() {
     let server = Headwater::start();
     stream(&server);

@@ -58,6 +58,8 @@ fn each_format_has_its_own_body() {
     let expected = server.send(frames.clone()).expect(200).body;
     expect_replays(&server, &get(CHAT), array(&tokens));
     expect_replays(&server, &frames, expected);
+    let lines = get(CHAT).header("Accept", "application/x-ndjson");
+    expect_replays(&server, &lines, tokens.join("\n") + "\n");
 }
 
 #[test]

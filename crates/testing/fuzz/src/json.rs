@@ -63,15 +63,12 @@ fn check(messages: &json::Messages, wanted: &[String]) {
         let text = wanted.replace(['\r', '\n'], " ");
         let mut out = BytesMut::new();
         let (first, last) = message.split_at(message.len() / 2);
-        let line = json::NdjsonLine { with_record: false };
-        line.begin(&mut out, record, None);
-        line.part(&mut out, first);
-        line.end(&mut out, last);
+        json::write_lines(&mut out, first, []);
+        json::write_lines(&mut out, last, [last.len()]);
         assert_eq!(out, format!("{text}\n"));
         out.clear();
-        let line = json::NdjsonLine { with_record: true };
-        line.begin(&mut out, record, None);
-        line.end(&mut out, message);
+        json::begin_record_line(&mut out, record, None);
+        json::end_record_line(&mut out, message);
         assert_eq!(out, format!("{{\"record\":{record},\"value\":{text}}}\n"));
         rest = behind;
     }

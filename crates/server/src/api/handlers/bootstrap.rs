@@ -33,7 +33,9 @@ use crate::http::response::blocking::next;
 use crate::http::response::encode::{encode, rest_of_gzip, set_coding};
 use crate::http::response::encoders::Candidate;
 use crate::http::response::gzip::GzipWriter;
-use crate::http::response::messages::{FRAME_HEADER_BYTES, MessageParts, PIECE_BYTES, frames_len};
+use crate::http::response::messages::{
+    FRAME_HEADER_BYTES, MessageParts, PIECE_BYTES, capacity_for, frames_len,
+};
 use crate::http::response::spare_headers;
 use crate::http::{Body, Failure, HandlerResult, Head, Reply, StreamRef, respond};
 use crate::node::EngineHandle;
@@ -365,8 +367,7 @@ fn updates(state: Updates) -> impl futures_util::Stream<Item = io::Result<Bytes>
     let opening = Bytes::from_static(state.framing.part_tail());
     stream::unfold(Some((state, opening)), |state| async move {
         let (mut state, opening) = state?;
-        // The last message of a piece ends beyond `PIECE_BYTES`. A small one needs no copy.
-        let mut out = BytesMut::with_capacity(state.bytes_left.min(PIECE_BYTES + PIECE_BYTES / 16));
+        let mut out = BytesMut::with_capacity(capacity_for(state.bytes_left));
         out.extend_from_slice(&opening);
         loop {
             state.add(&mut out);

@@ -172,53 +172,20 @@ async fn reply(
     } else {
         representation(head, metadata)
     };
-    let form = Form::new(metadata.is_json(), representation, page);
-    let needs_length = asked.needs_length(head, &form, exceeds_page);
+    let needs_length = asked.needs_length(
+        head,
+        &Form::new(metadata.is_json(), representation, page),
+        exceeds_page,
+    );
     let (etag, fresh) =
         tagged(engine, &app.encoders, head, metadata, page, representation, needs_length);
     let mut reply = match fresh {
         ConditionalResult::Known => respond::status(StatusCode::NOT_MODIFIED),
         ConditionalResult::Coded(compressor) => {
-            let mut len = form.len(page);
-            let coding = compressor.as_ref().map_or(Coding::Identity, Compressor::coding);
-            let (stream, from, to) = (metadata.id, page.from.offset, page.to.offset);
-            let replay = Replay { stream, from, to, representation, coding };
-            let is_replay = to == metadata.tail && asked != ReadKind::LongPoll && !exceeds_page;
-            let replay_len = len.filter(|len| is_replay && CACHED_REPLAY_BYTES.contains(len));
-            let cached = replay_len.and_then(|_| engine.cached_replay(&app.read_cache, replay));
-            let body = if let Some(body) = cached {
-                engine.count_read(&app.telemetry, metadata, to.since(from));
-                body
-            } else {
-                let is_measured = needs_length && matches!(form, Form::Lines { .. });
-                let with_times = form.needs_messages()
-                    && representation == Representation::RecordNdjson
-                    && wants_times(head.uri.query())?;
-                let allows_sendfile = compressor.is_none() && sendfile::allows_sendfile(head);
-                let options = BodyOptions { form, with_times, allows_sendfile };
-                let mut body = engine.page_body(&app.budgets, metadata, page, options).await?;
-                // A client that reads only the beginning of a huge stream must not pay for all.
-                if exceeds_page && body.is_long() {
-                    engine.count_as_sent(&app.telemetry, metadata, &mut body, to.since(from));
-                } else {
-                    engine.count_read(&app.telemetry, metadata, to.since(from));
-                }
-                // A complete body has its length already.
-                if is_measured && body.is_long() {
-                    let form = Form::new(metadata.is_json(), representation, page);
-                    let options = BodyOptions { form, with_times, allows_sendfile: false };
-                    len = Some(Box::pin(engine.body_len(metadata, page, options)).await?);
-                }
-                if let Some(compressor) = compressor {
-                    body = compressed(body, compressor);
-                }
-                if let Some(len) = replay_len {
-                    let cache = &app.read_cache;
-                    body = Box::pin(engine.cache_replay(cache, metadata, replay, len, body)).await;
-                }
-                body
-            };
-            page_response(body, coding, len)
+            let is_replay =
+                page.to.offset == metadata.tail && asked != ReadKind::LongPoll && !exceeds_page;
+            let read = Read { page, representation, exceeds_page, needs_length, is_replay };
+            read.respond(engine, app, head, metadata, compressor).await?
         }
     };
     let headers = reply.headers_mut();
@@ -234,6 +201,65 @@ async fn reply(
     }
     engine.renew(metadata).await?;
     Ok(reply)
+}
+
+/// What decides how the body of a page is made.
+struct Read {
+    page: Page,
+    representation: Representation,
+    exceeds_page: bool,
+    needs_length: bool,
+    /// Whether other readers are likely to ask for the same messages.
+    is_replay: bool,
+}
+
+impl Read {
+    /// A response with the body from the cache or from storage.
+    async fn respond(
+        &self,
+        engine: &EngineHandle,
+        app: &App,
+        head: &Head,
+        metadata: &StreamMetadata,
+        compressor: Option<Compressor>,
+    ) -> Result<Reply, Failure> {
+        let Self { page, representation, .. } = *self;
+        let form = Form::new(metadata.is_json(), representation, page);
+        let mut len = form.len(page);
+        let coding = compressor.as_ref().map_or(Coding::Identity, Compressor::coding);
+        let (stream, from, to) = (metadata.id, page.from.offset, page.to.offset);
+        let replay = Replay { stream, from, to, representation, coding };
+        let replay_len = len.filter(|len| self.is_replay && CACHED_REPLAY_BYTES.contains(len));
+        if let Some(body) = replay_len.and_then(|_| engine.cached_replay(&app.read_cache, replay)) {
+            engine.count_read(&app.telemetry, metadata, to.since(from));
+            return Ok(page_response(body, coding, len));
+        }
+        let has_records = matches!(form, Form::Records { .. });
+        let with_times = has_records && wants_times(head.uri.query())?;
+        let allows_sendfile = compressor.is_none() && sendfile::allows_sendfile(head);
+        let options = BodyOptions { form, with_times, allows_sendfile };
+        let mut body = engine.page_body(&app.budgets, metadata, page, options).await?;
+        // A client that reads only the beginning of a huge stream must not pay for all.
+        if self.exceeds_page && body.is_long() {
+            engine.count_as_sent(&app.telemetry, metadata, &mut body, to.since(from));
+        } else {
+            engine.count_read(&app.telemetry, metadata, to.since(from));
+        }
+        // A complete body has its length already.
+        if self.needs_length && has_records && body.is_long() {
+            let form = Form::new(metadata.is_json(), representation, page);
+            let options = BodyOptions { form, with_times, allows_sendfile: false };
+            len = Some(Box::pin(engine.body_len(metadata, page, options)).await?);
+        }
+        if let Some(compressor) = compressor {
+            body = compressed(body, compressor);
+        }
+        if let Some(len) = replay_len {
+            body =
+                Box::pin(engine.cache_replay(&app.read_cache, metadata, replay, len, body)).await;
+        }
+        Ok(page_response(body, coding, len))
+    }
 }
 
 /// A response whose `body` is in `coding`, and has `len` bytes without it.

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use headwater_core::ids::{Boundary, Offset};
-use headwater_core::json::NdjsonLine;
+use headwater_core::json;
 use headwater_core::json::state_offsets::OffsetWriter;
 use headwater_core::wire::accept::Representation;
 use headwater_storage::Chunk;
@@ -31,19 +31,16 @@ pub(crate) enum Form {
         writer: Box<OffsetWriter>,
         unread: Range<Offset>,
     },
-    /// One message per line (NDJSON). A message may arrive in several chunks.
-    Lines { parts: Option<MessageParts>, line: NdjsonLine, is_open: bool },
+    /// One message per line (NDJSON).
+    Lines { parts: Option<MessageParts> },
+    /// A line for each message, with its record. A message may arrive in several chunks.
+    Records { parts: Option<MessageParts>, is_open: bool },
     /// Each message behind its length.
     Frames { parts: Option<MessageParts>, is_json: bool, is_open: bool },
 }
 
 impl Form {
     pub(crate) fn new(is_json: bool, representation: Representation, page: Page) -> Self {
-        let lines = |with_record| Self::Lines {
-            parts: None,
-            line: NdjsonLine { with_record },
-            is_open: false,
-        };
         match (is_json, representation) {
             (_, Representation::Frames) => Self::Frames { parts: None, is_json, is_open: false },
             (false, _) => Self::Raw { chunk: None },
@@ -53,14 +50,14 @@ impl Form {
                 writer: Box::default(),
                 unread: page.from.offset..page.to.offset,
             },
-            (true, Representation::Ndjson) => lines(false),
-            (true, Representation::RecordNdjson) => lines(true),
+            (true, Representation::Ndjson) => Self::Lines { parts: None },
+            (true, Representation::RecordNdjson) => Self::Records { parts: None, is_open: false },
         }
     }
 
     /// Whether the format needs the message boundaries.
     pub(crate) fn needs_messages(&self) -> bool {
-        matches!(self, Self::ArrayWithOffsets { .. } | Self::Lines { .. } | Self::Frames { .. })
+        !matches!(self, Self::Raw { .. } | Self::Array { .. })
     }
 
     /// Whether it is a JSON array, whose content shows its end.
@@ -72,11 +69,12 @@ impl Form {
     pub(crate) fn len(&self, page: Page) -> Option<u64> {
         let len = page.to.offset.since(page.from.offset);
         match self {
-            Self::Raw { .. } => Some(len),
+            // A line end replaces each separator.
+            Self::Raw { .. } | Self::Lines { .. } => Some(len),
             // The two brackets, minus the last separator.
             Self::Array { .. } if len > 0 => Some(len + 1),
             Self::Array { .. } => Some(2),
-            Self::ArrayWithOffsets { .. } | Self::Lines { .. } => None,
+            Self::ArrayWithOffsets { .. } | Self::Records { .. } => None,
             Self::Frames { is_json, .. } => {
                 Some(frames_len(len, page.to.record.0 - page.from.record.0, *is_json))
             }
@@ -108,7 +106,8 @@ impl Form {
                 *chunk = Some(given.bytes.slice(..len - usize::from(leaves_out)));
             }
             Self::ArrayWithOffsets { parts, .. }
-            | Self::Lines { parts, .. }
+            | Self::Lines { parts }
+            | Self::Records { parts, .. }
             | Self::Frames { parts, .. } => {
                 *parts = Some(MessageParts::new(given));
             }
@@ -127,11 +126,16 @@ impl Form {
                     writer.write(out, text, message_end);
                 })
             }
-            Self::Lines { parts, line, is_open } => parts.as_mut()?.convert(|out, part| {
+            Self::Lines { parts } => parts.as_mut()?.next_lines(),
+            Self::Records { parts, is_open } => parts.as_mut()?.convert(|out, part| {
                 if !mem::replace(is_open, !part.is_last) {
-                    line.begin(out, part.record, part.time());
+                    json::begin_record_line(out, part.record, part.time());
                 }
-                if part.is_last { line.end(out, part.bytes) } else { line.part(out, part.bytes) }
+                if part.is_last {
+                    json::end_record_line(out, part.bytes);
+                } else {
+                    json::write_on_one_line(out, part.bytes);
+                }
             }),
             Self::Frames { parts, is_json, is_open } => parts.as_mut()?.convert(|out, part| {
                 if !mem::replace(is_open, !part.is_last) {

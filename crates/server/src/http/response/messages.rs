@@ -68,8 +68,27 @@ impl MessageParts {
         &mut self,
         write: impl FnMut(&mut BytesMut, MessagePart<'_>),
     ) -> Option<Bytes> {
-        let mut out = BytesMut::new();
+        if self.at == self.chunk.bytes.len() {
+            return None;
+        }
+        let frames = (self.chunk.ends.len() - self.messages + 1) as u64;
+        let framed_len = frames_len((self.chunk.bytes.len() - self.at) as u64, frames, false);
+        let mut out =
+            BytesMut::with_capacity(capacity_for(framed_len.try_into().unwrap_or(usize::MAX)));
         self.fill(&mut out, write);
+        (!out.is_empty()).then(|| out.freeze())
+    }
+
+    /// The next piece as NDJSON. Lines are as long as stored messages, so one copy makes all.
+    pub(crate) fn next_lines(&mut self) -> Option<Bytes> {
+        let start = self.at;
+        self.at = self.chunk.bytes.len().min(start + PIECE_BYTES);
+        let ends = &self.chunk.ends[self.messages..];
+        let ends = &ends[..ends.partition_point(|end| *end as usize <= self.at)];
+        self.messages += ends.len();
+        let mut out = BytesMut::with_capacity(self.at - start);
+        let ends = ends.iter().map(|end| *end as usize - start);
+        json::write_lines(&mut out, &self.chunk.bytes[start..self.at], ends);
         (!out.is_empty()).then(|| out.freeze())
     }
 
@@ -95,6 +114,12 @@ impl MessageParts {
         }
         (self.at, self.messages) = (at, messages);
     }
+}
+
+/// The capacity for the next piece of a response that has about `bytes_left`. The last message of a
+/// piece ends beyond [`PIECE_BYTES`], and a small one needs no copy.
+pub(crate) fn capacity_for(bytes_left: usize) -> usize {
+    bytes_left.min(PIECE_BYTES + PIECE_BYTES / 16)
 }
 
 /// The length of `count` messages with `bytes` stored bytes, as frames.
