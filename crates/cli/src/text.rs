@@ -8,6 +8,16 @@ pub(crate) fn printable(text: &str) -> String {
     escaped(text, char::is_control)
 }
 
+/// Appends the [`printable`] form of `text`.
+pub(crate) fn push_printable(out: &mut Vec<u8>, text: &str) {
+    // Without an early exit, the compiler checks many bytes at once.
+    if text.bytes().fold(true, |is_plain, byte| is_plain & matches!(byte, b' '..=b'~')) {
+        out.extend_from_slice(text.as_bytes());
+    } else {
+        out.extend_from_slice(printable(text).as_bytes());
+    }
+}
+
 /// `text` with the characters escaped that change the direction of writing. On a terminal, they
 /// can reorder the rest of the line.
 pub(crate) fn escape_bidi(text: &str) -> String {

@@ -23,7 +23,7 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 pub use mem::MemDisk;
-pub use os::{OsDisk, force_portable, is_portable_forced};
+pub use os::{OsDisk, force_portable, is_portable_forced, start_writeback};
 pub use sync_queue::SyncQueue;
 pub use temporary::TemporaryFile;
 

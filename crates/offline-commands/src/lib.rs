@@ -24,7 +24,7 @@ pub use headwater_core::lifetime::{parse_rfc3339, rfc3339};
 use headwater_datadir::{Backup, Mismatch, View};
 pub use headwater_datadir::{Copied, Fact, Finding, Part, Scanned, Value, Verdict};
 pub use headwater_engine::Activity;
-pub use headwater_format::disk::TemporaryFile;
+pub use headwater_format::disk::{TemporaryFile, start_writeback};
 pub use headwater_replication::Status;
 pub use headwater_replication::layout::{Heartbeat, Mode};
 use headwater_storage::{Disk, Options, OsDisk};

@@ -14,8 +14,8 @@ use serde_json::{Serializer, Value};
 use crate::failure::{Failure, Outcome};
 use crate::output::escape::{Escaper, escape};
 use crate::passwords::redact_passwords;
-use crate::text::escape_bidi;
 pub(crate) use crate::text::printable;
+use crate::text::{escape_bidi, push_printable};
 
 /// When to use colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -203,21 +203,38 @@ pub(crate) fn pump(
 
 /// `fields` as one JSON object and a newline, in the given order.
 pub(crate) fn json_line(fields: &[Field]) -> String {
-    let mut line = Vec::new();
-    let members = fields.iter().map(|(name, value)| (name, value));
-    Serializer::new(&mut line).collect_map(members).expect("memory takes any JSON");
-    line.push(b'\n');
-    String::from_utf8(line).expect("JSON is UTF-8")
+    text_of(|out| push_json_line(out, fields.iter().map(|(name, value)| (*name, value))))
+}
+
+/// Appends the [`json_line`] of `members`.
+pub(super) fn push_json_line<'a>(
+    out: &mut Vec<u8>,
+    members: impl Iterator<Item = (&'a str, &'a Value)>,
+) {
+    Serializer::new(&mut *out).collect_map(members).expect("memory takes any JSON");
+    out.push(b'\n');
 }
 
 /// A value for display: no quotes, `-` for null, and control characters escaped, since they could
 /// break a row or control the terminal.
 pub(crate) fn cell(value: &Value) -> String {
+    text_of(|out| push_cell(out, value))
+}
+
+/// Appends the [`cell`] of a value.
+pub(super) fn push_cell(out: &mut Vec<u8>, value: &Value) {
     match value {
-        Value::Null => "-".to_owned(),
-        Value::String(text) => printable(text),
-        other => other.to_string(),
+        Value::Null => out.push(b'-'),
+        Value::String(text) => push_printable(out, text),
+        other => serde_json::to_writer(out, other).expect("memory takes any JSON"),
     }
+}
+
+/// The text that `write` appends.
+pub(super) fn text_of(write: impl FnOnce(&mut Vec<u8>)) -> String {
+    let mut text = Vec::new();
+    write(&mut text);
+    String::from_utf8(text).expect("cells and JSON are UTF-8")
 }
 
 fn painted(paint: Paint, text: &str, colour: bool) -> String {

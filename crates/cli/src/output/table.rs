@@ -9,7 +9,7 @@ use time::format_description::well_known::Rfc3339;
 
 use crate::failure::Outcome;
 use crate::output::screen::{
-    Field, Paint, Screen, cell, json_line, print, print_unescaped, terminal_cell,
+    Paint, Screen, print, print_unescaped, push_cell, push_json_line, terminal_cell, text_of,
 };
 
 /// A column: JSON member of an entry, and display format.
@@ -62,18 +62,27 @@ impl Table {
 
     /// Prints a row for each entry.
     pub(crate) fn print(&mut self, entries: &[impl Row]) -> Outcome {
-        let text: String = if self.json {
-            entries.iter().map(|entry| json_line(&self.fields(entry))).collect()
-        } else if self.screen.stdout_is_terminal() && !entries.is_empty() {
+        if !self.json && self.screen.stdout_is_terminal() && !entries.is_empty() {
             return print_unescaped(self.aligned(entries).as_bytes());
-        } else {
-            entries.iter().map(|entry| self.cells(entry).join("\t") + "\n").collect()
-        };
-        print(text.as_bytes())
+        }
+        let mut text = Vec::new();
+        for entry in entries {
+            if self.json {
+                let members = self.columns.iter().map(|it| (it.member, &entry[it.member]));
+                push_json_line(&mut text, members);
+            } else {
+                self.push_tabbed_line(&mut text, entry);
+            }
+        }
+        print(&text)
     }
 
-    fn fields(&self, entry: &impl Row) -> Vec<Field> {
-        self.columns.iter().map(|column| (column.member, entry[column.member].clone())).collect()
+    fn push_tabbed_line(&self, out: &mut Vec<u8>, entry: &impl Row) {
+        for (index, column) in self.text_columns().enumerate() {
+            out.extend((index > 0).then_some(b'\t'));
+            column.push_cell(out, entry);
+        }
+        out.push(b'\n');
     }
 
     fn cells(&self, entry: &impl Row) -> Vec<String> {
@@ -158,21 +167,26 @@ impl Column {
     }
 
     fn cell(&self, entry: &impl Row) -> String {
+        text_of(|out| self.push_cell(out, entry))
+    }
+
+    fn push_cell(&self, out: &mut Vec<u8>, entry: &impl Row) {
         let value = &entry[self.member];
         match self.kind {
-            Kind::Time => time(value).unwrap_or_else(|| cell(value)),
-            Kind::Text | Kind::Number | Kind::Status | Kind::JsonOnly => cell(value),
+            Kind::Time => push_time(out, value).unwrap_or_else(|| push_cell(out, value)),
+            Kind::Text | Kind::Number | Kind::Status | Kind::JsonOnly => push_cell(out, value),
             Kind::Texts => {
                 let texts = value.as_array().into_iter().flatten().filter_map(Value::as_str);
-                texts.collect::<Vec<_>>().join(" ")
+                out.extend_from_slice(texts.collect::<Vec<_>>().join(" ").as_bytes());
             }
         }
     }
 }
 
-fn time(milliseconds: &Value) -> Option<String> {
+/// Appends nothing unless the value is a time that RFC 3339 can show.
+fn push_time(out: &mut Vec<u8>, milliseconds: &Value) -> Option<()> {
     let nanos = i128::from(milliseconds.as_i64()?) * 1_000_000;
-    OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?.format(&Rfc3339).ok()
+    OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?.format_into(out, &Rfc3339).ok().map(drop)
 }
 
 #[cfg(test)]
@@ -201,5 +215,8 @@ mod tests {
         let entry = json!({"created_at_ms": "soon"});
         let cells: Vec<String> = COLUMNS.iter().map(|c| c.cell(&entry)).collect();
         assert_eq!(cells, ["-", "-", "soon"]);
+        let entry = json!({"stream_id": "grün\u{9b}", "created_at_ms": -100_000_000_000_000_i64});
+        let cells: Vec<String> = COLUMNS.iter().map(|c| c.cell(&entry)).collect();
+        assert_eq!(cells, ["grün\\u{9b}", "-", "-100000000000000"]);
     }
 }

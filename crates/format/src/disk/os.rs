@@ -24,7 +24,7 @@ use rustix::io::retry_on_intr;
 use self::file_system::{FileSystem, is_unsupported};
 use self::lock::Lock;
 use self::platform::Space;
-pub use self::platform::{force_portable, is_portable_forced};
+pub use self::platform::{force_portable, is_portable_forced, start_writeback};
 use self::private::Privacy;
 use self::root::Root;
 use super::{Disk, DiskFile};
@@ -404,7 +404,7 @@ impl DiskFile for OsFile {
         self.fill(from, to, PAGE_BYTES)?;
         // Starts to write the zeros to disk. Otherwise, the next sync of the log would have to wait
         // for all of them.
-        platform::current().start_writeback(&self.file, from, to.saturating_sub(from));
+        start_writeback(&self.file, from, to.saturating_sub(from));
         Ok(())
     }
 

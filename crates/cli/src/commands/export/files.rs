@@ -6,6 +6,7 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use headwater_client::escape;
+use headwater_offline_commands::start_writeback;
 use serde_json::Value;
 
 use crate::client::is_dead;
@@ -13,10 +14,18 @@ use crate::failure::{Exit, Failure, Outcome};
 
 /// A file that is being written. Only its owner can read it.
 pub(super) struct Output {
-    file: BufWriter<File>,
+    file: BufWriter<EagerFile>,
     path: PathBuf,
     /// The path within the export.
     name: String,
+}
+
+/// A new file that the disk writes while more of it arrives, so that its sync is short.
+struct EagerFile {
+    file: File,
+    len: u64,
+    /// The disk has been asked to write the bytes before it.
+    started_len: u64,
 }
 
 /// The list of the complete streams. Its file is created with the first entry.
@@ -27,6 +36,8 @@ pub(super) struct Index<'a> {
 
 /// The size of one write.
 const WRITE_BYTES: usize = 256 << 10;
+/// The least that the disk is asked to write before the sync.
+const WRITEBACK_BYTES: u64 = 1 << 20;
 const INDEX: &str = "index.ndjson";
 const STREAMS: &str = "streams";
 const EXTENSIONS: [&str; 5] = ["ndjson", "bin", "offsets", "snapshot", "attrs"];
@@ -90,6 +101,7 @@ impl Output {
         let folder = DirBuilder::new().recursive(true).mode(0o700).create(out.join(STREAMS));
         let create = |()| File::options().create_new(true).append(true).mode(0o600).open(&path);
         let file = folder.and_then(create).map_err(failed(&path))?;
+        let file = EagerFile { file, len: 0, started_len: 0 };
         Ok(Self { file: BufWriter::with_capacity(WRITE_BYTES, file), path, name })
     }
 
@@ -106,9 +118,27 @@ impl Output {
 
     /// Syncs the file, and returns its path within the export.
     pub(super) fn finish(mut self) -> Result<String, Failure> {
-        let synced = self.file.flush().and_then(|()| self.file.get_ref().sync_all());
+        let synced = self.file.flush().and_then(|()| self.file.get_ref().file.sync_all());
         synced.map_err(failed(&self.path))?;
         Ok(self.name)
+    }
+}
+
+impl io::Write for EagerFile {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes)?;
+        self.len += written as u64;
+        // A write into a page that is on its way to the disk may have to wait for it.
+        let end = self.len - self.len % WRITEBACK_BYTES;
+        if end > self.started_len {
+            start_writeback(&self.file, self.started_len, end - self.started_len);
+            self.started_len = end;
+        }
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
     }
 }
 

@@ -41,6 +41,11 @@ pub fn force_portable() {
     IS_PORTABLE_FORCED.store(true, Ordering::Relaxed);
 }
 
+/// Hints that the disk should begin to write a range of a file, so that a later sync is short.
+pub fn start_writeback(file: &File, offset: u64, len: u64) {
+    current().start_writeback(file, offset, len);
+}
+
 /// The implementation that this process uses.
 pub(super) fn current() -> &'static dyn Platform {
     *CURRENT
