@@ -193,7 +193,7 @@ impl Writer {
             let mut locked = self.shards.lock(&needed);
             // The clock is read under the locks, so that the entries of a shard have ascending
             // times.
-            let now = self.usage.now_for_appends();
+            let now = self.usage.now_for(command);
             match self.decide(&mut locked, command, now, removable) {
                 Err(Undecided::Widen(shard)) => {
                     add(&mut needed, shard);

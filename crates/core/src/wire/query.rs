@@ -340,8 +340,10 @@ pub fn is_live(raw: Option<&str>) -> bool {
 }
 
 /// The decoded value of the first parameter with this name. `None` if it cannot be decoded.
+#[inline]
 pub fn first<'a>(raw: Option<&'a str>, name: &str) -> Option<Cow<'a, str>> {
-    repeated(raw, name).next()?.ok()
+    // Most writes have no query.
+    repeated(Some(raw?), name).next()?.ok()
 }
 
 /// The decoded values of all parameters with this name.

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use headwater_core::access::ScopeStreamTemplate;
-use headwater_core::command::{Logged, PublishReceipt};
+use headwater_core::command::{Command, Logged, PublishReceipt};
 use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::limits::{
     EffectiveLimit, Limit, OVERFILL_FACTOR, SnapshotGrowth, limit_for_scope_streams,
@@ -206,6 +206,15 @@ impl Usage {
         let producer_limit =
             if is_producer_limit_lowered { PRODUCER_LIMIT_LOW } else { self.full_producer_limit() };
         Now { is_memory_full, producer_limit, is_producer_limit_lowered, ..self.clock.now() }
+    }
+
+    /// Like [`Self::now_for_appends`]. An append without a producer needs only the time.
+    #[inline]
+    pub(crate) fn now_for(&self, command: &Command) -> Now {
+        match command {
+            Command::Append(append) if append.producer.is_none() => self.clock.now(),
+            _ => self.now_for_appends(),
+        }
     }
 
     /// The most keys of a stream while the server has memory for them.

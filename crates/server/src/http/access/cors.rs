@@ -88,7 +88,9 @@ impl Access {
         let Some(hosts) = &self.config.allowed_hosts else { return Ok(()) };
         // Browsers always send `Host`, so a request without it comes from another program.
         let is_other = |host: &&HeaderValue| !host.to_str().is_ok_and(|it| hosts.contains(it));
-        if let Some(host) = head.headers.get(header::HOST).filter(is_other).map(shown) {
+        // Clients send it first, so a search is faster than a lookup.
+        let host = head.headers.iter().find(|(name, _)| *name == header::HOST);
+        if let Some(host) = host.map(|(_, value)| value).filter(is_other).map(shown) {
             self.refused_host.call_once(|| {
                 tracing::warn!(
                     "refused a request for the host {host:?}; if clients use this name, set \
