@@ -9,8 +9,6 @@ A worker answers each line of its input with one line, so all languages have the
 """
 
 import json
-import os
-import shutil
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -19,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.harness.chats import WrongResponse
+from bench.harness.rust_worker import BUILDS, build_rust_worker
 from bench.harness.servers import BUCKET, ROOT
 
 from .sides import Side
@@ -33,7 +32,6 @@ from .timing import (
 )
 
 HERE = Path(__file__).resolve().parent
-BUILDS = ROOT / "bench/.cache/interfaces"
 
 Job = Mapping[str, object]
 Report = dict[str, Any]
@@ -50,20 +48,6 @@ def install_typescript(checkout: Path) -> None:
 
 def typescript_entry(checkout: Path) -> Path:
     return checkout / "sdk/typescript/dist/index.js"
-
-
-@cache
-def _build_rust(checkout: Path, version: str) -> Path:
-    """Builds a copy of the worker with the package and the library versions of `checkout`."""
-    project = BUILDS / f"rust-{version}"
-    shutil.copytree(HERE / "rust/src", project / "src", dirs_exist_ok=True)
-    manifest = (HERE / "rust/Cargo.toml").read_text().replace("../../..", str(checkout))
-    (project / "Cargo.toml").write_text(manifest)
-    shutil.copy(checkout / "Cargo.lock", project)
-    target = Path(os.environ.get("CARGO_TARGET_DIR", BUILDS / "target")).resolve()
-    build = ["cargo", "build", "--quiet", "--release", "--target-dir", str(target)]
-    subprocess.check_call(build, cwd=project)
-    return Path(shutil.copy(target / "release/interfaces-worker", project))
 
 
 def install(client: str, side: Side) -> list[str]:
@@ -85,7 +69,8 @@ def install(client: str, side: Side) -> list[str]:
         python = ["env", "-u", "PYTHONDONTWRITEBYTECODE", f"PYTHONPYCACHEPREFIX={BUILDS}/bytecode"]
         python += [f"PYTHONPATH={checkout}/sdk/python/src:{ROOT}", f"{ROOT}/.venv/bin/python"]
         return [*python, "-m", f"bench.clients.python.{style}_worker", *arguments]
-    binary = _build_rust(checkout, "before" if side.name == "before" else "ours")
+    name = "rust-before" if side.name == "before" else "rust-ours"
+    binary = build_rust_worker(HERE / "rust", checkout, name, "interfaces-worker")
     return [str(binary), style, *arguments]
 
 

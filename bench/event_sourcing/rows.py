@@ -27,6 +27,8 @@ LONG_STREAM_COMMANDS = 200
 NEW_PROCESS_INTERVAL = 20
 #: With copies, a large state gets fewer updates: so many entries in all.
 COPIED_ENTRIES = 500_000
+#: How many commands run at a time in the row `extras`. The other rows have 16.
+SUMMARY_WRITERS = 20
 CONCURRENCIES = (1, 16)
 ROOT_KEY = {"HEADWATER_ROOT_KEY": secrets.token_hex(32)}
 STORE_GETS = 'store_requests_total{operation="get"}'
@@ -81,7 +83,7 @@ def extras(options: Namespace) -> None:
     streams: int = options.streams
 
     def with_attrs(side: Side) -> float:
-        job = {"streams": streams, "events": EVENTS}
+        job = {"streams": streams, "events": EVENTS, "writers": SUMMARY_WRITERS}
         plain, extra = (
             side.seconds("commands", side.accounts(streams, EVENTS - 1), way=way, **job)
             for way in ("kept", "attrs")

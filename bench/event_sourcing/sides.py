@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from bench.harness.rust_worker import build_rust_worker
 from bench.object_store.node import Node
 
 from .postgres import postgres
@@ -19,6 +20,8 @@ COMMANDS = {
     "emmett": ["node", f"{HERE}/emmett.mjs"],
 }
 NAMES = list(COMMANDS)
+#: It has only the works of the row `extras`.
+RUST = "rust"
 DEPOSIT = {"type": "deposited", "data": {"cents": 1}}
 APPENDS_A_REQUEST = 1000
 
@@ -30,6 +33,12 @@ def install(names: list[str]) -> None:
         subprocess.check_call([SDK / "python/install"])
     if "emmett" in names and not (HERE / "node_modules").exists():
         subprocess.check_call(["npm", "ci", "--silent", "--ignore-scripts"], cwd=HERE)
+
+
+def _command(name: str) -> list[str]:
+    if name == RUST:
+        return [str(build_rust_worker(HERE / "rust", SDK.parent, "rust-state", "state-worker"))]
+    return COMMANDS[name]
 
 
 def deposit(node: Node, bucket: str, streams: int, events: int) -> None:
@@ -92,7 +101,7 @@ def start(names: list[str], node: Node, url: str = "") -> Iterator[list[Side]]:
             is_rival = name == "emmett"
             target = [stack.enter_context(postgres())] if is_rival else [url, _api_key(node)]
             pipe = subprocess.PIPE
-            process = subprocess.Popen(COMMANDS[name] + target, stdin=pipe, stdout=pipe, text=True)
+            process = subprocess.Popen(_command(name) + target, stdin=pipe, stdout=pipe, text=True)
             stack.callback(stack.enter_context(process).kill)
             sides.append(Side(name, node, process))
         yield sides

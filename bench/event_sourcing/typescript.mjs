@@ -24,12 +24,14 @@ async function commandOf(stream, way) {
 }
 
 await serve({
-  async commands({ bucket, streams, events, way }) {
+  async commands({ bucket, streams, events, way, writers }) {
     const commands = new Map()
     await forEachAccount(streams, async (id) => {
       commands.set(id, await commandOf(client.bucket(bucket).stream(id), way))
     })
-    return forEachAccount(streams, async (id) => strictEqual(await commands.get(id)(), events))
+    /** @param {string} id */
+    const deposit = async (id) => strictEqual(await commands.get(id)(), events)
+    return forEachAccount(streams, deposit, writers)
   },
 
   async command({ bucket, account, events }) {

@@ -6,7 +6,7 @@ const CONCURRENCY = 16
 
 /**
  * @typedef {{ type: "deposited", data: { cents: number } }} Deposit
- * @typedef {{ bucket: string, streams: number, events: number, way: string, account: number, updates: number, entries: number, immutable: boolean, concurrency: number, times?: boolean }} Job
+ * @typedef {{ bucket: string, streams: number, events: number, way: string, account: number, updates: number, entries: number, immutable: boolean, concurrency: number, times?: boolean, writers?: number }} Job
  */
 
 /** @returns {Deposit[]} */
@@ -22,13 +22,13 @@ export async function timed(work) {
   return (performance.now() - start) / 1000
 }
 
-/** @type {(count: number, work: (id: string) => Promise<unknown>) => Promise<number>} */
-export function forEachAccount(count, work) {
+/** @type {(count: number, work: (id: string) => Promise<unknown>, writers?: number) => Promise<number>} */
+export function forEachAccount(count, work, writers = CONCURRENCY) {
   let next = 0
   const loop = async () => {
     while (next < count) await work(`account-${next++}`)
   }
-  return timed(() => Promise.all(Array.from({ length: CONCURRENCY }, loop)))
+  return timed(() => Promise.all(Array.from({ length: writers }, loop)))
 }
 
 /** @param {Record<string, (job: Job) => Promise<number>>} works each returns its seconds */

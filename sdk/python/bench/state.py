@@ -41,7 +41,9 @@ async def command_of(bucket: AsyncBucket, account: int, way: str) -> Callable[[]
     return deposit
 
 
-async def commands(bucket: AsyncBucket, streams: int, events: int, way: str) -> float:
+async def commands(
+    bucket: AsyncBucket, streams: int, events: int, way: str, writers: int = CONCURRENCY
+) -> float:
     waiting = iter([await command_of(bucket, account, way) for account in range(streams)])
 
     async def loop() -> None:
@@ -49,7 +51,7 @@ async def commands(bucket: AsyncBucket, streams: int, events: int, way: str) -> 
             assert await deposit() == events
 
     began = time.perf_counter()
-    await asyncio.gather(*(loop() for _ in range(CONCURRENCY)))
+    await asyncio.gather(*(loop() for _ in range(writers)))
     return time.perf_counter() - began
 
 
