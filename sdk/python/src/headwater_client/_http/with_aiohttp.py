@@ -21,6 +21,10 @@ NETWORK_ERRORS = (
     OSError,
 )
 
+# asyncio allocates 256 KiB for each read of a socket. glibc maps such a buffer with three system
+# calls, until it has once freed a larger one.
+bytes(512 << 10)
+
 
 class AiohttpTransport:
     def __init__(
