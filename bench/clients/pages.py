@@ -28,7 +28,7 @@ This is Headwater's time as a multiple of the floor, so less is better.
 
 {floors}
 
-The floor of a command is `curl`, or `cp` and `sync` for a backup.
+The floor of a command is `curl`, or `cp` and `sync` for a backup. Unlike its floor, `export` syncs.
 
 {commands}
 
