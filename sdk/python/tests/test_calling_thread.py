@@ -130,3 +130,14 @@ def test_a_follower_outlives_an_event_loop_of_its_thread(stream):
     asyncio.run(begin())
     stream.close(1)
     assert messages(batches) == [1]
+
+
+def test_further_plain_connections_leave_openssl_alone(silent, pool, monkeypatch):
+    """A child that is forked while another thread is inside OpenSSL would wait for its lock."""
+    with Headwater(silent.url) as client:
+        monkeypatch.setattr("ssl.SSLContext.__new__", lambda *_: pytest.fail("a new context"))
+        creating = [pool.submit(client.stream(f"demo/{name}").create) for name in "ab"]
+        for connection in [silent.next_request() for _ in creating]:
+            connection.sendall(CREATED)
+        for each in creating:
+            each.result(GUARD_SECONDS)

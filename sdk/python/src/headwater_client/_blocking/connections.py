@@ -58,6 +58,9 @@ class Connections:
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         # Loading the certificates takes long, and only HTTPS needs them.
         self._tls = cache(lambda: tls or httpx.create_ssl_context())
+        # httpx needs one for plain HTTP too. Making it takes a lock of OpenSSL, which a child that
+        # is forked meanwhile never gets. So no background thread may make another.
+        self._unused_tls = cache(lambda: ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
         # A fork or a patch changes the pool, and the connections of the former one cannot be used.
         self._idle: dict[Pool, deque[Connection]] = {}
         self._is_closed = False
@@ -72,7 +75,7 @@ class Connections:
                 idle.remove(connection)
                 return connection
         is_secure = origin.startswith("https:")
-        tls = self._tls() if is_secure else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls = self._tls() if is_secure else self._unused_tls()
         return Connection(origin, pool, tls)
 
     def give_back(self, connection: Connection) -> None:
