@@ -313,7 +313,7 @@ impl Follower {
         let Part { mut page, skipped_len } = part;
         let (end, interval) = match &self.place {
             Place::Next(position) => {
-                let end = self.end_after(&page, position)?;
+                let end = self.checked_end(&page, position)?;
                 let interval = position.interval_after(&end);
                 (end, interval)
             }
@@ -348,7 +348,7 @@ impl Follower {
     }
 
     /// Where the stream goes on after `page`, which was requested at `position`.
-    fn end_after(&self, page: &Page, position: &Position) -> Result<PageEnd, Failure> {
+    fn checked_end(&self, page: &Page, position: &Position) -> Result<PageEnd, Failure> {
         let (end, (_, offset)) = (page.end()?, position.parameter());
         match page.response.check_reaches(offset) {
             // It is the same stream, so the user waits for an offset beyond its end.

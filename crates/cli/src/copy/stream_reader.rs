@@ -68,7 +68,7 @@ struct Marker {
 }
 
 /// The end of a page.
-struct PageEnd {
+struct ReadSoFar {
     offset: String,
     is_last: bool,
     /// The start of a JSON line that the next page continues.
@@ -333,7 +333,7 @@ impl<'a> StreamReader<'a> {
     fn read_pages(&self, offset: &str, tail: &str, each: Each<'_>) -> Result<String, Failure> {
         let mut resume = Resume::default();
         let mut end =
-            PageEnd { offset: offset.to_owned(), is_last: false, partial_line: Vec::new() };
+            ReadSoFar { offset: offset.to_owned(), is_last: false, partial_line: Vec::new() };
         while !end.is_last {
             end = resume.read(each, |each| self.read_page(&end, tail, each))?;
         }
@@ -343,10 +343,10 @@ impl<'a> StreamReader<'a> {
 
     fn read_page(
         &self,
-        previous: &PageEnd,
+        previous: &ReadSoFar,
         tail: &str,
         each: Each<'_>,
-    ) -> Result<PageEnd, Failure> {
+    ) -> Result<ReadSoFar, Failure> {
         let response = self
             .call(Method::GET, None)
             .query("offset", &previous.offset)
@@ -374,7 +374,7 @@ impl<'a> StreamReader<'a> {
             // The last line needs no line feed.
             page::json_line(&std::mem::take(&mut partial_line), each)?;
         }
-        Ok(PageEnd { offset, is_last: is_enough && partial_line.is_empty(), partial_line })
+        Ok(ReadSoFar { offset, is_last: is_enough && partial_line.is_empty(), partial_line })
     }
 
     /// Passes on the content of a page. Returns how far it moves an offset that counts bytes.

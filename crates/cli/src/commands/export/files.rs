@@ -24,8 +24,6 @@ pub(super) struct Output {
 struct EagerFile {
     file: File,
     len: u64,
-    /// The disk has been asked to write the bytes before it.
-    started_len: u64,
 }
 
 /// The list of the complete streams. Its file is created with the first entry.
@@ -101,7 +99,7 @@ impl Output {
         let folder = DirBuilder::new().recursive(true).mode(0o700).create(out.join(STREAMS));
         let create = |()| File::options().create_new(true).append(true).mode(0o600).open(&path);
         let file = folder.and_then(create).map_err(failed(&path))?;
-        let file = EagerFile { file, len: 0, started_len: 0 };
+        let file = EagerFile { file, len: 0 };
         Ok(Self { file: BufWriter::with_capacity(WRITE_BYTES, file), path, name })
     }
 
@@ -126,13 +124,12 @@ impl Output {
 
 impl io::Write for EagerFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.file.write(bytes)?;
+        let (earlier_len, written) = (self.len, self.file.write(bytes)?);
         self.len += written as u64;
-        // A write into a page that is on its way to the disk may have to wait for it.
-        let end = self.len - self.len % WRITEBACK_BYTES;
-        if end > self.started_len {
-            start_writeback(&self.file, self.started_len, end - self.started_len);
-            self.started_len = end;
+        // Only whole steps: a write into a page that is on its way to the disk may have to wait.
+        let [start, end] = [earlier_len, self.len].map(|len| len - len % WRITEBACK_BYTES);
+        if end > start {
+            start_writeback(&self.file, start, end - start);
         }
         Ok(written)
     }
