@@ -10,6 +10,7 @@ import certifi
 import httpx
 import pytest
 from headwater_client import AsyncHeadwater, Headwater
+from headwater_client._blocking.with_httpx import HttpxExchange
 from server import Server
 from support import GUARD_SECONDS, Route, Silent
 
@@ -91,9 +92,24 @@ def silent():
 
 
 @pytest.fixture
-def route(monkeypatch):
+def send_with(monkeypatch):
+    """Has all blocking clients send through httpx, with a function as its `handle_request`."""
+
+    def exchange(_connections, _origin, pool, request):
+        return HttpxExchange(http, pool, request)
+
+    def install(handle):
+        monkeypatch.setattr("headwater_client._blocking.transport.OwnExchange", exchange)
+        monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle)
+
+    with httpx.Client(limits=httpx.Limits(max_connections=None)) as http:
+        yield install
+
+
+@pytest.fixture
+def route(send_with):
     route = Route(httpx.HTTPTransport.handle_request)
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lambda *call: route.handle(*call))
+    send_with(lambda *call: route.handle(*call))
     return route
 
 

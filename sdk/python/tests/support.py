@@ -63,9 +63,10 @@ class Silent:
             each.close()
 
     def next_request(self):
-        """Waits for a request on a new connection, and returns the connection."""
+        """Waits for a request on a new connection, and returns that. Sets `received`."""
         connection, _ = self._listener.accept()
         self._connections.append(connection)
         connection.settimeout(GUARD_SECONDS)
-        assert connection.recv(1 << 16)
+        self.received = connection.recv(1 << 16)
+        assert self.received
         return connection

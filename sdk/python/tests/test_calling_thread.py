@@ -5,9 +5,9 @@ import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-import httpx
 import pytest
 from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater
+from headwater_client._blocking.connection import Connection
 from support import GUARD_SECONDS
 from test_stream import messages
 
@@ -38,14 +38,14 @@ def connected(silent, pool, monkeypatch):
 
 
 def test_only_a_request_that_has_to_connect_needs_another_thread(server, path, monkeypatch):
-    send, senders = httpx.HTTPTransport.handle_request, []
+    send, senders = Connection.start, []
 
-    def record(transport, request):
+    def record(connection, request):
         senders.append(threading.current_thread())
-        return send(transport, request)
+        return send(connection, request)
 
     monkeypatch.setattr("headwater_client._blocking.connections.MAX_IDLE_SECONDS", GUARD_SECONDS)
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", record)
+    monkeypatch.setattr(Connection, "start", record)
     with Headwater(server.url, server.token) as client:
         stream = client.stream(path)
         stream.create()

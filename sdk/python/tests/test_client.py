@@ -66,7 +66,7 @@ def test_retries_end(server):
         server.start()
 
 
-def test_retries_wait_as_long_as_the_server_asks(client, monkeypatch):
+def test_retries_wait_as_long_as_the_server_asks(client, send_with, monkeypatch):
     answers = [
         httpx.Response(502, text="<h1>Bad Gateway</h1>"),
         httpx.Response(503, headers={"Retry-After": "7"}),
@@ -77,7 +77,7 @@ def test_retries_wait_as_long_as_the_server_asks(client, monkeypatch):
     async def sleep(_, seconds):
         delays.append(seconds)
 
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lambda *_: answers.pop(0))
+    send_with(lambda *_: answers.pop(0))
     monkeypatch.setattr(Scheduler, "sleep", sleep)
     with pytest.raises(HeadwaterError, match="429"):
         client.stream("demo/a").create()

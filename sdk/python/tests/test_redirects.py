@@ -9,7 +9,7 @@ OTHER = "https://127.0.0.1:2"
 
 
 @pytest.fixture
-def answering(monkeypatch):
+def answering(send_with):
     """Sets the responses to the next requests, and returns the list of these."""
 
     def install(*responses):
@@ -19,7 +19,7 @@ def answering(monkeypatch):
             requests.append(request)
             return responses[len(requests) - 1]
 
-        monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle)
+        send_with(handle)
         return requests
 
     return install

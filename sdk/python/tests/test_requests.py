@@ -58,12 +58,12 @@ def test_a_cut_bootstrap_fails_if_its_rest_is_gone(server, client, name):
             list(start.messages)
 
 
-def test_a_raw_request_has_the_credential_and_repeats_a_post_only_if_asked(client, monkeypatch):
+def test_a_raw_request_has_the_credential_and_repeats_a_post_only_if_asked(client, send_with):
     assert client.request("GET", "/-/me").json()["credential"] == "root_key"
     with refused("INVALID_CREDENTIAL"):
         client.request("GET", "/-/keys", headers={"authorization": "Bearer wrong"})
     answers = [httpx.Response(503), httpx.Response(503), httpx.Response(204)]
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lambda *_: answers.pop(0))
+    send_with(lambda *_: answers.pop(0))
     with pytest.raises(HeadwaterError, match="503"):
         client.request("POST", "/demo/a", json=1)
     assert client.request("POST", "/demo/a", json=1, retry=True).status == 204

@@ -111,7 +111,7 @@ def test_operations_fail_after_a_recreation_and_the_handle_works(stream):
     assert total_after(stream, lambda total: [total]) == 14
 
 
-def test_a_writer_does_not_repeat_its_first_append_on_a_new_stream(monkeypatch, stream):
+def test_a_writer_does_not_repeat_its_first_append_on_a_new_stream(send_with, stream):
     send = httpx.HTTPTransport.handle_request
 
     def lose_first_append(transport, request):
@@ -119,11 +119,11 @@ def test_a_writer_does_not_repeat_its_first_append_on_a_new_stream(monkeypatch, 
         if request.method != "POST":
             return response
         response.close()
-        monkeypatch.undo()
+        send_with(send)
         recreate(stream)
         raise httpx.ReadError("lost")
 
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lose_first_append)
+    send_with(lose_first_append)
     with refused("STREAM_REPLACED"), stream.writer() as writer:
         writer.append(1)
     assert messages(stream.read()) == [7]

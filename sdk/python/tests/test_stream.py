@@ -29,7 +29,7 @@ def refused(code):
 
 
 @pytest.fixture
-def lost_requests(monkeypatch):
+def lost_requests(send_with):
     """The server carries out each request, but every other answer is lost."""
     send, lost = httpx.HTTPTransport.handle_request, []
     is_lost = False
@@ -43,7 +43,7 @@ def lost_requests(monkeypatch):
             raise httpx.ReadError("lost")
         return response
 
-    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lossy)
+    send_with(lossy)
     return lost
 
 

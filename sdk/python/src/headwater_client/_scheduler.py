@@ -67,14 +67,15 @@ class Scheduler:
         self, signal: Signal, condition: Callable[[], object], seconds: float = math.inf
     ) -> bool:
         """Waits for a condition. Returns false if the time is over first."""
-        deadline = self.loop.time() + seconds
+        has_limit = seconds < math.inf
+        deadline = self.loop.time() + seconds if has_limit else math.inf
         while not self.is_closed:
             if condition():
                 return True
-            if self.loop.time() >= deadline:
+            if has_limit and self.loop.time() >= deadline:
                 return False
             waiter = self._new_waiter()
-            timer = self.loop.call_at(deadline, _wake, waiter) if seconds < math.inf else None
+            timer = self.loop.call_at(deadline, _wake, waiter) if has_limit else None
             signal.waiters.append(waiter)
             self._waiters.add(waiter)
             try:

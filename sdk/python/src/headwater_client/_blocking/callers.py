@@ -4,7 +4,6 @@ It runs the application's functions for that operation, so that they see its thr
 """
 
 import asyncio
-import inspect
 import time
 import types
 import weakref
@@ -14,7 +13,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
-from typing import Any, Generic, TypeVar, cast
+from typing import Any, Generic, TypeVar
 
 from .._errors import Cancelled
 from .._scheduler import GRACE_SECONDS
@@ -36,11 +35,6 @@ _running: set[asyncio.Task[Any]] = set()
 
 def cancelled() -> Cancelled:
     return Cancelled("the operation was cancelled")
-
-
-def direct_caller(loop: SharedLoop) -> "DirectCaller[Any] | None":
-    """The caller that takes the present step. None in a task or a callback."""
-    return cast("DirectCaller[Any] | None", loop.caller)
 
 
 def start_for_caller(function: Callable[[], object]) -> None:
@@ -84,7 +78,7 @@ def background_context() -> Context:
 
 async def call_in_caller(function: Callable[..., T], *arguments: object) -> T:
     """Calls a function in the thread that waits for this operation, or else in the pool."""
-    if direct := direct_caller(threads().loop):
+    if direct := threads().loop.caller:
         return await direct.block(partial(function, *arguments))
     if not (caller := _caller.get()) or caller.has_ended:
         return await application_pool().call(function, *arguments)
@@ -127,7 +121,9 @@ class _Job:
 
 
 class Caller(ABC, Generic[T]):
-    has_ended = False
+    @property
+    @abstractmethod
+    def has_ended(self) -> bool: ...
 
     @abstractmethod
     def run(self) -> T:
@@ -156,16 +152,19 @@ class DirectCaller(Caller[T]):
         self._stop: Callable[[], Cancelled] | None = None
         self._abort: Callable[[], None] | None = None
 
+    @property
+    def has_ended(self) -> bool:
+        return self._work.cr_frame is None  # type: ignore[attr-defined]
+
     def run(self) -> T:
         # The caller keeps no reference to it: a cycle would keep the result in memory.
         context = copy_context()
         context.run(_caller.set, self)
         resume: Callable[[Any], Any] = self._work.send
         value: object = None
-        is_abandoned = False
         try:
             while not self._stop:
-                function = self._loop.step(self, self._step, context, resume, value)
+                function = self._loop.step(self, context.run, resume, value)
                 try:
                     resume, value = self._work.send, None if self._stop else function()
                 except Exception as error:
@@ -174,12 +173,16 @@ class DirectCaller(Caller[T]):
             result: T = end.value
             return result
         finally:
-            while not self.has_ended:
-                is_abandoned = True
+            # Ctrl-C can also arrive between the operation's steps.
+            is_abandoned = not self.has_ended
+            while is_abandoned and not self.has_ended:
                 with suppress(asyncio.CancelledError, Exception):
-                    cancellation = asyncio.CancelledError()
-                    self._loop.step(self, self._step, context, self._work.throw, cancellation)
-            self._finish_jobs(is_abandoned)
+                    self._loop.step(self, context.run, self._work.throw, asyncio.CancelledError())
+            # A task that outlives the operation must not wait for its job forever.
+            while not self._jobs.empty():
+                if job := self._jobs.get():
+                    job.is_wanted &= not is_abandoned
+                    job.run(self.cancel)
         raise self._stop()
 
     def cancel(self, error: Callable[[], Cancelled] = cancelled) -> None:
@@ -198,7 +201,7 @@ class DirectCaller(Caller[T]):
     @types.coroutine
     def pause(self) -> Generator[Callable[[], None], None, None]:
         """Waits for `wake`, or runs a job. The operation then checks what it waits for."""
-        yield self._take_job
+        yield self.take_job
 
     @types.coroutine
     def block(
@@ -225,28 +228,16 @@ class DirectCaller(Caller[T]):
         result: R = result_of(outcomes.pop())
         return result
 
-    def _step(self, context: Context, resume: Callable[[Any], Any], value: object) -> Any:
-        try:
-            return context.run(resume, value)
-        except BaseException:
-            # Ctrl-C can also arrive between the operation's steps.
-            self.has_ended = inspect.getcoroutinestate(self._work) == inspect.CORO_CLOSED
-            raise
-
-    def _take_job(self) -> None:
+    def take_job(self) -> None:
+        """The function of a `pause`."""
         if job := self._jobs.get():
             job.run(self.cancel)
-
-    def _finish_jobs(self, is_abandoned: bool) -> None:
-        """A task that outlives the operation must not wait for its job forever."""
-        while not self._jobs.empty():
-            if job := self._jobs.get():
-                job.is_wanted &= not is_abandoned
-                job.run(self.cancel)
 
 
 class TaskCaller(Caller[T]):
     """Waits while its operation runs as a task. A greenlet waits without blocking the others."""
+
+    has_ended = False
 
     def __init__(self, loop: SharedLoop, work: Coroutine[Any, Any, T]) -> None:
         self._loop = loop

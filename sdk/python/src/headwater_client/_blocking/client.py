@@ -3,11 +3,11 @@
 import math
 import ssl
 from collections.abc import Callable, Generator, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from .._client import AsyncHeadwater
 from .._http import Response
 from .._http.credentials import Credentials
-from .._http.httpx_types import HttpxClient
 from .._http.with_httpx import is_client, pool_size
 from .._messages import JSON
 from .._results import Key, SubscriptionInfo, Wake
@@ -21,6 +21,9 @@ from .stream import Stream
 from .subscription import Subscription
 from .threads import has_stopped, threads
 from .transport import BlockingTransport
+
+if TYPE_CHECKING:
+    from .._http.httpx_types import HttpxClient
 
 Token = str | Callable[[], str | None] | None
 
@@ -41,8 +44,8 @@ class Headwater:
 
     A call sends its request in the calling thread if the client has an open connection. Other
     threads open connections, and send shared requests, those of writers, workers and answers, and
-    all requests through your own `http`. Besides one for each such request, a process has up to
-    three threads.
+    all requests through a proxy or your own `http`. Besides one for each such request, a process
+    has up to three threads.
 
     Args:
         url: The address of the server, such as `http://127.0.0.1:4437`.
@@ -82,7 +85,7 @@ class Headwater:
         headers: Mapping[str, str] | None = None,
         multiplex: bool = UNSET,
         cache_token: bool = False,
-        http: HttpxClient | None = None,
+        http: "HttpxClient | None" = None,
     ) -> None:
         if not (http is None or is_client(http)):
             raise TypeError("http must be an httpx.Client, also of httpx2")

@@ -4,15 +4,14 @@ import asyncio
 import selectors
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from .patching import original
 
+if TYPE_CHECKING:
+    from .callers import DirectCaller
+
 T = TypeVar("T")
-
-
-class Wakeable(Protocol):
-    def wake(self) -> None: ...
 
 
 class SharedLoop(asyncio.SelectorEventLoop):
@@ -20,12 +19,13 @@ class SharedLoop(asyncio.SelectorEventLoop):
 
     The loop's thread holds it except while it sleeps, and other threads take it for a `step`. So
     the shared logic runs in one thread at a time, as it does with asyncio. Nothing may block while
-    it has the lock.
+    it has the lock. Even a short system call lets other threads run into the lock, and they then
+    take turns at each step.
     """
 
     def __init__(self) -> None:
-        # The caller whose operation takes the present step.
-        self.caller: Wakeable | None = None
+        # The caller whose operation takes the present step. None in a task or a callback.
+        self.caller: DirectCaller[Any] | None = None
         self._lock = original("_thread", "allocate_lock")()
         self._get_thread: Callable[[], int] = original("_thread", "get_ident")
         self._own_thread: int = self._get_thread()
@@ -43,7 +43,9 @@ class SharedLoop(asyncio.SelectorEventLoop):
         """It can be so in a signal handler, a finalizer or a handler of the log."""
         return self._get_thread() == self._stepping_thread
 
-    def step(self, caller: Wakeable | None, function: Callable[..., T], *arguments: object) -> T:
+    def step(
+        self, caller: "DirectCaller[Any] | None", function: Callable[..., T], *arguments: object
+    ) -> T:
         """Calls a function in this thread, as if the loop called it."""
         thread = self._get_thread()
         try:
@@ -54,7 +56,8 @@ class SharedLoop(asyncio.SelectorEventLoop):
                 finally:
                     self.caller = self._stepping_thread = None
         finally:
-            self._wake_for_new_work()
+            if self._has_new_work:
+                self._wake()
 
     @contextmanager
     def outside_step(self) -> Iterator[None]:
@@ -63,7 +66,7 @@ class SharedLoop(asyncio.SelectorEventLoop):
         self.caller = self._stepping_thread = None
         try:
             self._lock.release()
-            self._wake_for_new_work()
+            self._wake()
             yield
         finally:
             self._lock.acquire()
@@ -84,10 +87,17 @@ class SharedLoop(asyncio.SelectorEventLoop):
         self._has_new_work = True
         return super().call_at(*arguments, **options)
 
-    def _wake_for_new_work(self) -> None:
-        if self._has_new_work:
-            self._has_new_work = False
-            self.call_soon_threadsafe(bool)
+    def _read_from_self(self) -> None:
+        """asyncio empties the socket that has woken the loop."""
+        self._lock.release()
+        try:
+            super()._read_from_self()  # type: ignore[misc]
+        finally:
+            self._lock.acquire()
+
+    def _wake(self) -> None:
+        self._has_new_work = False
+        self.call_soon_threadsafe(bool)
 
     def _new_selector(self) -> selectors.BaseSelector:
         loop = self

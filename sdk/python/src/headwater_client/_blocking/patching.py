@@ -20,7 +20,7 @@ _PATCH_CHECKS: dict[Library, tuple[str, str]] = {
 def patched_by(*modules: str) -> Library | None:
     """The library that has patched one of the modules."""
     for library, (module, function) in _PATCH_CHECKS.items():
-        is_patched = getattr(sys.modules.get(module), function, None)
+        is_patched = module in sys.modules and getattr(sys.modules[module], function, None)
         if is_patched and any(map(is_patched, modules)):
             return library
     return None

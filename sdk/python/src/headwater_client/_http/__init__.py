@@ -16,6 +16,7 @@ PROBLEM_TYPE = re.compile(rb"urn:headwater:error:(\w*)")
 PROBLEM_TYPE_BYTES = 1024
 # The body of a request gets one more second for each of these.
 SLOWEST_UPLOAD_BYTES = 16 << 10
+MAX_CONNECT_SECONDS = 10
 
 
 @dataclass(slots=True)

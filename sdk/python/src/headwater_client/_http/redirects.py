@@ -71,7 +71,7 @@ class Redirects:
         return re.search(r"/snapshot/\d+$", urlsplit(self._request.url).path) is not None
 
     def _follow(self, response: Response | OpenResponse) -> None:
-        # The import takes long, and the asynchronous client does not need it otherwise.
+        # The import takes long, and most programs do not need it otherwise.
         from httpx import URL, InvalidURL
 
         source = URL(self._request.url)

@@ -4,7 +4,6 @@ import asyncio
 import math
 import re
 import ssl
-import urllib.request
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import suppress
 
@@ -13,6 +12,7 @@ from yarl import URL
 
 from .._errors import incomplete
 from . import SLOWEST_UPLOAD_BYTES, OpenResponse, Prepared, Response
+from .proxies import proxy_of_environment
 
 NETWORK_ERRORS = (
     aiohttp.ClientError,
@@ -36,7 +36,7 @@ class AiohttpTransport:
             # With a limit, followers that long-poll would block writers.
             connector=aiohttp.TCPConnector(limit=0, ssl=tls or True),
             cookie_jar=aiohttp.DummyCookieJar(),
-            proxy=_proxy_of_environment(URL(url)),
+            proxy=proxy_of_environment(url),
         )
         self._lifetime = self._live()
         with suppress(StopIteration):
@@ -111,11 +111,3 @@ def _describe(error: Exception) -> str:
         return type(error).__name__
     without_query = re.sub(r"\?\S*", "", str(error))
     return f"{type(error).__name__}: {without_query}"
-
-
-def _proxy_of_environment(url: URL) -> str | None:
-    proxies = urllib.request.getproxies()
-    proxy = proxies.get(url.scheme) or proxies.get("all")
-    if not proxy or urllib.request.proxy_bypass(f"{url.host}:{url.port}"):
-        return None
-    return proxy if "://" in proxy else f"http://{proxy}"

@@ -9,39 +9,13 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, TypeGuard
 
 from .._errors import incomplete
-from . import OpenResponse, Prepared, Response
+from . import MAX_CONNECT_SECONDS, OpenResponse, Prepared, Response
 
 if TYPE_CHECKING:
-    # The import takes long, and the asynchronous client needs it only for a redirect.
+    # The import takes long, and most programs do not need it.
     import httpx
 
-MAX_CONNECT_SECONDS = 10
 DEFAULT_POOL_SIZE = 100
-
-
-class Headers(Mapping[str, str]):
-    """Those of httpx search through all names for each lookup."""
-
-    def __init__(self, headers: httpx.Headers) -> None:
-        self._values = dict(headers.items())
-
-    def __getitem__(self, name: str) -> str:
-        return self._values[name.lower()]
-
-    def __contains__(self, name: Any) -> bool:
-        return name.lower() in self._values
-
-    def get(self, name: str, default: Any = None) -> Any:
-        return self._values.get(name.lower(), default)
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._values)
-
-    def __len__(self) -> int:
-        return len(self._values)
-
-    def __repr__(self) -> str:
-        return repr(self._values)
 
 
 class HttpxTransport:
@@ -105,15 +79,11 @@ def pool_size(http: object) -> float:
     return size if isinstance(size, int) else DEFAULT_POOL_SIZE
 
 
-def timeouts(request: Prepared) -> tuple[float, float, float, float]:
-    """To connect, read, write, and wait for the pool. Each library takes only its own `Timeout`."""
-    seconds = request.timeout
-    return min(seconds, MAX_CONNECT_SECONDS), seconds, seconds, seconds
-
-
 def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:
-    method, url, headers, body, _ = request
-    return http.build_request(method, url, headers=headers, content=body, timeout=timeouts(request))
+    method, url, headers, body, seconds = request
+    # To connect, read, write, and wait for the pool. Each library takes only its own `Timeout`.
+    timeouts = min(seconds, MAX_CONNECT_SECONDS), seconds, seconds, seconds
+    return http.build_request(method, url, headers=headers, content=body, timeout=timeouts)
 
 
 @contextmanager

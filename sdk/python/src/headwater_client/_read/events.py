@@ -28,13 +28,14 @@ async def read_events(
 
     The response also ends when the client forgets its token.
     """
-    await session.until_token_is_forgotten(
-        _read_events(session, request, lambda data: receive(parse(data)))
-    )
+    await session.until_token_is_forgotten(_read_events(session, request, receive, parse))
 
 
 async def _read_events(
-    session: Session, request: Request, receive: Callable[[bytes], bool]
+    session: Session,
+    request: Request,
+    receive: Callable[[Any], bool],
+    parse: Callable[[bytes], Any],
 ) -> None:
     request.query["live"] = "sse"
     request.headers |= {"Accept": EVENT_STREAM, "Accept-Encoding": "identity"}
@@ -42,7 +43,7 @@ async def _read_events(
     try:
         require_type(response, EVENT_STREAM)
         parser = EventParser()
-        await response.read_into(lambda chunk: all(map(receive, parser.feed(chunk))))
+        await response.read_into(lambda chunk: all(map(receive, map(parse, parser.feed(chunk)))))
     finally:
         response.close()
 

@@ -82,10 +82,15 @@ class Reader:
         self._scheduler: Scheduler | None = None
 
     async def next_batch(self) -> Batch:
-        if self._scheduler is not self._session.scheduler:
+        if (scheduler := self._session.scheduler) is not self._scheduler:
             # After a fork, the connection is the parent's.
-            self._scheduler, self._joined = self._session.scheduler, None
-        batch = await self._shared_batch()
+            self._scheduler, self._joined = scheduler, None
+        self._joined = self._joined or self._join()
+        batch = None
+        if self._joined:
+            follower = self._joined[1]
+            if not (batch := await follower.next_batch(scheduler)):
+                self._joined, self._waits = None, not follower.was_slow
         batch = batch or await self._session.retry(self._own_batch, self._retries)
         self._position, self._waits = {"offset": batch.offset}, batch.up_to_date
         self._next_record = None if batch.record is None else batch.record + len(batch.messages)
@@ -97,23 +102,16 @@ class Reader:
             connection.remove(follower)
             self._joined = None
 
-    async def _shared_batch(self) -> Batch | None:
+    def _join(self) -> tuple[Connection, Follower] | None:
+        """None if the reader has to send its own request."""
         session, offset = self._session, self._position.get("offset", "")
-        can_join = session.shares_live_reads and offset.isdecimal()
-        if not self._joined and self._waits and can_join:
-            has_limit = self._retries.seconds < math.inf
-            name, incarnation = self._address.name, self._pin.incarnation
-            follower = Follower(
-                name, offset, incarnation, has_limit, self._next_record, self._times
-            )
-            if connection := session.part(SharedReads).join(self._address.bucket, follower):
-                self._joined = connection, follower
-        if not self._joined:
+        if not (self._waits and session.shares_live_reads and offset.isdecimal()):
             return None
-        follower = self._joined[1]
-        if not (batch := await follower.next_batch(session.scheduler)):
-            self._joined, self._waits = None, not follower.was_slow
-        return batch
+        has_limit = self._retries.seconds < math.inf
+        name, incarnation = self._address.name, self._pin.incarnation
+        follower = Follower(name, offset, incarnation, has_limit, self._next_record, self._times)
+        connection = session.part(SharedReads).join(self._address.bucket, follower)
+        return (connection, follower) if connection else None
 
     async def _own_batch(self) -> Batch:
         try:

@@ -1,0 +1,163 @@
+"""One connection of `http.client`, which takes a third of the processor time of httpx."""
+
+import base64
+import io
+import re
+import select
+import socket
+import ssl
+import time
+import zlib
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
+from typing import Any
+from urllib.parse import quote, unquote, urlsplit
+
+from .._errors import incomplete
+from .._http import MAX_CONNECT_SECONDS, Prepared
+from .._http.headers import Headers
+
+DEFAULT_HEADERS = {"Accept-Encoding": "gzip", "User-Agent": "headwater-client"}
+# The path of a raw request can have these.
+NOT_IN_URL = re.compile(r'[^!-~]|["<>`{}]')
+# The timeout is for each piece of a body that is sent or received.
+PIECE_BYTES = 256 << 10
+BROKEN_OFF = "the connection ends before the response does"
+
+
+class Connection:
+    """Sends one request at a time. Only its constructor never blocks."""
+
+    def __init__(self, origin: str, tls: ssl.SSLContext | None) -> None:
+        self.origin = origin
+        self.socket: socket.socket | None = None
+        self.used_at = time.monotonic()
+        self._tls = tls
+        self._resources = ExitStack()
+        url = urlsplit(origin)
+        host, port = url.hostname or "", (443 if tls else 80) if url.port is None else url.port
+        self._http = HTTPSConnection(host, port, context=tls) if tls else HTTPConnection(host, port)
+        self._http.response_class = _StrictResponse
+        self._credentials = {}
+        if url.username or url.password:
+            pair = unquote(f"{url.username}:{url.password or ''}").encode()
+            self._credentials["Authorization"] = f"Basic {base64.b64encode(pair).decode()}"
+
+    def is_established(self) -> bool:
+        """An idle socket is readable if the server has closed it."""
+        return self.socket is not None and not _is_readable(self.socket)
+
+    def connect(self, timeout: float) -> None:
+        self.close()
+        if self._tls:
+            # The application may use the same context for HTTP/2.
+            self._tls.set_alpn_protocols(["http/1.1"])
+        self._http.timeout = min(timeout, MAX_CONNECT_SECONDS)
+        self._http.connect()
+        self.socket = opened = self._http.sock
+        # `http.client` can close the socket while another thread shuts it down. An open file keeps
+        # its descriptor from being reused.
+        self._resources.enter_context(opened.makefile("rb", buffering=0))
+
+    def start(self, request: Prepared) -> "Incoming":
+        method, url, headers, body, timeout = request
+        assert self.socket
+        if self.socket.gettimeout() != timeout:
+            self.socket.settimeout(timeout)
+        path = url[len(self.origin) :].partition("#")[0]
+        target = NOT_IN_URL.sub(lambda match: quote(match[0]), path)
+        headers = DEFAULT_HEADERS | headers | self._credentials
+        if body:
+            headers["Content-Length"] = str(len(body))
+        # A server can refuse a request and close the connection before it has read the body.
+        with suppress(ConnectionError, ssl.SSLEOFError):
+            self._http.request(method, target, _pieces(body) if body else None, headers)
+        return Incoming(self._http.getresponse())
+
+    def close(self) -> None:
+        self.socket = None
+        with self._resources:
+            self._http.close()
+
+
+class Incoming:
+    """A response whose body is decompressed. A body that breaks off is an error."""
+
+    def __init__(self, response: HTTPResponse) -> None:
+        self.status = response.status
+        self.headers = Headers(response.getheaders())
+        self.frees_connection = False
+        self._response = response
+        coding = self.headers.get("Content-Encoding", "").lower()
+        is_compressed = coding in ("gzip", "deflate") and response.length != 0
+        # It recognises both formats.
+        self._inflater = zlib.decompressobj(32 + zlib.MAX_WBITS) if is_compressed else None
+
+    def whole_body(self) -> bytes:
+        body = self._inflate(self._response.read())
+        self._end()
+        return body
+
+    def next_chunk(self) -> bytes:
+        """Empty at the end."""
+        while received := self._response.read1(PIECE_BYTES):
+            if chunk := self._inflate(received):
+                return chunk
+        self._end()
+        return b""
+
+    def close(self) -> None:
+        self._response.close()
+
+    def _inflate(self, received: bytes) -> bytes:
+        return self._inflater.decompress(received) if self._inflater else received
+
+    def _end(self) -> None:
+        self._response.close()
+        if self._response.length or (self._inflater and not self._inflater.eof):
+            raise HTTPException(BROKEN_OFF)
+        self.frees_connection = not self._response.will_close
+
+
+@contextmanager
+def network_errors() -> Iterator[None]:
+    try:
+        yield
+    except (OSError, HTTPException, zlib.error) as error:
+        raise incomplete(repr(error)) from error
+
+
+class _StrictResponse(HTTPResponse):
+    """Its base class accepts a header that breaks off, and takes 103 for the final status."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        super().__init__(*arguments, **options)
+        self.fp = _WholeLines(self.fp.detach())
+
+    def begin(self) -> None:
+        super().begin()
+        while self.status < 200:
+            self.headers = None  # type: ignore[assignment]
+            super().begin()
+
+
+class _WholeLines(io.BufferedReader):
+    def readline(self, size: int | None = -1, /) -> bytes:
+        if not (line := super().readline(size)).endswith(b"\n"):
+            raise HTTPException(BROKEN_OFF)
+        return line
+
+
+def _pieces(body: bytes) -> list[memoryview]:
+    view = memoryview(body)
+    return [view[start : start + PIECE_BYTES] for start in range(0, len(body), PIECE_BYTES)]
+
+
+def _is_readable(connection: socket.socket) -> bool:
+    # Windows and eventlet have no `poll`. Elsewhere, `select` refuses high descriptors.
+    if not hasattr(select, "poll"):
+        return bool(select.select([connection], [], [], 0)[0])
+    poll = select.poll()
+    poll.register(connection, select.POLLIN)
+    return bool(poll.poll(0))
