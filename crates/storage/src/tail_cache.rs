@@ -7,6 +7,7 @@
 //! the rest from files.
 
 use std::collections::VecDeque;
+use std::hint::black_box;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -148,22 +149,21 @@ impl TailCache {
         is_small.then(|| Bytes::copy_from_slice(&held.bytes[start..end]))
     }
 
-    /// Copies ascending `ranges` of a file, which have `len` bytes together. `None` unless all of
-    /// them are cached.
+    /// Copies ascending `ranges` of a file. `None` unless all of them are cached.
     pub(crate) fn join(
         &self,
         file_no: FileNo,
-        ranges: impl Iterator<Item = Range<u64>>,
-        len: usize,
+        ranges: impl ExactSizeIterator<Item = Range<u64>>,
     ) -> Option<Bytes> {
         let frames = self.frames.read();
         let (ahead, wrapped) = frames.queue.as_slices();
         let mut cursor = Cursor { ahead, wrapped, distance: 0 };
-        let mut joined = Vec::with_capacity(len);
+        let mut parts = Vec::with_capacity(ranges.len());
         for range in ranges {
-            joined.extend_from_slice(cursor.advance_to(file_no, range)?);
+            parts.push(cursor.advance_to(file_no, range)?);
         }
-        Some(joined.into())
+        prefetch(&parts);
+        Some(parts.concat().into())
     }
 
     /// Whether the byte at `position` of a file is in the cache.
@@ -191,6 +191,13 @@ impl TailCache {
     pub(crate) fn newest_frame(&self) -> Option<(FileNo, u64)> {
         self.frames.read().queue.back().map(|held| (held.file_no, held.position))
     }
+}
+
+/// Loads short, scattered parts into the processor's cache. These loads wait for the memory side by
+/// side, while those of a copy would wait for one part after the other.
+fn prefetch(parts: &[&[u8]]) {
+    let bytes = parts.iter().flat_map(|part| [part.first(), part.get(part.len() / 2), part.last()]);
+    black_box(bytes.fold(0, |all, byte| all | byte.unwrap_or(&0)));
 }
 
 impl CachedFrame {
@@ -291,13 +298,13 @@ mod tests {
         for distance in 1..100 {
             let numbers: Vec<u8> = (0..100).step_by(distance).filter(|no| no % 7 != 3).collect();
             let starts = numbers.iter().map(|no| 51 + 2 * u64::from(*no));
-            let ranges = starts.map(|start| start..start + 1);
-            assert_eq!(tail_cache.join(2, ranges.clone(), numbers.len()).unwrap(), numbers);
-            let beyond = ranges.chain(std::iter::once(250..251));
-            assert_eq!(tail_cache.join(2, beyond, numbers.len() + 1), None);
+            let mut ranges: Vec<_> = starts.map(|start| start..start + 1).collect();
+            assert_eq!(tail_cache.join(2, ranges.iter().cloned()).unwrap(), numbers);
+            ranges.push(250..251);
+            assert_eq!(tail_cache.join(2, ranges.into_iter()), None);
         }
         for (file_no, range) in [(1, 50..51), (2, 49..51), (2, 51..53), (3, 248..249)] {
-            assert_eq!(tail_cache.join(file_no, std::iter::once(range), 2), None);
+            assert_eq!(tail_cache.join(file_no, std::iter::once(range)), None);
         }
     }
 

@@ -58,8 +58,7 @@ impl Reader {
             let entry_end = u64::from(item.position) + u64::from(item.len);
             entry_end - u64::from(end_of(at) - item.offset)..entry_end
         });
-        let len = (end - start) as usize;
-        let bytes = self.context.tail_cache.join(first.file.file_no, payloads, len)?;
+        let bytes = self.context.tail_cache.join(first.file.file_no, payloads)?;
         let messages = if self.want == Want::Bytes { 0 } else { items.len() };
         let ends = (0..messages).map(|at| end_of(at) - start).collect();
         Some(Chunk::new(first.offset, first.record, bytes, Ends::Many(ends)))
