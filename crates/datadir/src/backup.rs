@@ -148,7 +148,7 @@ impl Backup {
     /// # Errors
     /// `Io` if a file exists, but cannot be read.
     pub fn view(&self, disk: Arc<dyn Disk>) -> Result<View> {
-        View::open(disk, &self.manifest, &self.files)
+        View::checked(disk, &self.manifest, &self.files)
     }
 
     /// The places of the files on `disk` that were lost or changed after they were copied.
@@ -280,7 +280,12 @@ fn copy(from: &dyn DiskFile, len: u64, to: &dyn DiskFile) -> std::io::Result<u32
             unsynced = 0;
         }
         unsynced += piece.len();
-        to.write_at(piece, at)
+        to.write_at(piece, at)?;
+        // Small files are synced together, which takes fewer writes.
+        if piece.len() == COPY_BYTES {
+            to.start_writeback(at, at + piece.len() as u64);
+        }
+        Ok(())
     })
 }
 

@@ -154,6 +154,9 @@ pub trait DiskFile: Send + Sync {
     fn send(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
         copy(self, socket, position, len)
     }
+    /// Lets the disk begin to write the range, so that the next sync waits less. By default, this
+    /// does nothing.
+    fn start_writeback(&self, _from: u64, _to: u64) {}
     /// Makes the bytes and the length durable. A failed sync is never retried, because the
     /// operating system may already have dropped the data that it could not write.
     fn sync(&self) -> io::Result<()>;

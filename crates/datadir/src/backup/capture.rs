@@ -102,7 +102,7 @@ impl<'a> Capture<'a> {
 
         let mut writer = copier.writer;
         let files = places.iter().filter_map(|place| writer.get(place));
-        let state = View::open(Arc::clone(out), &self.manifest_bytes, files)?;
+        let state = View::new(Arc::clone(out), &self.manifest_bytes, files);
         for path in snapshots(&state)?.into_iter().map(blob::path) {
             // A damaged body looks like an unfinished upload, so the rounds have left it out.
             if writer.get(&path).is_none() {

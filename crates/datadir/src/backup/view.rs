@@ -41,24 +41,30 @@ enum ViewFile {
 }
 
 impl View {
-    /// Compares `files` with what `disk` has: all by length, and the tail of the log by checksum.
-    pub(super) fn open<'a>(
+    /// Reads nothing, and so knows no mismatches.
+    pub(super) fn new<'a>(
         disk: Arc<dyn Disk>,
         manifest: &[u8],
         files: impl IntoIterator<Item = &'a Stored>,
-    ) -> Result<Self> {
+    ) -> Self {
+        let manifest = Arc::new(ViewFile::Bytes(manifest.to_vec()));
+        let files = files.into_iter().map(|file| (file.path.clone(), file.clone())).collect();
+        Self { disk, manifest, files, mismatches: Vec::new() }
+    }
+
+    /// Compares `files` with what `disk` has: all by length, and the tail of the log by checksum.
+    pub(super) fn checked(disk: Arc<dyn Disk>, manifest: &[u8], files: &[Stored]) -> Result<Self> {
         // A scan of the view reports a manifest that cannot be decoded.
         let floor = Manifest::decode(manifest).map_or(0, |manifest| manifest.floor);
-        let manifest = Arc::new(ViewFile::Bytes(manifest.to_vec()));
-        let mut view = Self { disk, manifest, files: BTreeMap::new(), mismatches: Vec::new() };
+        let mut view = Self::new(disk, manifest, files);
         for stored in files {
             let is_tail = stored.path.split_once('/').is_some_and(|(dir, name)| {
                 dir == log_file::DIR && log_file::parse_name(name).is_some_and(|no| no >= floor)
             });
             let defect = defect(&*view.disk, stored, is_tail);
             let defect = defect.map_err(|e| Error::io(&stored.place, "reading a backup", e))?;
-            if defect != Some(Defect::Missing) {
-                view.files.insert(stored.path.clone(), stored.clone());
+            if defect == Some(Defect::Missing) {
+                view.files.remove(&stored.path);
             }
             if let Some(defect) = defect {
                 let path = stored.path.clone();

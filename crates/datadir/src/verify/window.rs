@@ -52,9 +52,10 @@ impl Window {
     fn move_to(&mut self, at: u64, len: usize) -> Result<()> {
         let left = usize::try_from(self.len - at).unwrap_or(usize::MAX);
         let size = len.max(WINDOW_BYTES).min(left);
-        // The old buffer is reused, unless a part of it is still in use.
+        // The old buffer is reused, unless it is too short, or a part of it is still in use.
         let old = std::mem::take(&mut self.bytes);
-        let mut buffer = old.try_into_mut().unwrap_or_else(|_shared| BytesMut::new());
+        let reused = old.try_into_mut().ok().filter(|old| old.capacity() >= size);
+        let mut buffer = reused.unwrap_or_else(|| BytesMut::zeroed(size));
         buffer.resize(size, 0);
         let read = self.file.read_at(&mut buffer, at);
         let read = read.map_err(|source| {

@@ -404,8 +404,12 @@ impl DiskFile for OsFile {
         self.fill(from, to, PAGE_BYTES)?;
         // Starts to write the zeros to disk. Otherwise, the next sync of the log would have to wait
         // for all of them.
-        start_writeback(&self.file, from, to.saturating_sub(from));
+        self.start_writeback(from, to);
         Ok(())
+    }
+
+    fn start_writeback(&self, from: u64, to: u64) {
+        start_writeback(&self.file, from, to.saturating_sub(from));
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
