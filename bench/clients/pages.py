@@ -55,7 +55,8 @@ DETAILS = """{heading}
 - Headwater runs at its defaults. The official clients follow with SSE, and batch concurrent
   appends. For a writer, TypeScript's uses its producer. Python's has none, so it gets 1,000
   concurrent appends at a time, or posts arrays if it is the blocking one.
-- The floors are `fetch`, aiohttp, httpx and hyper, with the standard JSON library or `serde_json`.
+- The floors are `fetch`, aiohttp, `http.client` and hyper, with the standard JSON library or
+  `serde_json`.
   A floor sends the messages of 64 callers in one request, and reads a stream in one response. So a
   package that parses faster, or reads ahead, can beat it. `curl` uploads prepared arrays.
 - CPU is the time of the client process, or that of the server for a replay. A follower gets 1,000
