@@ -17,10 +17,11 @@ OK = b"HTTP/1.1 200 OK\r\nStream-Next-Offset: 12\r\n"
 EMPTY = b"HTTP/1.1 204 No Content\r\nStream-Next-Offset: 12\r\n\r\n"
 TEXT = b"0123456789abcdef"
 ZIPPED = gzip.compress(TEXT)
+ZIPPED_HEAD = OK + b"Content-Encoding: gzip\r\n\r\n"
 WHOLE = {
     "length": OK + b"Content-Length: 16\r\n\r\n" + TEXT,
     "chunks": OK + b"Transfer-Encoding: chunked\r\n\r\n010\r\n" + TEXT + b"\r\n0\r\n\r\n",
-    "gzip until the end": OK + b"Content-Encoding: gzip\r\n\r\n" + ZIPPED,
+    "gzip until the end": ZIPPED_HEAD + ZIPPED,
     "early hints": b"HTTP/1.1 103 Hints\r\n\r\n" + OK + b"Content-Length: 16\r\n\r\n" + TEXT,
 }
 each_response = pytest.mark.parametrize("response", WHOLE.values(), ids=WHOLE)
@@ -71,9 +72,33 @@ def test_a_response_is_whole_or_an_error(client, answer, response):
 
     for read in [read_at_once, read_in_chunks]:
         assert read(response) == TEXT
-        for length in range(len(response)):
+        # Without a length, a header alone is a response without a body.
+        for part in {response[:length] for length in range(len(response))} - {ZIPPED_HEAD}:
             with pytest.raises(HeadwaterError, match="no complete answer"):
-                read(response[:length])
+                read(part)
+
+
+@pytest.mark.parametrize(
+    ("header", "cause"),
+    [
+        (b"Content-Length: 5, 5", "length"),
+        (b"Transfer-Encoding: gzip, chunked", "length"),
+        (b"Content-Encoding: br", "only gzip, not br"),
+    ],
+)
+def test_a_body_that_the_client_cannot_read_is_an_error(client, answer, header, cause):
+    with pytest.raises(HeadwaterError, match=cause):
+        answer(lambda: client.request("GET", "/demo/a"), OK + header + b"\r\n\r\nabc")
+
+
+def test_a_redirect_can_name_its_target_in_utf8(client, silent, pool):
+    calling = pool.submit(client.request, "DELETE", "/demo/a")
+    redirect = "HTTP/1.1 307 Moved\r\nLocation: /demo/à\r\nConnection: close\r\n\r\n"
+    with silent.next_request() as connection:
+        connection.sendall(redirect.encode())
+    silent.next_request().sendall(EMPTY)
+    calling.result(GUARD_SECONDS)
+    assert silent.received.startswith(b"DELETE /demo/%C3%A0 ")
 
 
 def test_a_header_that_breaks_off_gives_no_wrong_offset(client, answer):
@@ -112,13 +137,19 @@ def test_a_refusal_is_read_although_the_server_has_not_taken_the_body(client, an
 
 
 def test_a_raw_path_is_escaped_and_the_url_can_have_a_password(silent, pool):
-    with Headwater(silent.url.replace("//", "//u:p%40@")) as client:
+    with Headwater(silent.url.replace("//", "//u:[p]%40@")) as client:
         calling = pool.submit(client.request, "DELETE", "/demo/ü %41")
         silent.next_request().sendall(EMPTY)
         calling.result(GUARD_SECONDS)
     assert silent.received.startswith(b"DELETE /demo/%C3%BC%20%41 HTTP/1.1\r\n")
     assert f"Host: {silent.url.removeprefix('http://')}\r\n".encode() in silent.received
-    assert b"Authorization: Basic dTpwQA==\r\n" in silent.received
+    assert b"Authorization: Basic dTpbcF1A\r\n" in silent.received
+
+
+def test_a_password_that_breaks_the_url_is_not_shown():
+    with pytest.raises(ValueError, match="password") as failure:
+        Headwater("http://localhost:secret/1@127.0.0.1").request("GET", "/")
+    assert "secret" not in str(failure.value)
 
 
 def test_the_environment_names_a_proxy_which_gets_no_cookie_back(silent, answer, monkeypatch):

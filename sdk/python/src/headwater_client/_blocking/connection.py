@@ -12,17 +12,20 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from typing import Any
-from urllib.parse import quote, unquote, urlsplit
+from urllib.parse import quote, unquote
 
 from .._errors import incomplete
 from .._http import MAX_CONNECT_SECONDS, Prepared
 from .._http.headers import Headers
+from .._http.urls import port_of, split_url
 
 DEFAULT_HEADERS = {"Accept-Encoding": "gzip", "User-Agent": "headwater-client"}
 # The path of a raw request can have these.
 NOT_IN_URL = re.compile(r'[^!-~]|["<>`{}]')
-# The timeout is for each piece of a body that is sent or received.
-PIECE_BYTES = 256 << 10
+# With TLS, the timeout is for all bytes of one write.
+MAX_WRITE_BYTES = 64 << 10
+MAX_CHUNK_BYTES = 256 << 10
+GZIP_WINDOW_BITS = 16 + zlib.MAX_WBITS
 BROKEN_OFF = "the connection ends before the response does"
 
 
@@ -35,8 +38,8 @@ class Connection:
         self.used_at = time.monotonic()
         self._tls = tls
         self._resources = ExitStack()
-        url = urlsplit(origin)
-        host, port = url.hostname or "", (443 if tls else 80) if url.port is None else url.port
+        url = split_url(origin)
+        host, port = url.hostname or "", port_of(url)
         self._http = HTTPSConnection(host, port, context=tls) if tls else HTTPConnection(host, port)
         self._http.response_class = _StrictResponse
         self._credentials = {}
@@ -68,11 +71,14 @@ class Connection:
         path = url[len(self.origin) :].partition("#")[0]
         target = NOT_IN_URL.sub(lambda match: quote(match[0]), path)
         headers = DEFAULT_HEADERS | headers | self._credentials
-        if body:
-            headers["Content-Length"] = str(len(body))
+        if unsent := memoryview(body or b""):
+            headers["Content-Length"] = str(len(unsent))
         # A server can refuse a request and close the connection before it has read the body.
         with suppress(ConnectionError, ssl.SSLEOFError):
-            self._http.request(method, target, _pieces(body) if body else None, headers)
+            self._http.request(method, target, None, headers)
+            # `http.client` would have one timeout for the whole body.
+            while unsent:
+                unsent = unsent[self.socket.send(unsent[:MAX_WRITE_BYTES]) :]
         return Incoming(self._http.getresponse())
 
     def close(self) -> None:
@@ -86,13 +92,15 @@ class Incoming:
 
     def __init__(self, response: HTTPResponse) -> None:
         self.status = response.status
-        self.headers = Headers(response.getheaders())
+        self.headers = Headers(
+            # `http.client` takes UTF-8 for Latin-1. A proxy can put it into `Location`.
+            (name, value if value.isascii() else value.encode("latin-1").decode(errors="replace"))
+            for name, value in response.getheaders()
+        )
         self.frees_connection = False
         self._response = response
-        coding = self.headers.get("Content-Encoding", "").lower()
-        is_compressed = coding in ("gzip", "deflate") and response.length != 0
-        # It recognises both formats.
-        self._inflater = zlib.decompressobj(32 + zlib.MAX_WBITS) if is_compressed else None
+        self._coding = self.headers.get("Content-Encoding", "").lower()
+        self._inflater: zlib._Decompress | None = None
 
     def whole_body(self) -> bytes:
         body = self._inflate(self._response.read())
@@ -101,7 +109,7 @@ class Incoming:
 
     def next_chunk(self) -> bytes:
         """Empty at the end."""
-        while received := self._response.read1(PIECE_BYTES):
+        while received := self._response.read1(MAX_CHUNK_BYTES):
             if chunk := self._inflate(received):
                 return chunk
         self._end()
@@ -111,7 +119,12 @@ class Incoming:
         self._response.close()
 
     def _inflate(self, received: bytes) -> bytes:
-        return self._inflater.decompress(received) if self._inflater else received
+        if not received or self._coding in ("", "identity"):
+            return received
+        if self._coding != "gzip":
+            raise HTTPException(f"the client decompresses only gzip, not {self._coding}")
+        self._inflater = self._inflater or zlib.decompressobj(GZIP_WINDOW_BITS)
+        return self._inflater.decompress(received)
 
     def _end(self) -> None:
         self._response.close()
@@ -129,7 +142,7 @@ def network_errors() -> Iterator[None]:
 
 
 class _StrictResponse(HTTPResponse):
-    """Its base class accepts a header that breaks off, and takes 103 for the final status."""
+    """Its base class accepts a cut header or an invalid length, and takes 103 for the end."""
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
@@ -140,6 +153,9 @@ class _StrictResponse(HTTPResponse):
         while self.status < 200:
             self.headers = None  # type: ignore[assignment]
             super().begin()
+        is_unbounded = self.length is None and not self.chunked
+        if is_unbounded and (self.headers["Content-Length"] or self.headers["Transfer-Encoding"]):
+            raise HTTPException("the length of the response is invalid")
 
 
 class _WholeLines(io.BufferedReader):
@@ -147,11 +163,6 @@ class _WholeLines(io.BufferedReader):
         if not (line := super().readline(size)).endswith(b"\n"):
             raise HTTPException(BROKEN_OFF)
         return line
-
-
-def _pieces(body: bytes) -> list[memoryview]:
-    view = memoryview(body)
-    return [view[start : start + PIECE_BYTES] for start in range(0, len(body), PIECE_BYTES)]
 
 
 def _is_readable(connection: socket.socket) -> bool:

@@ -2,6 +2,7 @@
 
 import _socket
 import socket
+import ssl
 from _thread import RLock
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
@@ -29,6 +30,7 @@ class Exchange(OpenResponse, ABC):
         self._loop = threads().loop
         self._lock = RLock()
         self._socket: socket.socket | None = None
+        self._tls: ssl.SSLContext | None = None
         self._is_busy = self._is_closed = False
 
     async def call(self, function: Callable[[], T]) -> T:
@@ -108,6 +110,10 @@ class Exchange(OpenResponse, ABC):
         try:
             with self._network_errors():
                 return function()
+        except BaseException:
+            if self._tls:
+                _clear_errors_of_openssl(self._tls)
+            raise
         finally:
             with self._lock:
                 self._is_busy = False
@@ -117,9 +123,17 @@ class Exchange(OpenResponse, ABC):
     def _attach(self, connection: socket.socket | None) -> None:
         """Names the socket that `abort` shuts down."""
         with self._lock:
-            self._socket = connection
+            self._socket, self._tls = connection, getattr(connection, "context", None)
             if self._is_closed:
                 self.abort()
+
+
+def _clear_errors_of_openssl(tls: ssl.SSLContext) -> None:
+    """With a recent OpenSSL, Python leaves the error of a broken connection in the thread's queue.
+
+    Reads on other connections would fail with it. Making a TLS object empties that queue.
+    """
+    tls.wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_hostname="localhost")
 
 
 def _shut_down(connection: socket.socket) -> None:

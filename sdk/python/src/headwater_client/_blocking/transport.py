@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import re
 import ssl
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from .._http import Prepared, Response
-from .._http.proxies import proxy_of_environment
+from .._http.urls import proxy_of_environment
 from .callers import application_pool
 from .connections import Connections, OwnExchange
 from .exchange import Exchange
@@ -30,7 +30,8 @@ class BlockingTransport:
     def __init__(self, url: str, http: httpx.Client | None, tls: ssl.SSLContext | None) -> None:
         self.may_add_credentials = http is not None
         self._http = http
-        self._tls = cache(lambda: tls or _default_tls())
+        self._own_tls = tls
+        self._default_tls: ssl.SSLContext | None = None
         self._connections = Connections(self._tls)
         self._proxy_for = lru_cache(MAX_KNOWN_ORIGINS)(proxy_of_environment)
         # Like connections, they belong to one pool.
@@ -72,6 +73,17 @@ class BlockingTransport:
             return HttpxExchange(self._proxy_client(pool), pool, request)
         return OwnExchange(self._connections, origin, pool, request)
 
+    def _tls(self) -> ssl.SSLContext:
+        if self._own_tls:
+            return self._own_tls
+        # A patch replaces the class, and an earlier context cannot wrap its sockets.
+        if not isinstance(self._default_tls, ssl.SSLContext):
+            # The import takes long, and plain HTTP does not need it.
+            import httpx
+
+            self._default_tls = httpx.create_ssl_context()
+        return self._default_tls
+
     def _proxy_client(self, pool: Pool) -> httpx.Client:
         if pool not in self._proxy_clients:
             self._proxy_clients[pool] = client_for_proxies(self._tls())
@@ -82,10 +94,3 @@ def _origin_of(url: str) -> str:
     """With the user and the password, if the URL has them."""
     match = ORIGIN.match(url)
     return match[0] if match else url
-
-
-def _default_tls() -> ssl.SSLContext:
-    # The import takes long, and plain HTTP does not need it.
-    import httpx
-
-    return httpx.create_ssl_context()

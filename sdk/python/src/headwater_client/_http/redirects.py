@@ -4,10 +4,10 @@ import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
 from .._errors import HeadwaterError
 from . import OpenResponse, Prepared, Response, Transport
+from .urls import split_url
 
 if TYPE_CHECKING:
     from httpx import URL
@@ -66,9 +66,9 @@ class Redirects:
 
     def _has_found_snapshot(self) -> bool:
         """Whether the server has redirected to a snapshot, which a publish can replace."""
-        if not self._count or not urlsplit(self._first.url).path.endswith("/snapshot"):
+        if not self._count or not split_url(self._first.url).path.endswith("/snapshot"):
             return False
-        return re.search(r"/snapshot/\d+$", urlsplit(self._request.url).path) is not None
+        return re.search(r"/snapshot/\d+$", split_url(self._request.url).path) is not None
 
     def _follow(self, response: Response | OpenResponse) -> None:
         # The import takes long, and most programs do not need it otherwise.

@@ -12,7 +12,7 @@ from yarl import URL
 
 from .._errors import incomplete
 from . import SLOWEST_UPLOAD_BYTES, OpenResponse, Prepared, Response
-from .proxies import proxy_of_environment
+from .urls import proxy_of_environment
 
 NETWORK_ERRORS = (
     aiohttp.ClientError,
