@@ -13,7 +13,7 @@ from collections.abc import Callable, Coroutine, Generator
 from contextlib import suppress
 from contextvars import Context, ContextVar, copy_context
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any, Generic, TypeVar, cast
 
 from .._errors import Cancelled
 from .._scheduler import GRACE_SECONDS
@@ -35,6 +35,11 @@ _running: set[asyncio.Task[Any]] = set()
 
 def cancelled() -> Cancelled:
     return Cancelled("the operation was cancelled")
+
+
+def direct_caller(loop: SharedLoop) -> "DirectCaller[Any] | None":
+    """The caller that takes the present step. None in a task or a callback."""
+    return cast("DirectCaller[Any] | None", loop.caller)
 
 
 def start_for_caller(function: Callable[[], object]) -> None:
@@ -78,7 +83,7 @@ def background_context() -> Context:
 
 async def call_in_caller(function: Callable[..., T], *arguments: object) -> T:
     """Calls a function in the thread that waits for this operation, or else in the pool."""
-    if direct := threads().loop.caller:
+    if direct := direct_caller(threads().loop):
         return await direct.block(partial(function, *arguments))
     if not (caller := _caller.get()) or caller.has_ended:
         return await application_pool().call(function, *arguments)

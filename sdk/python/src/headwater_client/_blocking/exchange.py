@@ -12,6 +12,7 @@ from typing import TypeVar
 
 from .._errors import incomplete
 from .._http import OpenResponse, Prepared, Response
+from .callers import direct_caller
 from .patching import green_library
 from .pools import Pool
 from .threads import threads
@@ -40,7 +41,7 @@ class Exchange(OpenResponse, ABC):
             return [function()] if self._can_abort() else []
 
         using = partial(self._use, function)
-        if not (caller := self._loop.caller):
+        if not (caller := direct_caller(self._loop)):
             return await self._pool.call(using)
         results = await caller.block(partial(self._use, call_if_abortable), self.abort)
         return results[0] if results else await caller.call_in(self._pool, using)

@@ -4,14 +4,15 @@ import asyncio
 import selectors
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from .patching import original
 
-if TYPE_CHECKING:
-    from .callers import DirectCaller
-
 T = TypeVar("T")
+
+
+class Wakeable(Protocol):
+    def wake(self) -> None: ...
 
 
 class SharedLoop(asyncio.SelectorEventLoop):
@@ -24,8 +25,8 @@ class SharedLoop(asyncio.SelectorEventLoop):
     """
 
     def __init__(self) -> None:
-        # The caller whose operation takes the present step. None in a task or a callback.
-        self.caller: DirectCaller[Any] | None = None
+        # The caller whose operation takes the present step.
+        self.caller: Wakeable | None = None
         self._lock = original("_thread", "allocate_lock")()
         self._get_thread: Callable[[], int] = original("_thread", "get_ident")
         self._own_thread: int = self._get_thread()
@@ -43,9 +44,7 @@ class SharedLoop(asyncio.SelectorEventLoop):
         """It can be so in a signal handler, a finalizer or a handler of the log."""
         return self._get_thread() == self._stepping_thread
 
-    def step(
-        self, caller: "DirectCaller[Any] | None", function: Callable[..., T], *arguments: object
-    ) -> T:
+    def step(self, caller: Wakeable | None, function: Callable[..., T], *arguments: object) -> T:
         """Calls a function in this thread, as if the loop called it."""
         thread = self._get_thread()
         try:

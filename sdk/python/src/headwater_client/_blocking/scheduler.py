@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from .._errors import ClientClosed
 from .._scheduler import Scheduler, Waiter
-from .callers import DirectCaller
+from .callers import DirectCaller, direct_caller
 from .loop import SharedLoop
 
 T = TypeVar("T")
@@ -22,7 +22,7 @@ class BlockingScheduler(Scheduler):
         self._callers: list[DirectCaller[Any]] = []
 
     def current_operation(self) -> object:
-        return self.loop.caller or super().current_operation()
+        return direct_caller(self.loop) or super().current_operation()
 
     async def run(
         self,
@@ -30,7 +30,7 @@ class BlockingScheduler(Scheduler):
         seconds: float = math.inf,
         context: Context | None = None,
     ) -> T:
-        caller = self.loop.caller
+        caller = direct_caller(self.loop)
         if not caller or self.is_closed or seconds < math.inf or context is not None:
             return await super().run(work, seconds, context)
         self._callers.append(caller)
@@ -40,7 +40,7 @@ class BlockingScheduler(Scheduler):
             self._callers.remove(caller)
 
     def _new_waiter(self) -> Waiter:
-        caller = self.loop.caller
+        caller = direct_caller(self.loop)
         return _ThreadWaiter(caller) if caller else super()._new_waiter()
 
     def _end_waits(self) -> None:
