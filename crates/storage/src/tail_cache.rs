@@ -193,8 +193,8 @@ impl TailCache {
     }
 }
 
-/// Loads short, scattered parts into the processor's cache. These loads wait for the memory side by
-/// side, while those of a copy would wait for one part after the other.
+/// Loads short, scattered parts into the processor's cache. The cache misses of these loads
+/// overlap, while a copy would wait for one after the other.
 fn prefetch(parts: &[&[u8]]) {
     let bytes = parts.iter().flat_map(|part| [part.first(), part.get(part.len() / 2), part.last()]);
     black_box(bytes.fold(0, |all, byte| all | byte.unwrap_or(&0)));

@@ -5,6 +5,7 @@ import inspect
 import socket
 import ssl
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import certifi
 import httpx
@@ -89,6 +90,18 @@ def name():
 def silent():
     with Silent() as silent:
         yield silent
+
+
+@pytest.fixture
+def pool():
+    with ThreadPoolExecutor() as pool:
+        yield pool
+
+
+@pytest.fixture
+def lasting_connections(monkeypatch):
+    """A blocking client keeps its idle connections, however busy the machine is."""
+    monkeypatch.setattr("headwater_client._blocking.connections.MAX_IDLE_SECONDS", GUARD_SECONDS)
 
 
 @pytest.fixture

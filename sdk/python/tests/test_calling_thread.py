@@ -3,7 +3,6 @@
 import asyncio
 import signal
 import threading
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater
@@ -20,15 +19,8 @@ def path(name):
 
 
 @pytest.fixture
-def pool():
-    with ThreadPoolExecutor() as pool:
-        yield pool
-
-
-@pytest.fixture
-def connected(silent, pool, monkeypatch):
+def connected(silent, pool, lasting_connections):
     """A client that has had a response, and the server's end of its connection."""
-    monkeypatch.setattr("headwater_client._blocking.connections.MAX_IDLE_SECONDS", GUARD_SECONDS)
     with Headwater(silent.url) as client:
         creating = pool.submit(client.stream("demo/a").create)
         connection = silent.next_request()
@@ -37,6 +29,7 @@ def connected(silent, pool, monkeypatch):
         yield client, connection
 
 
+@pytest.mark.usefixtures("lasting_connections")
 def test_only_a_request_that_has_to_connect_needs_another_thread(server, path, monkeypatch):
     send, senders = Connection.start, []
 
@@ -44,7 +37,6 @@ def test_only_a_request_that_has_to_connect_needs_another_thread(server, path, m
         senders.append(threading.current_thread())
         return send(connection, request)
 
-    monkeypatch.setattr("headwater_client._blocking.connections.MAX_IDLE_SECONDS", GUARD_SECONDS)
     monkeypatch.setattr(Connection, "start", record)
     with Headwater(server.url, server.token) as client:
         stream = client.stream(path)

@@ -4,7 +4,6 @@ import gzip
 import socket
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
 
@@ -28,14 +27,7 @@ each_response = pytest.mark.parametrize("response", WHOLE.values(), ids=WHOLE)
 
 
 @pytest.fixture
-def pool():
-    with ThreadPoolExecutor() as pool:
-        yield pool
-
-
-@pytest.fixture
-def client(silent, monkeypatch):
-    monkeypatch.setattr("headwater_client._blocking.connections.MAX_IDLE_SECONDS", GUARD_SECONDS)
+def client(silent, lasting_connections):
     with Headwater(silent.url, retry_for=0) as client:
         yield client
 

@@ -180,7 +180,7 @@ class DirectCaller(Caller[T]):
         finally:
             # Ctrl-C can also arrive between the operation's steps.
             is_abandoned = not self.has_ended
-            while is_abandoned and not self.has_ended:
+            while not self.has_ended:
                 with suppress(asyncio.CancelledError, Exception):
                     self._loop.step(self, context.run, self._work.throw, asyncio.CancelledError())
             # A task that outlives the operation must not wait for its job forever.

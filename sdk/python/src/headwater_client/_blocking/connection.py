@@ -30,7 +30,7 @@ BROKEN_OFF = "the connection ends before the response does"
 
 
 class Connection:
-    """Sends one request at a time. Only its constructor never blocks."""
+    """Sends one request at a time. It opens no socket until `connect`."""
 
     def __init__(self, origin: str, tls: ssl.SSLContext | None) -> None:
         self.origin = origin

@@ -21,7 +21,7 @@ T = TypeVar("T")
 
 
 class Exchange(OpenResponse, ABC):
-    """No library can cancel a request, so `abort` shuts down the socket on which a thread waits."""
+    """Neither library can cancel a request, so `abort` shuts down its socket."""
 
     def __init__(self, pool: Pool, request: Prepared) -> None:
         self.status = 0
@@ -38,6 +38,7 @@ class Exchange(OpenResponse, ABC):
         """Calls a function that uses the connection: in the calling thread if possible."""
 
         def call_if_abortable() -> list[T]:
+            # The check can be a system call, so it too runs without the lock of the event loop.
             return [function()] if self._can_abort() else []
 
         using = partial(self._use, function)

@@ -20,8 +20,7 @@ class SharedLoop(asyncio.SelectorEventLoop):
 
     The loop's thread holds it except while it sleeps, and other threads take it for a `step`. So
     the shared logic runs in one thread at a time, as it does with asyncio. Nothing may block while
-    it has the lock. Even a short system call lets other threads run into the lock, and they then
-    take turns at each step.
+    it has the lock. Even a short system call releases the GIL, and can start a lock convoy.
     """
 
     def __init__(self) -> None:
@@ -87,7 +86,7 @@ class SharedLoop(asyncio.SelectorEventLoop):
         return super().call_at(*arguments, **options)
 
     def _read_from_self(self) -> None:
-        """asyncio empties the socket that has woken the loop."""
+        """asyncio reads the socket that has woken the loop. That too runs without the lock."""
         self._lock.release()
         try:
             super()._read_from_self()  # type: ignore[misc]
