@@ -14,7 +14,7 @@ OTHERS_CORES_MAX = 0.3
 
 PAGE = ROOT / "docs" / "benchmarks.md"
 DETAILS_PAGE = ROOT / "docs" / "reference" / "benchmarks.md"
-#: From here on, `bench/interfaces` writes both pages.
+#: From here on, `bench/interfaces/run` writes both pages.
 INTERFACES_HEADING = "## Packages and commands"
 
 BUSY_CLIENT = "none, its client is `bench/harness/busy_replay.py`"
@@ -125,7 +125,7 @@ def with_works(readme: str) -> str:
 
 
 def split_page(page: str) -> tuple[str, str]:
-    """The part that `bench/run` writes, and that of `bench/interfaces`."""
+    """The part that `bench/run` writes, and that of `bench/interfaces/run`."""
     servers, heading, interfaces = page.partition(INTERFACES_HEADING)
     return servers, heading + interfaces
 

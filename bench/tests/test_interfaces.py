@@ -1,4 +1,4 @@
-"""`bench/interfaces` notices a side that does less, and its pages follow from its results."""
+"""`bench/interfaces/run` notices a side that does less, and its pages follow from its results."""
 
 import json
 import tempfile
@@ -6,19 +6,19 @@ import unittest
 from dataclasses import replace
 from pathlib import Path
 
-from bench.clients import pages
-from bench.clients.inputs import Inputs, array
-from bench.clients.packages import check_report
-from bench.clients.results import Row, load
-from bench.clients.streams import check_equal
-from bench.clients.tables import all_figures
-from bench.clients.tasks import PUBLISHED_SIZES, SIDES, TASKS, sides_of
-from bench.clients.timing import interleave
 from bench.harness.chats import WrongResponse
 from bench.harness.pages import join_page, split_page
+from bench.interfaces import pages
+from bench.interfaces.inputs import Inputs, array
+from bench.interfaces.packages import check_report
+from bench.interfaces.results import Row, load
+from bench.interfaces.streams import check_equal
+from bench.interfaces.tables import all_figures
+from bench.interfaces.tasks import PUBLISHED_SIZES, SIDES, TASKS, sides_of
+from bench.interfaces.timing import interleave
 
 SECONDS = {"ours": 0.2, "before": 0.8, "rival": 0.6, "floor": 0.1}
-SETUP = ["`bench/interfaces`", "today", "Headwater abc", "a machine"]
+SETUP = ["`bench/interfaces/run`", "today", "Headwater abc", "a machine"]
 
 
 def measured(client, task, size, **seconds):

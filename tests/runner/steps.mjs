@@ -361,7 +361,7 @@ const GROUPS = {
     state_bench: {
       purpose: "the benchmark of event sourcing works; measures nothing",
       seconds: 10,
-      run: "bench/event_sourcing/test",
+      run: "bench/state/test",
       needs: ["debug", "typescript_package", "python_package"],
       reads: ["sdk/python", "sdk/typescript"],
     },
@@ -875,18 +875,18 @@ const GROUPS = {
       needs: ["debug"],
     },
     interfaces_bench: {
-      purpose: "each task of bench/interfaces works on each side; measures nothing",
+      purpose: "each task of bench/interfaces/run works on each side; measures nothing",
       // Nearly all of it is the first build of the rival's server and of the Rust worker.
       seconds: 400,
-      run: "bench/clients/test",
+      run: "bench/interfaces/test",
       needs: ["debug", "linters", "python_libraries", "typescript_package"],
       programs: ["nginx"],
       reads: ["sdk/python", "sdk/typescript"],
     },
     pool_bench: {
-      purpose: "each row of bench/pool works on each side; measures nothing",
+      purpose: "each row of bench/pool/run works on each side; measures nothing",
       seconds: 40,
-      run: "bench/pools/test",
+      run: "bench/pool/test",
       needs: ["debug", "linters", "minio", "python_libraries", "typescript_package"],
       programs: ["redis-server"],
       reads: ["sdk/python", "sdk/typescript"],

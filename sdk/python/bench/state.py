@@ -1,4 +1,4 @@
-"""The Python side of `bench/state` in the project's root, which starts this program."""
+"""The Python side of `bench/state/run` in the project's root, which starts this program."""
 
 import asyncio
 import json

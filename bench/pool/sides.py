@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from bench.event_sourcing import sides as packages
 from bench.object_store.node import Node
+from bench.state import sides as packages
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]

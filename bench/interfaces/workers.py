@@ -68,7 +68,7 @@ def install(client: str, side: Side) -> list[str]:
         # With cached bytecode, as after an installation.
         python = ["env", "-u", "PYTHONDONTWRITEBYTECODE", f"PYTHONPYCACHEPREFIX={BUILDS}/bytecode"]
         python += [f"PYTHONPATH={checkout}/sdk/python/src:{ROOT}", f"{ROOT}/.venv/bin/python"]
-        return [*python, "-m", f"bench.clients.python.{style}_worker", *arguments]
+        return [*python, "-m", f"bench.interfaces.python.{style}_worker", *arguments]
     name = "rust-before" if side.name == "before" else "rust-ours"
     binary = build_rust_worker(HERE / "rust", checkout, name, "interfaces-worker")
     return [str(binary), style, *arguments]

@@ -42,7 +42,7 @@ gzipped, or {rival} kB of the official client.
 
 DETAILS = """{heading}
 
-`bench/interfaces --pages` measures these results and [their summary]({leading}).
+`bench/interfaces/run --pages` measures these results and [their summary]({leading}).
 
 - The messages are seeded JSON of about 100 bytes: edits, pieces of prose in several scripts, and
   events. A message of 1 MB has prose and 2,000 of those. The small input is a twentieth of the
