@@ -12,7 +12,6 @@ export default defineConfig({
     license: { fileName: "LICENSES.md" },
     rolldownOptions: {
       output: {
-        codeSplitting: false,
         entryFileNames: "console.js",
         assetFileNames: "console.css",
         postBanner: GENERATED,

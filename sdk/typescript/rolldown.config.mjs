@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs"
 /** @param {string} path */
 const read = (path) => readFileSync(new URL(path, import.meta.url), "utf8")
 
-const { exports, peerDependencies } = JSON.parse(read("package.json"))
+const { exports, dependencies, peerDependencies } = JSON.parse(read("package.json"))
 const entryPoints = Object.values(exports).map((path) => path.replace(/^\.\/dist\/|\.js$/g, ""))
 /** Tests import these modules. The package does not export them. */
 const tested = [
@@ -14,15 +14,14 @@ const tested = [
   "ai/chat-log",
   "ai/events",
   "ai/turn",
-  "event-parser",
   "http/foreign",
   "http/forms",
   "state/identity",
   "state/outbox",
 ]
-const external = Object.keys(peerDependencies)
+const external = Object.keys({ ...dependencies, ...peerDependencies })
 
-/** `signLink` is synchronous, so its hash function cannot load on demand, and is bundled. */
+/** The hash function of `signLink` is bundled, since it is a small part of a large library. */
 const licences = {
   name: "licences",
   /** @this {{ emitFile(file: object): string }} */
@@ -43,8 +42,6 @@ const group = (/** @type {string} */ name, /** @type {string[]} */ modules) => (
 const groups = [
   // Each page loads it. Entry points share it, and so have the same classes.
   group("client", ["headwater", "unframer"]),
-  // Code that loads on demand also uses these, so they must not bring the next group with them.
-  group("helpers", ["deadline", "read/bootstrap", "snapshot-rule", "write/protection"]),
   group("answers-and-logs", ["answers/drain", "answers/relay", "documents/shared-log"]),
 ]
 

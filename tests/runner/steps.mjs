@@ -293,10 +293,10 @@ const GROUPS = {
       load: "quiet",
     },
     browsers: {
-      purpose: "stored content runs no script in Chromium, Firefox and WebKit",
-      seconds: 19,
+      purpose: "in browsers, stored content runs no script, and a page survives being offline",
+      seconds: 30,
       run: "tests/support/run tests/browsers",
-      needs: ["debug", "minio"],
+      needs: ["debug", "minio", "typescript_package"],
       programs: [MINIO],
       load: "quiet",
     },

@@ -1,12 +1,17 @@
 import { ignore } from "./errors.js"
-import type { CallOptions, Request } from "./http/connection.js"
+import type { CallOptions } from "./http/connection.js"
 import { leasedSession } from "./lease.js"
-import type { Changes, ChangesOptions, ListOptions, StreamEntry } from "./management/listings.js"
-import { loadManagement } from "./management/load.js"
-import type { SubscriptionInfo } from "./management/subscriptions.js"
-import { onDemand, unlessStopped } from "./on-demand.js"
+import {
+  type Changes,
+  type ChangesOptions,
+  followChanges,
+  type ListOptions,
+  listStreams,
+  type StreamEntry,
+} from "./management/listings.js"
+import { listSubscriptions, type SubscriptionInfo } from "./management/subscriptions.js"
 import { encodeSegment, textOfName } from "./path.js"
-import type { BucketBatch, BucketFollowOptions } from "./projection/follow.js"
+import { type BucketBatch, BucketFollower, type BucketFollowOptions } from "./projection/follow.js"
 import { live } from "./read/live.js"
 import type { Session } from "./session.js"
 import type { AnyStateDefinition } from "./state/definition.js"
@@ -14,8 +19,6 @@ import type { StateHandle } from "./state/handle.js"
 import { keptHandles, type StatesOptions } from "./state/handles.js"
 import { Stream, type StreamOptions } from "./stream.js"
 import { routeOf, Subscription } from "./subscriptions/subscription.js"
-
-const loadProjection = onDemand(() => import("./projection/follow.js"))
 
 export type { Changes, ChangesOptions, ListOptions, StreamEntry }
 
@@ -100,9 +103,8 @@ export class Bucket {
   }
 
   /** Yields the subscriptions of this bucket. */
-  async *subscriptions(options: CallOptions = {}): AsyncGenerator<SubscriptionInfo, void> {
-    const { listSubscriptions } = await loadManagement(this.#connection, options)
-    yield* listSubscriptions(this.#connection, routeOf(this.#path), options)
+  subscriptions(options: CallOptions = {}): AsyncGenerator<SubscriptionInfo, void> {
+    return listSubscriptions(this.#connection, routeOf(this.#path), options)
   }
 
   /**
@@ -113,9 +115,8 @@ export class Bucket {
    * for await (const { id } of bucket.list({ prefix: "order-" })) console.log(id)
    * ```
    */
-  async *list(options: ListOptions = {}): AsyncGenerator<StreamEntry, void> {
-    const { listStreams } = await loadManagement(this.#connection, options)
-    yield* listStreams(this.#connection, this.#path, options)
+  list(options: ListOptions = {}): AsyncGenerator<StreamEntry, void> {
+    return listStreams(this.#connection, this.#path, options)
   }
 
   /**
@@ -127,7 +128,7 @@ export class Bucket {
    * ```
    */
   changes(options: ChangesOptions = {}): AsyncGenerator<Changes, void> {
-    return live(options, (request) => this.#changes(options, request))
+    return live(options, (request) => followChanges(this.#connection, this.#path, options, request))
   }
 
   /**
@@ -141,19 +142,12 @@ export class Bucket {
   async *follow<T = unknown>(
     options: BucketFollowOptions = {},
   ): AsyncGenerator<BucketBatch<T>, void> {
-    const code = await unlessStopped(loadProjection, this.#connection, options)
-    if (!code) return
-    const follower = new code.BucketFollower<T>(this.#connection, this.#path, options)
+    const follower = new BucketFollower<T>(this.#connection, this.#path, options)
     for await (const batches of follower.batches()) {
       for (const batch of batches) {
         if (options.signal?.aborted) return
         yield batch
       }
     }
-  }
-
-  async *#changes(options: ChangesOptions, request: Request) {
-    const { followChanges } = await loadManagement(this.#connection, request)
-    yield* followChanges(this.#connection, this.#path, options, request)
   }
 }

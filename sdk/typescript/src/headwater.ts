@@ -1,19 +1,16 @@
 import { Bucket } from "./bucket.js"
 import type { CallOptions, ClientOptions, RequestOptions } from "./http/connection.js"
 import type { Token } from "./http/credential.js"
+import { toResponse } from "./http/to-response.js"
 import { Keys } from "./keys.js"
-import { loadManagement } from "./management/load.js"
-import { onDemand } from "./on-demand.js"
 import { Session } from "./session.js"
 import { unlessAborted } from "./signals.js"
 import { Stream, type StreamOptions } from "./stream.js"
 import { Subscription } from "./subscriptions/subscription.js"
 import type { Wake } from "./subscriptions/wake.js"
-import type { WebhookVerifier } from "./subscriptions/webhook.js"
+import { WebhookVerifier } from "./subscriptions/webhook.js"
 
 export type { RequestOptions }
-
-const loadWebhooks = onDemand(() => import("./subscriptions/webhook.js"))
 
 /**
  * A client for one server. Create it once and share it. In a backend, a token function can return
@@ -96,7 +93,6 @@ export class Headwater {
     signature?: string | null,
     { signal }: CallOptions = {},
   ): Promise<Wake> {
-    const { WebhookVerifier } = await loadWebhooks(this.#connection, { signal })
     this.#webhooks ??= new WebhookVerifier(this.#connection)
     return unlessAborted(this.#webhooks.verify(body, signature ?? ""), signal)
   }
@@ -115,8 +111,6 @@ export class Headwater {
     if (!/^\/[^?#]*$/.test(path)) throw new TypeError("expected a path like /-/me, without a query")
     const isRead = /^(GET|HEAD)$/i.test(options.method ?? "GET")
     const request = { retryForMs: isRead ? undefined : 0, ...options, isRaw: true }
-    return loadManagement(this.#connection, request).then(({ toResponse }) =>
-      this.#connection.open(path, request, async (incoming) => toResponse(incoming)),
-    )
+    return this.#connection.open(path, request, async (incoming) => toResponse(incoming))
   }
 }

@@ -1,7 +1,7 @@
 /** Writes that the server refuses once a pool's lease has ended. */
 
 import { hasCode } from "./errors.js"
-import { routeOf } from "./http/routes.js"
+import { routeOf } from "./http/forms.js"
 import type { Session } from "./session.js"
 import { SharedAppends } from "./write/shared-append.js"
 

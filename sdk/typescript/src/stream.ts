@@ -3,8 +3,7 @@ import { type Endpoint, nextOffset, pinned } from "./endpoint.js"
 import { ignore } from "./errors.js"
 import { STREAM_CLOSED_HEADER } from "./headers.js"
 import type { CallOptions, Request } from "./http/connection.js"
-import type { Link, LinkOptions } from "./management/links.js"
-import { loadManagement } from "./management/load.js"
+import { createLink, type Link, type LinkOptions } from "./management/links.js"
 import { encodeSegment, parsePath, textOfName } from "./path.js"
 import { incarnationOf, Pin } from "./pin.js"
 import { live } from "./read/live.js"
@@ -305,7 +304,6 @@ export class Stream<T = unknown> {
 
   /** Has the server sign a link that reads this stream. */
   async link(options: LinkOptions = {}): Promise<Link> {
-    const { createLink } = await loadManagement(this.#endpoint.connection, options)
     return createLink(this.#endpoint, options)
   }
 

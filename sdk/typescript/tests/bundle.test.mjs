@@ -1,7 +1,7 @@
 // What a bundler makes of the package for a page. Vite uses the same one.
 
 import assert from "node:assert/strict"
-import { mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs"
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { test } from "node:test"
 import { pathToFileURL } from "node:url"
@@ -9,8 +9,11 @@ import { gzipSync } from "node:zlib"
 import { build } from "rolldown"
 import { newPath, setUp } from "./support.mjs"
 
-const MAX_PAGE_BYTES = 25_000
+const MAX_PAGE_BYTES = 50_000
 const PACKAGE = join(import.meta.dirname, "..")
+const DIST = join(PACKAGE, "dist")
+const OPTIONAL_SOURCE =
+  /src\/((ai|answers|documents|runs|scopes|state-protocol)\/|(link|react|state\/update-all)\.ts)/
 const SUM = { name: "sum", version: 1, initial: 0, fold: (sum, amount) => sum + amount }
 
 const PAGE = `
@@ -31,7 +34,7 @@ const PAGE = `
 
 const { server, client } = await setUp()
 
-/** Bundles the page, and splits its chunks into those that it loads at its start, and the others. */
+/** Bundles the page, and returns its files. Code that loads later would be a further file. */
 async function bundlePage(t) {
   mkdirSync(join(PACKAGE, ".cache"), { recursive: true })
   const dir = mkdtempSync(join(PACKAGE, ".cache/page-"))
@@ -40,30 +43,43 @@ async function bundlePage(t) {
   writeFileSync(input, PAGE)
   const { output } = await build({
     input,
-    output: { dir, entryFileNames: "page.js", minify: true },
+    output: { dir, minify: true, entryFileNames: "page.js" },
   })
-  const first = new Set(["page.js"])
-  for (const name of first) {
-    for (const next of output.find(({ fileName }) => fileName === name).imports) first.add(next)
-  }
-  const later = output.map(({ fileName }) => fileName).filter((name) => !first.has(name))
-  const inDir = (names) => [...names].map((name) => join(dir, name))
   const page = await import(pathToFileURL(join(dir, "page.js")))
   const path = newPath()
   await client.stream(path).create()
-  return { first: inDir(first), later: inDir(later), page, stream: page.open(server.url, path) }
+  return { files: output, page, stream: page.open(server.url, path) }
 }
 
-test("a page that appends and follows loads at most 25 kB, gzipped", async (t) => {
-  const { first, later, page, stream } = await bundlePage(t)
-  const ours = first.filter((file) => !file.endsWith("page.js"))
-  const bytes = ours.reduce((sum, file) => sum + gzipSync(readFileSync(file)).length, 0)
-  assert.ok(bytes > 0 && bytes <= MAX_PAGE_BYTES, `${bytes} bytes`)
-  for (const file of later) rmSync(file)
+test("a page that appends and follows loads one file of at most 50 kB, gzipped", async (t) => {
+  const { files, page, stream } = await bundlePage(t)
+  assert.equal(files.length, 1)
+  const bytes = gzipSync(files[0].code).length
+  t.diagnostic(`${bytes} bytes`)
+  assert.ok(bytes <= MAX_PAGE_BYTES, `${bytes} bytes`)
   assert.deepEqual(await page.appendAndFollow(stream), [1, 2, 3])
 })
 
-test("calls that wait for their code keep their order, and can be cancelled", async (t) => {
+test("such a page has no code of the free functions and the other entry points", async (t) => {
+  const { files } = await bundlePage(t)
+  const sources = Object.entries(files[0].modules)
+    .filter(([file, { renderedLength }]) => file.startsWith(DIST) && renderedLength > 0)
+    .flatMap(([file]) => JSON.parse(readFileSync(`${file}.map`, "utf8")).sources)
+  assert.ok(sources.some((source) => source.endsWith("src/headwater.ts")))
+  assert.deepEqual(
+    sources.filter((source) => OPTIONAL_SOURCE.test(source)),
+    [],
+  )
+})
+
+test("no entry point downloads code at run time", () => {
+  const scripts = readdirSync(DIST, { recursive: true }).filter((name) => name.endsWith(".js"))
+  assert.ok(scripts.includes("index.js"))
+  const downloads = (name) => /(?<![.#\w])import\(/.test(readFileSync(join(DIST, name), "utf8"))
+  assert.deepEqual(scripts.filter(downloads), [])
+})
+
+test("the updates of a bundled page keep their order, and can be cancelled", async (t) => {
   const { stream } = await bundlePage(t)
   const sum = stream.state(SUM)
   const [kept, cancelled] = [new AbortController(), new AbortController()]
@@ -75,38 +91,6 @@ test("calls that wait for their code keep their order, and can be cancelled", as
   assert.deepEqual([(await first).state, (await third).state], [1, 101])
 })
 
-test("a call fails if its code is missing, and the next one loads it", async (t) => {
-  const { later, stream } = await bundlePage(t)
-  const sum = stream.state(SUM)
-  for (const file of later) renameSync(file, `${file}.away`)
-  await assert.rejects(sum.load(), { code: "ERR_MODULE_NOT_FOUND" })
-  for (const file of later) renameSync(`${file}.away`, file)
-  assert.equal((await sum.load()).state, 0)
-})
-
-test("a page retries missing code while it is offline, and otherwise gives up", async (t) => {
-  const { later, page } = await bundlePage(t)
-  for (const file of later) rmSync(file)
-  const navigator = { product: "ReactNative", onLine: false }
-  for (const [name, value] of Object.entries({ navigator, XMLHttpRequest: class {} })) {
-    const original = Object.getOwnPropertyDescriptor(globalThis, name)
-    t.after(() => {
-      if (original) Object.defineProperty(globalThis, name, original)
-      else delete globalThis[name]
-    })
-    Object.defineProperty(globalThis, name, { value, configurable: true })
-  }
-  const sum = page.open(server.url, newPath(), { retryForMs: 0 }).state(SUM)
-  const retriable = async (count) => {
-    for (let call = 0; call < count; call++)
-      await assert.rejects(sum.load(), { code: "UNREACHABLE" })
-  }
-  await retriable(40)
-  navigator.onLine = true
-  await retriable(30)
-  await assert.rejects(sum.follow().next(), { code: "ERR_MODULE_NOT_FOUND" })
-})
-
 test("the entry point for React is marked as code for the browser", () => {
-  assert.match(readFileSync(join(PACKAGE, "dist/react.js"), "utf8"), /^"use client"/)
+  assert.match(readFileSync(join(DIST, "react.js"), "utf8"), /^"use client"/)
 })

@@ -3,7 +3,6 @@
 import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse, HeadwaterError, hasCode, hasStatus } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
-import { bootstrap } from "../read/bootstrap.js"
 import { childController, onAbort } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES, page } from "../write/page-exit.js"
@@ -302,7 +301,7 @@ export class SharedLog<T> {
         if (!signal.aborted) throw error
       })
     }
-    const options = { bootstrap: true, bootstrapWith: bootstrap, skipGaps, signal, onState }
+    const options = { bootstrap: true, skipGaps, signal, onState }
     for await (const batch of this.#stream.follow(options)) {
       this.#incarnation = batch.incarnation ?? this.#incarnation
       this.#binding.merge(batch)

@@ -4,9 +4,7 @@ import { addNote, ForeignResponse, hasCode, hasStatus } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { PRODUCER_ID_HEADER } from "../headers.js"
 import { tagOf } from "../kinds.js"
-import { loadManagement } from "../management/load.js"
 import { merged } from "../merged.js"
-import { onDemand } from "../on-demand.js"
 import type { Pin } from "../pin.js"
 import {
   hasNodeFetch,
@@ -20,14 +18,12 @@ import { sleep, throwIfAborted } from "../signals.js"
 import { Credential, LINK_PREFIX, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange } from "./exchange.js"
 import { FirstContact } from "./first-contact.js"
+import { type Form, formOf, isWrite, routeOf } from "./forms.js"
 import { frameworkRefusalIn } from "./framework-signals.js"
 import { type Incoming, readAll } from "./incoming.js"
 import type { Route } from "./redirects.js"
-import type { RequestLimit } from "./request-limit.js"
+import { RequestLimit } from "./request-limit.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
-import { type Form, isWrite, routeOf, streamFormOf } from "./routes.js"
-
-export const loadLimit = onDemand(() => import("./request-limit.js"))
 
 /** A live reader fails when the server has refused so many new tokens in a row. */
 const MAX_REFUSED_TOKENS = 3
@@ -134,7 +130,7 @@ export class Connection {
   readonly #options: ClientOptions
   readonly #credential: Credential
   readonly #firstContact: FirstContact
-  #limit?: RequestLimit
+  readonly #limit: RequestLimit
   /** Breaks the connections of the live reads that have the client's credential. */
   readonly #liveRequests = new Set<() => void>()
   /** Only for the `fetch` of Node.js, which is faster if it need not expect a redirect. */
@@ -155,6 +151,7 @@ export class Connection {
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs, options.cacheToken)
     this.#firstContact = new FirstContact(origin)
+    this.#limit = new RequestLimit(this.timeoutMs)
     const hasGetter = propertiesOf(options.headers).some(({ get }) => get)
     const leavesItToOptions = !token && (Boolean(options.fetch) || hasGetter)
     this.credentialVaries = this.#credential.isPerRequest
@@ -213,8 +210,8 @@ export class Connection {
     try {
       // A token function can be slow or use this client, so it runs before the request is counted.
       const result = isLimited
-        ? await this.#withToken(request, async (token) => {
-            const limit = request.limit ?? this.#limit ?? (await this.#ownLimit(request))
+        ? await this.#withToken(request, (token) => {
+            const limit = request.limit ?? this.#limit
             return limit.run(path, merged(request, { token }), () => send(token).then(consume))
           })
         : await consume(await this.#withToken(request, send))
@@ -226,12 +223,6 @@ export class Connection {
       }
       throw error
     }
-  }
-
-  async #ownLimit({ signal }: Request): Promise<RequestLimit> {
-    const { RequestLimit } = await loadLimit(this, { signal })
-    this.#limit ??= new RequestLimit(this.timeoutMs)
-    return this.#limit
   }
 
   #withToken<R>(request: Request, send: (token: MaybeToken) => Promise<R>): Promise<R> {
@@ -289,10 +280,7 @@ export class Connection {
   async #exchange(path: string, request: Request, token?: string | null) {
     const { method, body, keepalive, signal, pin, firstChunkMs } = request
     const route = routeOf(method ?? "GET", path)
-    const form =
-      request.form ??
-      streamFormOf(route) ??
-      (await loadManagement(this, { signal, retryForMs: 0 })).formOf(route)
+    const form = request.form ?? formOf(route)
     const query: Record<string, string> = {}
     eachPresent(request.query, (name, value) => {
       query[name] = value

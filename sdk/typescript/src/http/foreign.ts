@@ -4,8 +4,8 @@ import { ForeignResponse } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import { PRODUCER_SEQ_HEADER, STREAM_OFFSET_HEADER, STREAM_UP_TO_DATE_HEADER } from "../headers.js"
 import { incarnationOf } from "../pin.js"
+import { type Form, isWrite, type JsonForm } from "./forms.js"
 import { type Incoming, keepBody, parseComplete } from "./incoming.js"
-import { type Form, isWrite, type JsonForm } from "./routes.js"
 
 /** Web frameworks also call an empty body or `OK` HTML. */
 const MIN_PAGE_BYTES = 3

@@ -3,17 +3,47 @@
 import { parseJson } from "../codec.js"
 import type { Bytes } from "../frames.js"
 import { isObject } from "../kinds.js"
-import { type Form, streamFormOf } from "./routes.js"
 
-export { type Form, isWrite, routeOf } from "./routes.js"
+export type Form =
+  /** A write that needs only the confirmation that `foreign.ts` describes. */
+  | "no result"
+  /** Messages or a snapshot, which can have any content type. */
+  | "content"
+  | "not a page"
+  | "any"
+  | JsonForm
+
+/** JSON with one of these members. `or` is another form or status that the route can have. */
+export type JsonForm = {
+  members?: string[]
+  or?: "no result" | "content" | 202 | 204
+  /** Whether a result cannot follow from the write with this body. */
+  contradicts?: (body: Bytes, result: unknown) => boolean
+}
+
+/** The beginnings of paths that have names in them. The first match counts. */
+const RESOURCES: [RegExp, string][] = [
+  [/^\/(-\/subscriptions\/[^/]+|v1\/stream\/__ds\/subscriptions)\/[^/]+/, "subscription"],
+  [/^\/(-\/subscriptions\/[^/]+|v1\/stream\/__ds\/subscriptions)$/, "subscriptions"],
+  [/^\/v1\/stream\/(?!__ds\/).+?(\/~(?=\/)|$)/, "stream"],
+  [/^(\/ds)?\/[^/]{4,}(?=(\/streams)?$)/, "bucket"],
+  [/^(\/ds)?\/[^/]{4,}\/[^/]+/, "stream"],
+]
 
 const UNUSED_DESTINATION: Record<string, string> = {
   webhook: "wake_stream",
   "pull-wake": "webhook",
 }
 
-/** The first match counts, after those of `routes.ts`. Python and Rust have the same routes. */
+/** The first match counts. Python and Rust have the same routes. */
 const FORMS: [RegExp, Form][] = [
+  [/^(PUT|POST) stream$/, "no result"],
+  [/^(GET|HEAD) stream(\/bootstrap|\/snapshot(\/.+)?)?$/, "content"],
+  [/^POST \/-\/append(\/|$)/, { members: ["results"] }],
+  [/^POST stream\/append-batch$/, { members: ["0"], or: 204 }],
+  [/^(POST \/-\/read|GET \/-\/changes)(\/|$)/, { members: ["streams"], or: "content" }],
+  [/^DELETE (stream|bucket|subscription|\/-\/(keys|limits)\/)/, "no result"],
+  [/^PUT (stream\/(attrs|snapshot|retention)|\/-\/retention-rule\/)/, "no result"],
   [/^POST subscription\/(seek|streams)$/, "no result"],
   [/^POST subscription\/release$/, { members: ["results"], or: "no result" }],
   [/^POST subscription\/claim$/, { members: ["wake_id", "wakes"] }],
@@ -47,9 +77,16 @@ const FORMS: [RegExp, Form][] = [
   [/^(GET|HEAD) \/($|-\/(console|app)(\/|$))/, "any"],
 ]
 
+/** A request without its names, such as `PUT stream/attrs`. */
+export function routeOf(method: string, path: string): string {
+  const resource = RESOURCES.find(([pattern]) => pattern.test(path))
+  return `${method.toUpperCase()} ${resource ? path.replace(...resource) : path}`
+}
+
+export const isWrite = (route: string): boolean => !/^(GET |HEAD |POST \/-\/read(\/|$))/.test(route)
+
 export function formOf(route: string): Form {
-  const form =
-    streamFormOf(route) ?? FORMS.find(([pattern]) => pattern.test(route))?.[1] ?? "not a page"
+  const form = FORMS.find(([pattern]) => pattern.test(route))?.[1] ?? "not a page"
   // The result of such a write repeats the values of its JSON.
   const changesSettings = /^(PUT|PATCH) (subscription$|\/-\/limits\/)/.test(route)
   if (!changesSettings || typeof form !== "object") return form

@@ -1,7 +1,7 @@
 /** Requests that wait for news: SSE, long-polls, and the polls of a hidden tab. */
 
 import { ForeignResponse, hasCode, isTimeout, unreachable } from "../errors.js"
-import { EventParser } from "../event-parser.js"
+import { eventParser } from "../event-parser.js"
 import { sleep, throwIfAborted } from "../signals.js"
 import type { Connection, Consumer, Request } from "./connection.js"
 import { holdConnection } from "./hidden-tabs.js"
@@ -130,8 +130,8 @@ async function firstEvent<T>({ headers, chunks, cancel }: Incoming) {
 }
 
 async function* parseEvents<T>(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<T, void> {
-  const parser = new EventParser()
+  const eventsIn = eventParser()
   for await (const chunk of chunks) {
-    for (const { data } of parser.feed(chunk)) yield JSON.parse(data)
+    for (const { data } of eventsIn(chunk)) yield JSON.parse(data)
   }
 }

@@ -1,7 +1,5 @@
 /** What a read takes, and what it yields. */
 
-import type { Endpoint } from "../endpoint.js"
-import type { Request } from "../http/connection.js"
 import type { Incoming } from "../http/incoming.js"
 import type { Gap } from "./retention.js"
 
@@ -62,12 +60,8 @@ export interface ReadOptions {
   onBootstrap?: (headers: Headers, snapshotBytes: number) => void
   /** @internal Called with the headers of each page. */
   onPage?: (headers: Headers) => void
-  /** @internal Makes each bootstrap, so that the reader need not load the code for it. */
-  bootstrapWith?: <T>(
-    endpoint: Endpoint<T>,
-    options: ReadOptions,
-    request: Request,
-  ) => AsyncIterable<Batch<T>>
+  /** @internal Lets the bootstrap share a request with those of other streams. */
+  mayShareBootstrap?: boolean
   /** @internal A result of `openBootstrap`, in place of the first request. It needs `bootstrap`. */
   opened?: Incoming
 }

@@ -1,43 +1,10 @@
 /** The queue of one reader on a shared connection. */
 
-import { ForeignResponse } from "../errors.js"
-import { isObject } from "../kinds.js"
+import type { Entry } from "./entry.js"
 
 const MAX_QUEUE_BYTES = 1 << 20
 /** A reader that takes no batch for so long may be abandoned, and must not hold the connection. */
 const MAX_IDLE_MS = 5000
-
-/** One stream in an answer of `/-/read`. */
-export interface Entry {
-  stream: string
-  status: number
-  messages: unknown[]
-  times?: (number | null)[]
-  next_offset: string
-  incarnation?: string
-  record_next?: number
-  up_to_date?: boolean
-  closed?: boolean
-  beyond_tail?: boolean
-  encoding?: "base64"
-  retention_rule?: string
-  code?: string
-  detail?: string
-}
-
-/** A server that does not know the parameter `times` ignores it, which counts as a refusal. */
-export function requireTimes({ status, encoding, times }: Entry): void {
-  if (status === 200 && !encoding && !times) throw new ForeignResponse("has no times")
-}
-
-/** Each reader of an entry may change its messages. React Native has no `structuredClone`. */
-export function copyJson<V>(value: V): V {
-  if (Array.isArray(value)) return value.map(copyJson) as V
-  if (!isObject(value)) return value
-  return Object.fromEntries(
-    Object.entries(value).map(([name, item]) => [name, copyJson(item)]),
-  ) as V
-}
 
 export class Follower {
   /** Whether an entry with an error has released it. */

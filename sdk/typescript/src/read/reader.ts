@@ -1,6 +1,6 @@
 /** Reads a stream in batches: from pages, the shared connection and bootstraps. */
 
-import { BYTES_CODEC, fromBase64 } from "../codec.js"
+import { BYTES_CODEC } from "../codec.js"
 import { type Endpoint, nextOffset, pinned } from "../endpoint.js"
 import { hasCode } from "../errors.js"
 import { type Bytes, FRAMES_TYPE } from "../frames.js"
@@ -9,23 +9,22 @@ import type { Fields, Request } from "../http/connection.js"
 import type { Incoming } from "../http/incoming.js"
 import type { RequestLimit } from "../http/request-limit.js"
 import { merged } from "../merged.js"
-import { onDemand } from "../on-demand.js"
 import { incarnationOf } from "../pin.js"
 import { sleep } from "../signals.js"
 import type { Batch, ReadOptions } from "./batch.js"
-import type { Entry } from "./follower.js"
+import { bootstrap } from "./bootstrap.js"
+import { type Entry, toBatch } from "./entry.js"
 import type { LiveOptions } from "./live.js"
 import { type Page, RECORDS_TYPE, readPage } from "./page.js"
 import type { Position } from "./positions.js"
+import { readBefore } from "./range.js"
 import { numbered, recordIn } from "./records.js"
 import { gapBetween, historyLost, retainedOffset } from "./retention.js"
+import { sharedBootstrap } from "./shared-load.js"
+import { sharedStart } from "./shared-start.js"
+import { joinerOf } from "./text.js"
 
 export type { Batch, ReadOptions }
-
-const loadBootstrap = onDemand(() => import("./bootstrap.js"))
-const loadText = onDemand(() => import("./text.js"))
-const loadStarts = onDemand(() => import("./shared-start.js"))
-const loadRanges = onDemand(() => import("./range.js"))
 
 /** How often a reader asks for a missing stream if it has no shared connection. */
 const CREATION_POLL_MS = 1000
@@ -44,10 +43,7 @@ export interface FollowOptions extends Omit<ReadOptions, "before">, LiveOptions 
 export async function* read<T>(endpoint: Endpoint<T>, options: ReadOptions, base: Request = {}) {
   const { before, signal } = options
   const request = merged(base, { signal })
-  if (before != null) {
-    const { readBefore } = await loadRanges(endpoint.connection, request)
-    return yield* readBefore(endpoint, before, options, request)
-  }
+  if (before != null) return yield* readBefore(endpoint, before, options, request)
   for await (const batch of batches(endpoint, options, request)) {
     yield batch
     if (batch.upToDate) return
@@ -69,7 +65,6 @@ export function batches<T>(
 }
 
 async function* textBatches(endpoint: Endpoint<Bytes>, options: FollowOptions, base: Request) {
-  const { joinerOf } = await loadText(endpoint.connection, base)
   const joiner = joinerOf(endpoint, base, (offset) => storedBatches(endpoint, { offset }, base))
   for await (const batch of storedBatches(endpoint, options, base)) {
     yield { ...batch, messages: await joiner.decode(batch) }
@@ -142,9 +137,8 @@ async function* bootstrapAndPages<T>(
   request: Request,
 ) {
   let offset = "-1"
-  const bootstrap =
-    options.bootstrapWith ?? (await loadBootstrap(endpoint.connection, request)).bootstrap
-  for await (const batch of bootstrap(endpoint, options, request)) {
+  const begin = options.mayShareBootstrap ? sharedBootstrap : bootstrap
+  for await (const batch of begin(endpoint, options, request)) {
     offset = batch.offset
     yield batch
     if (batch.closed) return
@@ -168,8 +162,7 @@ async function* pages<T>(
   const onFailure = (limit: RequestLimit) => {
     nextLimit = limit
   }
-  const starts = sharesStart(endpoint, query, base) && (await loadStarts(connection, base))
-  const last = starts && (await starts.sharedStart(endpoint, base))
+  const last = sharesStart(endpoint, query, base) && (await sharedStart(endpoint, base))
   if (last) {
     const position = { offset: last.next_offset, incarnation: last.incarnation }
     // An entry does not name the oldest kept record, but an empty one shows that none is kept.
@@ -245,17 +238,4 @@ function sharesStart<T>({ codec }: Endpoint<T>, start: Fields, request: Request)
   const isLive = request.retryForMs === Infinity
   const hasOthers = Object.values(others).some((value) => value !== undefined && value !== false)
   return isLive && codec.isJson && tail_records === 1 && !hasOthers
-}
-
-export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry): Batch<T> {
-  const decode = (text: unknown) => codec.decode(fromBase64(String(text)))
-  return {
-    messages: entry.encoding ? entry.messages.map(decode) : (entry.messages as T[]),
-    ...(entry.times && { times: entry.times }),
-    ...numbered(entry.record_next, entry.messages.length),
-    offset: entry.next_offset,
-    incarnation: entry.incarnation,
-    upToDate: Boolean(entry.up_to_date),
-    closed: Boolean(entry.closed),
-  }
 }

@@ -10,8 +10,7 @@ import { afterPendingIo } from "../runtime.js"
 import { unlessAborted } from "../signals.js"
 import type { Batch, ReadOptions } from "./batch.js"
 import { bootstrap } from "./bootstrap.js"
-import type { Entry } from "./follower.js"
-import { toBatch } from "./reader.js"
+import { type Entry, toBatch } from "./entry.js"
 
 /** The streams share one page, so more of them would each need a second request. */
 const MAX_STREAMS = 100
@@ -24,7 +23,6 @@ type Group = Map<string, (entry?: Entry) => void>
 
 const suspensionOf = (scope: string): string => `/-/read${scope} for loads`
 
-/** The session does not hold them, so that only a page with states has this code. */
 const loadsOf = new WeakMap<Connection, SharedLoads>()
 
 /** Like `bootstrap`, but may take its batch from a request for several streams. */

@@ -2,14 +2,15 @@
 
 import { jsonBody } from "../codec.js"
 import { hasStatus } from "../errors.js"
-import { type Connection, loadLimit, type Request } from "../http/connection.js"
+import type { Connection, Request } from "../http/connection.js"
 import type { LiveRequests } from "../http/live-requests.js"
-import type { RequestLimit } from "../http/request-limit.js"
+import { RequestLimit } from "../http/request-limit.js"
 import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { isolatesRequests } from "../runtime.js"
 import { childController, onAbort } from "../signals.js"
-import { copyJson, type Entry, Follower, requireTimes } from "./follower.js"
+import { copyJson, type Entry, requireTimes } from "./entry.js"
+import { Follower } from "./follower.js"
 import type { Position } from "./positions.js"
 
 /** The server's limit for one request. */
@@ -36,12 +37,11 @@ export class SharedReads {
   readonly #groups = new Map<string, Group[]>()
   /** Each reader gets a group of its own, whose requests all start in that reader's context. */
   readonly #separatesReaders: boolean
-  readonly #connection: Connection
-  #afterFailure?: RequestLimit
+  readonly #afterFailure: RequestLimit
 
   constructor(live: LiveRequests, suspended: Suspensions, connection: Connection) {
     this.#separatesReaders = connection.credentialVaries || isolatesRequests
-    this.#connection = connection
+    this.#afterFailure = new RequestLimit(connection.timeoutMs, MAX_REQUESTS_AFTER_FAILURE)
     this.#live = live
     this.#suspended = suspended
   }
@@ -66,15 +66,7 @@ export class SharedReads {
     try {
       group.join(path.id, position, follower)
       yield* follower.entries(signal)
-      if (!follower.hasFailed || this.#separatesReaders) return
-      const connection = this.#connection
-      const { RequestLimit } = await loadLimit(connection, {
-        signal,
-        onRetry,
-        retryForMs: Infinity,
-      })
-      this.#afterFailure ??= new RequestLimit(connection.timeoutMs, MAX_REQUESTS_AFTER_FAILURE)
-      onFailure?.(this.#afterFailure)
+      if (follower.hasFailed && !this.#separatesReaders) onFailure?.(this.#afterFailure)
     } finally {
       remove()
       follower.release()

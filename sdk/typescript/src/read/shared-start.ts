@@ -10,7 +10,7 @@ import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { afterPendingIo, isolatesRequests, mayBeBackend } from "../runtime.js"
 import { onAbort, standardController, unlessAborted } from "../signals.js"
-import { copyJson, type Entry } from "./follower.js"
+import { copyJson, type Entry } from "./entry.js"
 import { MAX_STREAMS } from "./shared-read.js"
 
 /** The last byte of a JSON stream belongs to its last message. */
@@ -34,7 +34,6 @@ interface Group {
 
 const suspensionOf = (scope: string): string => `/-/read${scope} for last messages`
 
-/** The session does not hold them, so that only a page with such readers has this code. */
 const startsOf = new WeakMap<Connection, SharedStarts>()
 
 /** The entry with the last message, if a shared request has returned it. */

@@ -1,7 +1,7 @@
 /** Server-sent events in a form after which the official client always reconnects. */
 
 import { utf8 } from "../codec.js"
-import { EventParser } from "../event-parser.js"
+import { eventParser } from "../event-parser.js"
 
 export const SSE_TYPE = "text/event-stream"
 /** The official client stops for good after three connections of less than a second. */
@@ -19,13 +19,13 @@ export interface SseBatch {
  */
 export async function* readBatches(body: ReadableStream<Uint8Array>): AsyncGenerator<SseBatch> {
   const reader = body.getReader()
-  const parser = new EventParser()
+  const eventsIn = eventParser()
   const data: string[] = []
   try {
     for (;;) {
       const chunk = await reader.read().catch(() => undefined)
       if (!chunk || chunk.done) return
-      for (const { event, data: text } of parser.feed(chunk.value)) {
+      for (const { event, data: text } of eventsIn(chunk.value)) {
         if (event === "data") data.push(text)
         if (event === "control") yield { data: data.splice(0), control: JSON.parse(text) }
       }

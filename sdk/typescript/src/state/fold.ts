@@ -6,7 +6,6 @@ import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { type Batch, batches } from "../read/reader.js"
 import { retainedOffset } from "../read/retention.js"
-import { sharedBootstrap } from "../read/shared-load.js"
 import { annotate, describeEvent } from "./fold-error.js"
 
 /** The state after the events before `offset`. */
@@ -132,7 +131,7 @@ async function* foldFrom<T, S>(
     offset: from?.offset,
     bootstrap: true,
     skipGaps: false,
-    bootstrapWith: sharedBootstrap,
+    mayShareBootstrap: true,
     onBootstrap,
   }
   for await (const batch of batches(endpoint, options, request)) {

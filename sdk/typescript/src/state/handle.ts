@@ -1,22 +1,31 @@
 import type { Endpoint } from "../endpoint.js"
 import type { CallOptions } from "../http/connection.js"
-import { onDemand, unlessStopped } from "../on-demand.js"
-import type { LiveOptions } from "../read/live.js"
-import type { Decide, Decision, Updated, UpdateOptions } from "./command.js"
-import type { AnyStateDefinition } from "./definition.js"
-import type { Loaded } from "./fold.js"
-import type { StateOperations } from "./operations.js"
+import { type LiveOptions, live } from "../read/live.js"
+import { create } from "../write/create.js"
+import { StateCache } from "./cache.js"
+import {
+  Command,
+  type Decide,
+  type Decision,
+  type Outcome,
+  type Updated,
+  type UpdateOptions,
+} from "./command.js"
+import { type AnyStateDefinition, attrsOf, reducerOf } from "./definition.js"
+import type { Folded, Loaded } from "./fold.js"
 import type { StateOptions } from "./options.js"
-import { requireValidDefinition } from "./validation.js"
-
-const loadOperations = onDemand(() => import("./operations.js"))
+import type { Context } from "./participant.js"
+import { Publisher } from "./publisher.js"
+import { Results } from "./results.js"
+import { RuleGuard } from "./rule-guard.js"
+import { addToAll, UpdateQueue } from "./update-queue.js"
 
 /** The state of one stream. The handle remembers it between calls, and reads only later events. */
 export class StateHandle<T, S> {
   readonly #endpoint: Endpoint<T>
-  readonly #definition: AnyStateDefinition<T, S>
-  readonly #options: StateOptions
-  #operations?: StateOperations<T, S>
+  readonly #context: Context<T, S>
+  readonly #results: Results<T, S>
+  readonly #updates: UpdateQueue
 
   /** @internal */
   constructor(endpoint: Endpoint<T>, definition: AnyStateDefinition<T, S>, options: StateOptions) {
@@ -27,10 +36,18 @@ export class StateHandle<T, S> {
     ) {
       throw new TypeError("snapshotEvery is a whole number from 1")
     }
-    requireValidDefinition(definition)
     this.#endpoint = endpoint
-    this.#definition = definition
-    this.#options = { ...options }
+    const publisher = publisherOf(endpoint, definition, options)
+    const guard = new RuleGuard(endpoint)
+    const onBootstrap = (headers: Headers, snapshotBytes: number) => {
+      guard.onBootstrap(headers)
+      publisher?.onBootstrap(headers, snapshotBytes)
+    }
+    const cache = new StateCache(endpoint, { ...reducerOf(definition), onBootstrap })
+    const attrs = (state: S) => attrsOf(definition, state)
+    this.#context = { cache, guard, publisher, attrs, create: creatorOf(endpoint, options) }
+    this.#results = new Results(endpoint, definition)
+    this.#updates = new UpdateQueue(endpoint.connection)
   }
 
   /**
@@ -45,8 +62,9 @@ export class StateHandle<T, S> {
    * ```
    */
   async load({ signal }: CallOptions = {}): Promise<Loaded<S>> {
-    const code = await loadOperations(this.#endpoint.connection, { signal })
-    return this.#operationsWith(code).load(signal)
+    const folded = await this.#context.cache.load({ signal })
+    await this.#publish(folded, signal)
+    return this.#results.of(folded)
   }
 
   /**
@@ -67,8 +85,8 @@ export class StateHandle<T, S> {
    * ```
    */
   async update(decide: Decide<T, S>, options: UpdateOptions = {}): Promise<Updated<T, S>> {
-    const code = await loadOperations(this.#endpoint.connection, { signal: options.signal })
-    return this.#operationsWith(code).update(decide, options)
+    const [updated] = await StateHandle.run([this], decisionOf(decide), options)
+    return updated as Updated<T, S>
   }
 
   /** @internal */
@@ -77,10 +95,16 @@ export class StateHandle<T, S> {
     decide: Decision<T, S>,
     options: UpdateOptions,
   ): Promise<Updated<T, S>[]> {
-    const { connection } = (handles[0] as StateHandle<T, S>).#endpoint
-    const code = await loadOperations(connection, { signal: options.signal })
-    const operations = handles.map((handle) => handle.#operationsWith(code))
-    return code.StateOperations.run(operations, decide, options)
+    const { signal } = options
+    const contexts = handles.map((handle) => handle.#context)
+    const queues = handles.map((handle) => handle.#updates)
+    const outcomes = await addToAll(queues, new Command(contexts, decide, options), signal)
+    const resultOf = async (handle: StateHandle<T, S>, index: number) => {
+      const { after, ...outcome } = outcomes[index] as Outcome<T, S>
+      await handle.#publish(after, signal)
+      return Object.assign(handle.#results.deferred(after), outcome)
+    }
+    return Promise.all(handles.map(resultOf))
   }
 
   /** @internal */
@@ -98,12 +122,47 @@ export class StateHandle<T, S> {
    * ```
    */
   async *follow(options: LiveOptions = {}): AsyncGenerator<Loaded<S>, void> {
-    const code = await unlessStopped(loadOperations, this.#endpoint.connection, options)
-    if (code) yield* this.#operationsWith(code).follow(options)
+    let offset: string | undefined
+    for await (const folded of live(options, (request) => this.#context.cache.follow(request))) {
+      if (folded.offset === offset) continue
+      offset = folded.offset
+      await this.#publish(folded, options.signal)
+      yield this.#results.of(folded)
+    }
   }
 
-  #operationsWith(code: { StateOperations: typeof StateOperations }): StateOperations<T, S> {
-    this.#operations ??= new code.StateOperations(this.#endpoint, this.#definition, this.#options)
-    return this.#operations
+  /** Waits for a snapshot that is due, so that a job can exit after any call. */
+  async #publish(folded: Folded<S>, signal?: AbortSignal): Promise<void> {
+    const { guard, publisher } = this.#context
+    await publisher?.protectFromRule(guard, folded, signal)
+    await publisher?.publishIfDue(folded, signal)
   }
+}
+
+function decisionOf<T, S>(decide: Decide<T, S>): Decision<T, S> {
+  return async (copies) => {
+    const [state] = ignoresArguments(decide) ? [] : copies()
+    const events = await decide(state as S)
+    if (!Array.isArray(events)) throw new TypeError("decide returns an array of events")
+    return events.length === 0 ? [] : [events]
+  }
+}
+
+/** True for `() => …`. Other functions of length 0 can have rest parameters, or use `arguments`. */
+const ignoresArguments = (decide: Decide<unknown, never>): boolean =>
+  decide.length === 0 && /^(async\s*)?\(\)\s*=>/.test(Function.prototype.toString.call(decide))
+
+function publisherOf<T, S>(
+  endpoint: Endpoint<T>,
+  definition: AnyStateDefinition<T, S>,
+  options: StateOptions,
+) {
+  const { snapshotEvery, snapshots = snapshotEvery !== undefined, onError } = options
+  return snapshots ? new Publisher(endpoint, definition, snapshotEvery, onError) : undefined
+}
+
+function creatorOf<T>(endpoint: Endpoint<T>, options: StateOptions) {
+  if (!options.create) return undefined
+  const settings = options.create === true ? {} : options.create
+  return (signal?: AbortSignal) => create(endpoint, { ...settings, ifMissing: true, signal })
 }

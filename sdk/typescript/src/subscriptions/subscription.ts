@@ -1,15 +1,16 @@
 /** A durable set of cursors, which wakes a consumer when its streams have new messages. */
 
 import type { CallOptions } from "../http/connection.js"
-import { loadManagement } from "../management/load.js"
-import type { SubscriptionInfo, SubscriptionOptions } from "../management/subscriptions.js"
-import { onDemand, unlessStopped } from "../on-demand.js"
+import {
+  type SubscriptionInfo,
+  type SubscriptionOptions,
+  SubscriptionRequests,
+} from "../management/subscriptions.js"
 import { encodeSegment } from "../path.js"
 import type { Session } from "../session.js"
 import type { Address, Handler, ProcessOptions, WorkOptions } from "./context.js"
 import type { Cursor, Wake } from "./wake.js"
-
-const loadWorker = onDemand(() => import("./worker.js"))
+import { Worker } from "./worker.js"
 
 export type { SubscriptionInfo, SubscriptionOptions }
 
@@ -39,48 +40,48 @@ export class Subscription {
    * @throws `SUBSCRIPTION_ALREADY_EXISTS` if it has another configuration.
    */
   async create(options: SubscriptionOptions): Promise<this> {
-    await (await this.#requests(options)).create(options)
+    await this.#requests(options).create(options)
     return this
   }
 
   /** Returns the configuration and the status. */
   async info(options: CallOptions = {}): Promise<SubscriptionInfo> {
-    return (await this.#requests(options)).info()
+    return this.#requests(options).info()
   }
 
   /** Yields the consumer's position in each stream. */
   async *cursors(options: CallOptions = {}): AsyncGenerator<Cursor, void> {
-    yield* (await this.#requests(options)).cursors()
+    yield* this.#requests(options).cursors()
   }
 
   /** Stops the wakes. New messages stay pending until `resume`. */
   async pause(options: CallOptions = {}): Promise<void> {
-    await (await this.#requests(options)).setPaused(true)
+    await this.#requests(options).setPaused(true)
   }
 
   /** Ends a pause, and wakes the consumer if messages are pending. */
   async resume(options: CallOptions = {}): Promise<void> {
-    await (await this.#requests(options)).setPaused(false)
+    await this.#requests(options).setPaused(false)
   }
 
   /** Sets cursors by stream id, back or forward. An offset can also be `oldest` or `now`. */
   async seek(offsets: Record<string, string>, options: CallOptions = {}): Promise<void> {
-    await (await this.#requests(options)).seek(offsets)
+    await this.#requests(options).seek(offsets)
   }
 
   /** Adds streams by their ids. */
   async link(streams: string[], options: CallOptions = {}): Promise<void> {
-    await (await this.#requests(options)).link(streams)
+    await this.#requests(options).link(streams)
   }
 
   /** Removes a stream that was added by its id. It stays if it also matches the pattern. */
   async unlink(stream: string, options: CallOptions = {}): Promise<void> {
-    await (await this.#requests(options)).unlink(stream)
+    await this.#requests(options).unlink(stream)
   }
 
   /** Deletes the subscription with its cursors. Succeeds even if it does not exist. */
   async delete(options: CallOptions = {}): Promise<void> {
-    await (await this.#requests(options)).delete()
+    await this.#requests(options).delete()
   }
 
   /**
@@ -98,9 +99,7 @@ export class Subscription {
    * ```
    */
   async work<T = unknown>(handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
-    const code = await unlessStopped(loadWorker, this.#connection, options)
-    if (code)
-      await new code.Worker(this.#connection, this.#address, handler, options).work(options.worker)
+    await new Worker(this.#connection, this.#address, handler, options).work(options.worker)
   }
 
   /**
@@ -119,16 +118,13 @@ export class Subscription {
    * @throws `TypeError` if the wake belongs to another subscription.
    */
   async process<T = unknown>(wake: Wake, handler: Handler<T>, options: ProcessOptions = {}) {
-    // Even after an abort, the worker has to release the wake.
-    const { Worker } = await loadWorker(this.#connection, {})
     await new Worker(this.#connection, this.#address, handler, options).processWebhook(
       wake,
       options.leaseMs,
     )
   }
 
-  async #requests(options: CallOptions) {
-    const { SubscriptionRequests } = await loadManagement(this.#connection, options)
-    return new SubscriptionRequests(this.#connection, this.#address.path, options.signal)
+  #requests({ signal }: CallOptions) {
+    return new SubscriptionRequests(this.#connection, this.#address.path, signal)
   }
 }

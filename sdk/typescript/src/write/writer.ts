@@ -5,15 +5,13 @@ import { STREAM_OFFSET_HEADER } from "../headers.js"
 import type { Request } from "../http/connection.js"
 import { heldLeases } from "../lease.js"
 import { merged } from "../merged.js"
-import { onDemand } from "../on-demand.js"
 import { childController, requireSignal } from "../signals.js"
 import { type AppendRequest, append } from "./append.js"
+import { endOfDuplicate } from "./duplicate.js"
 import { type Batch, costOf, sendCopy } from "./keepalive-copy.js"
 import { KEEPALIVE_BYTES, page } from "./page-exit.js"
 import type { Producer } from "./producer.js"
 import type { Appended } from "./shared-append.js"
-
-const loadLookup = onDemand(() => import("./duplicate.js"))
 
 const BATCH_MESSAGES = 4096
 const BATCH_BYTES = 1 << 20
@@ -276,13 +274,9 @@ export class Writer<T> {
     return end
   }
 
-  async #endOfDuplicate({ messages }: Batch, { records }: Appended, { signal }: AppendRequest) {
+  #endOfDuplicate({ messages }: Batch, { records }: Appended, { signal }: AppendRequest) {
     const duplicate = { messages, nextRecord: records?.next, knownEnd: this.#knownEnd }
-    // The messages are stored, so no failure of the lookup may fail the writer.
-    const code = await loadLookup(this.#endpoint.connection, { signal, retryForMs: 0 }).catch(
-      () => {},
-    )
-    return code?.endOfDuplicate(this.#endpoint, duplicate, signal)
+    return endOfDuplicate(this.#endpoint, duplicate, signal)
   }
 
   get #isNamed(): boolean {

@@ -1,0 +1,53 @@
+/** The entries of a response of `POST /-/read`. */
+
+import { fromBase64 } from "../codec.js"
+import type { Endpoint } from "../endpoint.js"
+import { ForeignResponse } from "../errors.js"
+import { isObject } from "../kinds.js"
+import type { Batch } from "./batch.js"
+import { numbered } from "./records.js"
+
+/** One stream in a response of `/-/read`. */
+export interface Entry {
+  stream: string
+  status: number
+  messages: unknown[]
+  times?: (number | null)[]
+  next_offset: string
+  incarnation?: string
+  record_next?: number
+  up_to_date?: boolean
+  closed?: boolean
+  beyond_tail?: boolean
+  encoding?: "base64"
+  retention_rule?: string
+  code?: string
+  detail?: string
+}
+
+/** A server that does not know the parameter `times` ignores it, which counts as a refusal. */
+export function requireTimes({ status, encoding, times }: Entry): void {
+  if (status === 200 && !encoding && !times) throw new ForeignResponse("has no times")
+}
+
+/** Each reader of an entry may change its messages. React Native has no `structuredClone`. */
+export function copyJson<V>(value: V): V {
+  if (Array.isArray(value)) return value.map(copyJson) as V
+  if (!isObject(value)) return value
+  return Object.fromEntries(
+    Object.entries(value).map(([name, item]) => [name, copyJson(item)]),
+  ) as V
+}
+
+export function toBatch<T>({ codec }: Pick<Endpoint<T>, "codec">, entry: Entry): Batch<T> {
+  const decode = (text: unknown) => codec.decode(fromBase64(String(text)))
+  return {
+    messages: entry.encoding ? entry.messages.map(decode) : (entry.messages as T[]),
+    ...(entry.times && { times: entry.times }),
+    ...numbered(entry.record_next, entry.messages.length),
+    offset: entry.next_offset,
+    incarnation: entry.incarnation,
+    upToDate: Boolean(entry.up_to_date),
+    closed: Boolean(entry.closed),
+  }
+}
