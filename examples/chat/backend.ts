@@ -73,13 +73,14 @@ app.post("/api/chat", async (context) => {
   const { data } = Question.safeParse(await context.req.json().catch(() => undefined))
   if (!data) return context.text("The question is not valid.", 400)
   const { id, messages } = data as { id: string; messages: UIMessage[] }
+  // `respond` checks the request too, but the list is written before that.
   if (!authorize(context.req.raw, id)) return context.text("This is another user's chat.", 403)
   if (messages.length === 1) await addToList(signIn(context), id, messages)
   const prompt = await convertToModelMessages(repairMessages(messages))
   const options = { model, prompt, tools: { countWords }, stopWhen: stepCountIs(2) }
-  return chats.respond(id, messages, (abortSignal) =>
-    streamText({ ...options, abortSignal }).toUIMessageStream(),
-  )
+  const generate = (abortSignal: AbortSignal) =>
+    streamText({ ...options, abortSignal }).toUIMessageStream()
+  return chats.respond(id, messages, generate, context.req.raw)
 })
 
 app.on(["GET", "PATCH", "DELETE"], "/api/chat", (context) => chats.handle(context.req.raw))

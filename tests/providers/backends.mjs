@@ -31,7 +31,7 @@ export async function typescriptBackend(major, server, api) {
     model: anthropic("claude-sonnet-4-5"),
     tools: { order_status, code_execution, locate: { inputSchema: z.object({}) } },
   }
-  const chats = new ChatStore(new Headwater(server.url).bucket("demo"), { authorize: () => true })
+  const chats = new ChatStore(new Headwater(server.url).bucket("demo"))
 
   async function ask(provider, id, messages) {
     const prompt = await ai.convertToModelMessages(repairMessages(messages))

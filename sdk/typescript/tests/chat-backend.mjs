@@ -74,11 +74,23 @@ export async function startBackend(t, bucket) {
   async function route(request) {
     if (request.method !== "POST") return store.handle(request)
     const { id, messages } = await request.json()
-    return store.respond(id, messages, async (abortSignal) => {
-      const prompt = await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true })
-      const options = { model, prompt, tools, abortSignal, stopWhen: stepCountIs(5), onError() {} }
-      return streamText(options).toUIMessageStream()
-    })
+    return store.respond(
+      id,
+      messages,
+      async (abortSignal) => {
+        const prompt = await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true })
+        const options = {
+          model,
+          prompt,
+          tools,
+          abortSignal,
+          stopWhen: stepCountIs(5),
+          onError() {},
+        }
+        return streamText(options).toUIMessageStream()
+      },
+      request,
+    )
   }
 
   const origin = await listen(t, async (incoming, outgoing) => {

@@ -6,7 +6,7 @@ import { randomUUID } from "node:crypto"
 import { test } from "node:test"
 import { drainAnswers, Headwater } from "headwater-client"
 import { answerState, ChatStore } from "headwater-client/ai"
-import { PARTS, QUESTION } from "./chat-chunks.mjs"
+import { PARTS, POST, QUESTION } from "./chat-chunks.mjs"
 import { setUp, until } from "./support.mjs"
 
 process.env.HEADWATER_ROOT_KEY = randomUUID()
@@ -43,7 +43,7 @@ for (const [name, client] of Object.entries(CLIENTS)) {
     const users = [await newUser(), await newUser()]
     const [ada, ben] = users
     const forAll = (call) => Promise.all(users.map(({ id, run }) => run(() => call(id))))
-    await forAll((id) => chats.respond(id, [QUESTION], unfinished))
+    await forAll((id) => chats.respond(id, [QUESTION], unfinished, POST))
     await forAll((id) => until(async () => (await chats.load(id)).length === 2))
 
     const locate = () => chats.handle(new Request(`http://127.0.0.1/?id=${ada.id}`))

@@ -4,6 +4,8 @@ import { randomUUID } from "node:crypto"
 import { ChatStore } from "headwater-client/ai"
 import { range } from "./support.mjs"
 
+/** The request for `respond`, where a test's `authorize` admits everybody. */
+export const POST = new Request("http://127.0.0.1/chat", { method: "POST" })
 export const QUESTION = { id: "q", role: "user", parts: [{ type: "text", text: "Hi" }] }
 
 /** The chunks of one part, by its kind. */

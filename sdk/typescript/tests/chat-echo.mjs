@@ -43,7 +43,7 @@ export async function openEcho(t, server, storeOptions) {
     const body = await request.json()
     const messages = await route.messagesOf(body)
     route.prompts.push(line(messages))
-    return chats.respond(body.id, messages, () => model(messages.at(-1).parts.at(-1).text))
+    return chats.respond(body.id, messages, () => model(messages.at(-1).parts.at(-1).text), request)
   }
   route.transportOptions = { api: "http://127.0.0.1/chat", fetch: handle }
   route.count = (wanted) => route.requests.filter(({ method }) => method === wanted).length

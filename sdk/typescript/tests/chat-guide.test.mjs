@@ -11,7 +11,7 @@ import * as headwaterAi from "headwater-client/ai"
 import { useChatSync } from "headwater-client/react"
 import { createElement, useEffect, useState } from "react"
 import { z } from "zod"
-import { PARTS, QUESTION } from "./chat-chunks.mjs"
+import { PARTS, POST, QUESTION } from "./chat-chunks.mjs"
 import { line, message } from "./chat-echo.mjs"
 import { USE_CHAT } from "./chat-react.mjs"
 import { messagesOf, range, setUp, until } from "./support.mjs"
@@ -38,7 +38,7 @@ const finish = (unified) => ({
 })
 
 /** The model calls `pay` at the first question. That tool runs until it is aborted. */
-function openRoute(ai) {
+function openRoute(ai, authorize = () => true) {
   const route = { id: randomUUID(), payments: 0, prompts: [] }
   const model = new MockLanguageModelV3({
     async doStream({ prompt }) {
@@ -57,7 +57,7 @@ function openRoute(ai) {
   const tools = { pay: ai.tool({ inputSchema: z.object({}), needsApproval: true, execute }) }
   const streamText = (options) => ai.streamText({ ...options, tools })
   const code = ROUTE.replace(/^import .*|^export |: Request|(?<=STREAM_URL)!/gm, "")
-  const names = { ...ai, ...headwaterAi, Headwater, authorize: () => true, model, streamText }
+  const names = { ...ai, ...headwaterAi, Headwater, authorize, model, streamText }
   return Object.assign(route, run(`${code} return { GET, POST, PATCH, DELETE, chats }`, names))
 }
 
@@ -96,11 +96,21 @@ async function assertAnswered(route, question) {
 
 test("the route stores few versions of a data part, and the last one", async () => {
   const { id, chats } = openRoute(SDKS[6])
-  const { answer } = await (await chats.respond(id, [QUESTION], () => PARTS.data("d", 200))).json()
+  const { answer } = await (
+    await chats.respond(id, [QUESTION], () => PARTS.data("d", 200), POST)
+  ).json()
   const events = await messagesOf(client.stream(`/demo/answer-${id}.${answer.id}`).follow())
   const versions = events.flatMap(({ chunk }) => chunk?.data ?? [])
   assert.ok(versions.length < 100, `${versions.length} versions`)
   assert.equal(versions.at(-1), 199)
+})
+
+test("the route refuses a question for another user's chat", async () => {
+  const route = openRoute(SDKS[6], (request) => request.headers.get("user") === "ada")
+  const body = JSON.stringify({ id: route.id, messages: [QUESTION] })
+  const init = { method: "POST", headers: { user: "bob" }, body }
+  assert.equal((await route.POST(new Request("http://127.0.0.1/", init))).status, 403)
+  assert.deepEqual([route.prompts, await route.chats.load(route.id)], [[], []])
 })
 
 const INTERRUPTIONS = {
@@ -148,7 +158,7 @@ for (const [major, ai] of Object.entries(SDKS)) {
       const calls = range(60).map(String)
       const { readable, writable } = new TransformStream()
       const model = writable.getWriter()
-      await route.chats.respond(route.id, [QUESTION], () => readable)
+      await route.chats.respond(route.id, [QUESTION], () => readable, POST)
       for (const chunk of calls.flatMap((id) => PARTS.tool(id, 1))) await model.write(chunk)
       const stored = async () => (await route.chats.load(route.id)).at(-1)
       await until(async () => (await stored()).parts[59]?.state === "input-available")

@@ -5,6 +5,7 @@ import { describe, test } from "node:test"
 import { lastAssistantMessageIsCompleteWithApprovalResponses } from "ai"
 import { answerState, HeadwaterChatTransport } from "headwater-client/ai"
 import { shown } from "./chat-backend.mjs"
+import { POST } from "./chat-chunks.mjs"
 import { shows, start } from "./chat-pages.mjs"
 import { all, until } from "./support.mjs"
 
@@ -465,7 +466,7 @@ describe("a change of the page", { concurrency: 4 }, () => {
     call.say("ne")
     call.finish()
     await shows([chat], "ready", "1", "one")
-    await backend.store.respond(id, [...chat.messages, question("2")], () => [])
+    await backend.store.respond(id, [...chat.messages, question("2")], () => [], POST)
     await shows([chat], "ready", "1", "one", "2")
     await stores("1", "one", "2")
     assert.ok(backend.requests.every(({ method }) => method !== "PATCH"))
@@ -486,11 +487,16 @@ describe("a change of the page", { concurrency: 4 }, () => {
     const messages = [question("1"), { id: "m", role: "assistant", parts: [part] }, question("2")]
     const expected = ["1", "tool-pay:approval-responded", "2", "two"]
     const chat = open()
-    await backend.store.respond(id, messages, async function* () {
-      yield { type: "text-start", id: "0" }
-      yield { type: "text-delta", id: "0", delta: "two" }
-      await shows([chat], "streaming", ...expected)
-    })
+    await backend.store.respond(
+      id,
+      messages,
+      async function* () {
+        yield { type: "text-start", id: "0" }
+        yield { type: "text-delta", id: "0", delta: "two" }
+        await shows([chat], "streaming", ...expected)
+      },
+      POST,
+    )
     await shows([chat], "ready", ...expected)
     await stores(...expected)
     assert.deepEqual(backend.errors, [])

@@ -130,7 +130,7 @@ for (const [name, openPage] of Object.entries(PAGES)) {
       const model = writable.getWriter()
       route.intercept = async (request) =>
         request.method === "POST"
-          ? route.chats.respond(route.id, (await request.json()).messages, () => readable)
+          ? route.chats.respond(route.id, (await request.json()).messages, () => readable, request)
           : undefined
       async function say(delta) {
         await model.write({ type: "text-delta", id: "0", delta })

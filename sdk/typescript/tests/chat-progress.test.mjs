@@ -8,7 +8,7 @@ import { Chat } from "@ai-sdk/react"
 import { drainAnswers, Headwater } from "headwater-client"
 import { ChatStore, HeadwaterChatTransport } from "headwater-client/ai"
 import { toStoredChat } from "../dist/ai/events.js"
-import { PARTS, QUESTION } from "./chat-chunks.mjs"
+import { PARTS, POST, QUESTION } from "./chat-chunks.mjs"
 import { messagesOf, range, setUp, until } from "./support.mjs"
 
 process.env.HEADWATER_ROOT_KEY = randomUUID()
@@ -50,7 +50,7 @@ async function respond(generate, options, actions = "read,create,append,delete,p
   const chat = { id: randomUUID(), bucket, errors: [] }
   const onError = (error) => chat.errors.push(error.message)
   const chats = new ChatStore(bucket, { ...options, authorize: () => true, onError })
-  const { answer } = await (await chats.respond(chat.id, [QUESTION], generate)).json()
+  const { answer } = await (await chats.respond(chat.id, [QUESTION], generate, POST)).json()
   const stream = bucket.stream(`answer-${chat.id}.${answer.id}`)
   const events = () => messagesOf(stream.read())
   const values = async () =>

@@ -6,6 +6,7 @@ import { generateId, validateUIMessages } from "ai"
 import { answerState } from "headwater-client/ai"
 import { z } from "zod"
 import { ChatLog, changesAfter } from "../dist/ai/chat-log.js"
+import { POST } from "./chat-chunks.mjs"
 import { line, message, openEcho } from "./chat-echo.mjs"
 import { all, proxyWithClient, setUp, until } from "./support.mjs"
 
@@ -218,7 +219,10 @@ describe("the route", { concurrency: 4 }, () => {
       return new Response(null, { status: 504 })
     }
     await page.ask("1")
-    assert.equal((await route.chats.respond(route.id, lateBody.messages, () => [])).status, 409)
+    assert.equal(
+      (await route.chats.respond(route.id, lateBody.messages, () => [], POST)).status,
+      409,
+    )
     assert.equal(await route.stored(), "1,2,re 2")
   })
 

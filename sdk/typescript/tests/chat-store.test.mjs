@@ -9,7 +9,7 @@ import { MockLanguageModelV3 } from "ai/test"
 import { drainAnswers, Headwater } from "headwater-client"
 import { answerState, ChatStore } from "headwater-client/ai"
 import { shown } from "./chat-backend.mjs"
-import { PARTS, QUESTION, storeOldChat } from "./chat-chunks.mjs"
+import { PARTS, POST, QUESTION, storeOldChat } from "./chat-chunks.mjs"
 import { below, SEED } from "./random.mjs"
 import { all, range, setUp, until } from "./support.mjs"
 
@@ -27,7 +27,7 @@ async function respond(generate) {
     authorize,
     waitUntil: (promise) => Object.assign(answer, { promise }),
   })
-  await chats.respond("chat", [QUESTION], generate)
+  await chats.respond("chat", [QUESTION], generate, POST)
   const hasText = () => until(async () => shown(await chats.load("chat"))[1])
   return Object.assign(answer, { chats, hasText })
 }
@@ -70,7 +70,7 @@ test("a question that fills the bucket leaves no answer that keeps it full", asy
   const stored = await chats.load("chat")
   const ask = (text) => {
     const question = { id: "next", role: "user", parts: [{ type: "text", text }] }
-    return chats.respond("chat", [...stored, question], () => words(1))
+    return chats.respond("chat", [...stored, question], () => words(1), POST)
   }
   await assert.rejects(ask("x".repeat(30_000)), { code: "BUCKET_BYTES_LIMIT" })
   assert.equal((await all(bucket.list({ prefix: "answer-" }))).length, 1)
@@ -141,7 +141,7 @@ test("a change renews the TTL of the answer, which has the messages", async () =
     requests.push(`${init.method ?? "GET"} ${url.pathname}`) && fetch(url, init)
   const bucket = new Headwater(server.url, null, { fetch: recording }).bucket("demo")
   const [chats, id] = [new ChatStore(bucket, { authorize, ttlSeconds: 3600 }), randomUUID()]
-  const { answer } = await (await chats.respond(id, [QUESTION], () => words(1))).json()
+  const { answer } = await (await chats.respond(id, [QUESTION], () => words(1), POST)).json()
   await drainAnswers(bucket)
   const init = { method: "PATCH", body: '[{"type":"remove","id":"q"}]' }
   assert.equal((await chats.handle(new Request(`http://backend?id=${id}`, init))).status, 204)
@@ -169,7 +169,7 @@ test("the announcement of a second tab does not let stale tool results undo a re
   await call("&announce=a/0")
   await save([{ type: "remove", id: "q" }])
   await call("&announce=a/0")
-  const respond = (sent) => chats.respond("chat", sent, async function* () {})
+  const respond = (sent) => chats.respond("chat", sent, async function* () {}, POST)
   assert.equal((await respond(messages)).status, 200)
   await drainAnswers(bucket)
   assert.deepEqual(idsOf(await chats.load("chat")), ["r"])
@@ -180,7 +180,7 @@ test("a regeneration of the first question does not drop a turn after its announ
   const { bucket, chats } = await respond(async function* () {})
   await drainAnswers(bucket)
   await chats.handle(new Request("http://backend/?id=chat&announce=q/"))
-  const ask = (messages) => chats.respond("chat", messages, async function* () {})
+  const ask = (messages) => chats.respond("chat", messages, async function* () {}, POST)
   assert.equal((await ask([QUESTION, { ...QUESTION, id: "r" }])).status, 200)
   assert.equal((await ask([QUESTION])).status, 409)
   await drainAnswers(bucket)
@@ -193,7 +193,7 @@ test("the second attempt of a question does not let the first undo a removal", a
   await call("&announce=r/")
   await call("", { method: "PATCH", body: JSON.stringify([{ type: "remove", id: "q" }]) })
   await call("&announce=r/")
-  const ask = (messages) => chats.respond("chat", messages, async function* () {})
+  const ask = (messages) => chats.respond("chat", messages, async function* () {}, POST)
   assert.equal((await ask([QUESTION, { ...QUESTION, id: "r" }])).status, 200)
   await drainAnswers(bucket)
   assert.deepEqual(idsOf(await chats.load("chat")), ["r"])
@@ -204,7 +204,7 @@ test("the second attempt of a question does not let the first drop a turn", asyn
   const announce = () => chats.handle(new Request("http://backend/?id=chat&announce=r/&first=q"))
   async function ask(...ids) {
     const messages = ids.map((id) => ({ ...QUESTION, id }))
-    const { status } = await chats.respond("chat", messages, async function* () {})
+    const { status } = await chats.respond("chat", messages, async function* () {}, POST)
     await drainAnswers(bucket)
     return status
   }
@@ -232,7 +232,7 @@ for (const [name, steps] of Object.entries({
     const id = randomUUID()
     async function ask(ids) {
       const messages = ids.map((id) => ({ ...QUESTION, id }))
-      const { status } = await chats.respond(id, messages, () => [])
+      const { status } = await chats.respond(id, messages, () => [], POST)
       await drainAnswers(bucket)
       return status
     }
@@ -256,10 +256,15 @@ test("an unannounced question does not hide the next one, which overtakes it", a
   const { bucket, chats } = await respond(async function* () {})
   await drainAnswers(bucket)
   const questions = (...ids) => ids.map((id) => ({ ...QUESTION, id }))
-  const late = await chats.respond("chat", questions("q", "r"), async () => {
-    await chats.respond("chat", questions("q", "r", "s"), () => [])
-    return []
-  })
+  const late = await chats.respond(
+    "chat",
+    questions("q", "r"),
+    async () => {
+      await chats.respond("chat", questions("q", "r", "s"), () => [], POST)
+      return []
+    },
+    POST,
+  )
   await drainAnswers(bucket)
   assert.equal(late.status, 409)
   assert.deepEqual(idsOf(await chats.load("chat")), ["q", "r", "s"])
@@ -273,7 +278,7 @@ test("a GET has the beginning of a new answer, unless that is long", async () =>
   async function startAfter(text) {
     const known = await locate("")
     const question = { id: randomUUID(), role: "user", parts: [{ type: "text", text }] }
-    await chats.respond("chat", [question], () => [])
+    await chats.respond("chat", [question], () => [], POST)
     await drainAnswers(bucket)
     return (await locate(`&known=${known.id}`)).start
   }
@@ -286,7 +291,7 @@ test("history has what lists and changes have hidden, until the chat is deleted"
   const { bucket, chats } = await respond(() => words(1))
   const question = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })
   async function ask(messages) {
-    assert.equal((await chats.respond("chat", messages, () => words(1))).status, 200)
+    assert.equal((await chats.respond("chat", messages, () => words(1), POST)).status, 200)
     await drainAnswers(bucket)
   }
   const askNext = async (id) => ask([...(await chats.load("chat")), question(id)])
@@ -325,7 +330,7 @@ for (const [read, findsChat] of Object.entries(READS)) {
     async function askTwice() {
       for (const id of ["2", "3"]) {
         const question = { id, role: "user", parts: [{ type: "text", text: id }] }
-        await chats.respond("chat", [...(await chats.load("chat")), question], () => words(1))
+        await chats.respond("chat", [...(await chats.load("chat")), question], () => words(1), POST)
         await drainAnswers(bucket)
       }
       await until(async () => (await all(bucket.list({ prefix: "answer-" }))).length === 2)
@@ -345,12 +350,17 @@ test("new parts for a message do not replace what its continuation adds", async 
   const { bucket, chats } = await respond(() => words(1))
   await drainAnswers(bucket)
   const [question, answer] = await chats.load("chat")
-  await chats.respond("chat", [question, answer], async function* () {
-    const members = { parts: answer.parts, metadata: { liked: true } }
-    const body = JSON.stringify([{ type: "update", id: answer.id, members }])
-    await chats.handle(new Request("http://backend/?id=chat", { method: "PATCH", body }))
-    yield* words(2)
-  })
+  await chats.respond(
+    "chat",
+    [question, answer],
+    async function* () {
+      const members = { parts: answer.parts, metadata: { liked: true } }
+      const body = JSON.stringify([{ type: "update", id: answer.id, members }])
+      await chats.handle(new Request("http://backend/?id=chat", { method: "PATCH", body }))
+      yield* words(2)
+    },
+    POST,
+  )
   await drainAnswers(bucket)
   const stored = await chats.load("chat")
   assert.deepEqual([shown(stored), stored[1].metadata], [["Hi", "a|aa"], { liked: true }])
@@ -371,4 +381,39 @@ test("handle admits only the requests for which authorize returns true", async (
   await assert.rejects(bucket.stream(`chat-${id}`).head(), { status: 404 })
   const isOwn = async (request, chatId) => request === requests[0] && chatId === id
   assert.equal((await new ChatStore(bucket, { authorize: isOwn }).handle(requests[0])).status, 200)
+})
+
+test("respond admits only the requests for which authorize returns true", async () => {
+  const { bucket } = await respond(() => words(1))
+  await drainAnswers(bucket)
+  const before = await all(bucket.list())
+  const question = { ...QUESTION, id: "foreign" }
+  const generate = () => assert.fail("the model was called")
+  const ask = (authorize, request) =>
+    new ChatStore(bucket, { authorize }).respond("chat", [question], generate, request)
+  for (const verdict of [false, undefined, "true", 1, new Response(null, { status: 401 })]) {
+    const response = await ask(async () => verdict, POST)
+    assert.deepEqual([response.status, await response.text()], [403, "You may not use this chat."])
+  }
+  await assert.rejects(
+    ask(() => Promise.reject(new Error("no session")), POST),
+    /no session/,
+  )
+  await assert.rejects(ask(authorize), { name: "TypeError", message: /needs the request/ })
+  await assert.rejects(ask(undefined, POST), { name: "TypeError", message: /option authorize/ })
+  assert.deepEqual(await all(bucket.list()), before)
+
+  const chats = new ChatStore(bucket, {
+    authorize: (request, id) => request === POST && id === "chat",
+  })
+  assert.equal((await chats.respond("chat", [question], () => [], POST)).status, 200)
+  await drainAnswers(bucket)
+})
+
+test("a store without authorize answers without a request, as in a background job", async () => {
+  const bucket = await client.bucket(randomUUID()).create()
+  const chats = new ChatStore(bucket)
+  assert.equal((await chats.respond("report", [QUESTION], () => words(1))).status, 200)
+  await drainAnswers(bucket)
+  assert.deepEqual(shown(await chats.load("report")), ["Hi", "a"])
 })

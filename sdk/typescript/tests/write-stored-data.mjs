@@ -67,14 +67,19 @@ async function storeChats() {
   const ask = async (id, text, answer, progress = []) => {
     await handle(new URLSearchParams({ id, announce: text }))
     const messages = [...(await chats.load(id)), { id: text, role: "user", parts: parts(text) }]
-    const response = await chats.respond(id, messages, () => [
-      { type: "start" },
-      ...progress.map((data) => ({ type: "data-progress", id: "progress", data })),
-      { type: "text-start", id: "0" },
-      { type: "text-delta", id: "0", delta: answer },
-      { type: "text-end", id: "0" },
-      { type: "finish" },
-    ])
+    const response = await chats.respond(
+      id,
+      messages,
+      () => [
+        { type: "start" },
+        ...progress.map((data) => ({ type: "data-progress", id: "progress", data })),
+        { type: "text-start", id: "0" },
+        { type: "text-delta", id: "0", delta: answer },
+        { type: "text-end", id: "0" },
+        { type: "finish" },
+      ],
+      new Request("http://localhost/", { method: "POST" }),
+    )
     assert.ok(response.ok)
     await Promise.all(writes)
   }

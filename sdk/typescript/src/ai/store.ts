@@ -51,8 +51,9 @@ const MAX_START_LENGTH = 2_000_000
 /** The options of `ChatStore`. */
 export interface ChatStoreOptions extends ThrottleOptions {
   /**
-   * Says whether the sender of a request may use the chat `id`. `handle` needs it, and responds
-   * with 403 unless it returns `true`. Call the same function in your POST, before `respond`.
+   * Says whether the sender of a request may use the chat `id`. `handle` and `respond` respond
+   * with 403 unless it returns `true`. Only a store that gets no requests, as in a background job,
+   * can do without it.
    */
   authorize?: (request: Request, id: string) => boolean | PromiseLike<boolean>
   /** Deletes a chat that is not used for so long. */
@@ -79,11 +80,10 @@ export interface ChatStoreOptions extends ThrottleOptions {
  *
  * export async function POST(request: Request) {
  *   const { id, messages } = await request.json()
- *   if (!(await authorize(request, id))) return new Response(null, { status: 403 })
  *   const prompt = await convertToModelMessages(repairMessages(messages))
- *   return chats.respond(id, messages, (abortSignal) =>
- *     streamText({ model, prompt, abortSignal }).toUIMessageStream(),
- *   )
+ *   const generate = (abortSignal: AbortSignal) =>
+ *     streamText({ model, prompt, abortSignal }).toUIMessageStream()
+ *   return chats.respond(id, messages, generate, request)
  * }
  * ```
  */
@@ -106,14 +106,23 @@ export class ChatStore {
    * It stops an earlier answer of the chat. The signal is aborted when this answer ends.
    * The response is 409 if `messages` would drop a turn that their page has not seen, and 413 if
    * the conversation is larger than the server's `--max-append-size`.
+   *
+   * It first passes `request` to `authorize`, and responds with 403 unless that admits the sender.
+   *
+   * @throws `TypeError` if it gets no `request` although the store has `authorize`, or the reverse.
    */
   async respond(
     id: string,
     messages: UIMessage[],
     generate: (abortSignal: AbortSignal) => Chunks | PromiseLike<Chunks>,
+    request?: Request,
   ): Promise<Response> {
+    const { authorize, waitUntil, onError = console.error } = this.#options
+    if (authorize && !request) {
+      throw new TypeError("respond needs the request as its fourth argument, to call authorize")
+    }
     if (!matches(CHAT_ID, id) || !Array.isArray(messages)) return badRequest()
-    const { waitUntil, onError = console.error } = this.#options
+    if (request && !(await this.#admits(request, id))) return forbidden()
     const [model, continued] = [childController(), continuedMessage(messages)]
     let early: Chunks | undefined
     let wasNew: boolean | undefined
@@ -153,12 +162,6 @@ export class ChatStore {
    * Throws a `TypeError` if the store lacks the option `authorize`.
    */
   readonly handle = async (request: Request): Promise<Response> => {
-    const { authorize } = this.#options
-    if (typeof authorize !== "function") {
-      const advice =
-        "pass it a function (request, id) that returns true if the user may use the chat"
-      throw new TypeError(`handle needs the option authorize of ChatStore: ${advice}`)
-    }
     const query = new URL(request.url).searchParams
     const { id, answer, silentAt, known, announce, first, pending } = Object.fromEntries(query)
     // The application may have checked another one of several ids.
@@ -171,9 +174,7 @@ export class ChatStore {
     if (keys.some((key) => key && key.length > MAX_KEY_LENGTH)) return badRequest()
     // `authorize` may read the body.
     const unread = request.method === "PATCH" && !request.bodyUsed ? request.clone() : request
-    if ((await authorize(request, id)) !== true) {
-      return new Response("You may not use this chat.", { status: 403 })
-    }
+    if (!(await this.#admits(request, id))) return forbidden()
     if (request.method === "GET") {
       if (pending) await this.#announcePending(id, pending)
       const address = await this.#locate(id, answer, announce, first)
@@ -222,6 +223,16 @@ export class ChatStore {
     for await (const answer of this.#bucket.list({ prefix: answerPrefix(id) })) {
       await this.#bucket.stream(answer.id).delete()
     }
+  }
+
+  async #admits(request: Request, id: string): Promise<boolean> {
+    const { authorize } = this.#options
+    if (typeof authorize !== "function") {
+      const advice =
+        "pass it a function (request, id) that returns true if the user may use the chat"
+      throw new TypeError(`a request needs the option authorize of ChatStore: ${advice}`)
+    }
+    return (await authorize(request, id)) === true
   }
 
   /** Returns a response if the request must not begin an answer. Otherwise it stops a running one. */
@@ -537,6 +548,10 @@ function json(body: Partial<ChatAddress>): Response {
 function tooLarge(error: unknown): Response {
   if (!hasStatus(error, 413)) throw error
   return new Response(`The chat is too large. ${(error as Error).message}`, { status: 413 })
+}
+
+function forbidden(): Response {
+  return new Response("You may not use this chat.", { status: 403 })
 }
 
 function badRequest(): Response {

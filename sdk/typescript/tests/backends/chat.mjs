@@ -27,7 +27,7 @@ async function* model(last) {
 async function route(request) {
   if (request.method !== "POST") return chats.handle(request)
   const { id, messages } = await request.json()
-  return chats.respond(id, messages, () => model(messages.at(-1)))
+  return chats.respond(id, messages, () => model(messages.at(-1)), request)
 }
 
 // On a busy machine, the server would close an idle connection while a page reuses it.
