@@ -1,5 +1,5 @@
 import { Timeout, unreachable } from "./errors.js"
-import { childController } from "./signals.js"
+import { childController, timerMs } from "./signals.js"
 
 /** Gives `call` a signal that also aborts after `ms`, with `UNREACHABLE`. */
 export async function withDeadline<R>(
@@ -8,7 +8,7 @@ export async function withDeadline<R>(
   call: (signal: AbortSignal) => Promise<R>,
 ): Promise<R> {
   const controller = childController(parent)
-  const timer = setTimeout(() => controller.abort(unreachable(new Timeout())), ms)
+  const timer = setTimeout(() => controller.abort(unreachable(new Timeout())), timerMs(ms))
   try {
     return await call(controller.signal)
   } finally {

@@ -24,12 +24,8 @@ export class HeadwaterError extends Error {
   text?: string
   /** The headers of the response, with names in lower case. */
   headers: Record<string, string>
-  /** Always undefined. `code` and `text` have the content of a refusal. */
-  json?: object
-  /** Always empty: a URL can contain a signed link, and errors are logged. */
-  url = ""
 
-  /** `detail` is an explanation for people, and `headers` are those of the response. */
+  /** `detail` is an explanation for people, and `headers` come from the response. */
   constructor(status: number, code: string, detail: string, headers = new Headers()) {
     super(`${code}: ${detail}`)
     this.status = status

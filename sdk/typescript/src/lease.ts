@@ -5,7 +5,7 @@ import { routeOf } from "./http/forms.js"
 import type { Session } from "./session.js"
 import { SharedAppends } from "./write/shared-append.js"
 
-const STREAM_WRITE = /^(PUT|POST|DELETE) (stream|\/-\/append)/
+const STREAM_WRITE = /^(PUT|POST|PATCH|DELETE) (stream|\/-\/append)/
 
 /** What writes tell the worker that has their lease. */
 export interface HeldLease {

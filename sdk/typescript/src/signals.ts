@@ -1,5 +1,8 @@
 /** Waits that end with an `AbortSignal`. */
 
+/** A timer with a longer delay fires at once. This is almost 25 days. */
+const MAX_TIMER_MS = 2 ** 31 - 1
+
 const listeners = new WeakMap<AbortSignal, Set<() => void>>()
 /** The event listeners that `onAbort` has added. They outlast its calls. */
 export const lastingListeners = new WeakSet<object>()
@@ -40,7 +43,7 @@ export function abortError(message = "This operation was aborted"): Error {
 /** The signals of React Native have neither `reason` nor `throwIfAborted`. */
 const reasonOf = (signal: AbortSignal) => ("reason" in signal ? signal.reason : abortError())
 
-/** For a signal of the application. Those of `childController` have this as a method. */
+/** The application's signal may lack this method, which the signals of `childController` have. */
 export function throwIfAborted(signal?: AbortSignal | null): void {
   requireSignal(signal)
   if (signal?.aborted) throw reasonOf(signal)
@@ -80,10 +83,13 @@ export function unlessAborted<T>(step: Promise<T>, signal?: AbortSignal): Promis
   })
 }
 
+/** The delay for a timer that an option sets, which can be `Infinity`. */
+export const timerMs = (ms: number): number => Math.min(ms, MAX_TIMER_MS)
+
 export async function sleep(ms: number, signal?: AbortSignal): Promise<void> {
   let timer: ReturnType<typeof setTimeout> | undefined
   const elapsed = new Promise((resolve) => {
-    timer = setTimeout(resolve, ms)
+    timer = setTimeout(resolve, timerMs(ms))
   })
   await unlessAborted(elapsed, signal).finally(() => clearTimeout(timer))
 }

@@ -180,7 +180,20 @@ export class Stream<T = unknown> {
     return parseJson((await this.#send("GET", "/attrs", { signal })).body)
   }
 
-  /** Replaces all attributes. */
+  /**
+   * Sets the top-level attributes in `attrs`, and removes those that are `null` there. All others
+   * stay, even if another writer changes them at the same time.
+   *
+   * @example
+   * ```ts
+   * await stream.mergeAttrs({ title: "Lamps", draft: null })
+   * ```
+   */
+  async mergeAttrs(attrs: object, { signal }: CallOptions = {}): Promise<void> {
+    await this.#send("PATCH", "/attrs", { ...jsonBody(attrs), signal })
+  }
+
+  /** Replaces all attributes, including a state's summary. To change some, use `mergeAttrs`. */
   async setAttrs(attrs: object, { signal }: CallOptions = {}): Promise<void> {
     await this.#send("PUT", "/attrs", { ...jsonBody(attrs), signal })
   }

@@ -96,7 +96,6 @@ test("options that would be ignored are refused", () => {
   for (const headers of [token, { authorization: token }, new Headers({ a: "1" })]) {
     assert.throws(() => new Headwater(server.url, null, { headers }), /token function/)
   }
-  assert.throws(() => new Headwater(server.url, null, { strictWrites: false }), /remove the option/)
 })
 
 test("a delete whose condition has no value deletes nothing", async () => {

@@ -401,8 +401,8 @@ test("setMessages undoes an edit of the newest question, and with new ids any ed
   assert.equal(await route.stored(), "1,re 1,2,re 2,5,re 5")
 })
 
-test("a backend sends the members that the open tabs of other versions read", async (t) => {
+test("a backend says that a new chat has no changes", async (t) => {
   const { chats, id } = await openEcho(t, server)
   const address = await (await chats.handle(new Request(`http://backend/?id=${id}`))).json()
-  assert.deepEqual([address.hasChanges, address.restoresStates], [false, true])
+  assert.equal(address.hasChanges, false)
 })

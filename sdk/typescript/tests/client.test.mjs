@@ -102,7 +102,7 @@ test("each method ends with its signal", async (t) => {
   const [stream, subscription, { signal }] = [bucket.stream("a"), bucket.subscription("a"), stop]
   const calls = [
     ...["create", "head", "attrs", "link", "delete"].map((name) => stream[name]({ signal })),
-    ...["setAttrs", "retain", "setRetentionRule", "close"].map((name) =>
+    ...["mergeAttrs", "setAttrs", "retain", "setRetentionRule", "close"].map((name) =>
       stream[name]("1", { signal }),
     ),
     ...["info", "pause", "delete"].map((name) => subscription[name]({ signal })),

@@ -184,6 +184,7 @@ function operations(request, signal, emit) {
       return ids
     },
     attrs: () => stream.attrs(),
+    merge_attrs: () => stream.mergeAttrs(request.attrs),
     set_attrs: () => stream.setAttrs(request.attrs),
     answer() {
       async function* model() {

@@ -49,8 +49,6 @@ export interface ChatAddress {
   chat: Address
   answer: AnswerAddress | null
   hasChanges: boolean
-  /** The backend puts each `answerState` back into the messages of a POST. Open tabs read this. */
-  restoresStates: true
 }
 
 export interface ChatState extends ChatAddress {

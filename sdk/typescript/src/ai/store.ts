@@ -351,7 +351,7 @@ export class ChatStore {
         if (!(await log.append(record))) return false
       }
       const chat = { ...link, offset: log.offset, incarnation: log.incarnation }
-      return { chat, answer, hasChanges: log.changes.length > 0, restoresStates: true }
+      return { chat, answer, hasChanges: log.changes.length > 0 }
     })
   }
 

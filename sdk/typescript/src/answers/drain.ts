@@ -8,8 +8,6 @@ import { Interruption } from "./relay.js"
 
 /** With the time for the ends, it is below the 30 s after which Kubernetes kills a process. */
 const TIMEOUT_MS = 25_000
-/** A timer with a longer delay fires at once. */
-const MAX_TIMER_MS = 2 ** 31 - 1
 
 const running = new Set<{ bucketUrl: string; stop: AbortController; done: Promise<unknown> }>()
 
@@ -48,7 +46,7 @@ export async function drainAnswers(
   const left = () => [...running].filter(({ bucketUrl }) => bucketUrl === url)
   const allDone = () => Promise.all(left().map(({ done }) => done))
   const timer = childController()
-  const timeout = sleep(Math.min(timeoutMs, MAX_TIMER_MS), timer.signal).then(
+  const timeout = sleep(timeoutMs, timer.signal).then(
     () => timer.abort(),
     () => {},
   )

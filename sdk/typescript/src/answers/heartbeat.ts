@@ -2,7 +2,7 @@
  * Shows that the writer of an answer lives while it stores no token.
  *
  * A heartbeat sets the attributes of an empty stream beside the answer, because programs count the
- * answer's events, and its own attributes cannot be changed without a race with the application.
+ * answer's events, and its attributes belong to the application.
  * A writer that cannot create that stream appends an empty token, which all readers accept.
  * A run has its heartbeats in its own stream, where a reader with a signed link sees them.
  */

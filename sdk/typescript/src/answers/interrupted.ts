@@ -3,6 +3,7 @@
 import type { Bucket, StreamEntry } from "../bucket.js"
 import { ignore, STREAM_ENDED } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
+import { timerMs } from "../signals.js"
 import { HEARTBEAT_SUFFIX } from "./heartbeat.js"
 import type { End } from "./relay.js"
 import { PROBE_MS, SILENCE_MS, staysSilent } from "./silence.js"
@@ -51,7 +52,7 @@ const identity = ({ id, incarnation }: StreamEntry) => `${id}/${incarnation}`
 
 /** Does not keep a process of Node.js alive. */
 function pauseInBackground(ms: number): Promise<void> {
-  return new Promise((resolve) => Object(setTimeout(resolve, ms)).unref?.())
+  return new Promise((resolve) => Object(setTimeout(resolve, timerMs(ms))).unref?.())
 }
 
 /** Ends the silent answers, and returns the other open ones. `only` selects by `identity`. */

@@ -14,7 +14,7 @@ import {
   mayBeBackend,
   requireStandardUrl,
 } from "../runtime.js"
-import { sleep, throwIfAborted } from "../signals.js"
+import { sleep, throwIfAborted, timerMs } from "../signals.js"
 import { Credential, LINK_PREFIX, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange } from "./exchange.js"
 import { FirstContact } from "./first-contact.js"
@@ -98,7 +98,7 @@ export interface Request extends RequestOptions {
   firstChunkMs?: number
   /** Proxies and other servers may lack this route, so its 404 is not an outage. */
   isOptional?: boolean
-  /** It is an append that the server stores once, however often it arrives. */
+  /** The request is an append that the server stores once, however often it arrives. */
   isRepeatable?: boolean
   /** Replaces the form of the route. */
   form?: Form
@@ -106,9 +106,9 @@ export interface Request extends RequestOptions {
   isRaw?: boolean
   /** The user sees that it waits, so even a permanent redirect counts as an outage. */
   showsRetries?: boolean
-  /** It belongs to a writer or a follower, although its retries have a limit. */
+  /** The request belongs to a writer or a follower, although its retries have a limit. */
   isLongLived?: boolean
-  /** It continues a live read, and so does not wait for a newer token. */
+  /** The request continues a live read, and so does not wait for a newer token. */
   isReconnect?: boolean
 }
 
@@ -133,9 +133,9 @@ export class Connection {
   readonly #limit: RequestLimit
   /** Breaks the connections of the live reads that have the client's credential. */
   readonly #liveRequests = new Set<() => void>()
-  /** Only for the `fetch` of Node.js, which is faster if it need not expect a redirect. */
+  /** Is set only with the `fetch` of Node.js, which is faster if it need not expect a redirect. */
   readonly #appendRoute?: Route
-  /** Until then, the URL may be wrong. */
+  /** Until a request has succeeded, the URL may be wrong. */
   #hasAnswered = false
 
   constructor(url: string | URL, token: Token | null | undefined, options: ClientOptions) {
@@ -145,7 +145,7 @@ export class Connection {
     if (!/^https?:$/.test(protocol)) throw new TypeError("the URL must begin with http or https")
     this.url = origin + pathname.replace(/\/+$/, "")
     this.retryForMs = options.retryForMs ?? 60_000
-    this.timeoutMs = options.timeoutMs ?? 40_000
+    this.timeoutMs = timerMs(options.timeoutMs ?? 40_000)
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
     if (!options.fetch && hasNodeFetch()) this.#appendRoute = {}
     this.#options = options
@@ -185,7 +185,7 @@ export class Connection {
   }
 
   /**
-   * For a 403 inside a successful response. `attempt` handles that of a whole request. Call it
+   * Prepares for a 403 inside a successful response, which `attempt` does not handle. Call it
    * before the request. The result says whether there is another token than the refused one.
    */
   prepareForRefusal(): (token: MaybeToken) => Promise<boolean> {
@@ -302,7 +302,8 @@ export class Connection {
     const { timeoutMs } = this
     const hasProducer = headers.has(PRODUCER_ID_HEADER)
     const appendRoute = request.isRepeatable ? this.#appendRoute : undefined
-    const checks = { route, form, isRaw, pin, body, hasProducer, appendRoute }
+    const ownPath = isRaw || request.form ? undefined : path
+    const checks = { route, form, isRaw, pin, body, hasProducer, appendRoute, ownPath }
     const options = { fetch, token, timeoutMs, firstChunkMs, onBody, openRequests, ...checks }
     const init = { method, headers, body, keepalive, signal }
     if (this.#firstContact.hasResponse) return exchange(url, init, options)
@@ -315,10 +316,8 @@ export class Connection {
 
 /** Plain JavaScript has no compiler that would report these. */
 function requireValidOptions(options: ClientOptions): void {
-  if ("strictWrites" in options) {
-    throw new TypeError("remove the option strictWrites: the response to each write is checked")
-  }
-  const { headers } = options
+  const { headers, timeoutMs } = options
+  if (timeoutMs != null && !(timeoutMs > 0)) throw new RangeError("timeoutMs must be more than 0")
   const hasFunction = propertiesOf(headers).some(({ value }) => typeof value === "function")
   if (hasFunction || (headers && tagOf(headers) !== "Object")) {
     const advice = "to send each caller's own token, pass a token function"

@@ -6,6 +6,7 @@ import { mayBeBackend } from "../runtime.js"
 import { type Call, isProblem, requireOwnSuccess } from "./foreign.js"
 import type { Incoming } from "./incoming.js"
 import { type Fetch, type Init, Redirects, type Route } from "./redirects.js"
+import { nameStream, refusedStream } from "./stream-errors.js"
 import { Transfer, type TransferOptions } from "./transfer.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
@@ -18,10 +19,12 @@ interface ExchangeOptions extends Call, TransferOptions {
   token: Incoming["token"]
   pin?: Pin
   appendRoute?: Route
+  /** The path below the server's URL, if the package has built it. */
+  ownPath?: string
 }
 
 export async function exchange(url: URL, init: Init, options: ExchangeOptions): Promise<Incoming> {
-  const { fetch, token, pin, onBody } = options
+  const { fetch, token, pin, onBody, ownPath } = options
   const transfer = new Transfer(init.signal, options)
   const { cancel, timed } = transfer
 
@@ -29,11 +32,13 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
   const redirects = new Redirects(fetch, url, uncached, options.appendRoute)
   const send = () => redirects.send()
   const uploadMs = (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS
+  let refusedId: string | undefined
 
   async function refusalOf(response: Response) {
     const { status, headers, statusText } = response
     const problem =
       isProblem(response) && init.method !== "HEAD" ? await timed(response.json()) : {}
+    refusedId = problem.stream
     redirects.requireOwnRefusal(response, problem.code)
     return refusal(status, problem.code ?? `HTTP_${status}`, problem.detail ?? statusText, headers)
   }
@@ -59,7 +64,7 @@ export async function exchange(url: URL, init: Init, options: ExchangeOptions): 
     return incoming
   } catch (error) {
     cancel()
-    throw redirects.explain(error)
+    throw redirects.explain(nameStream(error, ownPath && refusedStream(ownPath, refusedId)))
   }
 }
 

@@ -44,6 +44,7 @@ const FORMS: [RegExp, Form][] = [
   [/^(POST \/-\/read|GET \/-\/changes)(\/|$)/, { members: ["streams"], or: "content" }],
   [/^DELETE (stream|bucket|subscription|\/-\/(keys|limits)\/)/, "no result"],
   [/^PUT (stream\/(attrs|snapshot|retention)|\/-\/retention-rule\/)/, "no result"],
+  [/^PATCH stream\/attrs$/, "no result"],
   [/^POST subscription\/(seek|streams)$/, "no result"],
   [/^POST subscription\/release$/, { members: ["results"], or: "no result" }],
   [/^POST subscription\/claim$/, { members: ["wake_id", "wakes"] }],
@@ -81,6 +82,12 @@ const FORMS: [RegExp, Form][] = [
 export function routeOf(method: string, path: string): string {
   const resource = RESOURCES.find(([pattern]) => pattern.test(path))
   return `${method.toUpperCase()} ${resource ? path.replace(...resource) : path}`
+}
+
+/** The part of a path that addresses a stream, without a resource such as `/attrs`. */
+export function streamPathIn(path: string): string | undefined {
+  const [pattern, resource] = RESOURCES.find(([pattern]) => pattern.test(path)) ?? []
+  return resource === "stream" ? pattern?.exec(path)?.[0].replace(/\/~$/, "") : undefined
 }
 
 export const isWrite = (route: string): boolean => !/^(GET |HEAD |POST \/-\/read(\/|$))/.test(route)

@@ -13,12 +13,15 @@ export type Fetch = (url: URL, init: RequestInit) => Promise<Response>
 export type Init = RequestInit & { body?: Bytes }
 
 const STATUSES = [301, 302, 303, 307, 308]
-/** How Node.js, Deno, Bun and workerd report a loop. */
+/**
+ * How Node.js, Deno, Bun and workerd report a loop. `fetch` has no error codes, so this file matches
+ * texts. A failure with an unknown text is `UNREACHABLE`, and is retried: it never counts as success.
+ */
 const LOOP = /redirect count|(number of|too many) redirects|redirected too many/i
 /** How they report a redirect that the request has not allowed. */
 const UNEXPECTED = /unexpected ?redirect|encountered redirect/i
 
-/** Each `fetch` that can send a body again only if that is a `Blob`, like that of Node.js 20. */
+/** The `fetch` functions that send a body again only if it is a `Blob`, as in Node.js 20. */
 const needsBlob = new WeakSet<Fetch>()
 
 /** What the appends of a client have shown. After a redirect, it stays false. */

@@ -5,7 +5,7 @@
 
 import { ForeignResponse, Timeout, unreachable } from "../errors.js"
 import { hasNodeFetch, needsEndOfBody } from "../runtime.js"
-import { onAbort, standardController } from "../signals.js"
+import { onAbort, standardController, timerMs } from "../signals.js"
 import { frameworkSignalIn } from "./framework-signals.js"
 
 export interface TransferOptions {
@@ -37,7 +37,7 @@ export class Transfer {
 
   /** Fails at the timeout or a cancellation, even if `step` ignores the signal. */
   readonly timed = async <T>(step: Promise<T>, extraMs = 0): Promise<T> => {
-    const timer = setTimeout(() => this.#abort(new Timeout()), this.#limitMs + extraMs)
+    const timer = setTimeout(() => this.#abort(new Timeout()), timerMs(this.#limitMs + extraMs))
     try {
       return await new Promise<T>((resolve, reject) => {
         this.#interrupt = reject
@@ -74,7 +74,7 @@ export class Transfer {
     }
   }
 
-  /** For a response whose body is not a stream. */
+  /** Reads a body that is not a stream. */
   async *wholeBody(response: Response): AsyncGenerator<Uint8Array, void> {
     const bytes = new Uint8Array(await this.timed(response.arrayBuffer()))
     this.#release()

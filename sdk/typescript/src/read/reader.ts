@@ -8,6 +8,7 @@ import { STREAM_CLOSED_HEADER, STREAM_CURSOR_HEADER, STREAM_UP_TO_DATE_HEADER } 
 import type { Fields, Request } from "../http/connection.js"
 import type { Incoming } from "../http/incoming.js"
 import type { RequestLimit } from "../http/request-limit.js"
+import { nameStream } from "../http/stream-errors.js"
 import { merged } from "../merged.js"
 import { incarnationOf } from "../pin.js"
 import { sleep } from "../signals.js"
@@ -89,7 +90,10 @@ async function* storedBatches<T>(endpoint: Endpoint<T>, options: FollowOptions, 
           ? bootstrapAndPages(endpoint, { ...options, offset, opened }, request)
           : pages(endpoint, isBehind ? { offset: "oldest" } : start, offset, request, options)
       for await (const batch of source) {
-        if (batch.gap && !skipGaps) throw historyLost(batch.gap, options.skipGaps === undefined)
+        if (batch.gap && !skipGaps) {
+          const lost = historyLost(batch.gap, options.skipGaps === undefined)
+          throw nameStream(lost, endpoint.path.name)
+        }
         offset = batch.offset
         isBehind = mayBeMissing = false
         yield batch

@@ -6,6 +6,7 @@ import { isTimeout, refusal } from "../errors.js"
 import type { Connection, Request } from "../http/connection.js"
 import { readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
+import { nameStream } from "../http/stream-errors.js"
 import type { Suspensions } from "../http/suspensions.js"
 import type { StreamPath } from "../path.js"
 import { afterPendingIo, isolatesRequests, mayBeBackend } from "../runtime.js"
@@ -43,7 +44,7 @@ export async function sharedStart<T>(endpoint: Endpoint<T>, { pin, signal }: Req
   startsOf.set(root, starts)
   const entry = await starts.lastMessage(endpoint.path, signal)
   if (entry?.code === "STREAM_NOT_FOUND" && !pin?.incarnation) {
-    throw refusal(entry.status, entry.code, entry.detail ?? "")
+    throw nameStream(refusal(entry.status, entry.code, entry.detail ?? ""), endpoint.path.name)
   }
   const isComplete = entry?.status === 200 && entry.up_to_date && !entry.encoding
   return isComplete && pin?.matches(entry.incarnation) ? entry : undefined

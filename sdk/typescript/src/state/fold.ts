@@ -4,6 +4,7 @@ import { type Endpoint, pinned } from "../endpoint.js"
 import { hasCode } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
+import { nameStream } from "../http/stream-errors.js"
 import { type Batch, batches } from "../read/reader.js"
 import { retainedOffset } from "../read/retention.js"
 import { annotate, describeEvent } from "./fold-error.js"
@@ -65,7 +66,7 @@ export async function* states<T, S>(
       if (!hasCode(error, "OFFSET_TRIMMED")) throw error
       // The trim may have followed a new snapshot, and the reducer now accepts more snapshots.
       declined = yield* foldFrom(endpoint, reducer, undefined, request, true)
-      if (declined) throw reducer.unusableSnapshot(declined)
+      if (declined) throw nameStream(reducer.unusableSnapshot(declined), endpoint.path.name)
       return
     }
     yield loaded
@@ -137,7 +138,12 @@ async function* foldFrom<T, S>(
   for await (const batch of batches(endpoint, options, request)) {
     if (batch.snapshot && headers) {
       isHistoryDiscarded ||= retainedOffset(headers) > 0
-      const state = reducer.restore(batch.snapshot, headers, isHistoryDiscarded)
+      let state: S | undefined
+      try {
+        state = reducer.restore(batch.snapshot, headers, isHistoryDiscarded)
+      } catch (error) {
+        throw nameStream(error, endpoint.path.name)
+      }
       if (state === undefined) return headers
       folded = { state, offset: headers.get("stream-snapshot-offset") ?? "0" }
     }
