@@ -25,7 +25,7 @@ export const mayBeBackend = () => isBackend() || isNode()
 /** Deno and Cloudflare Workers can also report a version of Node.js. */
 export const hasNodeFetch = () => isNode() && !needsEndOfBody && !hasFewConnections()
 
-/** Some libraries give Node.js an `XMLHttpRequest`. An Electron window has that of a browser. */
+/** Some libraries give Node.js an `XMLHttpRequest`. An Electron window counts as a browser. */
 function isNode(): boolean {
   const { node, electron } = Reflect.get(globalThis, "process")?.versions ?? {}
   return Boolean(node) && !electron && globalThis.navigator?.product !== "ReactNative"

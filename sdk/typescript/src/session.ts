@@ -12,7 +12,7 @@ import { SharedAppends } from "./write/shared-append.js"
 export class Session extends Connection {
   /** The session itself, also in a view of it from `leasedSession`. */
   readonly root: Session = this
-  /** Only in such a view. */
+  /** The lease of a view from `leasedSession`. */
   declare readonly lease?: string
   readonly producers = new ProducerPool()
   /** The first React hook that needs them sets these, so that other pages lack their code. */

@@ -10,7 +10,7 @@ import { pacer } from "./pace.js"
 
 /** A living writer appends at least every two seconds. */
 const MAX_SILENCE_MS = 10_000
-/** A full bucket, for example, takes no end either. One refusal can be that of a deploy. */
+/** A full bucket refuses each report of a silent answer, but a single refusal can come from a deploy. */
 const MAX_REFUSED_REPORTS = 2
 
 export interface ReadingOptions {

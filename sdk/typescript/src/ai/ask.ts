@@ -136,7 +136,7 @@ function merge(question: Question, chat: StoredChat, isRunning: boolean): UIMess
   const upToLast = index < 0 ? [...merged, last] : merged.slice(0, index + 1)
   const later = index < 0 ? [] : merged.slice(index + 1)
   if (last.role === "assistant") {
-    // Its tool results are saved anyway.
+    // The tool results of the aborted request are saved anyway.
     if (index >= 0 && requestKey(upToLast) !== requestKey(question.messages)) throw abortError()
     if (index < 0 || later.length > 0) throw new Error(CHANGED_ELSEWHERE)
   } else if (!mayDrop(later, last, question, chat)) {

@@ -20,7 +20,7 @@ export interface Address {
   url: string
   token: string | null
   offset: string
-  /** Of the chat's stream, in which `offset` is valid. */
+  /** The incarnation of the chat's stream, in which `offset` is valid. */
   incarnation?: string | null
 }
 
@@ -38,7 +38,7 @@ export interface AnswerAddress extends Address {
 /** The beginning of an answer, without what the page has already. */
 export interface Start {
   previous?: string | null
-  /** Those of the event `start`. A number stands for the message at that index in `previous`. */
+  /** The messages of the event `start`. A number is the index of a message in `previous`. */
   messages: (UIMessage | number)[]
   /** The events behind `start` up to `offset`. In the response to a POST, both are missing. */
   events?: ChatEvent[]
@@ -52,7 +52,7 @@ export interface ChatAddress {
 }
 
 export interface ChatState extends ChatAddress {
-  /** Those since the end of the answer. */
+  /** The changes since the end of the answer. */
   changes: Change[]
   /** A turn or a change has followed the announcement. */
   isOvertaken?: boolean

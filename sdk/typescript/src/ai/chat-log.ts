@@ -142,7 +142,7 @@ export class ChatLog {
     const { first, running, atMs } = newest as AnnouncementRecord
     const isStale = later.some(isTurn) || changesIn(later).some(({ type }) => type === "insert")
     if (isStale && atMs && hasLapsed(atMs)) return undefined
-    // Two tabs or two attempts announce the same name, and the POST can be that of the oldest.
+    // Two tabs or two attempts announce the same name, and the POST can belong to the oldest.
     const sinceOldest = records.slice(isOwn.indexOf(true))
     const isAmbiguous = sinceOldest.some(isTurn)
     // A running answer has its changes in its own stream.

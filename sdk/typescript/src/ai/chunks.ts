@@ -35,7 +35,7 @@ export function join(first: UIMessageChunk | undefined, second: UIMessageChunk) 
   return { ...first, ...second, delta: first.delta + second.delta }
 }
 
-/** The same for all chunks that build one part. */
+/** Returns the same key for all chunks that build one part. */
 export function partKey(chunk: UIMessageChunk): string | undefined {
   if ("toolCallId" in chunk) return `tool ${chunk.toolCallId}`
   if (!("id" in chunk) || chunk.id == null) return undefined

@@ -34,7 +34,7 @@ export interface StoredChat {
   changes: Change[]
   /** `original` with the `changes`. */
   messages: UIMessage[]
-  /** Missing while the answer runs. */
+  /** How the answer has ended. It is missing while the answer runs. */
   state?: AnswerState
 }
 
@@ -65,7 +65,7 @@ export async function readEvents(stream: Stream<ChatEvent>): Promise<ChatEvent[]
   return batches.flat()
 }
 
-/** `events` are those of the current answer, and `later` the changes since its end. */
+/** `events` belong to the current answer, and `later` has the changes since its end. */
 export async function toStoredChat(events: ChatEvent[], later: Change[]): Promise<StoredChat> {
   const start = events[0]
   const end = events.at(-1)

@@ -2,5 +2,5 @@
 
 export const CHAT_PREFIX = "chat-"
 
-/** The id of an answer follows it. */
+/** The name of an answer's stream is this prefix and the answer's id. */
 export const answerPrefix = (chatId: string): string => `answer-${chatId}.`

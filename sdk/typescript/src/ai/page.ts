@@ -26,7 +26,7 @@ interface Internals {
   addToolOutput?: (result: ToolResult) => unknown
   addToolApprovalResponse?: (approval: unknown) => unknown
   "~registerMessagesCallback"?: (onChange: () => void) => () => void
-  /** Only from `useChatSync`. It returns nothing while `useChat` is on its way to another `Chat`. */
+  /** Only `useChatSync` sets this. It returns nothing while `useChat` changes to another `Chat`. */
   "~readMessages"?: () => { messages: UIMessage[]; isRendered: boolean } | undefined
 }
 

@@ -29,7 +29,7 @@ export class Replica {
   readonly answeredElsewhere = new Set<string>()
   /** The progress of the stored tool results of streaming messages. */
   readonly #storedResults = new Map<string, number>()
-  /** They stay the page's changes until they are acknowledged, even if a load has them earlier. */
+  /** Sent changes count as the page's own until they are acknowledged, even if a load has them. */
   #saving: Change[] = []
 
   /** Copies, because `useChat` and the application change their messages in place. */

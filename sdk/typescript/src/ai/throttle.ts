@@ -20,7 +20,7 @@ export interface ThrottleOptions {
 export class Throttle {
   readonly #intervalMs: number
   readonly #includesData: boolean
-  /** As JSON, because the application can go on changing its object. */
+  /** The held chunks are kept as JSON, because the application can go on changing its objects. */
   readonly #held = new Map<string | undefined, string>()
   #passed = new Set<string | undefined>()
   #intervalEnd = 0

@@ -25,7 +25,7 @@ export type End = {
 
 type Outcome = "complete" | "stopped"
 
-/** As the reason of an abort, it ends the answer with `interrupted` instead of `stopped`. */
+/** An abort with this reason ends the answer with `interrupted` instead of `stopped`. */
 export class Interruption extends Error {
   override name = "AbortError"
 

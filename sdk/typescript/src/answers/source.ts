@@ -22,7 +22,7 @@ export function iteratorOf<T>(source: Source<T>): AsyncIterator<T> | Iterator<T>
 export class SourceReader {
   readonly #signal: AbortSignal
   readonly #flush: () => Promise<unknown>
-  /** The time for which the source has blocked the event loop, less that of the pauses. */
+  /** The time for which the source has blocked the event loop, minus the time of the pauses. */
   #blockedMs = 0
   #cleanup?: Promise<unknown>
 
@@ -53,7 +53,7 @@ export class SourceReader {
     }
   }
 
-  /** It has a deadline, because a generator that ignores its signal ends only at its next `yield`. */
+  /** The wait is limited, because a generator that ignores its signal ends only at a `yield`. */
   async waitForCleanup(): Promise<void> {
     if (this.#cleanup) await waitAtMost(CLEANUP_MS, this.#cleanup)
   }

@@ -5,7 +5,7 @@ import { unlessAborted } from "../signals.js"
 import type { MaybeToken } from "./credential.js"
 import { isTemporary } from "./retry.js"
 
-/** As many as shared appends open while the server stalls. */
+/** Shared appends open as many requests while the server stalls. */
 const MAX_OPEN_REQUESTS = 32
 
 const BUCKET_OF_PATH = /^(?:\/ds|\/-\/(?!keys\/)[^/]+)?\/([^/]*)/

@@ -2,7 +2,7 @@ const SUSPENSION_MS = 60_000
 
 /** Routes that did not work, and are tried again after a minute. */
 export class Suspensions {
-  /** In the order of their ends. */
+  /** When each suspension ends, with the earliest first. */
   readonly #ends = new Map<string, number>()
   readonly hasAll: boolean
 

@@ -95,7 +95,7 @@ export class Transfer {
   }
 }
 
-/** NaN if the headers do not show it. */
+/** Returns NaN if the headers do not show the length. */
 function bodyLength(headers: Headers): number {
   return headers.has("content-encoding") ? NaN : Number(headers.get("content-length") ?? NaN)
 }

@@ -40,7 +40,7 @@ export interface Unread<T> extends Member<T> {
   offset?: string
   replaced: boolean
   needsSnapshot?: boolean
-  /** Its bootstrap, once that is requested. */
+  /** The stream's bootstrap, once that is requested. */
   ahead?: ReadAhead
 }
 

@@ -40,7 +40,7 @@ export async function readPage<T>(
 /** The complete messages, and how far they move the offset. It overwrites `frames`. */
 export function decodeFrames<T>(frames: Bytes, codec: Codec<T>, headers: Headers) {
   const isJsonStream = headers.has("stream-record-next")
-  // Only there has the server checked that each message is one value, and cannot affect the next.
+  // Only on a JSON stream is each message sure to be one value, which cannot affect the next.
   const parsesOnce = isJsonStream && codec.isJson
   const messages: T[] = []
   let length = 0

@@ -97,7 +97,7 @@ class RangeReader<T> {
     }
   }
 
-  /** `offset` is that of `start`, if the reader knows it. */
+  /** `offset` is the offset of the record `start`, if the reader knows it. */
   async #pageOrGap(start: number, end: number, offset?: string): Promise<Numbered<T>> {
     if (!this.#options.skipGaps) return this.#page(start, end)
     let gap: Gap | undefined

@@ -3,7 +3,7 @@
 /** `first` is the oldest kept record. `start` begins a response, and `next` follows it. */
 type Which = "first" | "start" | "next"
 
-/** Undefined on other streams than JSON. */
+/** Returns undefined unless the stream is JSON, since only JSON streams have records. */
 export function recordIn(headers: Headers, which: Which): number | undefined {
   const value = headers.get(`stream-record-${which}`)
   return value ? Number(value) : undefined

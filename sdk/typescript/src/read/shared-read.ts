@@ -23,7 +23,7 @@ const MAX_REQUESTS_AFTER_FAILURE = 8
 /** A new stream needs a new request with all streams, so those that join in this time share one. */
 const reopenDelayMs = (streams: number) => 20 + streams / 4
 
-/** Such a route has its own connections, and its own suspension. */
+/** A route with this suffix has its own connections, and its own suspension. */
 const WITH_TIMES = "?times"
 
 /** Where the connection is in one stream. Its followers are there, or further. */

@@ -58,7 +58,7 @@ export interface StreamState<T> {
   gap?: Gap
   /** `live` means that the messages have reached the tail. `idle` is for a missing `stream`. */
   status: "idle" | "connecting" | ConnectionState | "closed" | "failed"
-  /** With `gone` and `failed`. */
+  /** Why the status is `gone` or `failed`. */
   error?: unknown
 }
 

@@ -11,7 +11,7 @@ const MAX_DELAY_MS = 100
 type Run = (signal: AbortSignal) => Promise<Outcome>
 
 interface Call {
-  /** Makes it run this attempt. */
+  /** Makes this call run the attempt. */
   lead?(attempt: Attempt): void
   resolve(): void
   reject(error: unknown): void
@@ -23,7 +23,7 @@ interface Call {
 interface Attempt {
   /** The newest of its calls, whose `load` it uses. */
   leader: Call
-  /** All calls that began before it, including those of an earlier attempt that still runs. */
+  /** The calls that began before this attempt, even if an earlier attempt still runs for them. */
   covered: Call[]
   controller: AbortController
 }
@@ -71,7 +71,7 @@ export class ScopeQueue {
     leader.lead?.(attempt)
   }
 
-  /** So `load` runs in its caller's async context, and not in that of an older request. */
+  /** Each call runs its own attempt, so that `load` runs in the async context of its caller. */
   async #runWhenLeading(call: Call, run: Run): Promise<void> {
     const attempt = await new Promise<Attempt>((lead) => Object.assign(call, { lead }))
     void this.#runWhenLeading(call, run)
@@ -110,7 +110,7 @@ export class ScopeQueue {
     if (call.attempt?.leader === call) this.#end(call.attempt)
   }
 
-  /** Its remaining calls wait for the next attempt. */
+  /** The calls that this attempt has not settled wait for the next one. */
   #end(attempt: Attempt): void {
     for (const call of attempt.covered) if (call.attempt === attempt) call.attempt = undefined
     if (this.#current === attempt) this.#current = undefined

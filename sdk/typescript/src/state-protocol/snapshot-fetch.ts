@@ -10,7 +10,7 @@ import { readBatches, SSE_TYPE, type SseBatch, writeBatches } from "./sse.js"
 const MAX_STREAMS = 1000
 const BEGINNING = "-1"
 const NEXT_OFFSET_HEADER = "stream-next-offset"
-/** They describe the body that the server has sent, not the one that the client gets. */
+/** These headers describe the body that the server has sent, not the one that the client gets. */
 const BODY_HEADERS = ["content-encoding", "content-length", "transfer-encoding"]
 const NO_ROWS =
   "history is discarded, and the bootstrap has no snapshot of stateProtocolRows: " +

@@ -26,7 +26,7 @@ export class StateCache<T, S> {
     return loaded
   }
 
-  /** For requests that hold only on the stream of this state. */
+  /** An endpoint whose requests fail if another stream has replaced the one of this state. */
   endpointOf({ incarnation }: Folded<S>): Endpoint<T> {
     return { ...this.endpoint, pin: this.endpoint.pin ?? new Pin(incarnation) }
   }

@@ -12,7 +12,7 @@ import { findKey, type StoredKey, storedMessages } from "./stored-key.js"
 const MAX_ATTEMPTS = 1000
 /** The last of so many refusals holds, although the streams keep changing. */
 const MAX_REFUSALS = 3
-/** It divides `MAX_ATTEMPTS`, so that a stored key never ends in a `Conflict`. */
+/** This number divides `MAX_ATTEMPTS`, so that a stored key never ends in a `Conflict`. */
 const CONFLICTS_PER_LOOKUP = 10
 
 /** Returns the events to append. It refuses the command with no events, or by throwing. */
@@ -26,7 +26,7 @@ export interface UpdateOptions extends CallOptions {
 
 /** The result of a handle's `update`. A refused command has no `events` and is no `duplicate`. */
 export interface Updated<T, S> extends Loaded<S> {
-  /** The stored events. For a duplicate, those of the first time, if they can still be read. */
+  /** The stored events. A duplicate has the first call's events, if they can still be read. */
   events: T[]
   /** The `key` was stored already: by an earlier update, or by an attempt whose response was lost. */
   duplicate: boolean
@@ -195,7 +195,7 @@ export class Command<T, S> {
   }
 }
 
-/** Like `Promise.all`, but no step outlasts it, and the error is that of the first in the list. */
+/** Like `Promise.all`, but no step outlasts it, and it throws the first error in the list. */
 async function allInOrder<R>(steps: Promise<R>[]): Promise<R[]> {
   await Promise.allSettled(steps)
   return Promise.all(steps)

@@ -44,7 +44,7 @@ function quote(name: string): string {
   try {
     return JSON.stringify(decodeURIComponent(name))
   } catch {
-    // It was cut inside a character.
+    // The name was cut inside a character.
     return `"${name}"`
   }
 }

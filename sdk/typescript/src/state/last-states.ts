@@ -9,7 +9,7 @@ const labelText = (definition: Definition): string => snapshotType(labelOf(defin
 
 export class LastStates {
   readonly #byDefinition = new WeakMap<Definition, Loaded<unknown>>()
-  /** For a component that creates its definition in each render. */
+  /** The key is the label, because a component can create its definition in each render. */
   readonly #byLabel = new Map<string, Loaded<unknown>>()
   #ofThisVisit = new WeakSet<Loaded<unknown>>()
 

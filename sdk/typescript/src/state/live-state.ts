@@ -20,7 +20,7 @@ export interface UseStreamStateOptions<S> {
 export interface LiveState<T, S> {
   /** The stream's state with the user's own events on top. It begins as `preloaded` or `initial`. */
   state: S
-  /** As in `useStream`. It is also `retrying` while an append or a command is. */
+  /** The status as in `useStream`. It is also `retrying` while an append or a command is retried. */
   status: "idle" | "connecting" | ConnectionState | "closed" | "failed"
   /** Why the status is `gone` or `failed`, or why events were taken back since the last call. */
   error?: unknown

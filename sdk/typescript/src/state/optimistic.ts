@@ -60,7 +60,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
   #serverView?: View<T, S>
   #isViewStale = true
 
-  /** It changes nothing outside the store, since it runs in a render, which may be on a server. */
+  /** The constructor has no side effects, since it runs in a render, which may be on a server. */
   constructor(
     endpoint: Endpoint<T>,
     definition: AnyStateDefinition<T, S>,
@@ -121,7 +121,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     return this.#view
   }
 
-  /** For a server's render and its hydration, which have to be equal. */
+  /** The view for a server's render and for its hydration, which have to be equal. */
   readonly serverView = (): View<T, S> => {
     this.#serverView ??= {
       state: this.#overlay.show((this.#preloaded ?? this.#empty).state, []),
@@ -252,7 +252,7 @@ export class OptimisticState<T, S> implements Subscriber<T> {
     this.#endpoint = { ...this.#endpoint, pin: this.#givenPin ?? new Pin(start?.incarnation) }
   }
 
-  /** It waits for a first result, which a parent with a new client in each render would prevent. */
+  /** A reader stays until its first result, or a new client in each render would prevent that. */
   #replaceOutdatedReader(): void {
     if (!this.#onChange || !this.#reader?.hasReported) return
     if (this.#reader.client !== this.#endpoint.connection) void this.#follow()

@@ -14,7 +14,7 @@ export interface OwnCommand<T> extends CommandOptions<T> {
 
 /** Where the events of one request are. Both bounds narrow with what the page learns. */
 export interface Span<T> {
-  /** A state up to this offset has none of them. */
+  /** A state up to this offset has none of the events. */
   start: number
   /** A state from this offset on has all that were stored. Infinite until the response. */
   end: number
@@ -27,7 +27,7 @@ export interface Call<T> {
   readonly endpoint: Endpoint<T>
   readonly encoded: Bytes[]
   readonly command?: OwnCommand<T>
-  /** From its first attempt on. */
+  /** Where the call's events can be in the stream. The first attempt sets it. */
   span?: Span<T>
 }
 

@@ -69,7 +69,7 @@ export class Participant<T, S> {
     return this.#basis.source === "missing"
   }
 
-  /** For requests that hold only on the stream of this state. */
+  /** An endpoint whose requests fail if another stream has replaced the one of this state. */
   get endpoint(): Endpoint<T> {
     return this.#context.cache.endpointOf(this.folded)
   }
@@ -104,7 +104,7 @@ export class Participant<T, S> {
     return this.folded.offset !== offset
   }
 
-  /** It folds before the append, so that an event on which `fold` throws is never stored. */
+  /** Folds the events before the append, so that an event on which `fold` throws is never stored. */
   propose(events: T[]): Proposal<T, S> {
     const { reducer, endpoint } = this.#context.cache
     const encoded = events.map((event) => endpoint.codec.encode(event))
@@ -120,7 +120,7 @@ export class Participant<T, S> {
     if (await guard.protect(request)) await publisher?.onEmptySnapshot(request)
   }
 
-  /** Goes on behind stored events. `offset` is that of the response. */
+  /** Moves the state past the stored events. `offset` comes from the append's response. */
   async advance({ encoded, state }: Proposal<T, S>, offset: string): Promise<void> {
     const { cache } = this.#context
     const before = this.folded

@@ -44,7 +44,7 @@ export class Publisher<T, S> {
   readonly #label: Label
   readonly #maxEvents: number
   readonly #onError: (error: unknown) => void
-  /** As last seen. Null if there is none, and undefined if a proxy hides the headers. */
+  /** The last seen snapshot. Null if there is none, and undefined if a proxy hides the headers. */
   #visible?: Visible | null
   /** During an attempt and after a failure, bytes make no snapshot due before this offset. */
   #notBefore = 0

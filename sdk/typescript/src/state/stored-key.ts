@@ -113,7 +113,7 @@ async function askProducers<T>(
   return next ? { records: { start: Number(start), next } } : {}
 }
 
-/** None if they are discarded, or not JSON. */
+/** Returns no messages if they are discarded, or if the stream is not JSON. */
 export async function storedMessages<T>(
   endpoint: Endpoint<T>,
   { records }: StoredKey,

@@ -8,7 +8,7 @@ type Copies = Map<object, unknown>
 /** V8 spreads an object with so many members at half the speed of a loop. */
 const MIN_DICTIONARY_MEMBERS = 128
 
-/** It also copies dates, bytes, and instances of the application's classes. */
+/** Makes a deep copy, also of dates, bytes, and instances of the application's classes. */
 export function clone<V>(value: V, copies?: Copies): V {
   if (!isObject(value)) return value
   return (copies?.get(value) ?? cloneObject(value, copies ?? new Map())) as V
