@@ -68,9 +68,6 @@ export class Bucket {
    * @throws `TypeError` without a lease, as in the batches of other subscriptions than pools.
    */
   withLease(lease: string | undefined): Bucket {
-    if (!lease || typeof lease !== "string") {
-      throw new TypeError("withLease takes batch.lease, which only a pool gives")
-    }
     return new Bucket(leasedSession(this.#connection, lease), this.id)
   }
 

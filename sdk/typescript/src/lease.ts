@@ -21,7 +21,10 @@ export const heldLeases = new Map<string | undefined, HeldLease>()
  * A view of the session that adds the lease to each write to streams, so no caller can forget it.
  * It has its own queue of appends, because a lease covers a whole request.
  */
-export function leasedSession({ root }: Session, lease: string): Session {
+export function leasedSession({ root }: Session, lease: string | undefined): Session {
+  if (!lease || typeof lease !== "string") {
+    throw new TypeError("withLease takes batch.lease, which only a pool gives")
+  }
   const { send, open } = root
   const own: Partial<Session> = {
     lease,

@@ -1,6 +1,7 @@
 /** The requests that create, change and describe subscriptions. */
 
 import { jsonBody } from "../codec.js"
+import { HeadwaterError } from "../errors.js"
 import type { CallOptions, Connection } from "../http/connection.js"
 import { readJson } from "../http/incoming.js"
 import { listingPages } from "../http/listing.js"
@@ -15,6 +16,11 @@ export interface SubscriptionOptions extends CallOptions {
   streams?: string[]
   /** For `work`: gives each stream its own lease, so that any number of workers share them. */
   pool?: boolean
+  /**
+   * With `"now"`, a new pool leaves out the messages that its streams already have. If the pool
+   * exists, it has no effect. Default: the pool begins at the oldest message.
+   */
+  start?: "now"
   /** Instead of `pool`: the id of an existing JSON stream, to which the server appends each wake. */
   wakeStream?: string
   /** Instead of `pool`: the URL to which the server sends each wake. */
@@ -50,6 +56,8 @@ export interface SubscriptionInfo {
   leasedStreams?: number
 }
 
+type Version = { version?: string }
+
 interface WireSubscription {
   id: string
   pattern: string | null
@@ -70,10 +78,14 @@ export class SubscriptionRequests {
     readonly signal?: AbortSignal,
   ) {}
 
-  create(options: SubscriptionOptions) {
-    const { pattern, streams, pool, wakeStream, webhookUrl, leaseMs, description } = options
+  async create(options: SubscriptionOptions) {
+    const { pattern, streams, pool, wakeStream, webhookUrl, leaseMs, description, start } = options
     if (!pool && wakeStream === undefined && webhookUrl === undefined) {
       throw new TypeError("a subscription needs pool: true, a wakeStream or a webhookUrl")
+    }
+    if (start !== undefined) {
+      if (start !== "now" || !pool) throw new TypeError('only a pool takes start, and only "now"')
+      await this.#requireStart()
     }
     const otherType = webhookUrl === undefined ? "pull-wake" : "webhook"
     return this.#send("PUT", "", {
@@ -84,7 +96,18 @@ export class SubscriptionRequests {
       pattern,
       streams,
       description,
+      start,
     })
+  }
+
+  /** An older server would ignore `start`, and queue all history. */
+  async #requireStart(): Promise<void> {
+    const request = { signal: this.signal }
+    const { version } = await this.connection.open("/-/version", request, readJson<Version>)
+    const [major = 0, minor = 0] = String(version).split(".").map(Number)
+    if (major > 0 || minor >= 14) return
+    const detail = `start needs a server of version 0.14.0 or later, and this one has ${version}`
+    throw new HeadwaterError(409, "UPGRADE_INCOMPLETE", detail)
   }
 
   async info(): Promise<SubscriptionInfo> {

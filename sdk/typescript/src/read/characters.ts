@@ -9,7 +9,7 @@ export const MAX_PARTIAL_BYTES = 3
 const NO_BYTES = new Uint8Array()
 const TEXT = new Codec<string>("text/plain")
 
-const isContinuation = (byte = 0): boolean => byte >> 6 === 0b10
+export const isContinuation = (byte = 0): boolean => byte >> 6 === 0b10
 
 /** The number of bytes of the character that begins with this one. */
 function characterLength(first: number): number {

@@ -1,5 +1,6 @@
 import type { Endpoint } from "../endpoint.js"
 import type { CallOptions } from "../http/connection.js"
+import { leasedSession } from "../lease.js"
 import { type LiveOptions, live } from "../read/live.js"
 import { create } from "../write/create.js"
 import { StateCache } from "./cache.js"
@@ -23,12 +24,19 @@ import { addToAll, UpdateQueue } from "./update-queue.js"
 /** The state of one stream. The handle remembers it between calls, and reads only later events. */
 export class StateHandle<T, S> {
   readonly #endpoint: Endpoint<T>
+  readonly #definition: AnyStateDefinition<T, S>
+  readonly #options: StateOptions
   readonly #context: Context<T, S>
   readonly #results: Results<T, S>
   readonly #updates: UpdateQueue
 
-  /** @internal */
-  constructor(endpoint: Endpoint<T>, definition: AnyStateDefinition<T, S>, options: StateOptions) {
+  /** @internal The handle shares all that an `original` remembers. */
+  constructor(
+    endpoint: Endpoint<T>,
+    definition: AnyStateDefinition<T, S>,
+    options: StateOptions,
+    original?: StateHandle<T, S>,
+  ) {
     const { snapshotEvery } = options
     if (
       snapshotEvery !== undefined &&
@@ -37,17 +45,35 @@ export class StateHandle<T, S> {
       throw new TypeError("snapshotEvery is a whole number from 1")
     }
     this.#endpoint = endpoint
-    const publisher = publisherOf(endpoint, definition, options)
-    const guard = new RuleGuard(endpoint)
-    const onBootstrap = (headers: Headers, snapshotBytes: number) => {
-      guard.onBootstrap(headers)
-      publisher?.onBootstrap(headers, snapshotBytes)
+    this.#definition = definition
+    this.#options = { ...options }
+    this.#context = {
+      ...(original ? original.#context : newMemory(endpoint, definition, options)),
+      connection: endpoint.connection,
+      attrs: (state) => attrsOf(definition, state),
+      create: creatorOf(endpoint, options),
     }
-    const cache = new StateCache(endpoint, { ...reducerOf(definition), onBootstrap })
-    const attrs = (state: S) => attrsOf(definition, state)
-    this.#context = { cache, guard, publisher, attrs, create: creatorOf(endpoint, options) }
-    this.#results = new Results(endpoint, definition)
-    this.#updates = new UpdateQueue(endpoint.connection)
+    this.#results = original ? original.#results : new Results(endpoint, definition)
+    this.#updates = original ? original.#updates : new UpdateQueue(endpoint.connection)
+  }
+
+  /**
+   * Returns a handle whose updates throw `FENCED` once the lease of a pool has ended, as with
+   * `Bucket.withLease`. Both handles share the remembered state, so a worker does not load it again
+   * at each turn.
+   *
+   * @example
+   * ```ts
+   * const totals = bucket.states({ name: "total", version: 1, initial: 0, fold: (n) => n + 1 })
+   * await bucket.subscription("counter").work(async ({ id, messages, lease }) => {
+   *   await totals(`total-of-${id}`).withLease(lease).update(() => messages)
+   * })
+   * ```
+   * @throws `TypeError` without a lease, as in the batches of other subscriptions than pools.
+   */
+  withLease(lease: string | undefined): StateHandle<T, S> {
+    const connection = leasedSession(this.#endpoint.connection, lease)
+    return new StateHandle({ ...this.#endpoint, connection }, this.#definition, this.#options, this)
   }
 
   /**
@@ -137,6 +163,22 @@ export class StateHandle<T, S> {
     await publisher?.protectFromRule(guard, folded, signal)
     await publisher?.publishIfDue(folded, signal)
   }
+}
+
+/** What a handle knows about its stream: the state, the retention rule and the snapshot. */
+function newMemory<T, S>(
+  endpoint: Endpoint<T>,
+  definition: AnyStateDefinition<T, S>,
+  options: StateOptions,
+) {
+  const publisher = publisherOf(endpoint, definition, options)
+  const guard = new RuleGuard(endpoint)
+  const onBootstrap = (headers: Headers, snapshotBytes: number) => {
+    guard.onBootstrap(headers)
+    publisher?.onBootstrap(headers, snapshotBytes)
+  }
+  const cache = new StateCache(endpoint, { ...reducerOf(definition), onBootstrap })
+  return { cache, guard, publisher }
 }
 
 function decisionOf<T, S>(decide: Decide<T, S>): Decision<T, S> {

@@ -5,6 +5,7 @@ import type { Endpoint } from "../endpoint.js"
 import { hasCode } from "../errors.js"
 import type { Bytes } from "../frames.js"
 import type { Request } from "../http/connection.js"
+import type { Session } from "../session.js"
 import type { StateCache } from "./cache.js"
 import { type Folded, foldEncoded } from "./fold.js"
 import type { Publisher } from "./publisher.js"
@@ -13,6 +14,8 @@ import type { RuleGuard } from "./rule-guard.js"
 /** What the commands of a handle share. */
 export interface Context<T, S> {
   cache: StateCache<T, S>
+  /** Sends the events. Unlike the session of the cache, it can have a lease. */
+  connection: Session
   guard: RuleGuard<T>
   publisher?: Publisher<T, S>
   attrs: (state: S) => object | undefined
@@ -71,7 +74,8 @@ export class Participant<T, S> {
 
   /** An endpoint whose requests fail if another stream has replaced the one of this state. */
   get endpoint(): Endpoint<T> {
-    return this.#context.cache.endpointOf(this.folded)
+    const { cache, connection } = this.#context
+    return { ...cache.endpointOf(this.folded), connection }
   }
 
   copyOfState(): S {

@@ -1,17 +1,22 @@
 /** The requests that acknowledge messages, and that extend and end leases. */
 
-import { jsonBody } from "../codec.js"
+import { jsonBody, utf8 } from "../codec.js"
 import { ForeignResponse, hasCode, refusal } from "../errors.js"
 import type { Consumer, Request } from "../http/connection.js"
 import { readAll, readJson } from "../http/incoming.js"
 import { batched } from "./batched.js"
 import { type Context, unlimitedRetries } from "./context.js"
+import type { Failure } from "./failure.js"
 import { Heartbeats } from "./heartbeats.js"
 import type { HeldWake } from "./held-wake.js"
+import { Pauses } from "./pauses.js"
 import type { Wake } from "./wake.js"
 
-/** So many wakes of a pool fit into the server's limit for a body. */
+/** The server's limit. */
+const MAX_BODY_BYTES = 256 << 10
+/** So many wakes of a pool fit into a body, unless they have errors. */
 const MAX_WAKES = 200
+const BYTES_PER_WAKE = Math.floor(MAX_BODY_BYTES / MAX_WAKES)
 /** A pool's requests have the client's credential, whose refusal does not end a lease. */
 const POOL_WAKE_ENDED = ["FENCED", "SUBSCRIPTION_NOT_FOUND"]
 const WAKE_ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID"]
@@ -21,13 +26,14 @@ export type Ack = { stream: string; offset: string; incarnation?: string }
 /** Each call also renews the wake's lease, or marks it as lost. */
 export interface Acks {
   heartbeats: Heartbeats
-  /** With `done`, it also ends the lease. */
-  send(wake: HeldWake, acks: Ack[], done?: boolean): Promise<unknown>
+  pauses: Pauses
+  /** With `done`, it also ends the lease. Only a pool is told of a `failure`. */
+  send(wake: HeldWake, acks: Ack[], done?: boolean, failure?: Failure): Promise<unknown>
   /** Ends the lease of a worker that was interrupted. A pool counts that as no attempt. */
   release(wake: HeldWake): Promise<unknown>
 }
 
-type Update = { wake: HeldWake; acks?: Ack[]; done?: boolean }
+type Update = { wake: HeldWake; acks?: Ack[]; done?: boolean; failure?: Failure }
 type Result = { status: number; code?: string; detail?: string }
 
 /** For one wake of a webhook or of a wake stream, whose streams share requests. */
@@ -40,10 +46,12 @@ export function acksOfWake(context: Context, route: string, { id, generation, to
     await post(context, route, [wake], WAKE_ENDED, request, readAll)
     wake.renew(sentAt)
   }
-  const shared = batched(Infinity, send)
+  const shared = batched(send)
   const sendOne = (update: Update) => (context.concurrency > 1 ? shared(update) : send([update]))
+  const heartbeats = new Heartbeats(([wake], signal) => send([{ wake: wake as HeldWake }], signal))
   return {
-    heartbeats: new Heartbeats(([wake], signal) => send([{ wake: wake as HeldWake }], signal)),
+    heartbeats,
+    pauses: new Pauses(heartbeats),
     send: (wake, acks, done) => sendOne({ wake, acks, done }),
     release: (wake) => send([{ wake, done: true }]),
   }
@@ -54,10 +62,7 @@ export function acksOfPool(context: Context): Acks {
   /** Returns the refusal of each update, if it has one. */
   async function send(route: string, updates: Update[], signal?: AbortSignal): Promise<unknown[]> {
     const wakes = updates.map(({ wake }) => wake)
-    const body = {
-      wakes: updates.map(({ wake, acks, done }) => ({ lease: wake.lease, acks, done })),
-    }
-    const request = { ...jsonBody(body), limit: context.limit, signal }
+    const request = { ...jsonBody({ wakes: updates.map(toElement) }), limit: context.limit, signal }
     const consume: Consumer<Result[]> = async (incoming) => {
       const { results } = await readJson<{ results?: Result[] }>(incoming)
       if (results?.length === wakes.length) return results
@@ -74,7 +79,7 @@ export function acksOfPool(context: Context): Acks {
     })
   }
   function shared(route: string) {
-    const add = batched(MAX_WAKES, (updates: Update[]) => send(route, updates))
+    const add = batched((updates: Update[]) => send(route, updates), MAX_BODY_BYTES, maxBytesOf)
     return async (update: Update) => {
       const [errors, index] = await add(update)
       if (errors[index]) throw errors[index]
@@ -88,11 +93,21 @@ export function acksOfPool(context: Context): Acks {
     return Promise.allSettled(requests)
   }
   const [ack, release] = [shared("ack"), shared("release")]
+  const heartbeats = new Heartbeats(sendHeartbeats)
   return {
-    heartbeats: new Heartbeats(sendHeartbeats),
-    send: (wake, acks, done) => ack({ wake, acks, done }),
+    heartbeats,
+    pauses: new Pauses(heartbeats),
+    send: (wake, acks, done, failure) => ack({ wake, acks, done, failure }),
     release: (wake) => release({ wake }),
   }
+}
+
+function toElement({ wake, acks, done, failure }: Update): object {
+  return { lease: wake.lease, acks, done, ...failure }
+}
+
+function maxBytesOf({ failure }: Update): number {
+  return BYTES_PER_WAKE + (failure ? utf8(JSON.stringify(failure)).length : 0)
 }
 
 /**

@@ -11,17 +11,24 @@ export const afterPendingWork = (): Promise<void> =>
 
 /**
  * Returns a function that sends an item together with those that come up at the same time.
- * Its result is that of their request, and the item's index in it.
+ * Its result is that of their request, and the item's index in it. The sizes of a request's items
+ * add up to at most `maxSize`.
  */
 export function batched<I, R>(
-  maxItems: number,
   send: (items: I[]) => Promise<R>,
+  maxSize = Infinity,
+  sizeOf: (item: I) => number = () => 1,
 ): (item: I) => Promise<[R, number]> {
   const waiting: { item: I; resolve: (result: Promise<[R, number]>) => void }[] = []
   let open = 0
   function flush(): void {
     while (waiting.length > 0 && open < MAX_OPEN_REQUESTS) {
-      const calls = waiting.splice(0, maxItems)
+      let size = 0
+      const excess = waiting.findIndex(({ item }) => {
+        size += sizeOf(item)
+        return size > maxSize
+      })
+      const calls = waiting.splice(0, excess < 0 ? waiting.length : Math.max(excess, 1))
       open++
       const sent = send(calls.map(({ item }) => item)).finally(() => {
         open--

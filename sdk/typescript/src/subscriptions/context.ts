@@ -1,9 +1,11 @@
 /** What the parts of one call of `work` or `process` share. */
 
 import type { Codec } from "../codec.js"
+import type { Endpoint } from "../endpoint.js"
 import { ForeignResponse } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import type { RequestLimit } from "../http/request-limit.js"
+import { parsePath } from "../path.js"
 import type { Batch } from "../read/batch.js"
 import type { Session } from "../session.js"
 
@@ -33,11 +35,14 @@ export interface ProcessOptions extends CallOptions {
   contentType?: string
   /** How many streams are processed side by side, each in its own order. Default: 1. */
   concurrency?: number
+  /** The most messages that one call of the handler gets. Default: 100. */
+  maxBatch?: number
   /**
-   * Gets the handler's exceptions and `FENCED` for each lost lease, whose messages come again, and
-   * each `FOREIGN_RESPONSE` to a claim, a read or an acknowledgement. Default: `console.error`.
+   * Gets the handler's exceptions, `FENCED` for each lost lease, `OFFSET_TRIMMED` for each gap, and
+   * each `FOREIGN_RESPONSE` to a request. `stream` has the id and the attempt of the batch, unless
+   * the error is not about one stream. Default: `console.error`.
    */
-  onError?: (error: unknown) => void
+  onError?: (error: unknown, stream: { id?: string; attempt?: number }) => void
   /** For a webhook, the `leaseMs` of the subscription. Default: 30,000. */
   leaseMs?: number
 }
@@ -57,14 +62,22 @@ export interface Context {
   handler: Handler<unknown>
   codec: Codec<unknown>
   concurrency: number
-  onError: (error: unknown) => void
+  maxBatch: number
+  onError: NonNullable<ProcessOptions["onError"]>
+  /** The results of the handlers that have not returned. */
+  running: Set<Promise<unknown>>
   stop: AbortSignal
   /** A claim that waits must not delay the client's writes, nor these a heartbeat. */
   limit: RequestLimit
 }
 
+export function endpointOf<T>(context: Context, id: string, codec: Codec<T>): Endpoint<T> {
+  const path = parsePath(`/${context.address.bucket || "v1/stream"}/${id}`)
+  return { connection: context.session, path, codec }
+}
+
 /** A worker has no status, so it reports that something else answers in place of the server. */
 export function unlimitedRetries({ onError }: Context) {
-  const onRetry = (error: unknown) => error instanceof ForeignResponse && onError(error)
+  const onRetry = (error: unknown) => error instanceof ForeignResponse && onError(error, {})
   return { retryForMs: Infinity, onRetry }
 }

@@ -1,8 +1,8 @@
 /** Extends the leases of a worker, all in the same requests. */
 
 import { withDeadline } from "../deadline.js"
-import { standardController } from "../signals.js"
-import { type HeldWake, unref } from "./held-wake.js"
+import { standardController, unlessAborted } from "../signals.js"
+import type { HeldWake } from "./held-wake.js"
 
 const BEATS_PER_LEASE = 3
 
@@ -15,7 +15,7 @@ export class Heartbeats {
   #dueAt = Infinity
   /** Aborted when no wake is left. */
   #requests?: AbortController
-  #isStopped = false
+  #open?: Promise<unknown>
 
   constructor(send: Send) {
     this.#send = send
@@ -35,10 +35,12 @@ export class Heartbeats {
     this.#requests = undefined
   }
 
-  /** The heartbeats go on while handlers run, but they no longer keep the program from exiting. */
-  onStop(): void {
-    this.#isStopped = true
-    unref(this.#timer)
+  /** Waits for the response to the newest heartbeat, if that is open. Each is awaited only once. */
+  async awaitResponse(maxMs: number): Promise<void> {
+    const open = this.#open
+    this.#open = undefined
+    if (open)
+      await withDeadline(maxMs, undefined, (end) => unlessAborted(open, end)).catch(() => {})
   }
 
   #schedule({ leaseMs }: HeldWake): void {
@@ -48,7 +50,6 @@ export class Heartbeats {
     this.#dueAt = dueAt
     clearTimeout(this.#timer)
     this.#timer = setTimeout(() => this.#beat(), delayMs)
-    if (this.#isStopped) unref(this.#timer)
   }
 
   /** The next one does not wait for its response, which may never come. */
@@ -61,6 +62,6 @@ export class Heartbeats {
     this.#requests ??= standardController()
     const send = (signal: AbortSignal) => this.#send(wakes, signal)
     // A lease that no heartbeat extends is lost by its own timer.
-    withDeadline(usefulMs, this.#requests.signal, send).catch(() => {})
+    this.#open = withDeadline(usefulMs, this.#requests.signal, send).catch(() => {})
   }
 }

@@ -8,8 +8,6 @@ export class HeldWake implements HeldLease {
   /** Set when the worker stops, or the lease is lost. */
   cancellation?: { reason: unknown }
   readonly writers: HeldLease["writers"] = new Set()
-  /** The number of handlers that have not returned. */
-  handlers = 0
   /** The lease is lost or given back, so nothing more is acknowledged. */
   isOver = false
   /** The refusal or the timeout that has shown the end of the lease. */
@@ -23,6 +21,7 @@ export class HeldWake implements HeldLease {
   #controller?: AbortController
   #renewedAt = -Infinity
   #expiry?: ReturnType<typeof setTimeout>
+  readonly #expire = () => this.lose(unreachable(new Timeout()))
 
   /** Only the wakes of a pool have a `lease` and an `attempt`. */
   constructor(
@@ -54,8 +53,12 @@ export class HeldWake implements HeldLease {
     if (this.isOver || sentAt <= this.#renewedAt) return
     this.#renewedAt = sentAt
     clearTimeout(this.#expiry)
-    const expire = () => this.lose(unreachable(new Timeout()))
-    this.#expiry = unref(setTimeout(expire, sentAt + this.leaseMs - performance.now()))
+    this.#expiry = unref(setTimeout(this.#expire, sentAt + this.leaseMs - performance.now()))
+  }
+
+  /** Loses the lease if its time has passed. The timer cannot fire while handlers block. */
+  checkExpiry(): void {
+    if (!this.isOver && performance.now() > this.#renewedAt + this.leaseMs) this.#expire()
   }
 
   lose(reason: unknown): void {
@@ -87,7 +90,7 @@ export class HeldWake implements HeldLease {
 }
 
 /** Lets a backend exit although the timer runs. A browser's timers are numbers. */
-export function unref<T>(timer: T): T {
+function unref<T>(timer: T): T {
   Object(timer).unref?.()
   return timer
 }

@@ -1,7 +1,9 @@
 /** How many streams of a pool a worker can take. */
 
+import { isTimeout } from "../errors.js"
 import { unlessAborted } from "../signals.js"
 import { afterPendingWork } from "./batched.js"
+import type { HeldWake } from "./held-wake.js"
 
 /** The server's limit for one claim. */
 const MAX_CLAIMED = 500
@@ -9,13 +11,16 @@ const MAX_CLAIMED = 500
 const LEASES_PER_SLOT = 2
 
 export class Slots {
-  readonly #count: number
+  readonly #concurrency: number
+  /** The slots in use. They are fewer after leases have run out. */
+  #count: number
   #busy = 0
   #leases = 0
   #onChange?: () => void
 
-  constructor(count: number) {
-    this.#count = count
+  constructor(concurrency: number) {
+    this.#concurrency = concurrency
+    this.#count = concurrency
   }
 
   /** Waits for a free slot, and returns the limit for a claim. */
@@ -31,14 +36,18 @@ export class Slots {
   }
 
   /** `run` calls its argument once, when it no longer needs the slot. */
-  async use(run: (onHandled: () => void) => Promise<unknown>): Promise<void> {
+  async use(wake: HeldWake, run: (onHandled: () => void) => Promise<boolean>): Promise<void> {
+    const half = Math.ceil(this.#count / 2)
     this.#busy++
     this.#leases++
     try {
-      await run(() => {
+      const hasSucceeded = await run(() => {
+        // Too many handlers may have blocked the event loop one after another.
+        if (isTimeout(wake.loss)) this.#count = Math.min(this.#count, half)
         this.#busy--
         this.#onChange?.()
       })
+      if (hasSucceeded && !wake.loss && this.#count < this.#concurrency) this.#count++
     } finally {
       this.#leases--
       this.#onChange?.()

@@ -30,8 +30,11 @@ export class Subscription {
   }
 
   /**
-   * Creates the subscription. Succeeds even if it exists with the same configuration.
-   * Of streams that exist already, a pool delivers all messages, and other types only later ones.
+   * Creates the subscription. Succeeds even if it exists with the same configuration, of which a
+   * pool compares only the options that this call names.
+   *
+   * Of streams that exist already, a pool delivers all messages unless it has `start: "now"`, and
+   * other types deliver only later ones.
    *
    * @example
    * ```ts
@@ -86,12 +89,12 @@ export class Subscription {
 
   /**
    * Passes each pending batch to `handler` and then acknowledges it, until `signal` is aborted.
-   * If the handler throws, the batch comes again, so delivery is at least once.
+   * If the handler throws, its messages come again, so delivery is at least once. A pool then
+   * begins with a batch of one message, and doubles the size.
    * The workers of a pool each take up to `concurrency` streams, and one worker has a stream at a
    * time. With a wake stream, one worker has the whole subscription, and the others are spares.
    *
-   * After the abort, the call does not wait for a handler that still runs. That handler keeps its
-   * lease until it returns.
+   * After the abort, the call waits for the handlers that still run, and acknowledges their batches.
    *
    * @example
    * ```ts

@@ -1,18 +1,23 @@
 /** Processes one wake of any type of subscription: read, call the handler, acknowledge. */
 
-import type { Endpoint } from "../endpoint.js"
 import { HeadwaterError, hasCode, isTimeout, STREAM_ENDED } from "../errors.js"
-import { parsePath } from "../path.js"
-import { Pin } from "../pin.js"
-import { type Batch, read } from "../read/reader.js"
+import type { Gap } from "../read/retention.js"
 import type { Ack, Acks } from "./acks.js"
-import { type Context, unlimitedRetries, type WorkBatch } from "./context.js"
+import { Batches, type Pending } from "./batches.js"
+import type { Context, WorkBatch } from "./context.js"
+import { type Failure, failureOf } from "./failure.js"
 import { HandlerSignal } from "./handler-signal.js"
 import type { HeldWake } from "./held-wake.js"
-import type { Cursor } from "./wake.js"
 
-/** A stream of a wake. `first` is its first batch, if a shared request returns that. */
-export type Pending = { cursor: Cursor; first?: Promise<Batch<unknown> | undefined> }
+/** After so long, a stream's finished batches are acknowledged, and in a pool its turn ends. */
+const TURN_MS = 1000
+
+/** One stream of the wake. */
+interface Progress {
+  id: string
+  /** Covers the batches that are finished, and not acknowledged yet. */
+  unsaved?: Ack
+}
 
 export class Turn {
   readonly #context: Context
@@ -21,7 +26,7 @@ export class Turn {
   readonly #last: Ack[] = []
   /** The streams whose batches come again if the lease is lost now. */
   readonly #inProgress = new Set<string>()
-  #hasFailed = false
+  #failure?: Failure
 
   constructor(
     context: Context,
@@ -41,11 +46,14 @@ export class Turn {
     let unfinished = streams.length
     const process = async (stream: Pending) => {
       const { id } = stream.cursor
+      const progress: Progress = { id }
+      const onError = (error: unknown) => this.#onRequestError(error, id)
       if (!wake.isOver) this.#inProgress.add(id)
-      const ack = await this.#processStream(stream).catch((error) => this.#onRequestError(error))
+      await this.#deliver(new Batches(this.#context, wake, stream), progress).catch(onError)
+      const ack = wake.isOver ? undefined : progress.unsaved
       const isLast = --unfinished === 0 || wake.cancellation
       if (ack && isLast) return void this.#last.push(ack)
-      if (ack) await this.#acks.send(wake, [ack]).catch((error) => this.#onRequestError(error))
+      if (ack) await this.#acks.send(wake, [ack]).catch(onError)
       if (!wake.isOver) this.#inProgress.delete(id)
     }
     this.#acks.heartbeats.add(wake)
@@ -56,70 +64,73 @@ export class Turn {
       wake.end()
       this.#acks.heartbeats.delete(wake)
     }
-    return !this.#hasFailed
+    return !this.#failure
   }
 
-  /** Returns the acknowledgement of the last batch that was handled, unless it is sent already. */
-  async #processStream(stream: Pending): Promise<Ack | undefined> {
+  /** Passes a stream's batches to the handler. The caller sends the last acknowledgement. */
+  async #deliver(batches: Batches, progress: Progress): Promise<void> {
     const { wake } = this
-    const { id, tail } = stream.cursor
-    let earlierGap = stream.cursor.gap
-    for await (const batch of this.#batches(stream)) {
-      const gap = earlierGap ? { ...(batch.gap ?? earlierGap), from: earlierGap.from } : batch.gap
-      earlierGap = undefined
-      const hasNews = gap || batch.messages.length > 0
-      if (hasNews && !(await this.#handle({ id, ...batch, ...(gap && { gap }) }))) return undefined
-      const ack = { stream: id, offset: batch.offset, incarnation: batch.incarnation }
-      // Later messages come with the next wake, so that a busy stream does not starve the others.
-      const isLast = batch.upToDate || Number(batch.offset) >= Number(tail)
-      if (isLast || wake.cancellation) return ack
-      await this.#acks.send(wake, [ack])
-      wake.attempt &&= 1
+    const { maxBatch } = this.#context
+    // A retry begins with one message and saves each batch, so it stops exactly at a bad message.
+    const isRetry = (wake.attempt ?? 1) > 1
+    let dueAt: number | undefined
+    for (let size = isRetry ? 1 : maxBatch; !wake.cancellation; ) {
+      const batch = await batches.next(size)
+      dueAt ??= performance.now() + TURN_MS
+      const hasNews = batch.gap || batch.messages.length > 0
+      if (hasNews && !(await this.#handle({ id: progress.id, ...batch }))) return
+      progress.unsaved = {
+        stream: progress.id,
+        offset: batch.offset,
+        incarnation: batch.incarnation,
+      }
+      const isDue = size === maxBatch && performance.now() >= dueAt
+      if (batches.isAtEnd || wake.cancellation || (isDue && wake.lease)) return
+      if (isDue || isRetry) {
+        await this.#acks.send(wake, [progress.unsaved])
+        progress.unsaved = undefined
+        wake.attempt &&= 1
+      }
+      if (isDue) dueAt = undefined
+      size = Math.min(2 * size, maxBatch)
     }
-  }
-
-  async *#batches({ cursor, first }: Pending): AsyncGenerator<Batch<unknown>, void> {
-    const shared = await first
-    if (shared) yield shared
-    const { signal } = this.wake
-    signal.throwIfAborted()
-    const endpoint = { ...endpointOf(this.#context, cursor.id), pin: new Pin(cursor.incarnation) }
-    const options = { offset: (shared ?? cursor).offset, skipGaps: true, signal }
-    yield* read(endpoint, options, unlimitedRetries(this.#context))
   }
 
   /** Returns whether the batch may be acknowledged. */
   async #handle(batch: WorkBatch<unknown>): Promise<boolean> {
     const { wake } = this
-    const { handler } = this.#context
+    const { handler, running } = this.#context
+    const { pauses } = this.#acks
+    for (let pause = pauses.beforeHandler(); pause; pause = pauses.beforeHandler()) await pause
+    if (batch.gap && !wake.cancellation) this.#report(lossOf(batch.id, batch.gap), batch.id)
     if (wake.cancellation) return false
     if (wake.lease) Object.assign(batch, { lease: wake.lease, attempt: wake.attempt })
     const own = new HandlerSignal(wake)
+    const call = (async () => handler(batch, own.signal))()
+    running.add(call)
     try {
-      wake.handlers++
-      try {
-        await handler(batch, own.signal)
-      } finally {
-        wake.handlers--
-      }
-      await wake.flush()
+      await call
+      wake.checkExpiry()
+      if (wake.writers.size > 0) await wake.flush()
       return !own.hasSeenStop && !wake.isOver
     } catch (error) {
-      this.#report(error)
+      this.#fail(error, batch.id)
       return false
     } finally {
+      running.delete(call)
       own.release()
     }
   }
 
   async #endLease(): Promise<void> {
     const { wake } = this
-    const isInterrupted = wake.isOver || (wake.cancellation && this.#last.length === 0)
+    const hasResult = this.#last.length > 0 || (this.#failure && wake.lease)
+    const isInterrupted = wake.isOver || (wake.cancellation && !hasResult)
     wake.isEnding = true
     try {
-      if (!isInterrupted) return void (await this.#acks.send(wake, this.#last, true))
+      if (!isInterrupted) return void (await this.#acks.send(wake, this.#last, true, this.#failure))
     } catch (error) {
-      this.#onRequestError(error)
+      this.#onRequestError(error, this.#last[0]?.stream)
     }
     try {
       this.#reportLoss()
@@ -132,28 +143,33 @@ export class Turn {
 
   #reportLoss(): void {
     const { loss, hasRepeatedEnd } = this.wake
-    if (!loss || this.#inProgress.size === 0 || (hasRepeatedEnd && !isTimeout(loss))) return
-    const ids = [...this.#inProgress].join(", ")
-    const detail = `the lease of ${ids} was lost, so its batch comes again if it is pending`
-    const { onError } = this.#context
-    onError(Object.assign(new HeadwaterError(409, "FENCED", detail), { cause: loss }))
+    if (!loss || (hasRepeatedEnd && !isTimeout(loss))) return
+    for (const id of this.#inProgress) {
+      const detail = `the lease of ${id} was lost, so its batch comes again if it is pending`
+      this.#report(Object.assign(new HeadwaterError(409, "FENCED", detail), { cause: loss }), id)
+    }
   }
 
   /** The end of a stream leaves nothing to process. */
-  #onRequestError(error: unknown): undefined {
-    if (!hasCode(error, ...STREAM_ENDED)) this.#report(error)
+  #onRequestError(error: unknown, id?: string): void {
+    if (!hasCode(error, ...STREAM_ENDED)) this.#fail(error, id)
   }
 
-  #report(error: unknown): void {
+  #fail(error: unknown, id?: string): void {
     if (this.wake.cancellation) return
-    this.#hasFailed = true
+    this.#failure ??= failureOf(error)
+    this.#report(error, id)
+  }
+
+  #report(error: unknown, id?: string): void {
     const { onError } = this.#context
-    onError(error)
+    onError(error, { id, attempt: this.wake.attempt })
   }
 }
 
-export function endpointOf({ session, address, codec }: Context, id: string): Endpoint<unknown> {
-  return { connection: session, path: parsePath(`/${address.bucket || "v1/stream"}/${id}`), codec }
+function lossOf(id: string, { from, to }: Gap): HeadwaterError {
+  const detail = `the messages of ${id} from ${from} to ${to} were discarded before they were processed`
+  return new HeadwaterError(410, "OFFSET_TRIMMED", detail)
 }
 
 /** Takes the items in their order, and has at most `limit` of them in progress. */

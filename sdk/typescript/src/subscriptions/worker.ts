@@ -14,9 +14,11 @@ import type { Session } from "../session.js"
 import { childController, onAbort, sleep, standardController, unlessAborted } from "../signals.js"
 import { randomId } from "../write/producer.js"
 import { type Acks, acksOfPool, acksOfWake } from "./acks.js"
+import type { Pending } from "./batches.js"
 import {
   type Address,
   type Context,
+  endpointOf,
   type Handler,
   type ProcessOptions,
   unlimitedRetries,
@@ -24,13 +26,14 @@ import {
 import { withFirstBatches } from "./first-batches.js"
 import { HeldWake } from "./held-wake.js"
 import { Slots } from "./slots.js"
-import { endpointOf, type Pending, Turn } from "./turn.js"
+import { Turn } from "./turn.js"
 import { toCursor, toWake, type Wake, type WireCursor, type WireWake } from "./wake.js"
 
 /** A worker claims even without a wake event, which it may have missed or may not read. */
 const CLAIM_INTERVAL_MS = 5000
 /** A server that drains answers the claims of a pool at once. */
 const MIN_EMPTY_CLAIM_MS = 250
+const DEFAULT_MAX_BATCH = 100
 const DEFAULT_LEASE_MS = 30_000
 /** How long a stopped worker waits for the responses to its last acknowledgements. */
 const RELEASE_MS = 1000
@@ -50,14 +53,17 @@ export class Worker<T> {
   readonly #slots: Slots
   readonly #poolAcks: Acks
   readonly #reader: GroupReader
-  /** The wakes whose leases have not been ended, each with the result of its turn. */
-  readonly #turns = new Map<HeldWake, Promise<unknown>>()
+  /** The results of the turns whose leases have not been ended. */
+  readonly #turns = new Set<Promise<unknown>>()
   #lastClaim?: Promise<unknown>
 
   constructor(session: Session, address: Address, handler: Handler<T>, options: ProcessOptions) {
-    const { concurrency = 1, contentType = JSON_TYPE, onError = console.error, signal } = options
-    if (!(Number.isSafeInteger(concurrency) && concurrency >= 1)) {
-      throw new RangeError("concurrency is a whole number from 1")
+    const { concurrency = 1, maxBatch = DEFAULT_MAX_BATCH, signal } = options
+    const { contentType = JSON_TYPE, onError = logError } = options
+    for (const [name, value] of Object.entries({ concurrency, maxBatch })) {
+      if (!(Number.isSafeInteger(value) && value >= 1)) {
+        throw new RangeError(`${name} is a whole number from 1`)
+      }
     }
     if (/GeneratorFunction/.test(Object.prototype.toString.call(handler))) {
       throw new TypeError("the handler must not be a generator, because its body would never run")
@@ -70,7 +76,9 @@ export class Worker<T> {
       handler: handler as Handler<unknown>,
       codec: new Codec(contentType),
       concurrency,
+      maxBatch,
       onError,
+      running: new Set(),
       stop: this.#running.signal,
       limit: new RequestLimit(session.timeoutMs),
     }
@@ -131,16 +139,17 @@ export class Worker<T> {
     } finally {
       this.#running.abort()
       await this.#lastClaim?.catch(() => {})
+      await Promise.allSettled(this.#context.running)
       await this.#awaitLastAcks()
     }
   }
 
-  /** The program may exit next. A handler that still runs does not delay the stop. */
+  /** The program may exit next. */
   async #awaitLastAcks(): Promise<void> {
     if (this.#turns.size === 0) return
+    // The wakes of the last claim get their turns first.
     await sleep(0)
-    const ending = [...this.#turns].filter(([wake]) => wake.handlers === 0)
-    const ended = Promise.allSettled(ending.map(([, result]) => result))
+    const ended = Promise.allSettled(this.#turns)
     const wait = (deadline: AbortSignal) => unlessAborted(ended, deadline)
     await withDeadline(RELEASE_MS, undefined, wait).catch(() => {})
   }
@@ -186,7 +195,7 @@ export class Worker<T> {
       const wake = new HeldWake(lease_ttl_ms, this.#context.stop, lease, attempt)
       const own = [streams[index] as Pending]
       this.#slots
-        .use((onHandled) => this.#takeTurn(wake, this.#poolAcks, own, onHandled))
+        .use(wake, (onHandled) => this.#takeTurn(wake, this.#poolAcks, own, onHandled))
         // Only `onError` can throw here, which ends the worker.
         .catch((error) => this.#running.abort(error))
     }
@@ -200,7 +209,7 @@ export class Worker<T> {
       { ...request, query: { limit: 1 } },
       readJson<{ wake_stream: string }>,
     )
-    const endpoint = { ...endpointOf(this.#context, wake_stream), codec: new Codec(JSON_TYPE) }
+    const endpoint = endpointOf(this.#context, wake_stream, new Codec(JSON_TYPE))
     const options = { offset: "now", skipGaps: true, waitForCreation: true }
     for await (const _ of batches(endpoint, options, request)) onWake()
   }
@@ -217,14 +226,17 @@ export class Worker<T> {
   }
 
   async #takeTurn(wake: HeldWake, acks: Acks, streams: Pending[], onHandled?: () => void) {
-    const stopListening = onAbort(this.#context.stop, () => acks.heartbeats.onStop())
     const result = new Turn(this.#context, acks, wake).run(streams, onHandled)
-    this.#turns.set(wake, result)
+    this.#turns.add(result)
     try {
       return await result
     } finally {
-      stopListening()
-      this.#turns.delete(wake)
+      this.#turns.delete(result)
     }
   }
+}
+
+const logError: Context["onError"] = (error, { id, attempt }) => {
+  const place = id === undefined ? "" : ` of ${id}${attempt ? `, attempt ${attempt}` : ""}`
+  console.error("%s", `headwater: an error in the worker${place}:`, error)
 }
