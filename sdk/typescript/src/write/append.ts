@@ -11,6 +11,7 @@ import {
 } from "../headers.js"
 import type { Fields, Request } from "../http/connection.js"
 import { type Incoming, readAll, readJson } from "../http/incoming.js"
+import { nameStream } from "../http/stream-errors.js"
 import { jsonArray } from "../json-array.js"
 import { incarnationOf, replaced } from "../pin.js"
 import { encodeId, type Producer } from "./producer.js"
@@ -68,7 +69,12 @@ export async function append<T>(
     return connection.producers.use(path.name, withPooled)
   }
   const operation = new Append(endpoint, messages, request, producer)
-  const appended = await connection.retry(request, (isRetry) => operation.attempt(isRetry))
+  const attempt = (isRetry: boolean) =>
+    operation.attempt(isRetry).catch((error) => {
+      // The reason of an abort is the application's object.
+      throw request.signal?.aborted ? error : nameStream(error, path.name)
+    })
+  const appended = await connection.retry(request, attempt)
   if (producer) producer.sequence += operation.isBatch ? messages.length : 1
   return appended
 }

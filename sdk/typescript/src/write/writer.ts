@@ -5,7 +5,7 @@ import { STREAM_OFFSET_HEADER } from "../headers.js"
 import type { Request } from "../http/connection.js"
 import { heldLeases } from "../lease.js"
 import { merged } from "../merged.js"
-import { childController, requireSignal } from "../signals.js"
+import { childController, requireSignal, timerMs } from "../signals.js"
 import { type AppendRequest, append } from "./append.js"
 import { endOfDuplicate } from "./duplicate.js"
 import { type Batch, costOf, sendCopy } from "./keepalive-copy.js"
@@ -153,7 +153,7 @@ export class Writer<T> {
   } = {}): Promise<void> {
     this.#isClosed = true
     const giveUp = () => this.#requests?.abort(unsentError("the time for closing has ended"))
-    const timer = timeoutMs < Infinity ? setTimeout(giveUp, timeoutMs) : undefined
+    const timer = setTimeout(giveUp, timerMs(timeoutMs))
     const closed = this.flush().finally(() => clearTimeout(timer))
     if (this.#options.onError) closed.catch(() => {})
     return closed
