@@ -4,6 +4,7 @@ import {
   drainAnswers,
   finishInterrupted,
   Headwater,
+  RetryAfter,
   stopAnswer,
   updateAll,
   writeAnswer,
@@ -77,13 +78,18 @@ function operations(request, signal, emit) {
   let handlerCalls = 0
   async function handler({ id, messages }) {
     if (request.fail_once && handlerCalls++ === 0) throw new Error("the first call fails")
-    emit({ stream: id, messages })
+    emit({ stream: id, messages: shown({ messages }) })
+    if ("fail_at" in request && messages.includes(request.fail_at)) {
+      const { retry_after_ms: delayMs, error } = request
+      throw delayMs ? new RetryAfter(delayMs) : new Error(error)
+    }
     await pause()
     const response = request.handler_url && (await fetch(`${request.handler_url}/${id}`))
     if (response?.status === 500) throw new Error("the handler fails")
   }
   const onError = (error) => request.report_errors && emit({ error: `${error}` })
-  const processing = { signal, onError, concurrency: request.concurrency }
+  const { concurrency, max_batch: maxBatch } = request
+  const processing = { signal, onError, concurrency, maxBatch, contentType }
   return {
     client: () => connect(request),
     forget_token: () => client.forgetToken(),
@@ -143,7 +149,8 @@ function operations(request, signal, emit) {
         emit(state)
         return request.messages
       }
-      return (await handleOf(path).update(decide, { signal })).state
+      const handle = request.lease ? handleOf(path).withLease(request.lease) : handleOf(path)
+      return (await handle.update(decide, { signal })).state
     },
     async state_update_all() {
       const { paths, events, key, limit = Infinity } = request
@@ -207,7 +214,8 @@ function operations(request, signal, emit) {
       drainAnswers(client.bucket(request.bucket), { timeoutMs: request.limit_ms }),
     async subscribe() {
       const { pattern, wake_stream: wakeStream, webhook_url: webhookUrl } = request
-      await subscription().create({ pattern, wakeStream, webhookUrl, leaseMs: request.lease_ms })
+      const { pool, start, lease_ms: leaseMs } = request
+      await subscription().create({ pattern, pool, start, wakeStream, webhookUrl, leaseMs })
     },
     unsubscribe: () => subscription().delete(),
     pause: () => subscription().pause(),
