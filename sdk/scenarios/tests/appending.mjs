@@ -181,15 +181,15 @@ export default {
     assert.equal(context.proxy.matching(SHARED).length, tries)
   },
 
-  async "requests without a response do not block later appends"(context) {
+  async "requests without a response do not block the appends to other streams"(context) {
     const { client, proxy, streams } = context
-    const [call, [path]] = [await client(PATIENT), await streams(1)]
-    for (const _ of range(2)) {
+    const [call, [last, ...paths]] = [await client(PATIENT), await streams(3)]
+    for (const path of paths) {
       const unused = proxy.inject(/^POST/, hang)
       call("append", { path, messages: [0] })
       await until(() => unused.length === 0)
     }
-    await call("append", { path, messages: [1] })
+    await call("append", { path: last, messages: [1] })
   },
 
   async "appends wait briefly behind a few open requests, and longer behind many"(context) {
@@ -204,11 +204,11 @@ export default {
   async "a backlog of full requests also waits behind many open ones"(context) {
     const { client, proxy, stall, stream } = context
     const call = await client(PATIENT)
-    const path = await stream()
-    const times = await stall(call, path, STALLED_REQUESTS)
+    const paths = await context.streams(12)
+    const times = await stall(call, await stream(), STALLED_REQUESTS)
     const threeHaveArrived = () => until(() => proxy.matching(/^POST/).length >= 3)
     proxy.always(/^POST/, (exchange) => threeHaveArrived().then(() => pass(exchange)))
-    const appends = range(24).map(() => call("append", { path, messages: ["x".repeat(200_000)] }))
+    const appends = paths.map((path) => call("append", { path, messages: ["x".repeat(200_000)] }))
     await threeHaveArrived()
     const waitedMs = performance.now() - times.at(-1).calledAt
     await Promise.all(appends)

@@ -94,14 +94,15 @@ export async function newContext(t, driver, server) {
   /**
    * Opens append requests one by one, which the proxy holds until the scenario ends and does not
    * list. By default, two more can follow before appends share, however slowly they start.
+   * Each is for a stream of its own, which need not exist, beside `path`.
    * Returns when each was called, and when it arrived.
    */
   async function stall(call, path, count = STALLED_REQUESTS - 2) {
     const times = []
-    for (const _ of range(count)) {
+    for (const number of range(count)) {
       const calledAt = performance.now()
       const arrived = new Promise((resolve) => proxy.inject(/^POST/, resolve))
-      const appended = call("append", { path, messages: [0] })
+      const appended = call("append", { path: `${path}-${number}`, messages: [0] })
       const exchange = await arrived
       times.push({ calledAt, arrivedAt: performance.now() })
       proxy.requests.pop()

@@ -107,7 +107,8 @@ export default {
     session.user = bob
     // The first appends go alone, and must not be the ones that find the new token.
     await context.stall(call, ada.path, STALLED_REQUESTS)
-    const append = (number) => call("append", { path: bob.path, messages: [number] })
+    const append = (number) =>
+      call("append", { path: bob.path, messages: [number], key: `key-${number}` })
     await Promise.all(range(10).map(append))
     assert.deepEqual((await stored(bob.path)).sort(), range(10))
     assert.ok(proxy.matching(/^POST \/-\/append/).length > 0)

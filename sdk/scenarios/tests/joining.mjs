@@ -1,4 +1,4 @@
-// Concurrent appends to one stream. A client may join them, and each call keeps its own result.
+// Concurrent appends to one stream. A client joins them, and each call keeps its own result.
 
 import assert from "node:assert/strict"
 import { range, until } from "./context.mjs"

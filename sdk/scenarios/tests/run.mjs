@@ -13,6 +13,7 @@ import intermediaries from "./intermediaries.mjs"
 import joining from "./joining.mjs"
 import methods from "./methods.mjs"
 import { newCertificate } from "./nginx.mjs"
+import ordering from "./ordering.mjs"
 import positions from "./positions.mjs"
 import records from "./records.mjs"
 import retries from "./retries.mjs"
@@ -30,6 +31,7 @@ const TABLE = {
   following,
   appending,
   joining,
+  ordering,
   writers,
   workers,
   transactions,

@@ -15,9 +15,8 @@ import type { AnyStateDefinition } from "./state/definition.js"
 import { StateHandle } from "./state/handle.js"
 import type { StateOptions } from "./state/options.js"
 import { snapshotBody } from "./state/snapshot-body.js"
-import { append } from "./write/append.js"
 import { type CreateOptions, configuration, create } from "./write/create.js"
-import { appendOrJoin } from "./write/joined-append.js"
+import { appendAtOnce, appendInOrder } from "./write/order.js"
 import { keyed } from "./write/producer.js"
 import { Writer, type WriterOptions } from "./write/writer.js"
 
@@ -85,6 +84,7 @@ export class Stream<T = unknown> {
   readonly #endpoint: Endpoint<T>
   /** `withIncarnation` has got an argument, which may have had no value. */
   #expectsIncarnation = false
+  #store = appendInOrder
 
   /** @internal */
   constructor(
@@ -111,6 +111,14 @@ export class Stream<T = unknown> {
   /** @internal The incarnation that this handle is tied to. */
   get incarnation(): string | undefined {
     return this.#endpoint.pin?.incarnation
+  }
+
+  /** @internal A handle whose appends neither wait for the application's, nor hold them up. */
+  get unordered(): Stream<T> {
+    const { connection, codec, pin } = this.#endpoint
+    const stream = new Stream<T>(connection, this.#path, codec, pin)
+    stream.#store = appendAtOnce
+    return stream
   }
 
   /**
@@ -199,8 +207,9 @@ export class Stream<T = unknown> {
   }
 
   /**
-   * Stores the messages once, even across retries, and returns an offset after them. Calls that are
-   * not awaited can be stored in any order: `writer` keeps the order.
+   * Stores the messages once, even across retries, and returns an offset after them. A client
+   * stores a stream's appends in the order of the calls, even if you do not await them. On Cloudflare
+   * Workers, and with your own `fetch` and no token, use `writer` for that.
    * Throws `STREAM_NOT_FOUND`, `STREAM_CLOSED`, `Conflict` if a condition does not hold, and a
    * `TypeError` for a message whose content JSON drops, such as one with a map or a set.
    *
@@ -213,8 +222,10 @@ export class Stream<T = unknown> {
   async append(messages: readonly T[], options: AppendOptions = {}): Promise<string> {
     if (!Array.isArray(messages)) throw new TypeError("append takes an array of messages")
     const { expectOffset, expectRecord, key, signal } = options
-    const encoded = messages.map((message) => this.#endpoint.codec.encode(message))
-    return appendOrJoin(this.#endpoint, encoded, { expectOffset, expectRecord, signal }, keyed(key))
+    const endpoint = this.#endpoint
+    const encoded = messages.map((message) => endpoint.codec.encode(message))
+    const request = { expectOffset, expectRecord, signal }
+    return this.#store({ endpoint, messages: encoded, request, key: keyed(key) })
   }
 
   /**
@@ -320,15 +331,12 @@ export class Stream<T = unknown> {
     return createLink(this.#endpoint, options)
   }
 
-  /** Closes the stream, in one step with the message `last`. */
+  /** Closes the stream after the earlier calls of `append`, in one step with the message `last`. */
   async close(last?: T, { expectOffset, signal, retryForMs }: CloseOptions = {}): Promise<void> {
-    if (last === undefined) {
-      const headers = { [STREAM_CLOSED_HEADER]: true, "stream-expected-offset": expectOffset }
-      await this.#send("POST", "", { headers, signal, retryForMs })
-    } else {
-      const request = { close: true, expectOffset, signal, retryForMs }
-      await append(this.#endpoint, [this.#endpoint.codec.encode(last)], request)
-    }
+    const endpoint = this.#endpoint
+    const messages = last === undefined ? [] : [endpoint.codec.encode(last)]
+    const request = { close: true, expectOffset, signal, retryForMs }
+    await this.#store({ endpoint, messages, request })
   }
 
   /**

@@ -16,10 +16,14 @@ function stalledClient(t) {
       requests.push({ sentAt: Date.now(), refuse })
     })
   const client = new Headwater("http://127.0.0.1:1", "key", { fetch, retryForMs: 0 })
-  async function appendEvery(stepMs, totalMs, path = "demo/chat") {
-    const stream = client.stream(path)
+  let streams = 0
+  /** Each append has a stream of its own, so none waits for an earlier one. */
+  async function appendEvery(stepMs, totalMs, bucket = "demo") {
     for (let elapsedMs = 0; elapsedMs < totalMs; elapsedMs += stepMs) {
-      stream.append([1]).catch(() => {})
+      client
+        .stream(`${bucket}/${streams++}`)
+        .append([1])
+        .catch(() => {})
       await nextTurn()
       t.mock.timers.tick(stepMs)
       await nextTurn()
@@ -46,7 +50,7 @@ test("a browser opens four requests, and the next one at a response or after 250
   globalThis.XMLHttpRequest = class {}
   t.after(() => delete globalThis.XMLHttpRequest)
   const { requests, appendEvery } = stalledClient(t)
-  await appendEvery(50, 100, "other/chat")
+  await appendEvery(50, 100, "other")
   await appendEvery(50, 250)
   assert.equal(requests.length, 4)
   requests[2].refuse()

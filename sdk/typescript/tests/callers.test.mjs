@@ -65,8 +65,10 @@ test("cancelled calls send nothing more, and free their places", async (t) => {
 })
 
 test("token functions that are slow, or that use the client, keep no request waiting", async (t) => {
-  const token = () =>
-    caller.getStore() === "service" ? "key" : append("service").then(() => "jwt")
+  const token = () => {
+    const id = caller.getStore()
+    return id.startsWith("service") ? "key" : append(`service-${id}`).then(() => "jwt")
+  }
   const { requests, append } = heldClient(t, token, { cacheToken: false })
   for (const id of range(100)) void append(id)
   await nextTurn()
@@ -74,8 +76,9 @@ test("token functions that are slow, or that use the client, keep no request wai
 })
 
 test("the backlog of one user does not delay another", async (t) => {
-  const { requests, append } = heldClient(t, () => caller.getStore(), { cacheToken: false })
-  for (const _ of range(100)) void append("busy")
+  const { client, requests, append } = heldClient(t, () => caller.getStore(), { cacheToken: false })
+  for (const id of range(100))
+    void caller.run("busy", () => client.stream(`demo/${id}`).append([1]))
   void append("other")
   await nextTurn()
   for (const { respond } of requests.splice(0).slice(0, 3)) respond(stored())
@@ -88,7 +91,7 @@ test("the backlog of one user does not delay another", async (t) => {
 
 test("a fetch that may replace the token gets the appends of two tasks separately", async (t) => {
   const { requests, append } = heldClient(t, "key")
-  const shared = Promise.all([append("a"), append("a")])
+  const shared = Promise.all([append("a"), append("b")])
   await nextTurn()
   const results = range(2).map(() => ({ stream: "a", status: 200, next_offset: "2" }))
   requests.pop().respond(Response.json({ results }))

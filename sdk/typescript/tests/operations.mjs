@@ -29,6 +29,7 @@ function fetchAsCaller(url, init) {
 
 const PER_CALLER = {
   token: [() => caller.getStore()],
+  "slow token": [() => new Promise((go) => setTimeout(go, 20 * Math.random(), caller.getStore()))],
   http: [null, { fetch: fetchAsCaller }],
 }
 
@@ -98,6 +99,20 @@ function operations(request, signal, emit) {
       void (await stream.create({ attrs: request.attrs, ifMissing: request.if_missing })),
     append: () =>
       stream.append(messages(), { key: request.key, expectOffset: request.expect_offset, signal }),
+    /** Returns `null` for each call that succeeds, and else its status. */
+    append_each() {
+      const begin = (call) => {
+        const member = { ...request, ...call }
+        const { append, close } = operations(member, signal, emit)
+        return caller.run(member.caller, call.close ? close : append)
+      }
+      const statusOf = (call) =>
+        begin(call).then(
+          () => null,
+          (error) => error.status ?? error.stack,
+        )
+      return Promise.all(request.calls.map(statusOf))
+    },
     async write() {
       const writer = stream.writer({ signal, producerId: request.producer, epoch: request.epoch })
       for (const message of messages()) {

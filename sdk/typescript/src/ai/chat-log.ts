@@ -159,7 +159,7 @@ export class ChatLog {
 
   /** Returns false if the chat has a newer record, or no stream. */
   async append(record: ChatRecord): Promise<boolean> {
-    const offset = await this.#stream
+    const offset = await this.#stream.unordered
       .append([record], { expectOffset: this.offset })
       .catch(ignore("OFFSET_MISMATCH", ...STREAM_ENDED))
     return offset !== undefined

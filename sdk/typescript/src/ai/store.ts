@@ -288,7 +288,7 @@ export class ChatStore {
   async #begin(id: string, log: ChatLog, answer: Stream<ChatEvent>, { messages, changes }: Turn) {
     const start: ChatEvent = { type: "start", messages, version: VERSION }
     const offset = await createWith(answer.endpoint, start, this.#options.ttlSeconds)
-    if (changes.length > 0) await answer.append([{ type: "changes", changes }])
+    if (changes.length > 0) await answer.unordered.append([{ type: "changes", changes }])
     await this.#create(id, log)
     return offset
   }
@@ -433,13 +433,13 @@ export class ChatStore {
 
   async #stop(id: string, answerId: string) {
     const answer = this.#answer(id, answerId)
-    await answer.close({ type: "end", reason: "stopped" }).catch(ignore(...ENDED))
+    await answer.unordered.close({ type: "end", reason: "stopped" }).catch(ignore(...ENDED))
   }
 
   /** Not retried: after an outage, a living writer must get the first chance. */
   async #interrupt(id: string, answerId: string, expectOffset: string) {
     const answer = this.#answer(id, answerId)
-    await answer
+    await answer.unordered
       .close({ type: "end", reason: "interrupted" }, { expectOffset, retryForMs: 0 })
       .then(() => publishSnapshot(answer))
       .catch(ignore("OFFSET_MISMATCH", "UNREACHABLE", ...ENDED))
@@ -513,9 +513,10 @@ function withoutContinuedParts(changes: Change[], request = ""): Change[] {
 }
 
 async function addChanges(answer: Stream<ChatEvent>, changes: Change[]): Promise<boolean> {
-  if (await answer.append([{ type: "changes", changes }]).catch(ignore(...ENDED))) return true
+  if (await answer.unordered.append([{ type: "changes", changes }]).catch(ignore(...ENDED)))
+    return true
   // The answer has the messages, so its TTL has to be renewed with that of the chat.
-  await answer
+  await answer.unordered
     .read({ offset: "now" })
     .next()
     .catch(ignore(...STREAM_ENDED))

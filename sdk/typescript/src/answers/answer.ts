@@ -58,5 +58,5 @@ export function writeAnswer(
 
 /** Ends an answer from any process. Its `writeAnswer` ends the model within two seconds. */
 export async function stopAnswer(stream: Stream<AnswerEvent>): Promise<void> {
-  await stream.close({ type: "end", reason: "stopped" }).catch(ignore("STREAM_CLOSED"))
+  await stream.unordered.close({ type: "end", reason: "stopped" }).catch(ignore("STREAM_CLOSED"))
 }

@@ -77,7 +77,7 @@ async function check(
     const answer = bucket.stream<End>(entry.id).withIncarnation(entry.incarnation)
     // The condition spares each answer that has got a token since the first listing.
     const options = { expectOffset: entry.offset, signal }
-    await answer
+    await answer.unordered
       .close({ type: "end", reason: "interrupted" }, options)
       .then(() => spared.delete(entry), ignore("OFFSET_MISMATCH", "STREAM_CLOSED", ...STREAM_ENDED))
   }

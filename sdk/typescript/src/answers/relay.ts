@@ -130,7 +130,7 @@ export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>)
   async function storeEnd(reason: EndReason): Promise<void> {
     for (const item of options.takeRest?.() ?? []) await appendOrWait(toEvent(item))
     await writer.flush()
-    await stream.close({ type: "end", reason }, request)
+    await stream.unordered.close({ type: "end", reason }, request)
   }
 
   let reason: EndReason = "error"

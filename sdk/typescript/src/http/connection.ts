@@ -15,7 +15,14 @@ import {
   requireStandardUrl,
 } from "../runtime.js"
 import { sleep, throwIfAborted, timerMs } from "../signals.js"
-import { Credential, LINK_PREFIX, type MaybeToken, type Token, TokenFailure } from "./credential.js"
+import {
+  type CallerToken,
+  Credential,
+  LINK_PREFIX,
+  type MaybeToken,
+  type Token,
+  TokenFailure,
+} from "./credential.js"
 import { exchange } from "./exchange.js"
 import { FirstContact } from "./first-contact.js"
 import { type Form, formOf, isWrite, routeOf } from "./forms.js"
@@ -92,6 +99,8 @@ export interface Request extends RequestOptions {
   pause?: typeof sleep
   /** Replaces the client's credential. */
   token?: string
+  /** The token function is not called again, since it has returned this for the caller. */
+  callerToken?: CallerToken
   /** Replaces the client's limit on open requests. */
   limit?: RequestLimit
   /** A shorter timeout for the beginning of the response. */
@@ -123,6 +132,8 @@ export class Connection {
    * context, and no caller may get what the request of another has returned.
    */
   readonly credentialVaries: boolean
+  /** Whether the application's `fetch`, or a getter of a header, can add a caller's credential. */
+  readonly mayAddCredential: boolean
   /** Whether `fetch` yields a body while it arrives. Undefined until a response has shown that. */
   hasStreamingFetch?: boolean
   /** Whether a request with several appends has succeeded. */
@@ -153,10 +164,10 @@ export class Connection {
     this.#firstContact = new FirstContact(origin)
     this.#limit = new RequestLimit(this.timeoutMs)
     const hasGetter = propertiesOf(options.headers).some(({ get }) => get)
-    const leavesItToOptions = !token && (Boolean(options.fetch) || hasGetter)
+    this.mayAddCredential = Boolean(options.fetch) || hasGetter
     this.credentialVaries = this.#credential.isPerRequest
       ? mayBeBackend()
-      : leavesItToOptions && isBackend()
+      : !token && this.mayAddCredential && isBackend()
   }
 
   /** Whether the credential lets the appends of different calls share a request. */
@@ -176,6 +187,16 @@ export class Connection {
   get sharesLoads(): boolean {
     if (this.#options.multiplex === true) return true
     return this.#credential.hasOneToken && this.sharesAcrossTasks
+  }
+
+  /** Whether each request calls the token function. */
+  get asksEachCaller(): boolean {
+    return this.#credential.isPerRequest
+  }
+
+  /** The token of the current caller. It needs `asksEachCaller`. */
+  askCaller(signal?: AbortSignal): Promise<CallerToken> {
+    return this.#credential.askCaller(signal)
   }
 
   /** Live readers retry as after a network failure, and so get a new token. */
@@ -226,7 +247,8 @@ export class Connection {
   }
 
   #withToken<R>(request: Request, send: (token: MaybeToken) => Promise<R>): Promise<R> {
-    const { token, signal, keepalive, isReconnect } = request
+    const { token, callerToken, signal, keepalive, isReconnect } = request
+    if (callerToken) return this.#credential.sendNew(send, callerToken)
     // A page that is closing has no time to fetch a token.
     return token ? send(token) : this.#credential.use(send, signal, keepalive || isReconnect)
   }

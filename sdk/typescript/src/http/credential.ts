@@ -16,6 +16,8 @@ export type Token = string | (() => MaybeToken | Promise<MaybeToken>)
 export type MaybeToken = string | null | undefined
 type Source = Exclude<Token, string>
 type Held = { token: MaybeToken; receivedAt: number }
+/** What the token function has returned for one caller. */
+export type CallerToken = Held
 type Send<R> = (token: MaybeToken) => Promise<R>
 
 /** The beginning of a signed link's token, and its default lifetime. */
@@ -94,9 +96,7 @@ export class Credential {
    * With `takesHeld`, a token that the client holds is valid whatever its age.
    */
   async use<R>(send: Send<R>, signal?: AbortSignal, takesHeld = false): Promise<R> {
-    if (this.isPerRequest && typeof this.#source === "function") {
-      return this.#sendNew(send, await unlessAborted(this.#call(this.#source), signal))
-    }
+    if (this.isPerRequest) return this.sendNew(send, await this.askCaller(signal))
     const { rechecks } = this
     let forbidden: { token: MaybeToken } | undefined
     const sendFirst = (token: MaybeToken) =>
@@ -110,6 +110,11 @@ export class Credential {
       if (!forbidden || !(await this.hasOtherThan(forbidden.token, rechecks, signal))) throw error
       return this.#sendValid(send, signal)
     }
+  }
+
+  /** Calls the token function in the caller's async context. It needs `isPerRequest`. */
+  askCaller(signal?: AbortSignal): Promise<CallerToken> {
+    return unlessAborted(this.#call(this.#source as Source), signal)
   }
 
   /**
@@ -156,7 +161,7 @@ export class Credential {
       const renewed = await unlessAborted(this.#renew(this.#source), signal)
       held = renewal === this.#renewal ? renewed : this.#fresh
     }
-    return this.#sendNew(send, held)
+    return this.sendNew(send, held)
   }
 
   /** By the wall clock, since `performance.now` can stand still while a device sleeps. */
@@ -165,7 +170,8 @@ export class Credential {
     return held && Math.abs(Date.now() - held.receivedAt) < this.#reuseMs ? held : undefined
   }
 
-  async #sendNew<R>(send: Send<R>, held: Held): Promise<R> {
+  /** Sends with a result of the token function that no request has used before. */
+  async sendNew<R>(send: Send<R>, held: Held): Promise<R> {
     try {
       return await this.#send(send, held)
     } catch (error) {

@@ -21,7 +21,9 @@ export async function hasWorker(run: Stream, signal?: AbortSignal): Promise<bool
     const { closed, offset } = await readTail(run, { last: 0, signal })
     if (closed) return false
     if (await staysAt(run, offset, START_PROBE_MS, signal)) {
-      await run.close(INTERRUPTED, { expectOffset: offset, signal }).catch(ignore(...HAS_CHANGED))
+      await run.unordered
+        .close(INTERRUPTED, { expectOffset: offset, signal })
+        .catch(ignore(...HAS_CHANGED))
     }
     const tail = await readTail(run, { last: 1, signal })
     const reason = endOf(tail)?.reason
@@ -71,7 +73,7 @@ async function endOfDeadRun(run: Stream, offset: string, signal: AbortSignal) {
 /** Returns false if the worker may live. A reader that may not close ends the run for itself. */
 async function interrupt(run: Stream, offset: string, signal: AbortSignal): Promise<boolean> {
   try {
-    await run.close(INTERRUPTED, { expectOffset: offset, retryForMs: 0, signal })
+    await run.unordered.close(INTERRUPTED, { expectOffset: offset, retryForMs: 0, signal })
     return true
   } catch (error) {
     return !(signal.aborted || hasCode(error, ...HAS_CHANGED) || isTemporary(error))

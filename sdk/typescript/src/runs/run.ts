@@ -80,12 +80,12 @@ export class Run<E = unknown> {
 
   /** Ends the run if it is open. Its worker aborts the agent's signal within two seconds. */
   async stop({ signal }: CallOptions = {}): Promise<void> {
-    await this.#stream
+    await this.#stream.unordered
       .close({ type: "end", reason: "stopped" }, { signal })
       .catch((error) => {
         if (!hasCode(error, "BUCKET_BYTES_LIMIT") || isBare(this.id)) throw error
         // A run that is closed without an end counts as stopped.
-        return this.#stream.close(undefined, { signal })
+        return this.#stream.unordered.close(undefined, { signal })
       })
       .catch(ignore("STREAM_CLOSED", ...STREAM_ENDED))
   }

@@ -139,10 +139,10 @@ export class RunStore<E = unknown> {
     await stream.create({ ...options, ttlSeconds: this.#ttlSeconds })
     try {
       // The start precedes the claim, because nothing would end an empty run.
-      await stream.append([{ type: "start" }], { signal })
+      await stream.unordered.append([{ type: "start" }], { signal })
       const ttlSeconds = this.#ttlSeconds + MAX_RUN_SECONDS
       if (!offset) await thread.create({ ...options, ttlSeconds, attrs: { [THREAD_ATTR]: true } })
-      await thread.append([{ run: key }], { expectOffset: offset ?? "-1", signal })
+      await thread.unordered.append([{ run: key }], { expectOffset: offset ?? "-1", signal })
       return { id, stream }
     } catch (error) {
       // This frees the thread if the claim was stored after all. If it fails, the run expires.

@@ -13,10 +13,12 @@ import type { Fields, Request } from "../http/connection.js"
 import { type Incoming, readAll, readJson } from "../http/incoming.js"
 import { nameStream } from "../http/stream-errors.js"
 import { jsonArray } from "../json-array.js"
-import { incarnationOf, replaced } from "../pin.js"
+import { incarnationOf } from "../pin.js"
 import { encodeId, type Producer } from "./producer.js"
-import { type Appended, MAX_SHARED_BYTES } from "./shared-append.js"
+import type { Appended, Attempt, Caller } from "./shared-append.js"
 
+/** A larger append has a request of its own. */
+const MAX_SHARED_BYTES = 256 << 10
 /** A proxy may break off a request with a huge name or key, which would fail all its appends. */
 const MAX_SHARED_TEXT = 1024
 
@@ -28,15 +30,11 @@ export interface AppendRequest
   expectOffset?: string
   expectRecord?: number
   close?: boolean
-  /** Shares no request, so that its numbers of the producer are known in advance. */
+  /** The append shares no request, so that its numbers of the producer are known in advance. */
   alone?: boolean
-  /** Called just before each request is built. Until then, JSON messages may be added or removed. */
-  beforeSend?: () => void
-  /** Whether it has several calls. They use the shared route, which a proxy can refuse. */
-  isJoined?: () => boolean
-  /** The attributes that it sets. Null removes one. They need `sendElement`. */
+  /** The attributes that the append sets. Null removes one. They need `sendElement`. */
   attrs?: object
-  /** Sends it alone, but not to the stream's own URL, which would ignore the attributes. */
+  /** Sends the append alone, but not to the stream's own URL, which would ignore the attributes. */
   sendElement?: (element: () => object) => Promise<Appended>
 }
 
@@ -69,28 +67,45 @@ export async function append<T>(
     return connection.producers.use(path.name, withPooled)
   }
   const operation = new Append(endpoint, messages, request, producer)
-  const attempt = (isRetry: boolean) =>
-    operation.attempt(isRetry).catch((error) => {
-      // The reason of an abort is the application's object.
-      throw request.signal?.aborted ? error : nameStream(error, path.name)
-    })
-  const appended = await connection.retry(request, attempt)
+  const appended = await connection.retry(request, () => operation.attempt(request))
   if (producer) producer.sequence += operation.isBatch ? messages.length : 1
   return appended
 }
 
-class Append<T> {
-  /** Alone, it goes to `append-batch`, where each message takes a number of the producer. */
+/** Whether an append can be an element of a shared request. Without `producer`, it has a pooled one. */
+export function fitsSharedRequest<T>(
+  { path, codec, pin }: Endpoint<T>,
+  messages: Bytes[],
+  request: AppendRequest,
+  producer?: Producer | null,
+): boolean {
+  const { keepalive, alone, expectOffset, expectRecord } = request
+  if (alone || keepalive || expectRecord !== undefined) return false
+  const texts = [path.id, codec.contentType, pin?.incarnation, expectOffset, producer?.id]
+  if (!texts.every((text) => isShortText(text ?? ""))) return false
+  const bytes = byteLength(messages)
+  if (bytes === 0 || bytes > MAX_SHARED_BYTES) return false
+  // The numbers of a key or a named producer must not depend on the form.
+  return !isBatch(codec, messages, request) || !producer || Boolean(producer.isTemporary)
+}
+
+const isBatch = (codec: { isJson: boolean }, messages: Bytes[], request: AppendRequest) =>
+  !codec.isJson && messages.length > 1 && !request.sendElement
+
+/** The attempts of one append. */
+export class Append<T> {
+  /** Alone, the append goes to `append-batch`, where each message takes a number of the producer. */
   readonly isBatch: boolean
+  /** JSON messages may be replaced between two attempts. */
+  messages: Bytes[]
   readonly #endpoint: Endpoint<T>
-  readonly #messages: Bytes[]
   readonly #request: AppendRequest
   readonly #producer: Producer | null
   readonly #startedAt = performance.now()
   /** A shared request takes one number for a batch, so its retries have to keep their form. */
   #form?: "alone" | "shared"
   #wasShared = false
-  #isRetry = false
+  #attempts = 0
 
   constructor(
     endpoint: Endpoint<T>,
@@ -99,58 +114,64 @@ class Append<T> {
     producer: Producer | null,
   ) {
     this.#endpoint = endpoint
-    this.#messages = messages
+    this.messages = messages
     this.#request = request
     this.#producer = producer
-    this.isBatch = !endpoint.codec.isJson && messages.length > 1 && !request.sendElement
-    if (!this.#canShare()) this.#form = "alone"
+    this.isBatch = isBatch(endpoint.codec, messages, request)
   }
 
-  async attempt(isRetry: boolean): Promise<Appended> {
-    const { connection, path, pin } = this.#endpoint
-    this.#isRetry = isRetry
-    if (this.#form === "alone") return this.#sendAlone()
-    const appended = await connection.appends.send(path.scope, {
-      messages: this.#messages,
-      element: () => this.#element(),
-      alone: () => this.#sendAlone(),
-      keepsSharedForm: () => this.#form === "shared" || this.#request.isJoined?.() === true,
-      hasProducer: this.#producer !== null,
-      onShared: () => {
+  /** Whether the latest attempt was not the first. */
+  get isRetry(): boolean {
+    return this.#attempts > 1
+  }
+
+  get canShare(): boolean {
+    if (this.#form) return this.#form === "shared"
+    return fitsSharedRequest(this.#endpoint, this.messages, this.#request, this.#producer)
+  }
+
+  async attempt(caller: Caller): Promise<Appended> {
+    const { connection, path } = this.#endpoint
+    const attempt = this.sharedAttempt(caller)
+    const mayShare = connection.sharesAppends || attempt.keepsSharedForm
+    try {
+      if (mayShare && this.canShare && connection.appends.isOpen(path.scope)) {
+        const [result] = await connection.appends.send(path.scope, [attempt])
+        if (result?.status === "rejected") throw result.reason
+        if (result?.value) return result.value
+      }
+      return await attempt.alone()
+    } catch (error) {
+      // The reason of an abort is the application's object.
+      throw caller.signal?.aborted ? error : nameStream(error, path.name)
+    }
+  }
+
+  /** Begins an attempt that `SharedAppends` can send. */
+  sharedAttempt(caller: Caller): Attempt {
+    this.#attempts++
+    return {
+      caller,
+      messages: this.messages,
+      pin: this.#endpoint.pin,
+      element: () => {
         this.#keep("shared")
         this.#wasShared = true
+        return this.#element()
       },
-      signal: this.#request.signal,
-    })
-    if (pin && !pin.matches(appended.incarnation)) throw replaced()
-    return appended
-  }
-
-  #canShare(): boolean {
-    const { keepalive, alone, expectRecord } = this.#request
-    if (alone || !this.#endpoint.connection.sharesAppends || !this.#hasShortTexts()) return false
-    const bytes = byteLength(this.#messages)
-    if (keepalive || expectRecord !== undefined || !(bytes > 0 && bytes <= MAX_SHARED_BYTES)) {
-      return false
+      alone: () => this.#sendAlone(caller),
+      keepsSharedForm: this.#form === "shared",
+      hasProducer: this.#producer !== null,
     }
-    // The numbers of a key or a named producer must not depend on the form.
-    return !this.isBatch || this.#producer === null || Boolean(this.#producer.isTemporary)
-  }
-
-  #hasShortTexts(): boolean {
-    const { path, codec, pin } = this.#endpoint
-    const { expectOffset } = this.#request
-    const texts = [path.id, codec.contentType, pin?.incarnation, expectOffset, this.#producer?.id]
-    return texts.every((text) => isShortText(text ?? ""))
   }
 
   #keep(form: "alone" | "shared") {
     if (this.isBatch) this.#form = form
   }
 
-  /** With it, the server refuses a retry if it may have forgotten the first attempt. */
+  /** With this age, the server refuses a retry if it may have forgotten the first attempt. */
   #retryAgeMs(): number | undefined {
-    if (!this.#isRetry || !this.#producer?.isTemporary) return undefined
+    if (!this.isRetry || !this.#producer?.isTemporary) return undefined
     return Math.ceil(performance.now() - this.#startedAt)
   }
 
@@ -165,24 +186,28 @@ class Append<T> {
   }
 
   #element(): object {
-    this.#request.beforeSend?.()
     const { expectOffset, close, attrs } = this.#request
     const producer = this.#producer && {
       ...this.#producer,
       // If this is stored, the higher epoch fences a later attempt by `append-batch`.
       epoch: this.#producer.epoch + Number(this.isBatch),
     }
-    const [endpoint, messages] = [this.#endpoint, this.#messages]
+    const [endpoint, messages] = [this.#endpoint, this.messages]
     const append = { endpoint, messages, expectOffset, close, attrs }
     return elementOf(append, producer, this.#retryAgeMs())
   }
 
-  async #sendAlone(): Promise<Appended> {
+  async #sendAlone({ signal, callerToken }: Caller): Promise<Appended> {
     if (this.#request.sendElement) return this.#request.sendElement(() => this.#element())
-    this.#request.beforeSend?.()
     const { connection, path, codec, pin } = this.#endpoint
-    const { expectOffset, expectRecord, close, signal, keepalive, retryForMs } = this.#request
-    const [producer, messages] = [this.#producer, this.#messages]
+    const { expectOffset, expectRecord, close, keepalive } = this.#request
+    const [producer, messages] = [this.#producer, this.messages]
+    const common = { method: "POST", pin, signal, callerToken, keepalive }
+    if (close && messages.length === 0) {
+      const headers = { [STREAM_CLOSED_HEADER]: true, "stream-expected-offset": expectOffset }
+      await connection.attempt(path.encoded, { headers, ...common }, readAll)
+      return { offset: "" }
+    }
     const headers = {
       "content-type": codec.contentType,
       "stream-expected-offset": expectOffset,
@@ -192,18 +217,9 @@ class Append<T> {
       [PRODUCER_EPOCH_HEADER]: producer?.epoch,
       [PRODUCER_SEQ_HEADER]: producer?.sequence,
     }
-    const query = this.#isRetry ? this.#queryOfRetry() : undefined
+    const query = this.isRetry ? this.#queryOfRetry() : undefined
     const isRepeatable = producer !== null
-    const post = {
-      method: "POST",
-      headers,
-      query,
-      pin,
-      signal,
-      keepalive,
-      retryForMs,
-      isRepeatable,
-    }
+    const post = { headers, query, isRepeatable, ...common }
     this.#keep("alone")
     if (this.isBatch) {
       const batch = { body: frameAll(messages), ...post }

@@ -47,6 +47,16 @@ export class ProducerPool {
   #appends = 0
 
   async use<R>(stream: string, append: (producer: Producer) => Promise<R>): Promise<R> {
+    const { producer, release } = this.take(stream)
+    try {
+      return await append(producer)
+    } finally {
+      release()
+    }
+  }
+
+  /** No other append to the stream gets the producer's id before `release`. */
+  take(stream: string): { producer: Producer; release: () => void } {
     if (!this.#current || this.#current.size >= MAX_SLOTS) {
       this.#current = { client: randomId(), slotsInUse: new Map(), size: 0 }
     }
@@ -57,13 +67,12 @@ export class ProducerPool {
     pool.slotsInUse.set(stream, slots.add(slot))
     pool.size++
     const id = `${TEMPORARY_PREFIX}${pool.client}-${slot}`
-    try {
-      return await append({ id, epoch: 2 * this.#appends++, sequence: 0, isTemporary: true })
-    } finally {
+    const release = () => {
       slots.delete(slot)
       pool.size--
       if (slots.size === 0) pool.slotsInUse.delete(stream)
     }
+    return { producer: { id, epoch: 2 * this.#appends++, sequence: 0, isTemporary: true }, release }
   }
 }
 

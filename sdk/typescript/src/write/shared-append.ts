@@ -3,17 +3,18 @@
 import { utf8 } from "../codec.js"
 import { ForeignResponse, hasStatus, refusal } from "../errors.js"
 import { type Bytes, byteLength, FRAMES_TYPE, frameAll } from "../frames.js"
-import type { Connection } from "../http/connection.js"
+import type { Connection, Request } from "../http/connection.js"
 import { type Incoming, readJson } from "../http/incoming.js"
 import { isTemporary } from "../http/retry.js"
 import type { Suspensions } from "../http/suspensions.js"
+import { type Pin, replaced } from "../pin.js"
 import { afterPendingIo, hasFewConnections, isolatesRequests } from "../runtime.js"
 import { unlessAborted } from "../signals.js"
 import { spacingMs } from "./spacing.js"
 
-const MAX_APPENDS = 1000
-const MAX_REQUEST_BYTES = 1 << 20
-export const MAX_SHARED_BYTES = 256 << 10
+export const MAX_REQUEST_APPENDS = 1000
+/** With the names and producers, a request stays below the 1 MiB that many proxies allow. */
+export const MAX_REQUEST_BYTES = 512 << 10
 
 /** The members of a result that stand for the headers of a refusal. */
 const HEADERS = {
@@ -38,23 +39,30 @@ export interface Appended {
   firstOffset?: string
 }
 
+/** The call that makes an attempt. */
+export type Caller = Pick<Request, "signal" | "callerToken">
+
 /** One attempt of an append, in both forms. */
 export interface Attempt {
+  caller: Caller
   messages: Bytes[]
-  /** Its element in the request, made when that is sent. */
+  pin?: Pin
+  /** Makes its element of a request, when that is sent. */
   element: () => object
   /** Sends it to the stream's own URL. It must not throw, because no caller is on the stack. */
   alone: () => Promise<Appended>
   /** Whether it goes alone only if the server refuses the shared request. */
-  keepsSharedForm: () => boolean
+  keepsSharedForm: boolean
   hasProducer: boolean
-  /** Called if a shared request may have stored it. */
-  onShared: () => void
-  signal?: AbortSignal
 }
 
-interface Waiting extends Attempt {
-  settle: (result: Promise<Appended>) => void
+/** There is no value if the attempt was refused, but may succeed in another request. */
+type Settled = PromiseSettledResult<Appended | undefined>
+
+/** The attempts of one caller, which stay together and in their order. */
+interface Waiting {
+  attempts: Attempt[]
+  settle: (results: Settled[]) => void
 }
 
 interface Queue {
@@ -94,14 +102,21 @@ export class SharedAppends {
     this.#suspended = suspended
   }
 
-  send(scope: string, attempt: Attempt): Promise<Appended> {
+  /** False with `multiplex: false`, and for a while after the route was refused. */
+  isOpen(scope: string): boolean {
+    return !this.#suspended.has(`/-/append${scope}`)
+  }
+
+  /** Sends the attempts of one caller in one request. */
+  async send(scope: string, attempts: Attempt[]): Promise<Settled[]> {
     const route = `/-/append${scope}`
-    if (this.#suspended.has(route)) return attempt.alone()
+    const { caller } = attempts[0] as Attempt
+    if (!this.#connection.sharesAppends) return this.#sendBatch(route, attempts, caller)
     const queue = this.#queues.get(route) ?? { waiting: [], inFlight: 0, sentAt: 0 }
     this.#queues.set(route, queue)
-    const result = new Promise<Appended>((settle) => queue.waiting.push({ settle, ...attempt }))
+    const results = new Promise<Settled[]>((settle) => queue.waiting.push({ attempts, settle }))
     if (queue.waiting.length === 1) this.#flushSoon(route)
-    return unlessAborted(result, attempt.signal)
+    return unlessAborted(results, caller.signal)
   }
 
   /** Appends of the same task join the request, and if possible those of the loop's other tasks. */
@@ -121,9 +136,12 @@ export class SharedAppends {
         queue.timer = setTimeout(() => this.#flush(route), Math.ceil(restMs))
         return
       }
-      const batch = takeBatch(queue.waiting).filter(({ signal }) => !signal?.aborted)
+      const batch = takeBatch(queue.waiting).filter((each) => !isCancelled(each))
       if (batch.length === 0) continue
-      const sent = this.#sendBatch(route, batch)
+      const attempts = batch.flatMap(({ attempts }) => attempts)
+      const sent = this.#sendBatch(route, attempts).then((results) => {
+        for (const { attempts, settle } of batch) settle(results.splice(0, attempts.length))
+      })
       // Only the appends of one turn are sure to belong to one request, so none may wait for another.
       if (isolatesRequests) continue
       const sentAt = performance.now()
@@ -141,22 +159,19 @@ export class SharedAppends {
     if (queue.inFlight === 0) this.#queues.delete(route)
   }
 
-  /** Resolves when the batch has its results. */
-  #sendBatch(route: string, batch: Waiting[]): Promise<unknown> {
-    let response: Promise<Results> | undefined
-    const results = batch.map((attempt, index) => {
-      if (batch.length === 1 && !attempt.keepsSharedForm()) return attempt.alone()
-      response ??= this.#request(route, batch)
-      return resultOf(attempt, response, index)
-    })
-    for (const [index, result] of results.entries()) batch[index]?.settle(result)
-    return Promise.allSettled(results)
+  /** With a `caller`, the request is for that one only. */
+  #sendBatch(route: string, batch: Attempt[], caller?: Caller): Promise<Settled[]> {
+    const first = batch[0] as Attempt
+    if (batch.length === 1 && !first.keepsSharedForm) return Promise.allSettled([first.alone()])
+    const response = this.#request(route, batch, caller)
+    return Promise.allSettled(batch.map((attempt, index) => resultOf(attempt, response, index)))
   }
 
-  async #request(route: string, batch: Attempt[]): Promise<Results> {
+  async #request(route: string, batch: Attempt[], caller?: Caller): Promise<Results> {
     const body = framedBody({ appends: batch.map(({ element }) => element()) }, batch)
     const isRepeatable = batch.every(({ hasProducer }) => hasProducer)
-    const request = { method: "POST", headers: { "content-type": FRAMES_TYPE }, body, isRepeatable }
+    const headers = { "content-type": FRAMES_TYPE }
+    const request = { method: "POST", headers, body, isRepeatable, ...caller }
     const hasOtherTokenThan = this.#connection.prepareForRefusal()
     const consume = async (incoming: Incoming) => ({
       results: (await readJson<{ results: Result[] }>(incoming)).results,
@@ -167,7 +182,9 @@ export class SharedAppends {
       this.#connection.hasSharedAppends = true
       return results
     } catch (error) {
-      if (!isTemporary(error) && !hasStatus(error, 400, 409, 413)) this.#suspended.add(route)
+      const isOfCaller = caller && (caller.signal?.aborted || hasStatus(error, 401, 403))
+      const isOfRoute = !isOfCaller && !isTemporary(error) && !hasStatus(error, 400, 409, 413)
+      if (isOfRoute) this.#suspended.add(route)
       throw error
     }
   }
@@ -186,21 +203,24 @@ async function resultOf(attempt: Attempt, response: Promise<Results>, index: num
     shared = await response
   } catch (error) {
     // The server has stored nothing of a request that it refuses. Another append may be the cause.
-    if (!isTemporary(error)) return attempt.alone()
-    attempt.onShared()
+    if (!isTemporary(error)) return undefined
     throw error
   }
   const result = shared.results[index]
-  if (result?.status === 403 && (await shared.hasOtherToken())) return attempt.alone()
-  attempt.onShared()
-  return toAppended(result)
+  if (result?.status === 403 && (await shared.hasOtherToken())) return undefined
+  const appended = toAppended(result)
+  if (attempt.pin && !attempt.pin.matches(appended.incarnation)) throw replaced()
+  return appended
 }
 
+const isCancelled = ({ attempts }: Waiting) => attempts[0]?.caller.signal?.aborted
+
 function takeBatch(waiting: Waiting[]): Waiting[] {
-  let bytes = 0
-  const end = waiting.findIndex(({ messages }, index) => {
-    bytes += byteLength(messages)
-    return index === MAX_APPENDS || (index > 0 && bytes > MAX_REQUEST_BYTES)
+  let [count, bytes] = [0, 0]
+  const end = waiting.findIndex(({ attempts }, index) => {
+    count += attempts.length
+    for (const { messages } of attempts) bytes += byteLength(messages)
+    return index > 0 && (count > MAX_REQUEST_APPENDS || bytes > MAX_REQUEST_BYTES)
   })
   return waiting.splice(0, end < 0 ? waiting.length : end)
 }
