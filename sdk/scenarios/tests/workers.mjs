@@ -47,6 +47,18 @@ async function pendingJobs({ t, bucket, client, direct, stream, append }, count,
   }
 }
 
+/** Like `pendingJobs`, with the body and the signature of the subscription's first webhook. */
+async function jobsOfWebhook(context, count) {
+  const webhooks = []
+  const webhook_url = await listen(context.t, async (request, response) => {
+    webhooks.push({ body: await text(request), signature: request.headers["webhook-signature"] })
+    response.end()
+  })
+  const jobs = await pendingJobs(context, count, { webhook_url })
+  await until(() => webhooks.length > 0)
+  return { jobs, webhook: webhooks[0] }
+}
+
 const PULLED = { wake_stream: "wakes" }
 const POOL = { type: "pool" }
 
@@ -157,17 +169,24 @@ export default {
   },
 
   async "the streams of a webhook are processed side by side"(context) {
-    const webhooks = []
-    const webhook_url = await listen(context.t, async (request, response) => {
-      webhooks.push({ body: await text(request), signature: request.headers["webhook-signature"] })
-      response.end()
-    })
-    const jobs = await pendingJobs(context, 5, { webhook_url })
-    await until(() => webhooks.length > 0)
-    const processing = jobs.start("process_webhook", { ...webhooks[0], concurrency: 3 })
+    const { jobs, webhook } = await jobsOfWebhook(context, 5)
+    const processing = jobs.start("process_webhook", { ...webhook, concurrency: 3 })
     await jobs.areRunning(3)
     await finish(jobs)
     await processing
     assert.deepEqual([jobs.handlers.most, jobs.handlers.calls], [3, 5])
+  },
+
+  async "a receiver refuses the wake of another subscription or bucket"(context) {
+    const { jobs, webhook } = await jobsOfWebhook(context, 1)
+    for (const receiver of [{ subscription: "other" }, { bucket: "other" }]) {
+      const processing = jobs.start("process_webhook", { ...webhook, ...receiver })
+      await assert.rejects(processing, /the wake belongs to another subscription/)
+    }
+    assert.equal(jobs.handlers.calls, 0)
+    const processing = jobs.start("process_webhook", webhook)
+    await finish(jobs)
+    await processing
+    assert.equal(jobs.handlers.calls, 1)
   },
 }

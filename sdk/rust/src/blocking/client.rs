@@ -1,22 +1,20 @@
 //! The entry point of the blocking client.
 
-use std::future::ready;
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
 
 use http::{Method, Response};
 use tokio::task::spawn_blocking;
 
-use super::{Bucket, RawRequest, Runner, Stream, Subscription, handlers};
+use super::{Bucket, RawRequest, Runner, Stream, Subscription};
 use crate::cancellation::Cancellation;
 use crate::client::AsyncHeadwater;
 use crate::credentials::Credentials;
 use crate::error::{BoxError, Result};
 use crate::keys::{ApiKey, KeyOptions, NewApiKey};
-use crate::runtime::{self, CallersRuntime};
+use crate::runtime;
 use crate::session::Settings;
-use crate::subscription::{Delivery, SubscriptionInfo, Wake, WorkOptions};
+use crate::subscription::{SubscriptionInfo, Wake};
 use crate::transport::HttpClient;
 
 /// A blocking client of one server. Clones and handles share its connections, even between threads.
@@ -176,42 +174,6 @@ impl Headwater {
     /// Checks the signature of a webhook: see [`AsyncHeadwater::verify_webhook`].
     pub fn verify_webhook(&self, body: &[u8], signature: &str) -> Result<Wake> {
         self.runner.run(self.inner.verify_webhook(body, signature))
-    }
-
-    /// Processes the wake of a webhook: see [`AsyncHeadwater::process_wake`].
-    pub fn process_wake(
-        &self,
-        wake: &Wake,
-        mut handler: impl FnMut(Delivery) -> Result<(), BoxError>,
-        mut on_error: impl FnMut(&str, BoxError),
-    ) -> Result<()> {
-        let caller = CallersRuntime::current();
-        self.runner.run_on_this_thread(self.inner.process_wake_awaiting_handlers(
-            wake,
-            WorkOptions::default(),
-            |delivery| ready(caller.run(|| handler(delivery))),
-            |stream, error| caller.run(|| on_error(stream, error)),
-        ))
-    }
-
-    /// Like [`Self::process_wake`], with options. The handler runs on other threads, which have
-    /// ended when the call returns.
-    pub fn process_wake_with(
-        &self,
-        wake: &Wake,
-        options: WorkOptions,
-        handler: impl Fn(Delivery) -> Result<(), BoxError> + Sync,
-        mut on_error: impl FnMut(&str, BoxError),
-    ) -> Result<()> {
-        let caller = CallersRuntime::current();
-        thread::scope(|scope| {
-            self.runner.run_on_this_thread(self.inner.process_wake_awaiting_handlers(
-                wake,
-                options,
-                |delivery| handlers::spawn(scope, &caller, &handler, delivery),
-                |stream, error| caller.run(|| on_error(stream, error)),
-            ))
-        })
     }
 
     /// Creates an API key. The request is not retried, since each one creates a key.

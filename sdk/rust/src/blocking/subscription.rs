@@ -8,7 +8,8 @@ use crate::cancellation::Cancellation;
 use crate::error::{BoxError, Result};
 use crate::runtime::CallersRuntime;
 use crate::subscription::{
-    AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo, WorkOptions,
+    AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo, Wake,
+    WorkOptions,
 };
 
 /// Durable cursors for streams of one bucket, or of the base surface.
@@ -130,6 +131,42 @@ impl Subscription {
         thread::scope(|scope| {
             self.runner.run_on_this_thread(self.inner.work_awaiting_handlers(
                 worker,
+                options,
+                |delivery| handlers::spawn(scope, &caller, &handler, delivery),
+                |stream, error| caller.run(|| on_error(stream, error)),
+            ))
+        })
+    }
+
+    /// Processes the wake of a webhook: see [`AsyncSubscription::process`].
+    pub fn process(
+        &self,
+        wake: &Wake,
+        mut handler: impl FnMut(Delivery) -> Result<(), BoxError>,
+        mut on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()> {
+        let caller = CallersRuntime::current();
+        self.runner.run_on_this_thread(self.inner.process_awaiting_handlers(
+            wake,
+            WorkOptions::default(),
+            |delivery| ready(caller.run(|| handler(delivery))),
+            |stream, error| caller.run(|| on_error(stream, error)),
+        ))
+    }
+
+    /// Like [`Self::process`], with options. The handler runs on other threads, which have
+    /// ended when the call returns.
+    pub fn process_with(
+        &self,
+        wake: &Wake,
+        options: WorkOptions,
+        handler: impl Fn(Delivery) -> Result<(), BoxError> + Sync,
+        mut on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()> {
+        let caller = CallersRuntime::current();
+        thread::scope(|scope| {
+            self.runner.run_on_this_thread(self.inner.process_awaiting_handlers(
+                wake,
                 options,
                 |delivery| handlers::spawn(scope, &caller, &handler, delivery),
                 |stream, error| caller.run(|| on_error(stream, error)),

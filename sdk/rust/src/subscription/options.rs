@@ -17,7 +17,7 @@ const STOP_DEADLINE: Duration = Duration::from_secs(10);
 const SIGNAL_DELAY: Duration = Duration::from_millis(20);
 
 /// How [`work_with`](super::AsyncSubscription::work_with) and
-/// [`process_wake_with`](crate::AsyncHeadwater::process_wake_with) run their handler.
+/// [`process_with`](super::AsyncSubscription::process_with) run their handler.
 pub struct WorkOptions {
     concurrency: usize,
     stop: BoxFuture<'static, ()>,

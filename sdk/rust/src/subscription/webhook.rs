@@ -8,11 +8,11 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::signature::{ED25519, UnparsedPublicKey};
 use serde::{Deserialize, Deserializer};
 
-use super::LinkedStream;
 use super::grant::{Grant, Holding, WakeToken};
 use super::options::WorkOptions;
 use super::processing::{Delivery, Processor, cancellable};
 use super::webhook_keys::WebhookKeys;
+use super::{AsyncSubscription, LinkedStream};
 use crate::client::AsyncHeadwater;
 use crate::error::{BoxError, HeadwaterError, Result};
 
@@ -64,12 +64,16 @@ impl AsyncHeadwater {
             .map_err(|_unspecified| invalid("does not match the body"))?;
         serde_json::from_slice(body).map_err(HeadwaterError::bad_connection)
     }
+}
 
-    /// Processes one wake as [`work`](super::AsyncSubscription::work) does, and ends it.
+impl AsyncSubscription {
+    /// Processes the wake of one webhook as [`Self::work`] does, and ends it.
     ///
     /// Respond to the webhook with an empty 2xx, not with `{"done":true}`. Fails with `FENCED` if
-    /// the wake ends meanwhile: a later one has the remaining messages.
-    pub async fn process_wake<F>(
+    /// the wake ends meanwhile: a later one has the remaining messages. The server signs the
+    /// webhooks of all subscriptions, so the wake of another one fails with
+    /// [`Fault::Argument`](crate::Fault::Argument).
+    pub async fn process<F>(
         &self,
         wake: &Wake,
         handler: impl FnMut(Delivery) -> F,
@@ -78,11 +82,11 @@ impl AsyncHeadwater {
     where
         F: Future<Output = Result<(), BoxError>>,
     {
-        self.process_wake_with(wake, WorkOptions::default(), handler, on_error).await
+        self.process_with(wake, WorkOptions::default(), handler, on_error).await
     }
 
-    /// Like [`Self::process_wake`], with options.
-    pub async fn process_wake_with<F>(
+    /// Like [`Self::process`], with options.
+    pub async fn process_with<F>(
         &self,
         wake: &Wake,
         options: WorkOptions,
@@ -93,11 +97,11 @@ impl AsyncHeadwater {
         F: Future<Output = Result<(), BoxError>>,
     {
         let handler = |it: Delivery| cancellable(it.cancellation.clone(), handler(it));
-        self.process_wake_awaiting_handlers(wake, options, handler, on_error).await
+        self.process_awaiting_handlers(wake, options, handler, on_error).await
     }
 
     /// Waits for a handler that has lost its lease, since a thread cannot be dropped.
-    pub(crate) async fn process_wake_awaiting_handlers<F>(
+    pub(crate) async fn process_awaiting_handlers<F>(
         &self,
         wake: &Wake,
         options: WorkOptions,
@@ -107,11 +111,12 @@ impl AsyncHeadwater {
     where
         F: Future<Output = Result<(), BoxError>>,
     {
-        // Not the wake's `callback_url`: the client's own URL is known to reach the server.
-        let subscription = match &wake.bucket_id {
-            Some(bucket) => self.bucket(bucket)?.subscription(&wake.subscription_id)?,
-            None => self.subscription(&wake.subscription_id)?,
-        };
+        let bucket = self.scope.strip_prefix('/');
+        if wake.bucket_id.as_deref() != bucket || wake.subscription_id != self.id {
+            return Err(HeadwaterError::bad_argument("the wake belongs to another subscription"));
+        }
+        // The wake's `callback_url` is not used: only the client's URL is known to reach the server.
+        let subscription = self.clone();
         let token = WakeToken {
             wake_id: wake.wake_id.clone(),
             generation: wake.generation,

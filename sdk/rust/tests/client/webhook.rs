@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::thread;
 use std::time::Duration;
 
-use headwater_client::{Result, Stream, Subscription, SubscriptionConfig};
+use headwater_client::{Fault, Result, Stream, Subscription, SubscriptionConfig};
 
 use crate::server::{Server, code};
 use crate::support::{GUARD, Log, until};
@@ -65,11 +65,23 @@ fn a_wake_is_processed_beyond_its_lease_and_only_once() -> Result<()> {
             thread::sleep(Duration::from_secs(3));
             Ok(())
         };
-        client.process_wake(&wake, handler, |_, error| panic!("{error}"))
+        receiver.subscription.process(&wake, handler, |_, error| panic!("{error}"))
     };
     process()?;
     assert_eq!(code(process()), "FENCED");
     assert_eq!((seen, receiver.subscription.info()?.pending_streams), (vec!["1".into()], 0));
+    Ok(())
+}
+
+#[test]
+fn the_base_surface_refuses_the_wake_of_a_bucket() -> Result<()> {
+    let receiver = Receiver::new(GUARD)?;
+    let client = receiver.server.client();
+    receiver.stream.append("1")?;
+    let (body, signature) = receiver.receive();
+    let wake = client.verify_webhook(&body, &signature)?;
+    let result = client.subscription("hook")?.process(&wake, |_| panic!("a batch"), |_, _| {});
+    assert_eq!(result.unwrap_err().fault(), Some(Fault::Argument));
     Ok(())
 }
 
@@ -80,7 +92,11 @@ fn keys_are_fetched_once_and_again_after_a_rotation_but_not_for_each_unknown_id(
     let deliver = || -> Result<_> {
         receiver.stream.append("1")?;
         let (body, signature) = receiver.receive();
-        client.process_wake(&client.verify_webhook(&body, &signature)?, |_| Ok(()), |_, _| {})?;
+        receiver.subscription.process(
+            &client.verify_webhook(&body, &signature)?,
+            |_| Ok(()),
+            |_, _| {},
+        )?;
         Ok((body, signature))
     };
     deliver()?;

@@ -155,7 +155,10 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
             .into(),
         "process_webhook" => {
             let wake = client.verify_webhook(call.body.as_bytes(), &call.signature).await?;
-            client.process_wake_with(&wake, call.work_options(), handler, on_error).await?.into()
+            subscription()?
+                .process_with(&wake, call.work_options(), handler, on_error)
+                .await?
+                .into()
         }
         "verify_webhook" => {
             stream_ids(client.verify_webhook(call.body.as_bytes(), &call.signature).await?)

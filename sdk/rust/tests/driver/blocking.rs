@@ -143,7 +143,7 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
         }
         "process_webhook" => {
             let wake = client.verify_webhook(call.body.as_bytes(), &call.signature)?;
-            client.process_wake_with(&wake, call.work_options(), handler, on_error)?.into()
+            subscription()?.process_with(&wake, call.work_options(), handler, on_error)?.into()
         }
         "verify_webhook" => {
             stream_ids(client.verify_webhook(call.body.as_bytes(), &call.signature)?)
