@@ -11,7 +11,9 @@ import certifi
 import httpx
 import pytest
 from headwater_client import AsyncHeadwater, Headwater
-from headwater_client._blocking.with_httpx import HttpxExchange
+from headwater_client._blocking.threads import threads
+from headwater_client._blocking.with_httpx import BlockingHttpxTransport
+from headwater_client._http.with_aiohttp import AiohttpTransport
 from server import Server
 from support import GUARD_SECONDS, Route, Silent
 
@@ -99,20 +101,21 @@ def pool():
 
 
 @pytest.fixture
-def lasting_connections(monkeypatch):
-    """A blocking client keeps its idle connections, however busy the machine is."""
-    monkeypatch.setattr("headwater_client._blocking.connections.MAX_IDLE_SECONDS", GUARD_SECONDS)
-
-
-@pytest.fixture
 def send_with(monkeypatch):
     """Has all blocking clients send through httpx, with a function as its `handle_request`."""
 
-    def exchange(_connections, _origin, pool, request):
-        return HttpxExchange(http, pool, request)
+    def in_blocking_clients(replacement):
+        usual = getattr(AiohttpTransport, replacement.__name__)
+
+        def choose(self, request):
+            return replacement(request) if threads().is_on_loop() else usual(self, request)
+
+        return choose
 
     def install(handle):
-        monkeypatch.setattr("headwater_client._blocking.transport.OwnExchange", exchange)
+        transport = BlockingHttpxTransport(http)
+        monkeypatch.setattr(AiohttpTransport, "send", in_blocking_clients(transport.send))
+        monkeypatch.setattr(AiohttpTransport, "open", in_blocking_clients(transport.open))
         monkeypatch.setattr(httpx.HTTPTransport, "handle_request", handle)
 
     with httpx.Client(limits=httpx.Limits(max_connections=None)) as http:

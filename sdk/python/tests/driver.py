@@ -323,7 +323,7 @@ class Operation:
 
     async def do_process_webhook(self):
         wake = await result(self.headwater.verify_webhook(self.body, self.signature))
-        await result(self.headwater.process_wake(wake, **self.processing()))
+        await result(self.subscribed.process(wake, **self.processing()))
 
     def processing(self):
         failures = [RuntimeError("the first call fails")] if self.fail_once else []

@@ -219,6 +219,46 @@ def test_queued_messages_that_are_refused_at_the_exit_are_logged(program, patch)
     assert "1 queued messages may be missing" in ended(process)[1]
 
 
+@pytest.mark.parametrize(
+    "start", ["atexit.register(write)", "threading.Thread(target=write_after_main).start()"]
+)
+def test_a_program_looks_up_its_server_while_it_exits(server, stream, name, program, start):
+    process = program(f"""
+        import atexit, threading
+
+        client = Headwater({server.url.replace("127.0.0.1", "localhost")!r}, {server.token!r})
+
+        def write():
+            client.stream("demo/{name}").append("last")
+
+        def write_after_main():
+            threading.main_thread().join()
+            write()
+
+        {start}
+    """)
+    assert ended(process) == (0, "")
+    assert messages(stream.read()) == ["last"]
+
+
+def test_a_child_that_exits_leaves_its_parents_connections_alone(stream, program):
+    process = program("""
+        import os, sys, warnings
+
+        warnings.simplefilter("ignore", DeprecationWarning)
+        batches = stream.follow()
+        next(batches)
+        stream.append(1)
+        next(batches)
+        if not os.fork():
+            sys.exit()
+        os.wait()
+        stream.close(2)
+        assert [each for batch in batches for each in batch.messages][-1] == 2
+    """)
+    assert ended(process) == (0, "")
+
+
 def test_messages_that_a_worker_process_has_lost_are_logged_at_its_end(program):
     process = program("""
         import multiprocessing, time

@@ -1,12 +1,12 @@
-"""Operations of the blocking client that run in the calling thread."""
+"""What the thread that calls the blocking client can do while it waits."""
 
 import asyncio
+import logging
 import signal
 import threading
 
 import pytest
-from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater
-from headwater_client._blocking.connection import Connection
+from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater, HeadwaterError
 from support import GUARD_SECONDS
 from test_stream import messages
 
@@ -19,7 +19,7 @@ def path(name):
 
 
 @pytest.fixture
-def connected(silent, pool, lasting_connections):
+def connected(silent, pool):
     """A client that has had a response, and the server's end of its connection."""
     with Headwater(silent.url) as client:
         creating = pool.submit(client.stream("demo/a").create)
@@ -27,23 +27,6 @@ def connected(silent, pool, lasting_connections):
         connection.sendall(CREATED)
         creating.result(GUARD_SECONDS)
         yield client, connection
-
-
-@pytest.mark.usefixtures("lasting_connections")
-def test_only_a_request_that_has_to_connect_needs_another_thread(server, path, monkeypatch):
-    send, senders = Connection.start, []
-
-    def record(connection, request):
-        senders.append(threading.current_thread())
-        return send(connection, request)
-
-    monkeypatch.setattr(Connection, "start", record)
-    with Headwater(server.url, server.token) as client:
-        stream = client.stream(path)
-        stream.create()
-        stream.append(1)
-        assert messages(stream.read()) == [1]
-    assert [each is threading.current_thread() for each in senders] == [False, True, True]
 
 
 @pytest.mark.parametrize("error", [Cancelled, ClientClosed])
@@ -61,15 +44,15 @@ def test_another_thread_ends_the_wait_for_a_response(connected, pool, error):
     assert connection.recv(1) == b""
 
 
-@pytest.mark.parametrize("error", [KeyboardInterrupt, ClientClosed])
+@pytest.mark.parametrize("error", [KeyboardInterrupt, TimeoutError, ClientClosed])
 def test_a_signal_handler_ends_the_wait_for_a_response(connected, pool, error):
     client, connection = connected
     has_ended, signals = threading.Event(), []
 
     def handle(*_):
         signals.append(1)
-        if len(signals) == 1 and error is KeyboardInterrupt:
-            raise KeyboardInterrupt
+        if len(signals) == 1 and error is not ClientClosed:
+            raise error
         client.close()
 
     def interrupt():
@@ -103,15 +86,39 @@ def test_code_that_runs_inside_an_operation_can_use_the_client(stream):
     assert messages(stream.read()) == [1, 2]
 
 
-def test_an_interrupt_inside_an_operation_leaves_the_client_usable(stream):
+@pytest.mark.parametrize("method", ["append", "close", "set_attrs"])
+def test_an_interrupt_inside_an_operation_leaves_the_client_usable(stream, method):
     class Model:
         def model_dump(self, **_):
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        stream.append(Model())
+        getattr(stream, method)({"model": Model()})
     stream.append(1)
     assert messages(stream.read()) == [1]
+
+
+def test_a_handler_of_the_log_can_use_a_client_whose_request_is_retried(stream, silent, caplog):
+    unreachable, records = Headwater(silent.url, timeout=0.05, retry_for=0.5), []
+
+    class Shipper(logging.Handler):
+        def emit(self, record):
+            records.append(record.getMessage())
+            if len(records) == 1:
+                with pytest.raises(HeadwaterError):
+                    unreachable.stream("demo/a").head()
+            else:
+                stream.append(record.getMessage())
+
+    log, handler = logging.getLogger("headwater_client"), Shipper()
+    log.addHandler(handler)
+    try:
+        with unreachable, caplog.at_level(logging.INFO, log.name):
+            log.info("the first record")
+    finally:
+        log.removeHandler(handler)
+    assert "retried" in records[1]
+    assert messages(stream.read()) == records[1:]
 
 
 def test_a_follower_outlives_an_event_loop_of_its_thread(stream):

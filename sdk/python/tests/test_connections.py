@@ -1,33 +1,40 @@
-"""The blocking client's own connections, against a server that sends given bytes."""
+"""The connections of a client, against a server that sends given bytes."""
 
+import asyncio
+import gc
 import gzip
-import socket
+import os
+import select
 import subprocess
 import sys
-from contextlib import closing
 from functools import partial
 
 import pytest
-from headwater_client import Headwater, HeadwaterError
-from headwater_client._blocking.connection import Incoming, _StrictResponse, network_errors
+from headwater_client import AsyncHeadwater, Headwater, HeadwaterError
+from server import eventually
 from support import GUARD_SECONDS
 
 OK = b"HTTP/1.1 200 OK\r\nStream-Next-Offset: 12\r\n"
 EMPTY = b"HTTP/1.1 204 No Content\r\nStream-Next-Offset: 12\r\n\r\n"
 TEXT = b"0123456789abcdef"
 ZIPPED = gzip.compress(TEXT)
-ZIPPED_HEAD = OK + b"Content-Encoding: gzip\r\n\r\n"
 WHOLE = {
     "length": OK + b"Content-Length: 16\r\n\r\n" + TEXT,
     "chunks": OK + b"Transfer-Encoding: chunked\r\n\r\n010\r\n" + TEXT + b"\r\n0\r\n\r\n",
-    "gzip until the end": ZIPPED_HEAD + ZIPPED,
+    "gzip": OK + b"Content-Encoding: gzip\r\nContent-Length: %d\r\n\r\n" % len(ZIPPED) + ZIPPED,
     "early hints": b"HTTP/1.1 103 Hints\r\n\r\n" + OK + b"Content-Length: 16\r\n\r\n" + TEXT,
 }
 each_response = pytest.mark.parametrize("response", WHOLE.values(), ids=WHOLE)
 
 
+@pytest.fixture(autouse=True)
+def no_proxies(monkeypatch):
+    for name in [each for each in os.environ if each.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+
+
 @pytest.fixture
-def client(silent, lasting_connections):
+def client(silent):
     with Headwater(silent.url, retry_for=0) as client:
         yield client
 
@@ -45,41 +52,40 @@ def answer(silent, pool):
     return answer
 
 
-def read_in_chunks(response):
-    """As for a bootstrap or for events."""
-    reader, writer = socket.socketpair()
-    with reader, writer:
-        writer.sendall(response)
-        writer.close()
-        opened = _StrictResponse(reader)
-        with closing(opened), network_errors():
-            opened.begin()
-            return b"".join(iter(Incoming(opened).next_chunk, b""))
-
-
 @each_response
 def test_a_response_is_whole_or_an_error(client, answer, response):
-    def read_at_once(sent):
-        return answer(lambda: client.request("GET", "/demo/a"), sent).body
+    def read(sent):
+        return answer(lambda: client.request("POST", "/demo/a"), sent).body
 
-    for read in [read_at_once, read_in_chunks]:
-        assert read(response) == TEXT
-        # Without a length, a header alone is a response without a body.
-        for part in {response[:length] for length in range(len(response))} - {ZIPPED_HEAD}:
-            with pytest.raises(HeadwaterError, match="no complete answer"):
-                read(part)
+    assert read(response) == TEXT
+    for part in (response[:length] for length in range(len(response))):
+        with pytest.raises(HeadwaterError, match="no complete answer"):
+            read(part)
+
+
+def test_a_page_without_a_length_is_whole_or_an_error(client, answer):
+    """aiohttp accepts a cut gzip body that ends with its connection, so the reader must not."""
+    frames = b"".join(len(each).to_bytes(4, "big") + each for each in [b"12345", b"67890"])
+    head = b"HTTP/1.1 200 OK\r\nStream-Next-Offset: %020d\r\nStream-Up-To-Date: true\r\n" % 12
+    head += b"Stream-Record-Start: 0\r\nStream-Record-Next: 2\r\n"
+    head += b"Content-Type: application/vnd.headwater.frames\r\nContent-Encoding: gzip\r\n\r\n"
+    zipped = gzip.compress(frames, compresslevel=0)
+
+    def read(body):
+        return answer(lambda: next(client.stream("demo/a").read(f"{0:020}")).messages, head + body)
+
+    assert read(zipped) == [12345, 67890]
+    for length in range(zipped.index(frames) + len(frames)):
+        with pytest.raises(HeadwaterError):
+            read(zipped[:length])
 
 
 @pytest.mark.parametrize(
-    ("header", "cause"),
-    [
-        (b"Content-Length: 5, 5", "length"),
-        (b"Transfer-Encoding: gzip, chunked", "length"),
-        (b"Content-Encoding: br", "only gzip, not br"),
-    ],
+    "header",
+    [b"Content-Length: 5, 5", b"Transfer-Encoding: gzip, chunked", b"Content-Encoding: br"],
 )
-def test_a_body_that_the_client_cannot_read_is_an_error(client, answer, header, cause):
-    with pytest.raises(HeadwaterError, match=cause):
+def test_a_body_that_the_client_cannot_read_is_an_error(client, answer, header):
+    with pytest.raises(HeadwaterError, match="no complete answer"):
         answer(lambda: client.request("GET", "/demo/a"), OK + header + b"\r\n\r\nabc")
 
 
@@ -101,7 +107,7 @@ def test_a_header_that_breaks_off_gives_no_wrong_offset(client, answer):
 
 
 def test_a_response_to_head_has_no_body_to_decompress(client, answer):
-    response = OK + b"Content-Encoding: gzip\r\nContent-Length: 9\r\nVary: a\r\nvary: b \r\n\r\n"
+    response = OK + b"Content-Encoding: gzip\r\nContent-Length: 9\r\nvary: a, b\r\n\r\n"
     assert answer(lambda: client.request("HEAD", "/demo/a"), response).headers["VARY"] == "a, b"
 
 
@@ -163,11 +169,72 @@ def test_the_environment_exempts_a_host_from_its_proxy(silent, answer, monkeypat
     assert silent.received.startswith(b"DELETE /demo/a ")
 
 
-def test_plain_http_needs_no_import_of_httpx(server):
-    program = f"""
+@pytest.mark.parametrize(
+    "variable", ["ALL_PROXY=socks5://127.0.0.1:1", "NO_PROXY=10.0.0.0/8,fd00::/8"]
+)
+def test_both_clients_use_the_proxy_despite_another_variable(silent, answer, monkeypatch, variable):
+    async def delete():
+        async with AsyncHeadwater("http://127.0.0.1:1", retry_for=0) as client:
+            await client.stream("demo/a").delete()
+
+    monkeypatch.setenv("HTTP_PROXY", silent.url)
+    monkeypatch.setenv(*variable.split("="))
+    with Headwater("http://127.0.0.1:1", retry_for=0) as client:
+        for call in [client.stream("demo/a").delete, lambda: asyncio.run(delete())]:
+            answer(call, EMPTY)
+            assert silent.received.startswith(b"DELETE http://127.0.0.1:1/demo/a ")
+
+
+@pytest.mark.parametrize("kind", [Headwater, AsyncHeadwater])
+def test_a_socks_proxy_is_refused(monkeypatch, kind):
+    monkeypatch.setenv("ALL_PROXY", "socks5://127.0.0.1:1")
+    with pytest.raises(ValueError, match="socks5 proxy"):
+        kind("http://127.0.0.1:1")
+
+
+def test_a_client_that_becomes_garbage_closes_its_connection(silent, pool, caplog):
+    deleting = pool.submit(lambda: Headwater(silent.url).stream("demo/a").delete())
+    connection = silent.next_request()
+    connection.sendall(EMPTY)
+    deleting.result(GUARD_SECONDS)
+
+    def is_closed():
+        gc.collect()
+        return select.select([connection], [], [], 0)[0]
+
+    # aiohttp would end the idle connection after 15 seconds, and warn about the session.
+    eventually("the end of the connection", GUARD_SECONDS, is_closed)
+    assert caplog.records == []
+
+
+def run_program(program):
+    command = [sys.executable, "-X", "dev", "-c", program]
+    process = subprocess.run(command, capture_output=True, text=True, timeout=GUARD_SECONDS)
+    assert (process.returncode, process.stderr) == (0, "")
+
+
+def test_a_client_needs_no_httpx_and_can_be_left_open(server, name):
+    run_program(f"""
 import sys
-from headwater_client import Headwater
-Headwater({server.url!r}, {server.token!r}).request("GET", "/-/me")
-assert "httpx" not in sys.modules
-"""
-    subprocess.run([sys.executable, "-c", program], check=True, timeout=GUARD_SECONDS)
+sys.modules["httpx"] = None
+from headwater_client import *
+import headwater_client.ai, headwater_client.testing
+client = Headwater({server.url!r}, {server.token!r})
+stream = client.stream("demo/{name}")
+stream.create()
+stream.publish_snapshot(stream.append(1).offset, b"state")
+# The server redirects this request.
+assert client.request("GET", "/demo/{name}/snapshot").body == b"state"
+""")
+
+
+def test_a_first_import_inside_a_cassette_leaves_later_clients_working(server, tmp_path):
+    run_program(f"""
+import warnings
+warnings.simplefilter("ignore", DeprecationWarning)
+import vcr
+with vcr.use_cassette({str(tmp_path / "cassette.yaml")!r}):
+    from headwater_client import Headwater
+with Headwater({server.url!r}, {server.token!r}, retry_for=0) as client:
+    assert client.request("GET", "/-/me").status == 200
+""")

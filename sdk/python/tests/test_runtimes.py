@@ -21,13 +21,15 @@ PROGRAMS = [
 ]
 
 
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_a_program_runs_and_its_queued_messages_are_stored(server, client, name, program):
+def test_a_program_runs_and_its_queued_messages_are_stored(server, client, name, program, host):
     stream = client.stream(f"demo/{name}")
     stream.create()
     runtime, *options = program.split()
     file = Path(__file__).parent / f"runtimes/with_{runtime}.py"
-    command = [sys.executable, file, server.url, server.token, f"demo/{name}", *options]
+    url = server.url.replace("127.0.0.1", host)
+    command = [sys.executable, file, url, server.token, f"demo/{name}", *options]
     process = subprocess.run(command, capture_output=True, text=True, timeout=GUARD_SECONDS)
     assert (process.returncode, process.stderr) == (0, "")
     assert messages(stream.read()) == list(range(100))

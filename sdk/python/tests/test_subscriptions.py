@@ -231,7 +231,7 @@ async def test_a_webhook_is_processed_beyond_its_lease_and_again_after_an_error(
         with pytest.raises(TypeError, match=r"raw body.*parsed"):
             await async_client.verify_webhook(json.loads(body), signature)
         wake = await async_client.verify_webhook(body, signature)
-        processing.append(asyncio.create_task(async_client.process_wake(wake, handle)))
+        processing.append(asyncio.create_task(subscription.process(wake, handle)))
 
     processing = []
     async with receiver(receive) as url:
@@ -240,6 +240,27 @@ async def test_a_webhook_is_processed_beyond_its_lease_and_again_after_an_error(
         await acknowledged(subscription)
         await asyncio.gather(*processing)
     assert calls == [("job-a", [1])] * 2
+
+
+async def test_a_subscription_refuses_the_wake_of_another(client, async_client, name):
+    webhooks, calls = asyncio.Queue(), []
+    async with receiver(lambda *webhook: webhooks.put(webhook)) as url:
+        bucket, _ = await subscribe(async_client, name, webhook_url=url)
+        await bucket.stream("job-a").append(1)
+        wake = await async_client.verify_webhook(*await webhooks.get())
+
+    def others(client):
+        same_id = [
+            each.subscription(wake.subscription_id) for each in (client, client.bucket("demo"))
+        ]
+        return [*same_id, client.bucket(name).subscription("other")]
+
+    for other, blocking in zip(others(async_client), others(client), strict=True):
+        with pytest.raises(TypeError, match="another subscription"):
+            await other.process(wake, lambda *call: calls.append(call))
+        with pytest.raises(TypeError, match="another subscription"):
+            blocking.process(wake, lambda *call: calls.append(call))
+    assert calls == []
 
 
 async def test_the_key_set_is_cached_and_fetched_again_for_a_new_key(server, name, monkeypatch):
@@ -254,7 +275,7 @@ async def test_the_key_set_is_cached_and_fetched_again_for_a_new_key(server, nam
         AsyncHeadwater(server.url, server.token, http=http) as client,
         receiver(lambda *webhook: webhooks.put(webhook)) as url,
     ):
-        bucket, _ = await subscribe(client, name, webhook_url=url)
+        bucket, subscription = await subscribe(client, name, webhook_url=url)
         await bucket.stream("job-a").append(1)
         body, signature = old = await webhooks.get()
         wake, *_ = await asyncio.gather(*(client.verify_webhook(*old) for _ in range(5)))
@@ -265,7 +286,7 @@ async def test_the_key_set_is_cached_and_fetched_again_for_a_new_key(server, nam
 
         monkeypatch.setattr(verification, "MIN_FETCH_SECONDS", 0)
         await client.request("POST", "/-/webhook-keys")
-        await client.process_wake(wake, lambda *_: None)
+        await subscription.process(wake, lambda *_: None)
         await bucket.stream("job-a").append(2)
         await client.verify_webhook(*await webhooks.get())
         assert len(fetches) == 2

@@ -5,8 +5,8 @@ import subprocess
 import sys
 
 import pytest
+from aiohttp import ClientResponse
 from headwater_client import AsyncHeadwater, Cancellation, Cancelled, Headwater, HeadwaterError
-from headwater_client._blocking.connection import _StrictResponse
 from server import Server
 from support import GUARD_SECONDS
 
@@ -36,18 +36,31 @@ async def test_a_follower_fails_at_an_untrusted_certificate(url):
         next(client.stream("demo/a").follow())
 
 
-def test_a_cancelled_request_leaves_no_error_for_the_next(server, trusted_url, monkeypatch):
-    def cancel_and_wait(response):
-        cancellation.cancel()
-        begin(response)
+@pytest.mark.parametrize("store", ["system", "certifi"])
+async def test_both_clients_trust_the_systems_store_and_certifis_list(server, monkeypatch, store):
+    certificate = f"{server.data}-tls/cert.pem"
+    if store == "system":
+        monkeypatch.setenv("SSL_CERT_FILE", certificate)
+    else:
+        monkeypatch.setattr("certifi.where", lambda: certificate)
+    async with AsyncHeadwater(server.url) as client:
+        assert (await client.request("GET", "/-/me")).status == 200
+    with Headwater(server.url) as client:
+        assert client.request("GET", "/-/me").status == 200
 
-    begin, cancellation = _StrictResponse.begin, Cancellation()
+
+def test_a_cancelled_request_leaves_no_error_for_the_next(server, trusted_url, monkeypatch):
+    async def cancel_and_wait(*arguments):
+        cancellation.cancel()
+        return await start(*arguments)
+
+    start, cancellation = ClientResponse.start, Cancellation()
     with Headwater(trusted_url, retry_for=0) as client:
         stream = client.stream("demo/a")
         stream.create()
         server.process.send_signal(signal.SIGSTOP)
         with monkeypatch.context() as patch, pytest.raises(Cancelled), cancellation:
-            patch.setattr(_StrictResponse, "begin", cancel_and_wait)
+            patch.setattr(ClientResponse, "start", cancel_and_wait)
             stream.head()
         server.process.send_signal(signal.SIGCONT)
         for number in range(20):
@@ -55,10 +68,13 @@ def test_a_cancelled_request_leaves_no_error_for_the_next(server, trusted_url, m
         assert stream.head().next_record == 20
 
 
-@pytest.mark.parametrize(
+each_patch = pytest.mark.parametrize(
     "patch",
     ["from gevent import monkey; monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"],
 )
+
+
+@each_patch
 def test_a_client_works_after_a_later_patch(trusted_url, patch):
     program = f"""
 from headwater_client import Headwater
@@ -68,3 +84,18 @@ client.request("GET", "/-/me")
 client.request("GET", "/-/me")
 """
     subprocess.run([sys.executable, "-c", program], check=True, timeout=GUARD_SECONDS)
+
+
+@each_patch
+@pytest.mark.parametrize("tls", ["None", "ssl.create_default_context()"])
+def test_a_later_patch_does_not_make_a_client_accept_any_certificate(url, patch, tls):
+    program = f"""
+import ssl
+from headwater_client import Headwater
+client = Headwater({url!r}, retry_for=0, tls={tls})
+{patch}
+client.request("GET", "/-/me")
+"""
+    command = [sys.executable, "-c", program]
+    errors = subprocess.run(command, capture_output=True, text=True, timeout=GUARD_SECONDS).stderr
+    assert ("certificate" if tls == "None" else "monkey patching") in errors.splitlines()[-1]

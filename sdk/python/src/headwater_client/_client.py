@@ -2,15 +2,21 @@
 
 import math
 import ssl
-from collections.abc import AsyncGenerator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any, cast
+from urllib.parse import quote
+
+import aiohttp
 
 from ._bucket import AsyncBucket
 from ._errors import log
 from ._http import Request, Response, Transport, json_request
 from ._http.credentials import AsyncToken, Credentials
 from ._http.listing import entries, pages
+from ._http.network import Network
 from ._http.retries import NEVER
+from ._http.with_aiohttp import AiohttpTransport, connector_size
 from ._http.with_httpx import HttpxTransport, is_async_client, pool_size
 from ._messages import JSON, to_json
 from ._results import Key, SubscriptionInfo, Wake
@@ -18,17 +24,16 @@ from ._revocation import revoke
 from ._runtime import Runtime
 from ._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
 from ._stream import AsyncStream
-from ._subscriptions.common import ErrorHandler, Handler, Processing
 from ._subscriptions.subscription import AsyncSubscription, list_subscriptions
 from ._subscriptions.webhooks import WebhookVerifier
 from ._unset import UNSET
 
 if TYPE_CHECKING:
-    import aiohttp
-
     from ._http.httpx_types import AsyncHttpxClient
 
 IDEMPOTENT_METHODS = ("GET", "HEAD", "PUT", "DELETE")
+# The path of a raw request keeps these, besides letters and digits.
+PATH_CHARACTERS = "/%!$&'()*+,;=:@"
 
 
 class AsyncHeadwater:
@@ -63,27 +68,19 @@ class AsyncHeadwater:
         cache_token: bool = False,
         http: "aiohttp.ClientSession | AsyncHttpxClient | None" = None,
     ) -> None:
-        # The import takes long, and the blocking client does not need it.
-        import aiohttp
-
-        from ._http.with_aiohttp import AiohttpTransport, connector_size
-
         if not (isinstance(http, aiohttp.ClientSession | None) or is_async_client(http)):
             raise TypeError(
                 "http must be an aiohttp.ClientSession or an httpx.AsyncClient, also of httpx2"
             )
         if http and tls:
             raise ValueError("with http, set TLS on that client")
-        session = http if isinstance(http, aiohttp.ClientSession) else None
-
-        def new_transport() -> Transport:
-            if is_async_client(http):
-                return HttpxTransport(http)
-            return AiohttpTransport(url, tls, session)
-
-        size = None
-        if http is not None:
-            size = connector_size(session) if session else pool_size(http)
+        new_transport: Callable[[], Transport]
+        if http is None:
+            new_transport, size = partial(AiohttpTransport, Network(url, tls)), None
+        elif isinstance(http, aiohttp.ClientSession):
+            new_transport, size = partial(AiohttpTransport, http), connector_size(http)
+        else:
+            new_transport, size = partial(HttpxTransport, cast(Any, http)), pool_size(http)
         runtime = Runtime()
         self._session = Session(
             url,
@@ -140,26 +137,6 @@ class AsyncHeadwater:
         """
         return await self._session.part(WebhookVerifier).verify(body, signature)
 
-    async def process_wake(
-        self,
-        wake: Wake,
-        handler: Handler,
-        *,
-        on_error: ErrorHandler | None = None,
-        concurrency: int = 1,
-    ) -> None:
-        """Passes the new messages of a webhook's wake to a handler, and ends the wake.
-
-        Do not respond to the webhook with `{"done":true}`, which would acknowledge failed batches.
-
-        `Headwater.process_wake` describes the arguments.
-        """
-        # A program starts faster without the modules that it does not use.
-        from ._subscriptions.wakes import Delays, WakeRun
-
-        processing = Processing(handler, on_error, concurrency)
-        await WakeRun(self._session, wake, None, processing, Delays()).run()
-
     async def create_key(
         self,
         scopes: Sequence[str],
@@ -215,6 +192,7 @@ class AsyncHeadwater:
         named = {name.title(): value for name, value in (headers or {}).items()}
         if json is not None:
             named, content = {"Content-Type": JSON, **named}, to_json(json)
+        path = quote(path, PATH_CHARACTERS)
         request = Request(method.upper(), path, dict(params or {}), named, content, is_raw=True)
         request.bearer = "" if "Authorization" in named else None
         retries = request.method in IDEMPOTENT_METHODS if retry is None else retry

@@ -1,4 +1,4 @@
-"""Where the application's code runs. The blocking client overrides each method."""
+"""Where the application's code runs. The blocking client has a subclass of `Runtime`."""
 
 import asyncio
 import inspect
@@ -9,8 +9,6 @@ from contextlib import AbstractContextManager, nullcontext
 from contextvars import Context, copy_context
 from typing import Any, Protocol, TypeVar
 from weakref import WeakSet
-
-from ._scheduler import Scheduler
 
 T = TypeVar("T")
 
@@ -62,9 +60,6 @@ class Runtime:
 
     def loop(self) -> asyncio.AbstractEventLoop:
         return asyncio.get_running_loop()
-
-    def new_scheduler(self) -> Scheduler:
-        return Scheduler(self.loop())
 
     async def call(self, function: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
         """Calls a function for the operation that is running."""

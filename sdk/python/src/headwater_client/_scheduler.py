@@ -2,9 +2,9 @@
 
 import asyncio
 import math
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Callable, Coroutine
 from contextvars import Context
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
 from ._errors import ClientClosed
 
@@ -14,23 +14,13 @@ T = TypeVar("T")
 GRACE_SECONDS = 2.0
 
 
-class Waiter(Protocol):
-    """The part of a future that one wait needs."""
-
-    def done(self) -> bool: ...
-
-    def set_result(self, result: None, /) -> None: ...
-
-    def __await__(self) -> Generator[Any, None, None]: ...
-
-
 class Signal:
     """Wakes the tasks that wait in `Scheduler.until`, so that they check their condition."""
 
     __slots__ = ("waiters",)
 
     def __init__(self) -> None:
-        self.waiters: list[Waiter] = []
+        self.waiters: list[asyncio.Future[None]] = []
 
     def notify(self, *_: object) -> None:
         for waiter in self.waiters:
@@ -43,11 +33,7 @@ class Scheduler:
         self.is_closed = False
         self._tasks: set[asyncio.Task[Any]] = set()
         self._last_writes: set[asyncio.Task[Any]] = set()
-        self._waiters: set[Waiter] = set()
-
-    def current_operation(self) -> object:
-        """Identifies the code that is running."""
-        return asyncio.current_task()
+        self._waiters: set[asyncio.Future[None]] = set()
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task. Its exception is not logged: the caller handles it."""
@@ -74,7 +60,7 @@ class Scheduler:
                 return True
             if has_limit and self.loop.time() >= deadline:
                 return False
-            waiter = self._new_waiter()
+            waiter = self.loop.create_future()
             timer = self.loop.call_at(deadline, _wake, waiter) if has_limit else None
             signal.waiters.append(waiter)
             self._waiters.add(waiter)
@@ -120,19 +106,13 @@ class Scheduler:
                 await asyncio.wait(self._last_writes, timeout=GRACE_SECONDS)
         finally:
             self.is_closed = True
-            self._end_waits()
+            for waiter in self._waiters:
+                _wake(waiter)
             tasks = self._tasks - {asyncio.current_task()}
             for task in tasks:
                 task.cancel()
         if tasks:
             await asyncio.wait(tasks, timeout=GRACE_SECONDS)
-
-    def _new_waiter(self) -> Waiter:
-        return self.loop.create_future()
-
-    def _end_waits(self) -> None:
-        for waiter in self._waiters:
-            _wake(waiter)
 
     def _forget(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
@@ -141,6 +121,6 @@ class Scheduler:
             task.exception()
 
 
-def _wake(waiter: Waiter) -> None:
+def _wake(waiter: asyncio.Future[None]) -> None:
     if not waiter.done():
         waiter.set_result(None)

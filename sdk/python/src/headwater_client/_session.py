@@ -17,6 +17,7 @@ from ._http.forms import foreign_error, has_form, require_form
 from ._http.redirects import Redirects
 from ._http.retries import Failures, Retries
 from ._http.slots import RequestSlots, Slots
+from ._http.urls import basic_authorization, parse_server_url
 from ._leases import LEASE, note_refusal
 from ._messages import JSON
 from ._pin import Pin
@@ -70,8 +71,7 @@ class Session:
         own_pool_size: float | None = None,
     ) -> None:
         """`own_pool_size` is the limit on connections if the application passes an HTTP client."""
-        if not url.startswith(("http://", "https://")):
-            raise ValueError("the URL must begin with http:// or https://")
+        server = parse_server_url(url)
         if not 0 < timeout < math.inf:
             raise ValueError("the timeout must be a positive number of seconds")
         if callable(headers):
@@ -90,11 +90,12 @@ class Session:
         self.is_closed = False
         # Counts the responses to requests that can change something.
         self.writes = 0
-        self._url = url.rstrip("/")
+        self._url = str(server.with_user(None)).rstrip("/")
+        self._basic_authorization = basic_authorization(server)
         self._headers = {name.title(): value for name, value in (headers or {}).items()}
         self._follow_for = follow_for
         self._new_transport = new_transport
-        self._first_contact = FirstContact(url)
+        self._first_contact = FirstContact(self._url)
         self._has_answered = False
         self._states: dict[asyncio.AbstractEventLoop, LoopState] = {}
 
@@ -113,14 +114,14 @@ class Session:
 
     @property
     def state(self) -> LoopState:
-        """That of the running event loop. It is made at the first use."""
+        """The state for the running event loop, which is made at its first use."""
         if self.is_closed:
             raise ClientClosed
-        loop = self.runtime.loop()
+        loop = asyncio.get_running_loop()
         if not (state := self._states.get(loop)):
             for ended in filter(lambda each: each.is_closed(), list(self._states)):
                 self._states.pop(ended, None)
-            scheduler, transport = self.runtime.new_scheduler(), self._new_transport()
+            scheduler, transport = Scheduler(loop), self._new_transport()
             state = self._states[loop] = LoopState(scheduler, transport, self._max_long_polls)
         return state
 
@@ -238,9 +239,7 @@ class Session:
         transport = self.state.transport
         if self._first_contact.has_response:
             return transport
-        return WatchedTransport(
-            transport, self._first_contact, self.runtime.loop(), is_live=request.is_live
-        )
+        return WatchedTransport(transport, self._first_contact, is_live=request.is_live)
 
     def _context_of(self, request: Request) -> Context | None:
         """A shared request must not have the trace or the credential of one of its callers."""
@@ -299,7 +298,7 @@ class Session:
         if self.is_closed:
             return
         running, closing = asyncio.get_running_loop(), []
-        # Those of a parent process stay: finalizers must not act on its connections.
+        # The states of a parent process stay: finalizers must not act on its connections.
         states = {
             loop: each for loop, each in self._states.copy().items() if each.pid == os.getpid()
         }
@@ -324,6 +323,7 @@ class Session:
             query["token"] = token
         elif token:
             headers["Authorization"] = f"Bearer {token}"
+        headers |= self._basic_authorization
         if wrong := [name for name, value in headers.items() if not isinstance(value, str)]:
             raise TypeError(f"the value for the header {wrong[0]} must be a str")
         if not all(value.isascii() and value.isprintable() for value in headers.values()):

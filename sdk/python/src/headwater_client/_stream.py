@@ -156,11 +156,7 @@ class AsyncStream:
 
         `Stream.append` describes the arguments and errors.
         """
-        append = self._new_append(messages)
-        append.expect_offset = expect_offset
-        append.producer = None if key is None else named_producer(key)
-        append.can_join = key is None and expect_offset is None and not self._pin
-        return await store(self._session, append)
+        return await self._append(self._new_append(messages), expect_offset, key)
 
     def state(
         self,
@@ -331,10 +327,7 @@ class AsyncStream:
 
     async def close(self, *last_messages: object) -> None:
         """Ends the stream for all writers and readers, in one step with any last messages."""
-        if last_messages:
-            await self._close_with(last_messages, self._session.single)
-        else:
-            await self._request("POST", headers={"Stream-Closed": "true"})
+        await self._close(self._new_append(last_messages) if last_messages else None)
 
     async def delete(self, *, expect_offset: str = UNSET) -> None:
         """Deletes the stream, if it exists.
@@ -368,7 +361,21 @@ class AsyncStream:
         return await self._session.request(Request(method, path, {}, headers, body), pin=self._pin)
 
     def _new_append(self, messages: Sequence[object]) -> Append:
+        """Encodes the messages. A blocking caller does so itself, since it runs a model's code."""
         return self._endpoint.new_append(messages)
+
+    async def _append(self, append: Append, expect_offset: str | None, key: str | None) -> Appended:
+        append.expect_offset = expect_offset
+        append.producer = None if key is None else named_producer(key)
+        append.can_join = key is None and expect_offset is None and not self._pin
+        return await store(self._session, append)
+
+    async def _close(self, last: Append | None) -> None:
+        if last:
+            last.closes = True
+            await store(self._session, last)
+        else:
+            await self._request("POST", headers={"Stream-Closed": "true"})
 
     async def _close_with(self, messages: Sequence[object], retries: Retries) -> None:
         append = self._new_append(messages)

@@ -130,7 +130,7 @@ def update_all(
         return _update_all(_checked(asynchronous), decide, key)
     wrapped = _checked([handle._handle for handle in blocking])
     with updating(blocking):
-        return run(_update_all(wrapped, decide, key), as_task=True)
+        return run(_update_all(wrapped, decide, key))
 
 
 async def _update_all(

@@ -37,7 +37,7 @@ def write_answer(
     """
     if isinstance(stream, AsyncStream):
         return answer.write(stream, tokens)
-    return run(answer.write(stream._stream, tokens), as_task=True)
+    return run(answer.write(stream._stream, tokens))
 
 
 @overload
@@ -71,7 +71,7 @@ def finish_interrupted(
     """
     if isinstance(bucket, AsyncBucket):
         return interrupted.finish_interrupted(bucket, prefix, silence)
-    return run(interrupted.finish_interrupted(bucket._bucket, prefix, silence), as_task=True)
+    return run(interrupted.finish_interrupted(bucket._bucket, prefix, silence))
 
 
 @overload

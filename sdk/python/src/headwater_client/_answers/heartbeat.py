@@ -11,12 +11,13 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Literal
 
 from .._errors import ignoring
 from .._http import Prepared, Request, json_request
 from .._http.credentials import Credentials
+from .._http.network import Network
+from .._http.with_aiohttp import AiohttpTransport
 from .._messages import JSON
 from .._pin import Pin
 from .._runtime import Runtime
@@ -161,14 +162,10 @@ class _Watchdog:
     """
 
     def __init__(self, session: Session) -> None:
-        # The import takes long, and the blocking client does not need it.
-        from .._http.with_aiohttp import AiohttpTransport
-
-        transport = session.state.transport
-        is_default = isinstance(transport, AiohttpTransport) and not transport._is_own
-        # An HTTP client of the application works only on the blocked loop.
-        plain = partial(AiohttpTransport, session._url, None, None)
-        self._new_transport = session._new_transport if is_default else plain
+        self._new_transport = session._new_transport
+        if session.state.transport.may_add_credentials:
+            # An HTTP client of the application works only on the blocked loop.
+            self._new_transport = lambda: AiohttpTransport(Network(session._url, None))
         self.has_seen_block = False
         self._loop = session.scheduler.loop
         self._lock = threading.Lock()

@@ -199,7 +199,7 @@ class Bucket:
             times,
             skip_inherited,
         )
-        for batches in iterate(follower.batches(), as_task=True):
+        for batches in iterate(follower.batches()):
             yield from batches
 
     def subscription(self, subscription_id: str) -> Subscription:

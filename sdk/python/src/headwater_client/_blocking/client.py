@@ -3,16 +3,17 @@
 import math
 import ssl
 from collections.abc import Callable, Generator, Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from .._client import AsyncHeadwater
-from .._http import Response
+from .._http import Response, Transport
 from .._http.credentials import Credentials
+from .._http.network import Network
 from .._http.with_httpx import is_client, pool_size
 from .._messages import JSON
 from .._results import Key, SubscriptionInfo, Wake
 from .._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
-from .._subscriptions.common import ErrorHandler, Handler
 from .._unset import UNSET
 from .bucket import Bucket
 from .calls import iterate, run
@@ -20,7 +21,8 @@ from .runtime import BlockingRuntime
 from .stream import Stream
 from .subscription import Subscription
 from .threads import has_stopped, threads
-from .transport import BlockingTransport
+from .transport import background_transport
+from .with_httpx import BlockingHttpxTransport
 
 if TYPE_CHECKING:
     from .._http.httpx_types import HttpxClient
@@ -42,10 +44,8 @@ class Headwater:
     credential and no `token`. Each call then sends its own requests, and a state handle reads with
     the caller's credential before `decide` sees a state.
 
-    A call sends its request in the calling thread if the client has an open connection. Other
-    threads open connections, and send shared requests, those of writers, workers and answers, and
-    all requests through a proxy or your own `http`. Besides one for each such request, a process
-    has up to three threads.
+    Each call runs on an event loop in a background thread, which all clients of a process share.
+    The calling thread waits, and runs your functions, such as `fold` and `decide`.
 
     Args:
         url: The address of the server, such as `http://127.0.0.1:4437`.
@@ -57,8 +57,8 @@ class Headwater:
         retry_for: For how many seconds a request is repeated while the server is unavailable. The
             default is 60, with no limit for `follow` and `changes`.
         timeout: An attempt fails after so many seconds of silence.
-        tls: Replaces the default certificates. An untrusted certificate is not retried, unless the
-            server has responded before.
+        tls: Replaces the default certificates, which are the system's and certifi's. An untrusted
+            certificate is not retried, unless the server has responded before.
         headers: Are added to each request, and are the same for all callers.
         multiplex: By default, the live readers and the concurrent appends of a bucket share
             requests, unless the credential can differ by call. With `False`, they never do. With
@@ -91,13 +91,17 @@ class Headwater:
             raise TypeError("http must be an httpx.Client, also of httpx2")
         if http and tls:
             raise ValueError("with http, set TLS on that client")
-        transport = BlockingTransport(url, http, tls)
+        new_transport: Callable[[], Transport]
+        if http is None:
+            new_transport = partial(background_transport, Network(url, tls))
+        else:
+            new_transport = partial(BlockingHttpxTransport, http)
         runtime = BlockingRuntime()
         session = Session(
             url,
             Credentials(token, cache_token, runtime),
             runtime,
-            lambda: transport,
+            new_transport,
             retry_for=RETRY_SECONDS if retry_for is None else retry_for,
             follow_for=math.inf if retry_for is None else retry_for,
             timeout=timeout,
@@ -157,28 +161,7 @@ class Headwater:
             HeadwaterError: `INVALID_SIGNATURE`, unless this server has signed the body within the
                 last five minutes.
         """
-        return run(self._client.verify_webhook(body, signature), as_task=True)
-
-    def process_wake(
-        self,
-        wake: Wake,
-        handler: Handler,
-        *,
-        on_error: ErrorHandler | None = None,
-        concurrency: int = 1,
-    ) -> None:
-        """Passes the new messages of a webhook's wake to a handler, and ends the wake.
-
-        Do not respond to the webhook with `{"done":true}`, which would acknowledge failed batches.
-
-        Args:
-            wake: The result of `verify_webhook`.
-            handler: As in `Subscription.work`.
-            on_error: As in `Subscription.work`.
-            concurrency: As in `Subscription.work`.
-        """
-        work = self._client.process_wake(wake, handler, on_error=on_error, concurrency=concurrency)
-        run(work, as_task=True)
+        return run(self._client.verify_webhook(body, signature))
 
     def create_key(
         self,
@@ -257,7 +240,7 @@ class Headwater:
         """
         # In the last finalizers, the threads have stopped and the writers have had their time.
         if not has_stopped():
-            run(self._client.close(), as_task=True, is_cancellable=False)
+            run(self._client.close(), is_cancellable=False)
 
     def __enter__(self) -> "Headwater":
         return self

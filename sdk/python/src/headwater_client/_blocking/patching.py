@@ -17,18 +17,13 @@ _PATCH_CHECKS: dict[Library, tuple[str, str]] = {
 }
 
 
-def patched_by(*modules: str) -> Library | None:
-    """The library that has patched one of the modules."""
-    for library, (module, function) in _PATCH_CHECKS.items():
-        is_patched = module in sys.modules and getattr(sys.modules[module], function, None)
-        if is_patched and any(map(is_patched, modules)):
-            return library
-    return None
-
-
 def green_library() -> Library | None:
     """The library whose greenlets take the place of threads in the application."""
-    return patched_by("socket", "threading", "thread")
+    for library, (module, function) in _PATCH_CHECKS.items():
+        is_patched = module in sys.modules and getattr(sys.modules[module], function, None)
+        if is_patched and any(map(is_patched, ("socket", "threading", "thread"))):
+            return library
+    return None
 
 
 def original(module: str, name: str) -> Any:

@@ -5,7 +5,6 @@ import contextvars
 import importlib
 import os
 from _queue import Empty, SimpleQueue
-from _thread import RLock
 from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Callable
@@ -16,35 +15,29 @@ from typing import Any, TypeVar
 from .patching import Library, original, start_native_thread
 
 T = TypeVar("T")
-# Does the work, and returns the function that reports its result.
+# A job does the work, and returns the function that reports its result.
 Job = Callable[[], Callable[[], None]]
 # What a function has returned or raised.
 Outcome = tuple[Any, BaseException | None]
 
 IDLE_THREAD_SECONDS = 60.0
-# gevent raises `LoopExit` in a greenlet that waits for another thread without a timeout.
-GREEN_WAIT_SECONDS = 3600.0
 
 
 class Pool(ABC):
     async def call(self, function: Callable[..., T], *arguments: object) -> T:
         """Calls a function for a task. Cancelling only ends the wait."""
         outcome: asyncio.Future[Outcome] = asyncio.Future()
-        self.submit(partial(function, *arguments), partial(settle, outcome))
-        result: T = result_of(await outcome)
-        return result
-
-    def submit(self, function: Callable[[], object], report: Callable[[Outcome], None]) -> None:
-        """Calls a function with the present context variables, and then `report`."""
         context = contextvars.copy_context()
 
         def job() -> Callable[[], None]:
             try:
-                return partial(report, (context.run(function), None))
+                return partial(settle, outcome, (context.run(function, *arguments), None))
             except BaseException as error:
-                return partial(report, (None, error))
+                return partial(settle, outcome, (None, error))
 
         self._submit(job)
+        result: T = result_of(await outcome)
+        return result
 
     def start(self, function: Callable[[], object]) -> None:
         """Calls a function from any thread, and ignores its result and its exceptions."""
@@ -65,7 +58,8 @@ class ThreadPool(Pool):
 
     def __init__(self) -> None:
         self._jobs: SimpleQueue[Job] = SimpleQueue()
-        self._lock = RLock()
+        # A late patch of eventlet replaces each RLock by one that only works within a thread.
+        self._lock = original("_thread", "allocate_lock")()
         # Threads without a job, less the jobs without a thread.
         self._idle = 1
         self._start_thread(stays=True)
@@ -107,21 +101,10 @@ class GreenletPool(Pool):
     def __init__(self, library: Library) -> None:
         self._library = importlib.import_module(library)
         self.new_queue = importlib.import_module(f"{library}.queue").Queue
-        self._stops = self.new_queue()
         if library == "gevent":
             self._call_in_hub = self._library.get_hub().loop.run_callback_threadsafe
         else:
             self._call_in_hub = _EventletCalls(self._library).add
-
-    def run_forever(self) -> None:
-        """Runs the greenlets until `stop`."""
-        while True:
-            with suppress(Empty):
-                self._stops.get(timeout=GREEN_WAIT_SECONDS)
-                return
-
-    def stop(self) -> None:
-        self.start(lambda: self._stops.put(None))
 
     def _submit(self, job: Job) -> None:
         self._call_in_hub(self._library.spawn, lambda: job()())

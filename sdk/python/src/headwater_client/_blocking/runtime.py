@@ -8,7 +8,7 @@ from contextvars import Context
 from typing import TypeVar, cast
 
 from .._runtime import HandlerStop, Runtime, Sink
-from .._scheduler import GRACE_SECONDS, Scheduler
+from .._scheduler import GRACE_SECONDS
 from .callers import (
     application_pool,
     background_context,
@@ -19,7 +19,6 @@ from .callers import (
 from .calls import run
 from .cancellation import BlockingHandlerStop
 from .pools import settle
-from .scheduler import BlockingScheduler
 from .threads import has_stopped, threads
 
 T = TypeVar("T")
@@ -30,9 +29,6 @@ class BlockingRuntime(Runtime):
 
     def loop(self) -> asyncio.AbstractEventLoop:
         return threads().loop
-
-    def new_scheduler(self) -> Scheduler:
-        return BlockingScheduler(threads().loop)
 
     async def call(self, function: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
         return _not_awaitable(await call_in_caller(function, *arguments))
@@ -111,7 +107,7 @@ class BlockingRuntime(Runtime):
     def start_writing(self, writer: object, start: Callable[[], None]) -> None:
         if has_stopped():
             raise RuntimeError("a writer cannot send while Python shuts down")
-        start_for_caller(start)
+        start_for_caller(start, threads().greenlets_of_this_thread())
         threads().exit_guard.add(writer)
 
     def end_writing(self, writer: object) -> None:

@@ -132,7 +132,7 @@ class Stream:
             Conflict: The stream does not end at `expect_offset`.
             HeadwaterError: For example `STREAM_NOT_FOUND` or `STREAM_CLOSED`.
         """
-        return run(self._stream.append(*messages, expect_offset=expect_offset, key=key))
+        return run(self._stream._append(self._stream._new_append(messages), expect_offset, key))
 
     def state(
         self,
@@ -340,7 +340,7 @@ class Stream:
 
     def close(self, *last_messages: object) -> None:
         """Ends the stream for all writers and readers, in one step with any last messages."""
-        run(self._stream.close(*last_messages))
+        run(self._stream._close(self._stream._new_append(last_messages) if last_messages else None))
 
     def delete(self, *, expect_offset: str = UNSET) -> None:
         """Deletes the stream, if it exists.

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import NoReturn
 
-from .._results import SubscriptionInfo
+from .._results import SubscriptionInfo, Wake
 from .._subscriptions.common import ErrorHandler, Handler
 from .._subscriptions.subscription import AsyncSubscription
 from .calls import run
@@ -121,4 +121,28 @@ class Subscription:
         work = self._subscription.work(
             handler, on_error=on_error, name=name, concurrency=concurrency
         )
-        run(work, as_task=True)
+        run(work)
+
+    def process(
+        self,
+        wake: Wake,
+        handler: Handler,
+        *,
+        on_error: ErrorHandler | None = None,
+        concurrency: int = 1,
+    ) -> None:
+        """Passes the new messages of a webhook's wake to a handler, and ends the wake.
+
+        Do not respond to the webhook with `{"done":true}`, which would acknowledge failed batches.
+
+        Args:
+            wake: The result of `Headwater.verify_webhook`.
+            handler: As in `work`.
+            on_error: As in `work`.
+            concurrency: As in `work`.
+
+        Raises:
+            TypeError: The wake belongs to another subscription. The server signs the wakes of all
+                buckets, so a valid signature does not show that a wake is meant for you.
+        """
+        run(self._subscription.process(wake, handler, on_error=on_error, concurrency=concurrency))

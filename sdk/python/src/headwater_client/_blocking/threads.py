@@ -5,22 +5,21 @@ loop would be the running loop of the application's thread, and would go on afte
 Locks that these threads share with the application come from `_thread`, whose RLock is native.
 """
 
+import asyncio
 import atexit
 import os
 import sys
 from _queue import Empty, SimpleQueue
 from _thread import RLock
-from collections.abc import Callable
+from collections.abc import Coroutine
 from contextlib import suppress
-from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from .exit_guard import ExitGuard
-from .loop import SharedLoop
-from .patching import green_library, original, patched_by, start_native_thread
-from .pools import GreenletPool, Pool, ThreadPool
+from .patching import green_library, original, start_native_thread
+from .pools import GreenletPool, ThreadPool
 
-Runnable = TypeVar("Runnable", SharedLoop, GreenletPool)
+T = TypeVar("T")
 
 STOP_SECONDS = 5.0
 
@@ -28,74 +27,71 @@ STOP_SECONDS = 5.0
 class Threads:
     def __init__(self) -> None:
         self.has_stopped = False
-        self._stopped: SimpleQueue[None] = SimpleQueue()
-        self.loop = self._run_in_thread("headwater-loop", SharedLoop)
+        # The running tasks and the open sessions of aiohttp. The loop's thread refers to this
+        # object, so their finalizers run neither at the exit nor in a forked child. They would
+        # print warnings, and in a child they would end the connections of its parent.
+        self.kept: set[object] = set()
         self.exit_guard = ExitGuard()
+        self.pool = ThreadPool()
         self._local = original("_thread", "_local")()
-        self._pool: Pool | None = None
-        # A late patch of eventlet replaces each RLock by one that only works within a thread.
-        self._pool_lock = original("_thread", "allocate_lock")()
-        self.pool()
+        self._get_thread_id = original("_thread", "get_ident")
+        self._loop_thread_id = None
+        self._stopped: SimpleQueue[None] = SimpleQueue()
+        made: SimpleQueue[asyncio.AbstractEventLoop | Exception] = SimpleQueue()
+        start_native_thread("headwater-loop", lambda: self._run_loop(made))
+        if isinstance(loop := made.get(), Exception):
+            raise loop
+        self.loop = loop
 
-    def pool(self) -> Pool:
-        """For requests. Patched sockets work in only one thread, so they get greenlets there."""
-        library = patched_by("socket")
-        if library and not isinstance(self._pool, GreenletPool):
-            with self._pool_lock:
-                if not isinstance(self._pool, GreenletPool):
-                    self._pool = self._run_in_thread("headwater-io", partial(GreenletPool, library))
-        self._pool = self._pool or ThreadPool()
-        return self._pool
+    def is_on_loop(self) -> bool:
+        return bool(self._get_thread_id() == self._loop_thread_id)
+
+    def start_task(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Only the loop's thread can call it."""
+        task = self.loop.create_task(work)
+        self.kept.add(task)
+        task.add_done_callback(self.kept.discard)
+        return task
 
     def greenlets_of_this_thread(self) -> GreenletPool | None:
         if not (library := green_library()):
             return None
         if not hasattr(self._local, "pool"):
             self._local.pool = GreenletPool(library)
-            # Not left to the event loop, which would block while the pool's thread starts.
-            self.pool()
         pool: GreenletPool = self._local.pool
         return pool
 
     def stop(self) -> None:
-        """Python crashes if it ends a thread that is inside a greenlet, so each leaves its hub."""
+        """Python crashes if it ends a thread inside a greenlet, so the loop leaves its hub."""
         self.has_stopped = True
         self.loop.call_soon_threadsafe(self.loop.stop)
         with suppress(Empty):
             self._stopped.get(timeout=STOP_SECONDS)
-            if isinstance(self._pool, GreenletPool):
-                self._pool.stop()
-                self._stopped.get(timeout=STOP_SECONDS)
 
-    def _run_in_thread(self, name: str, make: Callable[[], Runnable]) -> Runnable:
-        """The new thread makes the object: patched sockets belong to the thread that made them."""
-        made: SimpleQueue[Runnable | Exception] = SimpleQueue()
-
-        def run() -> None:
-            try:
-                runnable = make()
-            except Exception as error:
-                return made.put(error)
-            made.put(runnable)
-            runnable.run_forever()
-            self._stopped.put(None)
-            # The end of the thread would clean up its greenlets while Python shuts down.
-            SimpleQueue().get()
-
-        start_native_thread(name, run)
-        if isinstance(result := made.get(), Exception):
-            raise result
-        return result
+    def _run_loop(self, made: "SimpleQueue[asyncio.AbstractEventLoop | Exception]") -> None:
+        """The new thread makes the loop: patched sockets belong to the thread that made them."""
+        self._loop_thread_id = self._get_thread_id()
+        try:
+            made.put(loop := asyncio.SelectorEventLoop())
+        except Exception as error:
+            return made.put(error)
+        while not self.has_stopped:
+            # If a task raises one of these, its caller gets it. Other calls must go on.
+            with suppress(KeyboardInterrupt, SystemExit):
+                loop.run_forever()
+        self._stopped.put(None)
+        # The end of the thread would clean up its greenlets while Python shuts down.
+        SimpleQueue().get()
 
 
 _lock = RLock()
 _current: Threads | None = None
-# After a fork. Closing the parent's event loop would change a selector that both processes share.
+# The threads of parent processes. Closing their loop would change a selector that both share.
 _inherited: list[Threads | None] = []
 
 
 def threads() -> Threads:
-    """Starts them at the first call in a process."""
+    """Returns the threads of this process, and starts them at the first call."""
     global _current
     if not _current:
         with _lock:

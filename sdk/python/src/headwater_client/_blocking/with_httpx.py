@@ -1,83 +1,118 @@
-"""Requests with `httpx.Client`: those of an application's client, and those through a proxy."""
+"""The transport for an application's `httpx.Client`, whose requests block a thread of the pool."""
 
 from __future__ import annotations
 
-import ssl
-from collections.abc import Iterator
-from contextlib import AbstractContextManager
+import _socket
+import socket
+from _thread import RLock
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import closing, suppress
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._http import Prepared
-from .._http.headers import Headers
+from .._errors import incomplete
+from .._http import OpenResponse, Prepared, Response
 from .._http.with_httpx import build, network_errors
-from .exchange import Exchange
-from .pools import Pool
+from .callers import application_pool
 
 if TYPE_CHECKING:
     import httpx
 
-_sending: ContextVar[HttpxExchange | None] = ContextVar("sending", default=None)
+T = TypeVar("T")
+
+_sending: ContextVar[_Exchange | None] = ContextVar("sending", default=None)
 
 
-def client_for_proxies(tls: ssl.SSLContext) -> httpx.Client:
-    """It takes its proxies from the environment."""
-    # These imports take long, and most programs need neither.
-    from http.cookiejar import CookieJar, DefaultCookiePolicy
-
-    import httpx
-
-    # Callers with different credentials share a client.
-    no_cookies = CookieJar(DefaultCookiePolicy(allowed_domains=()))
-    # With a limit, followers that long-poll would block writers.
-    limits = httpx.Limits(max_connections=None)
-    return httpx.Client(verify=tls, cookies=no_cookies, limits=limits)
-
-
-class HttpxExchange(Exchange):
-    """On HTTP/2, `abort` has no socket, and the thread waits until the response or the timeout."""
-
-    def __init__(self, http: httpx.Client, pool: Pool, request: Prepared) -> None:
-        super().__init__(pool, request)
+class BlockingHttpxTransport:
+    def __init__(self, http: httpx.Client) -> None:
+        self.may_add_credentials = True
         self._http = http
+
+    async def send(self, request: Prepared) -> Response:
+        with closing(_Exchange(self._http, request)) as exchange:
+            return await exchange.call(exchange.send)
+
+    async def open(self, request: Prepared) -> OpenResponse:
+        exchange = _Exchange(self._http, request)
+        try:
+            await exchange.call(exchange.start)
+        except BaseException:
+            exchange.close()
+            raise
+        return exchange
+
+    async def close(self) -> None:
+        pass
+
+
+class _Exchange(OpenResponse):
+    """A request and its response. httpx cannot cancel a request, so `close` shuts down its socket.
+
+    With HTTP/2, requests share the socket, and the thread waits for the response or the timeout.
+    """
+
+    def __init__(self, http: httpx.Client, request: Prepared) -> None:
+        self.status = 0
+        self.headers: Mapping[str, str] = {}
+        self._http = http
+        self._request = request
+        self._pool = application_pool()
         self._response: httpx.Response | None = None
-        self._chunks: Iterator[bytes] | None = None
+        self._chunks: Iterator[bytes] = iter(())
+        self._lock = RLock()
+        self._socket: socket.socket | None = None
+        self._is_busy = self._is_closed = False
+
+    async def call(self, function: Callable[[], T]) -> T:
+        """Calls a function that uses the connection."""
+        return await self._pool.call(self._use, function)
 
     def start(self) -> None:
+        """Sends the request, and waits for `status` and `headers`."""
         request = build(self._http, self._request)
         request.extensions["trace"] = self._trace
-        try:
-            response = self._http.send(request, stream=True, follow_redirects=False)
-        finally:
-            _sending.set(None)
-        self._response = response
-        self.status, self.headers = response.status_code, Headers(response.headers.items())
+        response = self._response = self._http.send(request, stream=True, follow_redirects=False)
+        self.status, self.headers = response.status_code, response.headers
+        self._chunks = response.iter_bytes()
         if response.http_version == "HTTP/1.1" and not response.is_closed:
-            # For a connection that the application has opened.
-            self._attach_stream(response.extensions.get("network_stream"))
+            # The trace does not show a connection that the application has opened.
+            self.attach(response.extensions.get("network_stream"))
 
-    def _can_abort(self) -> bool:
-        """The application's client can wait for anything."""
-        return False
+    def send(self) -> Response:
+        self.start()
+        return Response(self.status, self.headers, b"".join(self._chunks))
 
-    def _whole_body(self) -> bytes:
-        assert self._response
-        return self._response.read()
+    async def read(self) -> bytes:
+        return await self.call(lambda: next(self._chunks, b""))
 
-    def _next_chunk(self) -> bytes:
-        assert self._response
-        self._chunks = self._chunks or self._response.iter_bytes()
-        return next(self._chunks, b"")
+    def close(self) -> None:
+        with self._lock:
+            self._is_closed = True
+            if self._is_busy and self._socket:
+                _shut_down(self._socket)
+            elif not self._is_busy and self._response and not self._response.is_closed:
+                self._pool.start(self._response.close)
 
-    def _network_errors(self) -> AbstractContextManager[None]:
-        return network_errors()
+    def attach(self, stream: Any) -> None:
+        """Names the network stream whose socket `close` shuts down."""
+        with self._lock:
+            self._socket = stream.get_extra_info("socket") if stream else None
+            if self._is_closed:
+                self.close()
 
-    def _release(self) -> None:
-        if self._response and not self._response.is_closed:
-            self._pool.start(self._response.close)
-
-    def _attach_stream(self, stream: Any) -> None:
-        self._attach(stream.get_extra_info("socket") if stream else None)
+    def _use(self, function: Callable[[], T]) -> T:
+        with self._lock:
+            if self._is_closed:
+                raise incomplete("the response is closed")
+            self._is_busy = True
+        try:
+            with network_errors():
+                return function()
+        finally:
+            with self._lock:
+                self._is_busy = False
+                if self._is_closed:
+                    self.close()
 
     def _trace(self, event: str, info: dict[str, Any]) -> None:
         if event.endswith((".connect_tcp.complete", ".start_tls.complete")):
@@ -86,17 +121,29 @@ class HttpxExchange(Exchange):
             _sending.set(self)
         elif event == "http11.response_closed.started":
             # The connection returns to httpx's pool.
+            _sending.set(None)
             with self._lock:
                 self._socket = None
 
 
 def _report_writes(stream: Any) -> None:
-    """Before the response, only a write shows which connection of the pool a request uses."""
+    """Before the response, only a write shows which connection of httpx's pool a request uses."""
     write = stream.write
 
     def reporting_write(buffer: bytes, timeout: float | None = None) -> None:
         if exchange := _sending.get():
-            exchange._attach_stream(stream)
+            exchange.attach(stream)
         write(buffer, timeout)
 
     stream.write = reporting_write
+
+
+def _shut_down(connection: socket.socket) -> None:
+    """The method of a TLS socket or a patched one would also change what the other thread uses."""
+    # A closed socket has no descriptor, which is a `ValueError`.
+    with suppress(OSError, ValueError):
+        plain = _socket.socket(fileno=connection.fileno())
+        try:
+            plain.shutdown(socket.SHUT_RDWR)
+        finally:
+            plain.detach()

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from http.client import responses
 from typing import Any, NamedTuple, Protocol
@@ -92,11 +92,6 @@ class OpenResponse(Protocol):
     async def read(self) -> bytes:
         """The next bytes, or none at the end."""
 
-    async def read_into(self, receive: Callable[[bytes], bool]) -> None:
-        """Passes on each chunk, until the body ends or `receive` returns false."""
-        while (chunk := await self.read()) and receive(chunk):
-            pass
-
     def close(self) -> None:
         """Frees the connection. It can be called again, and during a read."""
 
@@ -142,7 +137,7 @@ def number_in(response: Response, header: str) -> int | None:
 
 
 def next_offset(headers: Mapping[str, str]) -> str:
-    """That of a success. A proxy can have dropped it."""
+    """The offset in a successful response. A proxy can have dropped its header."""
     if (offset := headers.get("Stream-Next-Offset")) is None:
         raise without_offset(200)
     return offset

@@ -2,10 +2,11 @@
 
 import asyncio
 import math
-import sys
 import time
 from collections.abc import Awaitable, Callable
 from typing import Any, TypeGuard
+
+import aiohttp
 
 from .._errors import Cancelled, HeadwaterError, TokenFailure
 from .._runtime import Runtime
@@ -109,8 +110,7 @@ class Credentials:
         except Exception as error:
             if _is_refusal(error) or (isinstance(error, HeadwaterError) and is_temporary(error)):
                 raise
-            # The import takes long, and an error of aiohttp exists only after it.
-            if isinstance(error, getattr(sys.modules.get("aiohttp"), "ClientConnectionError", ())):
+            if isinstance(error, aiohttp.ClientConnectionError):
                 raise _failure_of_function(error) from error
             raise TokenFailure(error) from error
         if not _is_token(token):

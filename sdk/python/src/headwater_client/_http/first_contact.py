@@ -1,8 +1,8 @@
 """Until a client has had a response, its URL may be wrong, or its server may not be running."""
 
+import asyncio
 import re
 import threading
-from asyncio import AbstractEventLoop
 from collections.abc import Awaitable, Iterator
 from typing import TypeVar
 
@@ -22,15 +22,16 @@ URL = re.compile(r"(https?://)(?:[^\s/?#]*@)?([^\s/?#]*)\S*")
 class FirstContact:
     def __init__(self, url: str) -> None:
         self.has_response = False
-        self._origin = _with_origins_only(url.split()[0])
+        self._origin = _with_origins_only(url)
         self._failures = 0
         # A client can run on several threads. Only the first gets it, and none releases it.
         self._right_to_warn = threading.Lock()
 
-    async def watch(self, exchange: Awaitable[T], loop: AbstractEventLoop, is_live: bool) -> T:
+    async def watch(self, exchange: Awaitable[T], is_live: bool) -> T:
         """Explains it if no response arrives. A live read may wait for messages."""
         seconds = SILENCE_BEFORE_WARNING_SECONDS
         silence = f"nothing has arrived for {seconds} s"
+        loop = asyncio.get_running_loop()
         timer = None if is_live else loop.call_later(seconds, self._warn, silence)
         try:
             response = await exchange
@@ -60,20 +61,17 @@ class FirstContact:
 class WatchedTransport:
     """Carries one request of a client that has had no response."""
 
-    def __init__(
-        self, transport: Transport, contact: FirstContact, loop: AbstractEventLoop, *, is_live: bool
-    ) -> None:
+    def __init__(self, transport: Transport, contact: FirstContact, *, is_live: bool) -> None:
         self.may_add_credentials = transport.may_add_credentials
         self._transport = transport
         self._contact = contact
-        self._loop = loop
         self._is_live = is_live
 
     async def send(self, request: Prepared) -> Response:
-        return await self._contact.watch(self._transport.send(request), self._loop, self._is_live)
+        return await self._contact.watch(self._transport.send(request), self._is_live)
 
     async def open(self, request: Prepared) -> OpenResponse:
-        return await self._contact.watch(self._transport.open(request), self._loop, self._is_live)
+        return await self._contact.watch(self._transport.open(request), self._is_live)
 
     async def close(self) -> None:
         await self._transport.close()

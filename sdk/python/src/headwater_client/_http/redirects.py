@@ -3,18 +3,14 @@
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+
+from yarl import URL
 
 from .._errors import HeadwaterError
 from . import OpenResponse, Prepared, Response, Transport
-from .urls import split_url
-
-if TYPE_CHECKING:
-    from httpx import URL
 
 MAX_REDIRECTS = 10
 MAX_SNAPSHOT_ATTEMPTS = 20
-MAX_PORT = 65535
 STATUSES = (301, 302, 303, 307, 308)
 # Any other header can be a credential.
 PROTOCOL_HEADER = re.compile(
@@ -60,48 +56,47 @@ class Redirects:
                 error.code = "UNAUTHORIZED"
                 error.args = ("UNAUTHORIZED: the token of the wake is missing",)
             if self._target:
-                shown = self._target.copy_with(query=None)
+                shown = self._target.with_query(None)
                 error.args = (f"{error} (redirected to {shown})",)
             raise
 
     def _has_found_snapshot(self) -> bool:
         """Whether the server has redirected to a snapshot, which a publish can replace."""
-        if not self._count or not split_url(self._first.url).path.endswith("/snapshot"):
+        if not self._count or not URL(self._first.url).path.endswith("/snapshot"):
             return False
-        return re.search(r"/snapshot/\d+$", split_url(self._request.url).path) is not None
+        return re.search(r"/snapshot/\d+$", URL(self._request.url).path) is not None
 
     def _follow(self, response: Response | OpenResponse) -> None:
-        # The import takes long, and most programs do not need it otherwise.
-        from httpx import URL, InvalidURL
-
-        source = URL(self._request.url)
+        source = URL(self._request.url, encoded=True)
         try:
-            target = source.join(response.headers["Location"])
-            self._target = target.copy_with(userinfo=b"", fragment=None)
-        except (InvalidURL, ValueError):
+            target = source.join(URL(response.headers["Location"]))
+            target = self._target = target.with_user(None).with_fragment(None)
+        except ValueError:
             raise HeadwaterError("the redirect has an invalid URL", response.status) from None
         self._count += 1
-        self._has_left_origin |= (target.scheme, target.netloc) != (source.scheme, source.netloc)
+        self._has_left_origin |= _origin_of(target) != _origin_of(source)
         if obstacle := self._obstacle(response.status, source, target):
             raise HeadwaterError(f"{obstacle}: check the URL", response.status)
         headers = self._request.headers
         if self._has_left_origin:
             headers = {name: headers[name] for name in filter(PROTOCOL_HEADER.match, headers)}
-            target = self._target.copy_remove_param("token")
+            target = target.without_query_params("token")
         self._request = self._request._replace(url=str(target), headers=headers)
 
-    def _obstacle(self, status: int, source: "URL", target: "URL") -> str | None:
+    def _obstacle(self, status: int, source: URL, target: URL) -> str | None:
         if self._request.method not in ("GET", "HEAD") and status not in (307, 308):
             return "a write follows only 307 and 308"
         if self._count > MAX_REDIRECTS:
             return "the redirects form a loop"
         if target.scheme not in (source.scheme, "https"):
             return f"a redirect from {source.scheme} to {target.scheme} is not followed"
-        if not 0 <= (target.port or 0) <= MAX_PORT:
-            return "the redirect has an invalid port"
         if self._has_left_origin and self._transport.may_add_credentials:
             return "the application's HTTP client could send its credentials to another origin"
         return None
+
+
+def _origin_of(url: URL) -> tuple[str, str | None, int | None]:
+    return url.scheme, url.raw_host, url.port
 
 
 def _is_redirect(response: Response | OpenResponse) -> bool:

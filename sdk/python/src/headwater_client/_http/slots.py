@@ -1,5 +1,6 @@
 """Limits the open requests of a client whose callers cannot share requests."""
 
+import asyncio
 import math
 import re
 from collections import OrderedDict
@@ -30,7 +31,7 @@ class Slots:
     @asynccontextmanager
     async def take(self, seconds: float, token: str = "") -> AsyncIterator[bool]:
         """Yields false after `seconds` without a slot and without progress."""
-        task = self._scheduler.current_operation()
+        task = asyncio.current_task()
         signal = self._waiting.setdefault(token, OrderedDict())[task] = Signal()
         try:
             self._admit()
@@ -74,7 +75,7 @@ class RequestSlots:
         is_read = method in ("GET", "HEAD") or path.startswith("/-/read")
         kind = BUCKET_IN_PATH.findall(path)[0], is_read
         slots = self._slots.setdefault(kind, Slots(self._scheduler, MAX_OPEN_REQUESTS))
-        if self._scheduler.current_operation() in slots.holders:
+        if asyncio.current_task() in slots.holders:
             yield
             return
         try:

@@ -1,28 +1,30 @@
-"""The parts of a server's URL, and the proxy that the environment chooses for it."""
+"""The URL of a server."""
 
+import base64
 import re
-import urllib.request
-from urllib.parse import SplitResult, quote, urlsplit
+from urllib.parse import quote
+
+from yarl import URL
 
 USER_AND_PASSWORD = re.compile(r"^([^/]*//)([^/?#]*)@")
 
 
-def split_url(url: str) -> SplitResult:
-    """`urlsplit` refuses some characters in a password, with an error that shows it."""
-    return urlsplit(USER_AND_PASSWORD.sub(lambda it: f"{it[1]}{quote(it[2], '%:')}@", url.strip()))
-
-
-def port_of(url: SplitResult) -> int:
+def parse_server_url(url: str) -> URL:
+    if not url.startswith(("http://", "https://")):
+        raise ValueError("the URL must begin with http:// or https://")
+    # yarl refuses some characters in a password, with an error that can show it.
+    escaped = USER_AND_PASSWORD.sub(lambda it: f"{it[1]}{quote(it[2], '%:')}@", url.strip())
     try:
-        return (443 if url.scheme == "https" else 80) if url.port is None else url.port
+        return URL(escaped)
     except ValueError:
-        # Its text could show a part of the password.
-        raise ValueError("the URL has an invalid port, or a password with /, ? or #") from None
+        raise ValueError(
+            "the URL has an invalid host or port, or a password with /, ? or #"
+        ) from None
 
 
-def proxy_of_environment(url: str) -> str | None:
-    parts, proxies = split_url(url), urllib.request.getproxies()
-    proxy = proxies.get(parts.scheme) or proxies.get("all")
-    if not proxy or urllib.request.proxy_bypass(f"{parts.hostname}:{port_of(parts)}"):
-        return None
-    return proxy if "://" in proxy else f"http://{proxy}"
+def basic_authorization(url: URL) -> dict[str, str]:
+    """The header for the user and the password in a URL, if it has them."""
+    if not (url.user or url.password):
+        return {}
+    pair = f"{url.user or ''}:{url.password or ''}".encode()
+    return {"Authorization": f"Basic {base64.b64encode(pair).decode()}"}

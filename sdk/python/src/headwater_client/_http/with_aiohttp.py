@@ -1,18 +1,18 @@
-"""The default transport of the asynchronous client."""
+"""The transport of both clients, unless the application passes a client of httpx."""
 
 import asyncio
 import math
 import re
-import ssl
 from collections.abc import AsyncGenerator, Mapping
 from contextlib import suppress
 
 import aiohttp
+from aiohttp.abc import AbstractResolver
 from yarl import URL
 
 from .._errors import incomplete
-from . import SLOWEST_UPLOAD_BYTES, OpenResponse, Prepared, Response
-from .urls import proxy_of_environment
+from . import MAX_CONNECT_SECONDS, SLOWEST_UPLOAD_BYTES, OpenResponse, Prepared, Response
+from .network import Network
 
 NETWORK_ERRORS = (
     aiohttp.ClientError,
@@ -20,25 +20,36 @@ NETWORK_ERRORS = (
     asyncio.TimeoutError,
     OSError,
 )
-
-# asyncio allocates 256 KiB for each read of a socket. glibc maps such a buffer with three system
-# calls, until it has once freed a larger one.
-bytes(512 << 10)
+USER_AGENT = "headwater-client"
 
 
 class AiohttpTransport:
+    """`source` is the application's session, or the settings for a session of the package.
+
+    The latter is a member of `open_sessions` until it is closed.
+    """
+
     def __init__(
-        self, url: str, tls: ssl.SSLContext | None, own: aiohttp.ClientSession | None
+        self,
+        source: aiohttp.ClientSession | Network,
+        *,
+        resolver: AbstractResolver | None = None,
+        open_sessions: set[object] | None = None,
     ) -> None:
-        self._is_own = self.may_add_credentials = own is not None
-        # `trust_env` would read the environment in a thread, for each request.
-        self._http = own or aiohttp.ClientSession(
+        self._network = source if isinstance(source, Network) else None
+        self.may_add_credentials = self._network is None
+        self._lifetime: AsyncGenerator[None, None] | None = None
+        if not isinstance(source, Network):
+            self._http = source
+            return
+        self._http = aiohttp.ClientSession(
             # With a limit, followers that long-poll would block writers.
-            connector=aiohttp.TCPConnector(limit=0, ssl=tls or True),
+            connector=aiohttp.TCPConnector(limit=0, resolver=resolver),
+            # Callers with different credentials share the session.
             cookie_jar=aiohttp.DummyCookieJar(),
-            proxy=proxy_of_environment(url),
+            headers={"User-Agent": USER_AGENT},
         )
-        self._lifetime = self._live()
+        self._lifetime = _keep_open(self._http, set() if open_sessions is None else open_sessions)
         with suppress(StopIteration):
             self._lifetime.asend(None).send(None)
 
@@ -56,24 +67,23 @@ class AiohttpTransport:
             raise incomplete(_describe(error)) from None
 
     async def close(self) -> None:
-        await self._lifetime.aclose()
-
-    async def _live(self) -> AsyncGenerator[None, None]:
-        """`asyncio.run` ends open generators, and so the connections of a client left open."""
-        try:
-            yield
-        finally:
-            if not self._is_own:
-                await self._http.close()
+        if self._lifetime:
+            await self._lifetime.aclose()
 
     async def _start(self, request: Prepared) -> aiohttp.ClientResponse:
-        seconds = request.timeout
+        seconds, url = request.timeout, URL(request.url, encoded=True)
+        proxy, tls = self._network.route_to(url) if self._network else (None, True)
+        timeout = aiohttp.ClientTimeout(
+            connect=seconds, sock_connect=MAX_CONNECT_SECONDS, sock_read=seconds
+        )
         starting = self._http.request(
             request.method,
-            URL(request.url, encoded=True),
+            url,
+            proxy=proxy,
+            ssl=tls,
             headers=request.headers,
             data=request.body,
-            timeout=aiohttp.ClientTimeout(total=None, connect=seconds, sock_read=seconds),
+            timeout=timeout,
             skip_auto_headers=None if "Content-Type" in request.headers else ["Content-Type"],
             allow_redirects=False,
             raise_for_status=False,
@@ -98,6 +108,21 @@ class _OpenResponse(OpenResponse):
 
     def close(self) -> None:
         self._response.close()
+
+
+async def _keep_open(
+    http: aiohttp.ClientSession, open_sessions: set[object]
+) -> AsyncGenerator[None, None]:
+    """Closes the session of a client that is left open.
+
+    asyncio ends a generator when it becomes garbage, and at the end of `asyncio.run`.
+    """
+    open_sessions.add(http)
+    try:
+        yield
+    finally:
+        await http.close()
+        open_sessions.discard(http)
 
 
 def connector_size(http: aiohttp.ClientSession) -> float:

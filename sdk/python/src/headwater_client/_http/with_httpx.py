@@ -12,7 +12,7 @@ from .._errors import incomplete
 from . import MAX_CONNECT_SECONDS, OpenResponse, Prepared, Response
 
 if TYPE_CHECKING:
-    # The import takes long, and most programs do not need it.
+    # The package does not depend on it.
     import httpx
 
 DEFAULT_POOL_SIZE = 100

@@ -43,7 +43,9 @@ async def _read_events(
     try:
         require_type(response, EVENT_STREAM)
         parser = EventParser()
-        await response.read_into(lambda chunk: all(map(receive, map(parse, parser.feed(chunk)))))
+        while chunk := await response.read():
+            if not all(receive(parse(data)) for data in parser.feed(chunk)):
+                return
     finally:
         response.close()
 

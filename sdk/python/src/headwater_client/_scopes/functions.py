@@ -59,7 +59,7 @@ def write_scopes(
     """
     if isinstance(stream, AsyncStream):
         return _write(stream, load)
-    return run(_write(stream._stream, load), as_task=True)
+    return run(_write(stream._stream, load))
 
 
 async def _write(stream: AsyncStream, load: Callable[[], object]) -> None:

@@ -1,5 +1,6 @@
 """Lets the updates of a handle run one at a time, in the order of their calls."""
 
+import asyncio
 from collections import OrderedDict
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -14,7 +15,7 @@ def nested_update() -> RuntimeError:
 
 
 class Turns:
-    """Those of one event loop. So a forked process does not wait for an update of its parent."""
+    """Each event loop has its own turns, so a forked process does not wait for its parent."""
 
     def __init__(self, session: Session) -> None:
         self._scheduler = session.scheduler
@@ -24,7 +25,7 @@ class Turns:
 
     @asynccontextmanager
     async def take(self, handle: object) -> AsyncIterator[Outage]:
-        task = self._scheduler.current_operation()
+        task = asyncio.current_task()
         queue, outage = self._queues.setdefault(handle, (OrderedDict(), Outage(self._retries)))
         if task in queue:
             raise nested_update()

@@ -10,7 +10,7 @@ from .._address import segment
 from .._http import Request, json_request
 from .._http.listing import entries, pages
 from .._http.retries import LIVE
-from .._results import SubscriptionInfo
+from .._results import SubscriptionInfo, Wake
 from .._session import Session
 from .common import (
     ErrorHandler,
@@ -138,6 +138,27 @@ class AsyncSubscription:
         from .worker import Worker
 
         await Worker(session, self._bucket, self._id, name).run(info["wake_stream"], processing)
+
+    async def process(
+        self,
+        wake: Wake,
+        handler: Handler,
+        *,
+        on_error: ErrorHandler | None = None,
+        concurrency: int = 1,
+    ) -> None:
+        """Passes the new messages of a webhook's wake to a handler, and ends the wake.
+
+        Do not respond to the webhook with `{"done":true}`, which would acknowledge failed batches.
+
+        `Subscription.process` describes the arguments and errors.
+        """
+        from .wakes import Delays, WakeRun
+
+        processing = Processing(handler, on_error, concurrency)
+        if (wake.bucket_id, wake.subscription_id) != (self._bucket, self._id):
+            raise TypeError("the wake belongs to another subscription")
+        await WakeRun(self._session, wake, None, processing, Delays()).run()
 
 
 def list_subscriptions(
