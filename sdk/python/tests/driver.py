@@ -276,6 +276,9 @@ class Operation:
     async def do_attrs(self):
         return await result(self.stream.attrs())
 
+    async def do_merge_attrs(self):
+        await result(self.stream.merge_attrs(self.attrs))
+
     async def do_set_attrs(self):
         await result(self.stream.set_attrs(self.attrs))
 

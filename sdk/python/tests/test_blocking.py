@@ -13,7 +13,15 @@ from dataclasses import replace
 import httpx
 import httpx2
 import pytest
-from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater, HeadwaterError
+from headwater_client import (
+    Cancellation,
+    Cancelled,
+    ClientClosed,
+    Headwater,
+    HeadwaterError,
+    drain_answers,
+    finish_interrupted,
+)
 from server import eventually
 from support import GUARD_SECONDS, shown
 from test_stream import SUM, messages, total_after
@@ -327,3 +335,21 @@ def test_ctrl_c_ends_an_answer_and_leaves_the_client_usable(stream, program):
     assert ended(process) == (0, "")
     assert shown(messages(stream.read())) == "start,a,stopped"
     assert stream.attrs() == {"interrupted": True}
+
+
+@pytest.mark.parametrize("has_own_http", [False, True])
+def test_durations_can_be_infinite(server, stream, name, has_own_http):
+    options = {"timeout": math.inf, "retry_for": math.inf}
+    with (
+        httpx.Client() as http,
+        Headwater(
+            server.url, server.token, http=http if has_own_http else None, **options
+        ) as client,
+    ):
+        patient = client.stream(f"demo/{name}")
+        batches = patient.follow()
+        next(batches)
+        patient.close("a" * 100_000)
+        assert len(messages(batches)) == 1
+        drain_answers(client.bucket("demo"), timeout=math.inf)
+        finish_interrupted(client.bucket("demo"), name, silence=math.inf)

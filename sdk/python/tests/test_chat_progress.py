@@ -52,7 +52,7 @@ async def fail():
 )
 async def test_the_chunks_that_are_stored(async_client, name, chunks, options, expected):
     bucket = async_client.bucket("demo")
-    _, answer = await respond(bucket, name, chunks, **{"throttle_seconds": 3600, **options})
+    _, answer = await respond(bucket, name, chunks, **{"throttle_seconds": float("inf"), **options})
     assert [value async for value in values(answer)] == expected
     await drain_answers(bucket)
 

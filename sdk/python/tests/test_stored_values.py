@@ -7,7 +7,7 @@ from uuid import UUID
 
 import httpx
 import pytest
-from headwater_client import Headwater
+from headwater_client import Headwater, StateDefinition
 from test_state import LIST, SUM, withdraw
 from test_state_snapshots import Model, snapshot
 from test_stream import messages, refused
@@ -38,6 +38,22 @@ def test_migrate_gets_any_snapshot_of_the_application(stream, stored, received, 
     stream.append("new")
     migrating = replace(LIST, migrate={0: lambda value: [value]})
     assert stream.state(migrating).load().state == [received, "new"]
+
+
+@pytest.mark.parametrize("change", [{"version": 2, "migrate": {1: print}}, {"decode": print}])
+def test_a_snapshot_does_not_become_an_initial_state_of_none(stream, change):
+    order = StateDefinition(name="order", version=1, initial=None, fold=lambda _, event: event)
+    stream.state(order, snapshot_every=1).update(lambda _: [{"item": "lamp"}])
+    with pytest.raises(TypeError, match="has returned nothing"):
+        stream.state(replace(order, **change)).update(lambda _: pytest.fail("a second order"))
+
+
+def test_a_state_of_none_can_have_its_own_encoding(stream):
+    codec = {"encode": lambda state: [state], "decode": lambda value: value[0]}
+    order = StateDefinition(name="order", version=1, initial=None, fold=lambda *_: None, **codec)
+    stream.state(order, snapshot_every=1).update(lambda _: ["viewed"])
+    assert snapshot(stream) == [None]
+    assert stream.state(order).load().state is None
 
 
 def test_a_migrated_snapshot_is_replaced_and_its_keys_stay(stream):

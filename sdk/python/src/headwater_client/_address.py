@@ -21,6 +21,11 @@ class Address(NamedTuple):
     # Each write to the stream requires this lease, unless it is empty.
     lease: str = ""
 
+    @property
+    def full_name(self) -> str:
+        """`BUCKET/ID`, or `/PATH` on the base surface, as errors show it."""
+        return f"{self.bucket}/{self.name}"
+
     def write_headers(self, headers: dict[str, str] | None = None) -> dict[str, str]:
         """The headers of a write, with its lease."""
         return {**(headers or {}), LEASE: self.lease} if self.lease else headers or {}

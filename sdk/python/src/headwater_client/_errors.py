@@ -25,10 +25,11 @@ class HeadwaterError(Exception):
         """The seconds that the server has asked the client to wait."""
         # The number of the token that a 401 has refused, if a function can return a new one.
         self._refused_token: int | None = None
-        # The same for a 403.
+        # The number of the token that a 403 has refused.
         self._forbidden_token: int | None = None
         # A 401 has refused the token that a function has returned for this request alone.
         self._has_refused_uncached = False
+        self._names_stream = False
 
 
 class Conflict(HeadwaterError):
@@ -81,6 +82,14 @@ def with_remark(error: Failure, remark: str) -> Failure:
     return error
 
 
+def naming_stream(error: HeadwaterError, name: str) -> HeadwaterError:
+    """Adds the name of the stream to the text of an error, once."""
+    if not error._names_stream:
+        error._names_stream = True
+        with_remark(error, f"stream {name}")
+    return error
+
+
 def without_offset(status: int) -> HeadwaterError:
     cause = "something else has answered, or a proxy drops that header"
     return HeadwaterError(f"the answer has no Stream-Next-Offset: {cause}", status)
@@ -96,10 +105,11 @@ def replaced(detail: str = "another stream has this name now") -> HeadwaterError
     return HeadwaterError(detail, 409, "STREAM_REPLACED")
 
 
-def history_lost(offset: str, may_skip: bool = True) -> HeadwaterError:
+def history_lost(stream: str, offset: str, may_skip: bool = True) -> HeadwaterError:
     detail = f"retention has discarded the messages before {offset}, and no snapshot covers them"
     advice = "a read that needs only the remaining messages takes skip_gaps=True"
-    return HeadwaterError(f"{detail}: {advice}" if may_skip else detail, 410, "OFFSET_TRIMMED")
+    error = HeadwaterError(f"{detail}: {advice}" if may_skip else detail, 410, "OFFSET_TRIMMED")
+    return naming_stream(error, stream)
 
 
 @contextmanager

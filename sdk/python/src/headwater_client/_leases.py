@@ -17,7 +17,7 @@ class HeldLease(NamedTuple):
     """Any thread can use its members."""
 
     on_fenced: Callable[[], None]
-    # Those that have messages, or a failure that no call has raised.
+    # The writers that have messages, or a failure that no call has raised.
     writers: set[LeasedWriter]
 
 

@@ -17,6 +17,7 @@ from ._http.forms import foreign_error, has_form, require_form
 from ._http.redirects import Redirects
 from ._http.retries import Failures, Retries
 from ._http.slots import RequestSlots, Slots
+from ._http.stream_names import name_stream
 from ._http.urls import basic_authorization, parse_server_url
 from ._leases import LEASE, note_refusal
 from ._messages import JSON
@@ -30,6 +31,8 @@ T = TypeVar("T")
 
 RETRY_SECONDS = 60.0
 TIMEOUT_SECONDS = 40.0
+# A longer timeout, such as an infinite one, does not fit into the timer of a socket.
+MAX_TIMEOUT_SECONDS = 24 * 86_400.0
 MAX_LONG_POLL_SECONDS = 30
 MAX_ERROR_BYTES = 64 << 10
 SIGNED_LINK = "hwl_"
@@ -72,7 +75,7 @@ class Session:
     ) -> None:
         """`own_pool_size` is the limit on connections if the application passes an HTTP client."""
         server = parse_server_url(url)
-        if not 0 < timeout < math.inf:
+        if not timeout > 0:
             raise ValueError("the timeout must be a positive number of seconds")
         if callable(headers):
             raise TypeError(
@@ -80,12 +83,12 @@ class Session:
             )
         self.credentials = credentials
         self.runtime = runtime
-        self.timeout = timeout
+        self.timeout = min(timeout, MAX_TIMEOUT_SECONDS)
         self.own_pool_size = own_pool_size
         self.single = Retries(retry_for)
         self._decide_sharing(multiplex, own_pool_size)
         # A long-poll ends before the timeout, whatever the server's setting.
-        wait = max(1, min(MAX_LONG_POLL_SECONDS, int(0.75 * timeout)))
+        wait = max(1, min(MAX_LONG_POLL_SECONDS, int(0.75 * self.timeout)))
         self.prefer_wait = {"Prefer": f"wait={wait}"}
         self.is_closed = False
         # Counts the responses to requests that can change something.
@@ -257,8 +260,7 @@ class Session:
             self._require_success(request, response, token_number)
             require_form(request, response)
         self._has_answered = True
-        if pin:
-            pin.check_response(response.headers)
+        _check_incarnation(request, response, pin)
         return response
 
     async def _open(self, request: Request, pin: Pin | None) -> OpenResponse:
@@ -281,8 +283,7 @@ class Session:
             if not has_form(request, beginning):
                 raise foreign_error(beginning)
             self._has_answered = True
-            if pin:
-                pin.check_response(response.headers)
+            _check_incarnation(request, beginning, pin)
             return response
 
         try:
@@ -344,7 +345,17 @@ class Session:
             error._has_refused_uncached = self.credentials.is_per_request
         if error.status == 403 and request.bearer is None:
             error._forbidden_token = token_number
+        name_stream(error, request, response)
         raise note_refusal(request.headers.get(LEASE, ""), error)
+
+
+def _check_incarnation(request: Request, response: Response, pin: Pin | None) -> None:
+    try:
+        if pin:
+            pin.check_response(response.headers)
+    except HeadwaterError as error:
+        name_stream(error, request, response)
+        raise
 
 
 def _token_of(request: Prepared) -> str:

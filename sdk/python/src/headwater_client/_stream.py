@@ -139,8 +139,12 @@ class AsyncStream:
         request = Request("GET", f"{self._address.resources}/attrs")
         return dict(await self._session.json(request, pin=self._pin))
 
+    async def merge_attrs(self, attrs: Mapping[str, object]) -> None:
+        """Sets these attributes in one step, and leaves the others. `None` removes an attribute."""
+        await self._request("PATCH", "attrs", {"Content-Type": JSON}, content_to_json(dict(attrs)))
+
     async def set_attrs(self, attrs: Mapping[str, object]) -> None:
-        """Replaces all attributes."""
+        """Replaces all attributes, also those of a state's summary. See `merge_attrs`."""
         await self._request("PUT", "attrs", {"Content-Type": JSON}, content_to_json(dict(attrs)))
 
     async def append(

@@ -109,7 +109,7 @@ def update_all(
     ```
 
     Args:
-        handles: Those of different streams, from one client, and with one lease or none.
+        handles: The handles of different streams, from one client, and with one lease or none.
             Their definitions can differ.
             In a tuple of two to four handles, each state has its own type. The states of a list
             have one type, which you can declare as `Any`.

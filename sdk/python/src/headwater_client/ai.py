@@ -86,8 +86,8 @@ class AsyncChatStore:
         throttle_seconds: float = THROTTLE_SECONDS,
         throttle_data: bool = False,
     ) -> None:
-        if not 0 <= throttle_seconds < float("inf"):
-            raise ValueError("throttle_seconds must be a finite number, 0 or more")
+        if not throttle_seconds >= 0:
+            raise ValueError("throttle_seconds must be 0 or more")
         self._bucket = bucket
         self._throttle_seconds = throttle_seconds
         self._throttle_data = throttle_data
@@ -175,7 +175,6 @@ class AsyncChatStore:
             "chat": {**chat, "incarnation": log.incarnation},
             "answer": answer,
             "hasChanges": bool(log.changes),
-            "restoresStates": True,
         }
 
     async def save(self, chat_id: str, changes: object) -> None:

@@ -60,7 +60,7 @@ class _RunningHandler(NamedTuple):
     own: Cancellation
     # The cancellations around the worker, each with its `_other_reads` at the handler's start.
     outer: dict[Cancellation, int]
-    # Those whose stop the handler has seen.
+    # The cancellations whose stop the handler has seen.
     seen: set[Cancellation]
 
     def has_seen_stop(self) -> bool:

@@ -105,8 +105,12 @@ class Stream:
         """Returns the attributes of the stream."""
         return run(self._stream.attrs())
 
+    def merge_attrs(self, attrs: Mapping[str, object]) -> None:
+        """Sets these attributes in one step, and leaves the others. `None` removes an attribute."""
+        run(self._stream.merge_attrs(attrs))
+
     def set_attrs(self, attrs: Mapping[str, object]) -> None:
-        """Replaces all attributes."""
+        """Replaces all attributes, also those of a state's summary. See `merge_attrs`."""
         run(self._stream.set_attrs(attrs))
 
     def append(

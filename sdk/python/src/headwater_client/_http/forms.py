@@ -190,6 +190,7 @@ FORMS = [
     _route(r"(POST /-/read|GET /-/changes)(/|$)", _is_content, _has("streams")),
     _route(r"DELETE (stream|bucket|subscription|/-/(keys|limits)/)", _is_receipt),
     _route(r"PUT (stream/(attrs|snapshot|retention)|/-/retention-rule/)", _is_receipt),
+    _route(r"PATCH stream/attrs$", _is_receipt),
     _route(r"POST subscription/(seek|streams)$", _is_receipt),
     _route(r"POST subscription/release$", _is_receipt, _has("results")),
     _route(r"POST subscription/claim$", _has("wakes"), _has("wake_id")),

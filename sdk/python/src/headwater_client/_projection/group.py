@@ -89,7 +89,7 @@ def _suspensions_of_client(_: Session) -> Suspensions:
 
 
 class GroupReads:
-    """Those of one reader."""
+    """Reads groups of streams for one reader of a bucket."""
 
     def __init__(self, session: Session, bucket: str, times: bool = False) -> None:
         self._session = session
@@ -137,7 +137,7 @@ class GroupReads:
             return None
         except HeadwaterError as error:
             if error.status in (401, 403) and self._session.credential_varies:
-                # That says nothing about the readers of other callers.
+                # This refusal says nothing about the readers of other callers.
                 self._refused = Suspensions()
             has_stalled = error.status == 408 or time.monotonic() >= deadline
             if has_stalled:

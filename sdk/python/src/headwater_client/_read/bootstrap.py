@@ -139,7 +139,7 @@ class OpenBootstrap:
         if (covers_messages or snapshot) and PLACEHOLDER not in headers:
             self.snapshot = snapshot
         else:
-            self.gap = gap_before("-1", headers, skip_gaps)
+            self.gap = gap_before(self._address, "-1", headers, skip_gaps)
 
     async def _next_frames(self) -> list[bytes]:
         while chunk := await self._session.scheduler.run(self._response.read()):

@@ -61,7 +61,7 @@ class BootstrapReader:
         self._bootstrap, self._scheduler = bootstrap, self._session.scheduler
         gap = self._missed_part_of(bootstrap.gap)
         if gap and not self._skip_gaps:
-            raise history_lost(gap.to_offset)
+            raise history_lost(self._address.full_name, gap.to_offset)
         batch = self._batch_of(bootstrap, bootstrap.take_received())
         return replace(batch, snapshot=bootstrap.snapshot, gap=gap)
 

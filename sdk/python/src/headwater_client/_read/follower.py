@@ -33,7 +33,7 @@ class Follower:
         self._changed = Signal()
         self._messages: list[Any] = []
         self._times: list[int | None] = []
-        # That of the next batch, in a JSON stream.
+        # The number of the next batch's first record, in a JSON stream.
         self._record = record
         self._bytes = 0
         self._has_batch = False

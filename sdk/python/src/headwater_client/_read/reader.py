@@ -151,7 +151,8 @@ class Reader:
             batch = await self._readable_records(record)
         if offset == OLDEST:
             wanted = self._position.get("offset", "")
-            batch = replace(batch, gap=gap_before(wanted, response.headers, self._skip_gaps))
+            gap = gap_before(self._address, wanted, response.headers, self._skip_gaps)
+            batch = replace(batch, gap=gap)
         self._cursor = response.headers.get("Stream-Cursor")
         if batch.messages:
             message_bytes = len(response.body) // len(batch.messages)
@@ -200,14 +201,16 @@ def parse_page(response: Response, offset: str, has_times: bool) -> Batch:
     return Batch(messages, end, up_to_date, closed, incarnation, times=times, record=record)
 
 
-def gap_before(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap | None:
+def gap_before(
+    address: Address, wanted: str, headers: Mapping[str, str], skip_gaps: bool
+) -> Gap | None:
     """What is between the offset `wanted` and a response that begins at the retained offset."""
     position = int(wanted) if wanted.isdecimal() else 0
     retained = headers.get("Stream-Retained-Offset", "0")
     if position >= int(retained):
         return None
     if not skip_gaps:
-        raise history_lost(retained)
+        raise history_lost(address.full_name, retained)
     return Gap(f"{position:020}", retained)
 
 

@@ -44,7 +44,7 @@ def note_end(run: AsyncStream) -> None:
 
 
 class _Workers:
-    """Those of the runs that a client is writing."""
+    """The workers of the runs that a client is writing."""
 
     def __init__(self, _: Session) -> None:
         self.by_path: dict[str, _Worker] = {}

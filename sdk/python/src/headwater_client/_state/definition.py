@@ -52,8 +52,8 @@ class StateDefinition(Generic[State]):
     migrate: Mapping[int, Callable[[Any], State]] = field(default_factory=dict)
     """For each other version, a function that makes a state from its snapshot's JSON value.
 
-    Without one, the handle folds all events again. A snapshot from `publish_snapshot` has the
-    version 0, and that function gets its `bytes` unless they are JSON.
+    It must not return `None`. Without a function, the handle folds all events again. A snapshot
+    from `publish_snapshot` has the version 0, and its function gets `bytes` unless they are JSON.
     """
     encode: Callable[[State], Any] = _unchanged
     """Converts a state to a JSON value. Sets, tuples, classes and integer keys need it."""

@@ -1,12 +1,13 @@
 """Calls the `initial` and the `fold` of a definition."""
 
 from collections.abc import Callable, Coroutine, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from inspect import iscoroutinefunction
 from types import CoroutineType
 from typing import Any, Generic
 
-from .._messages import content_to_json
+from .._messages import content_to_json, from_json
 from .definition import State, StateDefinition
 from .initial import detaching, is_factory
 from .values import Copies, copy_of
@@ -85,9 +86,17 @@ class Reducer(Generic[State]):
         state = convert(snapshot)
         if isinstance(state, CoroutineType):
             raise _asynchronous(state, "decode or migrate")
-        if state is None and snapshot is not None and self._initial_value() is not None:
+        if state is None and snapshot is not None and not self._decodes_none(convert, snapshot):
             raise NoResult("decode or migrate has returned nothing: return the snapshot's state")
         return Folded(state)
+
+    def _decodes_none(self, convert: Callable[[Any], State], snapshot: object) -> bool:
+        """Whether the snapshot is what `encode` makes of an initial state of `None`."""
+        if convert is not self.definition.decode or (initial := self._initial_value()) is not None:
+            return False
+        with suppress(Exception):
+            return bool(from_json(content_to_json(self.definition.encode(initial))) == snapshot)
+        return False
 
     def _initial_value(self) -> State:
         initial = self.definition.initial

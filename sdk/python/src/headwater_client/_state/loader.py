@@ -8,7 +8,7 @@ from typing import Any, Generic
 
 from .._address import BEGINNING
 from .._endpoint import Endpoint
-from .._errors import HeadwaterError, history_lost, ignoring
+from .._errors import HeadwaterError, history_lost, ignoring, naming_stream
 from .._http.retries import Retries
 from .._read.bootstrap import OpenBootstrap
 from .._read.reader import Reader
@@ -143,7 +143,9 @@ class Loader(Generic[State]):
         source = self.endpoint.session, self.endpoint.address, self.endpoint.operation_pin()
         with closing(await OpenBootstrap.open(*source, skip_gaps=True)) as start:
             if start.gap:
-                raise history_lost(start.gap.to_offset, may_skip=False)
+                raise history_lost(
+                    self.endpoint.address.full_name, start.gap.to_offset, may_skip=False
+                )
             if not await self._begin(start):
                 return False
             self.offset = start.position
@@ -171,7 +173,8 @@ class Loader(Generic[State]):
         elif has_history:
             return False
         else:
-            raise _unusable(found, label_of(self._definition))
+            error = _unusable(found, label_of(self._definition))
+            raise naming_stream(error, self.endpoint.address.full_name)
         return True
 
     def _conversion_of(self, found: Label, has_history: bool) -> Callable[[Any], State] | None:

@@ -17,7 +17,7 @@ class Outage:
     def __init__(self, retries: Retries) -> None:
         self._retries = retries
         self._began_at = math.inf
-        # That of the previous update.
+        # The error of the previous update.
         self._error: HeadwaterError | None = None
 
     def retries_for(self, called_at: float) -> Retries:

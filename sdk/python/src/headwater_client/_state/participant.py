@@ -90,7 +90,7 @@ class Participant(Generic[State]):
         await publisher.protect_from_rule(self.loader.retries)
         # A handle with snapshots makes the stream loadable again.
         if not self._has_snapshots and (offset := publisher.discarded_offset):
-            raise history_lost(offset, may_skip=False)
+            raise history_lost(self.loader.endpoint.address.full_name, offset, may_skip=False)
 
     async def advance(self, proposal: Proposal, offset: str) -> None:
         """Goes on behind stored events. `offset` is that of the response."""

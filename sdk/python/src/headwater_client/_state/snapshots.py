@@ -77,7 +77,7 @@ class Publisher(Generic[State]):
 
     @property
     def foreign_label(self) -> Label | None:
-        """That of the visible snapshot, if it belongs to another state."""
+        """The label of the visible snapshot, if it belongs to another state."""
         found = self._visible.label
         return found if found and found.is_foreign_to(self._label) else None
 

@@ -20,7 +20,7 @@ UNKNOWN = "a refused command may be a duplicate: repeat it with the same key"
 
 
 class Records(NamedTuple):
-    """Those of an append. None unless the stream is JSON, and the server names them."""
+    """The records of an append. None unless the stream is JSON, and the server names them."""
 
     start: int | None
     end: int | None

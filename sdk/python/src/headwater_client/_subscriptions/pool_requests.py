@@ -69,7 +69,7 @@ class _Ticket:
 
 
 class SharedRequests:
-    """Those of one route. As with appends, only a request behind several open ones waits."""
+    """The requests of one route. As with appends, only one behind several open ones waits."""
 
     def __init__(self, session: Session, path: str) -> None:
         self._session = session

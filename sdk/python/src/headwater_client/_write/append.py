@@ -6,8 +6,9 @@ from dataclasses import dataclass
 from typing import Any
 
 from .._address import Address, shared_path
-from .._errors import of_write, refusal, without_offset
+from .._errors import HeadwaterError, naming_stream, of_write, refusal, without_offset
 from .._http import Request, number_in
+from .._http.retries import is_temporary
 from .._leases import note_refusal
 from .._messages import FRAMES, JSON, from_json, join_frames, json_array, media_type, to_json
 from .._pin import INCARNATION, Pin
@@ -104,8 +105,7 @@ class Append:
         for result in results:
             is_stored = self.was_shared and result.get("code") == "PRODUCER_FENCED"
             if "code" in result and not is_stored:
-                error = refusal(result["error"], result["status"], result["code"])
-                raise note_refusal(self.address.lease, error)
+                raise self._own(refusal(result["error"], result["status"], result["code"]))
         self.frame_results = results
         previous, last = results[-2:]
         self.next_record = last.get("stream_record_next")
@@ -143,13 +143,23 @@ class Append:
     def shared_result(self, result: dict[str, Any]) -> Appended:
         if result["status"] >= 400:
             retry_after = int(result.get("retry_after", 0))
-            error = refusal(result["detail"], result["status"], result["code"], retry_after)
-            raise note_refusal(self.address.lease, error)
-        self.pin.check(result.get("incarnation"))
+            raise self._own(
+                refusal(result["detail"], result["status"], result["code"], retry_after)
+            )
+        try:
+            self.pin.check(result.get("incarnation"))
+        except HeadwaterError as error:
+            raise self._own(error) from None
         self.first_record = result.get("record_start")
         self.next_record = result.get("record_next")
         self.accepted_seq = result.get("producer_seq")
         return Appended(result["next_offset"], "duplicate" in result, result.get("incarnation"))
+
+    def _own(self, error: HeadwaterError) -> HeadwaterError:
+        """Connects the refusal of one element of a request with this append's stream and lease."""
+        if not is_temporary(error):
+            naming_stream(error, self.address.full_name)
+        return note_refusal(self.address.lease, error)
 
     def _begin_attempt(self) -> dict[str, int]:
         """With the age of a retry, the server knows if it may have forgotten the producer."""

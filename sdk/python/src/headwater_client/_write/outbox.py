@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from .._address import Address
-from .._errors import Cancelled, ClientClosed, HeadwaterError, log
+from .._errors import Cancelled, ClientClosed, HeadwaterError, log, naming_stream
 from .._http import Request, number_in
 from .._http.retries import Retries
 from .._leases import add_writer, remove_writer
@@ -137,7 +137,7 @@ class Outbox:
         # Unlike that of `threading`, it works between threads under gevent and eventlet.
         self._lock = RLock()
         self._changed = Signal()
-        # Those of the current request. After a failure, the queued ones too.
+        # The messages of the current request. After a failure, the queued ones too.
         self._taken: list[bytes] = []
         self._queue: list[bytes] = []
         self._queued_bytes = self._accepted = self._stored = 0
@@ -212,7 +212,8 @@ class Outbox:
         end: str | None = appended.offset
         known = self._known_end, self._known_records
         if self._producer and repeats_earlier_writer(append, appended.offset, *known):
-            raise HeadwaterError(EPOCH_IN_USE, 403, "PRODUCER_FENCED")
+            error = HeadwaterError(EPOCH_IN_USE, 403, "PRODUCER_FENCED")
+            raise naming_stream(error, self._address.full_name)
         if appended.duplicate:
             end = await end_of_duplicate(self._session, append, self._known_end)
         self.offset = end
