@@ -205,6 +205,25 @@ fn a_hanging_collector_does_not_block_requests_or_shutdown() {
 }
 
 #[test]
+fn a_busy_collector_gets_the_spans_again_after_its_retry_after() {
+    let (directory, listener) = (Directory::new(), mock_listener());
+    let mut binary = headwater();
+    binary.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", listener.local_addr().unwrap()));
+    binary.env("OTEL_BSP_SCHEDULE_DELAY", "1");
+    let server = Server::of(binary, &directory, &["serve", "--listen", "127.0.0.1:0"]);
+    send(&server, "GET", "/-/healthz", "", "");
+    let mut socket = BufReader::new(listener.accept().unwrap().0);
+    Received::read(&mut socket).unwrap();
+    let refused_at = std::time::Instant::now();
+    let busy =
+        "HTTP/1.1 503 Busy\r\nRetry-After: 3\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+    socket.get_mut().write_all(busy.as_bytes()).unwrap();
+    let collector = Collector::at(listener, true);
+    eventually("the span", || collector.spans().len() == 1);
+    assert!(refused_at.elapsed().as_secs() >= 3, "{:?}", refused_at.elapsed());
+}
+
+#[test]
 fn spans_are_retried_until_the_collector_is_reachable() {
     let directory = Directory::new();
     let listener = mock_listener();

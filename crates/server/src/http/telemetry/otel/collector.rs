@@ -12,7 +12,9 @@ use bytes::Bytes;
 use http::{Request, Response};
 use opentelemetry::KeyValue;
 use opentelemetry_http::{HttpClient, HttpError};
-use opentelemetry_otlp::{SpanExporter as Otlp, WithHttpConfig as _};
+use opentelemetry_otlp::{
+    RetryPolicy, SpanExporter as Otlp, WithExportConfig as _, WithHttpConfig as _,
+};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector};
@@ -29,15 +31,12 @@ const FINISH: Duration = Duration::from_secs(2);
 /// How long an export may take, in milliseconds, unless `OTEL_EXPORTER_OTLP_TIMEOUT` is set.
 const TIMEOUT_MS: u64 = 10_000;
 
-/// If the collector is unreachable or busy, an export is retried. The first delay is `RETRY`, and
-/// it doubles up to `RETRY_MAX`. After delays of `RETRIES_MAX` in total the batch is dropped. Other
-/// spans wait meanwhile.
+/// If the collector is unreachable or busy, the library retries an export, and follows
+/// `Retry-After`. Its first delay is `RETRY`, which doubles up to `RETRY_MAX`. After `RETRY_FOR` it
+/// drops the batch. Other spans wait meanwhile.
 const RETRY: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-const RETRIES_MAX: Duration = Duration::from_mins(5);
-
-/// How soon a waiting retry notices that the server ends.
-const SHUTDOWN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_FOR: Duration = Duration::from_mins(5);
 
 /// The length of the queue in spans, unless `OTEL_BSP_MAX_QUEUE_SIZE` is set.
 const SPANS_MAX: usize = 2048;
@@ -61,8 +60,6 @@ fn otlp(name: &str) -> Option<String> {
 pub(super) struct Collector {
     queue: BatchSpanProcessor,
     load: Arc<QueueLength>,
-    /// True when the server ends: failed exports are not retried.
-    is_ending: Arc<AtomicBool>,
 }
 
 /// The number of queued spans, including those being exported.
@@ -95,20 +92,25 @@ impl Collector {
         let max = setting("OTEL_BSP_MAX_QUEUE_SIZE").and_then(|max| max.parse().ok());
         let spans_max = max.filter(|max| *max > 0).unwrap_or(SPANS_MAX);
         let load = Arc::new(QueueLength { spans: 0.into(), spans_max, lost: 0.into() });
-        let is_ending = Arc::<AtomicBool>::default();
-        let client = ExportClient {
-            client: start_client()?,
-            is_down: false.into(),
-            is_ending: Arc::clone(&is_ending),
-        };
-        let exporter = Otlp::builder().with_http().with_http_client(client).build();
+        let client = ExportClient { client: start_client()?, is_down: false.into() };
+        let retries = RetryPolicy::default()
+            .with_max_retries(usize::MAX)
+            .with_initial_delay(RETRY)
+            .with_max_delay(RETRY_MAX);
+        // The exporter's timeout covers all attempts. The client has one for each attempt.
+        let exporter = Otlp::builder()
+            .with_http()
+            .with_http_client(client)
+            .with_retry_policy(retries)
+            .with_timeout(RETRY_FOR)
+            .build();
         let exporter = exporter.map_err(|error| format!("traces cannot be exported: {error}"))?;
         let exporter = QueueCounter { exporter, load: Arc::clone(&load) };
         let batches = BatchConfigBuilder::default().with_max_queue_size(spans_max).build();
         let mut queue = BatchSpanProcessor::builder(exporter).with_batch_config(batches).build();
         queue.set_resource(&resource());
         tracing::info!(endpoint, "exporting traces");
-        Ok(Some(Self { queue, load, is_ending }))
+        Ok(Some(Self { queue, load }))
     }
 
     /// Reserves a place in the queue. `None` if it is full.
@@ -126,7 +128,6 @@ impl Collector {
 
     /// Exports the queued spans, for up to [`FINISH`].
     pub(super) fn finish(&self) {
-        self.is_ending.store(true, Ordering::Relaxed);
         let sent = self.queue.shutdown_with_timeout(FINISH).is_ok();
         let lost = self.load.lost.load(Ordering::Relaxed);
         if !sent || lost > 0 {
@@ -187,8 +188,6 @@ struct ExportClient {
     /// Whether the last export failed. The log has one line when that changes, not one for each
     /// failure.
     is_down: AtomicBool,
-    /// See [`Collector::is_ending`].
-    is_ending: Arc<AtomicBool>,
 }
 
 fn start_client() -> Result<http_client::HttpClient, String> {
@@ -207,35 +206,13 @@ fn start_client() -> Result<http_client::HttpClient, String> {
 impl HttpClient for ExportClient {
     /// Blocks. The export thread has no other work.
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        let (mut answer, mut pause, mut waited) = (self.send(&request), RETRY, Duration::ZERO);
-        while is_transient(&answer) && waited < RETRIES_MAX && self.rest(pause) {
-            self.log_outcome(&answer);
-            waited += pause;
-            pause = (pause * 2).min(RETRY_MAX);
-            answer = self.send(&request);
-        }
+        let answer = self.client.send(request).map_err(HttpError::from);
         self.log_outcome(&answer);
         answer
     }
 }
 
-/// Whether a retry may succeed (OTLP §OTLP/HTTP Response).
-fn is_transient(answer: &Result<Response<Bytes>, HttpError>) -> bool {
-    answer.as_ref().map_or(true, |answer| matches!(answer.status().as_u16(), 429 | 502..=504))
-}
-
 impl ExportClient {
-    /// Waits before the next attempt. Returns false if the server ends.
-    fn rest(&self, pause: Duration) -> bool {
-        let mut left = pause;
-        while !left.is_zero() && !self.is_ending.load(Ordering::Relaxed) {
-            let step = left.min(SHUTDOWN_CHECK_INTERVAL);
-            std::thread::sleep(step);
-            left -= step;
-        }
-        left.is_zero()
-    }
-
     /// Logs when exports begin to fail, and when they succeed again.
     fn log_outcome(&self, answer: &Result<Response<Bytes>, HttpError>) {
         let why = match answer {
@@ -249,9 +226,5 @@ impl ExportClient {
             None if was_down => tracing::info!("the collector accepts traces again"),
             _ => {}
         }
-    }
-
-    fn send(&self, request: &Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
-        Ok(self.client.send(request.clone())?)
     }
 }
