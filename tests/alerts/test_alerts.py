@@ -180,6 +180,16 @@ class Alerts(unittest.TestCase):
         series = {**SERVERS, f"headwater_subscriptions_at_link_limit{{{A}}}": "1x200"}
         self.assertEqual(self.fires(series, 10), {("HeadwaterSubscriptionLinkLimit", "a:4437")})
 
+    def test_a_rule_that_keeps_waiting_for_a_snapshot_fires_and_a_grace_period_does_not(self):
+        def alerts(reason, values):
+            waiting = f'headwater_retention_waiting_streams{{{A},reason="{reason}"}}'
+            return self.fires({**SERVERS, waiting: values}, 65)
+
+        expected = {("HeadwaterRetentionWaitsForSnapshot", "a:4437")}
+        self.assertEqual(alerts("snapshot", "1x300"), expected)
+        self.assertEqual(alerts("snapshot", "1x120 0x4 1x180"), set())
+        self.assertEqual(alerts("snapshot-grace", "1x300"), set())
+
     def test_a_deletion_that_is_not_erased_by_its_deadline_fires(self):
         series = {
             **SERVERS,

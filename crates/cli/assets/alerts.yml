@@ -466,6 +466,20 @@ groups:
             `headwater subscription ls BUCKET` shows the links of a bucket. Delete streams or
             subscriptions, or raise --max-subscription-links.
 
+      - alert: HeadwaterRetentionWaitsForSnapshot
+        # Raise the threshold if idle streams may keep the messages after their last snapshot.
+        expr: headwater_retention_waiting_streams{reason="snapshot"} > 0
+        for: 1h
+        labels:
+          severity: ticket
+        annotations:
+          runbook: docs/runbook.md#a-retention-rule-waits-for-a-snapshot
+          summary: "Retention rules of {{ $labels.instance }} have waited for snapshots for an hour"
+          description: >-
+            A rule discards nothing after the snapshot of its stream, so these streams exceed their
+            limits. `headwater ls BUCKET --json` shows them by retention_waits_for. Publish newer
+            snapshots.
+
       - alert: HeadwaterErasureLate
         expr: headwater_purge_oldest_deletion_seconds > headwater_purge_deadline_seconds
         for: 5m
