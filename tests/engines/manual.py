@@ -9,8 +9,6 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 INSTALL = "docs/install.md"
 GUIDE = "docs/guides/three-nodes.md"
 SPLIT_GUIDE = "docs/guides/several-clusters.md"
-#: `docs/versions.md` asks for this value of `defaults` before a rollback.
-ROLLBACK_DEFAULTS = "0.11"
 
 block = terminal.block
 operations = production.operations

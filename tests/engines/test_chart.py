@@ -80,7 +80,6 @@ class Chart(unittest.TestCase):
         self.control.run(f"{command} {flags}", json.dumps(test_manifests.MOST))
 
     def test_an_upgrade_from_the_last_release_and_back_fails_no_request(self):
-        self.values["env"]["HEADWATER_DEFAULTS"] = manual.ROLLBACK_DEFAULTS
         self.install("old")
         with self.load() as report:
             self.install("new")

@@ -56,9 +56,8 @@ class Compose(unittest.TestCase):
     def test_a_change_to_the_last_release_and_back_fails_no_request(self):
         with self.machine.load(URL) as report:
             self.type("cp .env new.env")
-            old = f"NODE_IMAGE=headwater:old HEADWATER_DEFAULTS={manual.ROLLBACK_DEFAULTS}"
             changes = {
-                "headwater:old": f"printf '%s\\n' {old} >> .env",
+                "headwater:old": "echo NODE_IMAGE=headwater:old >> .env",
                 "headwater": "mv new.env .env",
             }
             for image, change in changes.items():

@@ -44,13 +44,6 @@ pub(crate) struct ServeArgs {
     #[arg(long, env = "HEADWATER_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// Has no effect. Set it to 0.11 before a rollback to a version that needs it.
-    #[arg(
-        long, env = "HEADWATER_DEFAULTS", value_name = "VERSION",
-        value_parser = ["0.7", "0.9", "0.11"]
-    )]
-    defaults: Option<String>,
-
     #[command(flatten)]
     place: LocationArgs,
     #[command(flatten)]

@@ -241,8 +241,6 @@ fn spelled(kind: &Kind, value: &DeValue<'_>) -> Result<String, String> {
                 Err(_too_long) => Ok(number.as_str().to_owned()),
             }
         }
-        // A version such as 0.7. Its text is kept, so 0.10 is not 0.1.
-        (Kind::Choice(_), DeValue::Float(number)) => Ok(number.as_str().to_owned()),
         (_, DeValue::String(text)) if !matches!(kind, Kind::Switch | Kind::Count) => {
             Ok(text.as_ref().to_owned())
         }

@@ -50,8 +50,7 @@ pub(crate) fn check_variables(layers: &Layers) -> Outcome {
 
 fn is_missing(key: &str, layers: &Layers) -> bool {
     let alternatives = ALTERNATIVES.iter().filter(|keys| keys.contains(&key)).flatten();
-    // Without `defaults`, which has no effect, nothing is missing.
-    key != "defaults" && !alternatives.chain([&key]).any(|key| layers.is_given(key))
+    !alternatives.chain([&key]).any(|key| layers.is_given(key))
 }
 
 /// The setting of which the variable `name` is a near miss.

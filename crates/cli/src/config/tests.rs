@@ -114,7 +114,7 @@ fn every_setting_of_a_file_reaches_the_configuration_as_its_flag_does() {
         } else {
             required_flags
         };
-        let has_no_effect = matches!(key, "log-level" | "log-format" | "defaults");
+        let has_no_effect = matches!(key, "log-level" | "log-format");
         assert!(by_file != serve(key, "", &otherwise).0 || has_no_effect, "{key}");
 
         let layered = layers.settings.iter().find(|l| l.setting.key() == key).unwrap();

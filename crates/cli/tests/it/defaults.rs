@@ -91,17 +91,11 @@ fn check_warns_if_the_store_may_keep_millions_of_commits() {
 }
 
 #[test]
-fn the_setting_defaults_is_accepted_in_each_layer_and_changes_nothing() {
-    let mut plain = shown(JWTS, "", &[]);
-    for (line, flags, variables) in [
-        ("defaults = 0.11", "", &[][..]),
-        ("defaults = '0.11'", "", &[]),
-        ("", "--defaults 0.7", &[]),
-        ("", "", &[("HEADWATER_DEFAULTS", "0.9")]),
-    ] {
-        let shown = shown(&format!("{JWTS}{line}"), flags, variables);
-        plain["defaults"] = shown["defaults"].clone();
-        assert_eq!(shown, plain);
+fn the_removed_setting_defaults_is_unknown() {
+    for (file, flags) in [("defaults = '0.11'", &[][..]), ("", &["--defaults", "0.11"])] {
+        let directory = with_file(file);
+        let refusal = finish(inside(&directory, &["config", "check"]).args(flags)).fails_with(2);
+        assert!(refusal.contains("defaults"), "{refusal}");
     }
 }
 

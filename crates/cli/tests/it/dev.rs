@@ -43,7 +43,7 @@ fn observe(server: &Server) -> Observed {
 fn each_flag_has_the_effect_that_it_has_on_serve() {
     let cases: [(&[&str], &[&str]); 3] = [
         (&[], &["whole reads"]),
-        (&["--defaults", "0.7", "--max-producers", "1"], &["whole reads", "one producer"]),
+        (&["--max-producers", "1"], &["whole reads", "one producer"]),
         (&["--whole-reads=false", "--state-offsets"], &["state offsets"]),
     ];
     for (flags, expected) in cases {

@@ -15,9 +15,9 @@ use crate::config::{Setting, declared, flags_alone, settings, summary};
 use crate::failure::{Exit, Failure};
 use crate::settings::ServeArgs;
 
-const KEYS: [&str; 4] = ["defaults", "whole-reads", "state-offsets", "max-producers"];
+const KEYS: [&str; 3] = ["whole-reads", "state-offsets", "max-producers"];
 
-/// The keys and values of those that the command line has.
+/// The keys and values of the shared flags that the command line has.
 #[derive(Debug)]
 pub(super) struct ServeFlags(Vec<(String, String)>);
 
@@ -35,7 +35,7 @@ pub(super) fn warn_of_variables() {
     for setting in shared_settings() {
         let variable = setting.variable();
         let key = setting.key();
-        if env::var_os(variable).is_some() && key != "defaults" {
+        if env::var_os(variable).is_some() {
             tracing::warn!(
                 "dev ignores {variable}, and takes this setting only as the flag --{key}"
             );

@@ -53,10 +53,8 @@ fn compared() -> BTreeSet<String> {
 #[test]
 fn each_setting_is_compared_or_listed_as_not_compared() {
     let page = std::fs::read_to_string("../../docs/configuration.md").expect("the manual");
-    let mut settings = settings(&page);
+    let settings = settings(&page);
     let compared = compared();
-    // `--defaults` has no effect.
-    settings.remove("defaults");
     let listed: BTreeSet<&str> = NOT_COMPARED.into_iter().flat_map(str::split_whitespace).collect();
     for name in &listed {
         assert!(settings.contains(name), "--{name} is in NOT_COMPARED, but is no setting");
