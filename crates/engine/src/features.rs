@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_format::manifest::Features;
 use headwater_storage::Error;
 
@@ -12,20 +11,10 @@ use crate::{Engine, Remote};
 /// How often a wait checks whether the object store has the new format.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The major and minor number of the first version with pools.
-const FIRST_WITH_POOLS: (u64, u64) = (0, 13);
-
 impl Engine {
-    /// Must succeed before a pool is created. It is refused while an older node runs, which would
-    /// ignore `Stream-Lease` and could no longer take over.
-    pub fn allow_pools(&self) -> Result<Result<(), Refusal>, Error> {
-        if let Some(Remote::Owner(owner)) = self.remote()
-            && !owner.data_features().pools
-            && let Some(version) = owner.client().running_version_before(FIRST_WITH_POOLS)?
-        {
-            return Ok(Err(SubscriptionRefusal::OlderNode { version }.into()));
-        }
-        self.allow(Features::POOLS).map(Ok)
+    /// Must succeed before a pool is created.
+    pub fn allow_pools(&self) -> Result<(), Error> {
+        self.allow(Features::POOLS)
     }
 
     /// Returns when the manifest has `features`, and so does the object store of an owner.

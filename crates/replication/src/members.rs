@@ -59,15 +59,6 @@ impl Client {
         Ok(members)
     }
 
-    /// The version of a running node that is older than `major.minor`, if there is one.
-    pub fn running_version_before(&self, first: (u64, u64)) -> Result<Option<String>> {
-        let is_older = |version: &String| {
-            let mut numbers = version.split('.').map(|number| number.parse().unwrap_or(0));
-            (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < first
-        };
-        Ok(self.running_members()?.into_iter().map(|(_, member)| member.version).find(is_older))
-    }
-
     /// All members with their keys.
     pub fn members(&self) -> Result<Vec<(String, Member)>> {
         let mut listed = self.list(Member::PREFIX, "")?;

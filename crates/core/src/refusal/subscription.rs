@@ -58,11 +58,6 @@ pub enum SubscriptionRefusal {
         /// The maximum.
         limit: usize,
     },
-    /// A node of the cluster runs a version without pools.
-    OlderNode {
-        /// That version.
-        version: String,
-    },
     /// Too many signing keys are still published.
     KeyLimit {
         /// The maximum.
@@ -90,7 +85,6 @@ impl SubscriptionRefusal {
             Self::Limit(_) => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
             Self::LinkLimit { .. } => (409, "SUBSCRIPTION_LINK_LIMIT", "Too many linked streams"),
             Self::LeaseLimit { .. } => (429, "LEASE_LIMIT", "The pool has too many leases"),
-            Self::OlderNode { .. } => (409, "UPGRADE_INCOMPLETE", "An older node is running"),
             Self::KeyLimit { .. } => (409, "WEBHOOK_KEY_LIMIT", "Too many signing keys"),
         }
     }
@@ -165,12 +159,6 @@ impl fmt::Display for SubscriptionRefusal {
             Self::LeaseLimit { limit } => {
                 write!(f, "A pool has at most {limit} leases. Claim again when some have ended.")
             }
-            Self::OlderNode { version } => write!(
-                f,
-                "The first pool raises the stored format, and a node of this cluster still runs \
-                 version {}, which cannot read that. Finish the upgrade first.",
-                shown(version)
-            ),
             Self::KeyLimit { limit } => {
                 write!(f, "{limit} signing keys are still published. Try again in 10 minutes.")
             }

@@ -63,7 +63,7 @@ pub const EVENTS: [&str; 18] = [
     "write: one to many streams is fenced",
 ];
 
-/// Those that only clusters can reach.
+/// The events that only clusters can reach.
 pub const SPLIT_EVENTS: [&str; 2] = ["split: a lease moves", "split: an ack is refused"];
 
 const STEPS: usize = 600;
@@ -252,8 +252,7 @@ impl Machine {
         self.has_allowed_pools = true;
         if self.bug != Some(Bug::PoolBeforeManifest) {
             match term.engine.allow_pools() {
-                Ok(Ok(())) => {}
-                Ok(Err(refusal)) => return violation!("no pools: {refusal:?}"),
+                Ok(()) => {}
                 Err(_) if self.is_tight() => return Ok(()),
                 Err(error) => return violation!("no pools: {error}"),
             }

@@ -125,7 +125,7 @@ async fn allow_pool(
     let check = || subscriptions.check_create(name, Arc::clone(&new.definition), cursors.to_vec());
     or_refuse(owner, wait_for_disk(check).await?).await?;
     let engine = Arc::clone(&owner.engine);
-    Ok(blocking::blocking(move || engine.allow_pools()).await??)
+    blocking::blocking(move || engine.allow_pools()).await
 }
 
 /// The URL by which the client has reached the server. It is stored, so its length is limited.

@@ -49,7 +49,7 @@ impl Process {
     fn use_pool(&self) {
         if self.with_pool(|term| Ok(term.has_pool())) != Some(false) || !self.env().one_in(4) {
             self.with_pool(Term::step);
-        } else if matches!(self.reading(|| self.engine().allow_pools()), Ok(Ok(()))) {
+        } else if self.reading(|| self.engine().allow_pools()).is_ok() {
             if !self.store_declares_pools() {
                 self.env().fail("a pool is allowed before the store declares pools".to_owned());
             }
