@@ -25,16 +25,19 @@ const WATCH_THREADS_MAX: usize = 1;
 const DISK_STATUS_THREADS_MAX: usize = 2;
 
 /// Reads of the disk, and other blocking work of requests.
-pub(crate) static DISK: LazyLock<Pool> = LazyLock::new(|| Pool::new("disk", THREADS_MAX));
-pub(crate) static DOWNLOAD: LazyLock<Pool> =
-    LazyLock::new(|| Pool::new("download", STORE_THREADS_MAX));
-pub(crate) static UPLOAD: LazyLock<Pool> = LazyLock::new(|| Pool::new("upload", STORE_THREADS_MAX));
+pub(crate) static DISK: LazyLock<ThreadPool> =
+    LazyLock::new(|| ThreadPool::new("disk", THREADS_MAX));
+pub(crate) static DOWNLOAD: LazyLock<ThreadPool> =
+    LazyLock::new(|| ThreadPool::new("download", STORE_THREADS_MAX));
+pub(crate) static UPLOAD: LazyLock<ThreadPool> =
+    LazyLock::new(|| ThreadPool::new("upload", STORE_THREADS_MAX));
 /// The compression of cached snapshots. It keeps cores busy, so it has one thread for each.
-pub(crate) static COMPRESS: LazyLock<Pool> = LazyLock::new(|| {
-    Pool::new("compress", std::thread::available_parallelism().map_or(1, usize::from))
+pub(crate) static COMPRESS: LazyLock<ThreadPool> = LazyLock::new(|| {
+    ThreadPool::new("compress", std::thread::available_parallelism().map_or(1, usize::from))
 });
 /// Lookups of the hosts of webhooks.
-pub(crate) static LOOKUP: LazyLock<Pool> = LazyLock::new(|| Pool::new("lookup", THREADS_MAX));
+pub(crate) static LOOKUP: LazyLock<ThreadPool> =
+    LazyLock::new(|| ThreadPool::new("lookup", THREADS_MAX));
 static WATCH: LazyLock<Runtime> = LazyLock::new(|| pool("watch", WATCH_THREADS_MAX));
 static DISK_STATUS: LazyLock<Runtime> =
     LazyLock::new(|| pool("disk_status", DISK_STATUS_THREADS_MAX));
@@ -60,7 +63,7 @@ pub(crate) fn upload<T: Send + 'static>(
 }
 
 /// Threads that buckets share.
-pub(crate) struct Pool {
+pub(crate) struct ThreadPool {
     runtime: Runtime,
     threads: Arc<Budget>,
 }
@@ -71,7 +74,7 @@ pub(crate) struct Thread<'a> {
     permit: Permit,
 }
 
-impl Pool {
+impl ThreadPool {
     fn new(name: &str, threads_max: usize) -> Self {
         Self { runtime: pool(name, threads_max), threads: Budget::new(threads_max) }
     }
@@ -170,7 +173,7 @@ mod tests {
 
     #[test]
     fn blocked_work_of_a_bucket_leaves_threads_to_another() {
-        let (pool, [busy, quiet]) = (Pool::new("test", 8), tenants());
+        let (pool, [busy, quiet]) = (ThreadPool::new("test", 8), tenants());
         let disk = Arc::new(parking_lot::Mutex::new(()));
         let stalled = disk.lock();
         let threads = std::iter::from_fn(|| pool.thread(busy).now_or_never());

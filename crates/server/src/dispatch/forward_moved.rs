@@ -26,7 +26,7 @@ use self::nodes::OtherClusters;
 use super::member::Member;
 use super::owner::OwnerService;
 use super::placement;
-use super::proxy::pool::Pool;
+use super::proxy::pool::ConnectionPool;
 use super::proxy::relay::{Held, MovedTo};
 use super::proxy::{headers, hold};
 use super::standby::Standby;
@@ -47,7 +47,7 @@ const KNOWN_BUCKETS_MAX: usize = 16_384;
 /// What a worker needs to reach other clusters.
 pub(super) struct Forwarding {
     /// Separate from the connections to the owner, which the buckets of this cluster need.
-    pool: Arc<Pool>,
+    pool: Arc<ConnectionPool>,
     clusters: Arc<OtherClusters>,
     /// The store of each bucket that the owner has refused. A bucket never returns.
     known_buckets: Arc<RwLock<HashMap<String, Arc<str>>>>,
@@ -61,7 +61,11 @@ impl Forwarding {
         connections_max: usize,
     ) -> Self {
         Self {
-            pool: Pool::new(tls.clone(), Some(Arc::clone(&cluster.identity)), connections_max),
+            pool: ConnectionPool::new(
+                tls.clone(),
+                Some(Arc::clone(&cluster.identity)),
+                connections_max,
+            ),
             clusters: Arc::new(OtherClusters::new(config, cluster, tls)),
             known_buckets: Arc::default(),
         }

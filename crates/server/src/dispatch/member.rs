@@ -9,7 +9,7 @@ use headwater_engine::Engine;
 use http::StatusCode;
 
 use super::owner::OwnerService;
-use super::proxy::pool::Pool;
+use super::proxy::pool::ConnectionPool;
 use super::standby::Standby;
 use crate::api::App;
 use crate::http::{Head, Peer, Reply, RequestBody};
@@ -21,7 +21,7 @@ pub(super) struct Member {
     pub(super) app: Arc<App>,
     pub(super) cluster: Arc<Cluster>,
     /// The connections to other nodes of the cluster.
-    pub(super) pool: Arc<Pool>,
+    pub(super) pool: Arc<ConnectionPool>,
     pub(super) standby: Arc<Standby>,
     owner_state: Arc<OwnerState>,
     owner: OnceLock<Arc<OwnerService>>,
@@ -31,7 +31,7 @@ impl Member {
     pub(super) fn new(
         app: &Arc<App>,
         cluster: Arc<Cluster>,
-        pool: Arc<Pool>,
+        pool: Arc<ConnectionPool>,
         owner_state: Arc<OwnerState>,
     ) -> Arc<Self> {
         let (app, standby) = (Arc::clone(app), Standby::new(app, &cluster, &pool));

@@ -22,7 +22,7 @@ use crate::config::descriptors::DescriptorLimits;
 use crate::dispatch::forward_moved::Forwarding;
 use crate::dispatch::member::Member;
 use crate::dispatch::owner::OwnerService;
-use crate::dispatch::proxy::pool::Pool;
+use crate::dispatch::proxy::pool::ConnectionPool;
 use crate::dispatch::uplink;
 use crate::http::access::ClockAndBuckets;
 use crate::http::{Access, Head, Peer, Reply, RequestBody, Shutdown, Telemetry};
@@ -113,7 +113,7 @@ impl Service {
             }
             StartAs::Member(cluster) => {
                 let identity = app.config.store.forwards().then(|| Arc::clone(&cluster.identity));
-                let pool = Pool::new(tls, identity, shares.to_owner);
+                let pool = ConnectionPool::new(tls, identity, shares.to_owner);
                 Serving::Member(Member::new(&app, cluster, pool, state))
             }
         };

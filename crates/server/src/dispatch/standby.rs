@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use self::link::Link;
 use self::via_proxy::{Forwarded, Forwarder};
-use super::proxy::pool::Pool;
+use super::proxy::pool::ConnectionPool;
 use super::proxy::relay::MovedTo;
 use super::uplink::identity::standby_options;
 use crate::api::route::{Bound, Handler, InCluster, Recorded, Route, Serve};
@@ -37,12 +37,16 @@ use crate::pipeline::Routing;
 pub(super) struct Standby {
     app: Arc<App>,
     cluster: Arc<Cluster>,
-    pool: Arc<Pool>,
+    pool: Arc<ConnectionPool>,
     link: watch::Sender<Link>,
 }
 
 impl Standby {
-    pub(super) fn new(app: &Arc<App>, cluster: &Arc<Cluster>, pool: &Arc<Pool>) -> Arc<Self> {
+    pub(super) fn new(
+        app: &Arc<App>,
+        cluster: &Arc<Cluster>,
+        pool: &Arc<ConnectionPool>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             app: Arc::clone(app),
             cluster: Arc::clone(cluster),

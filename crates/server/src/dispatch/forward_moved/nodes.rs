@@ -19,7 +19,7 @@ use crate::config::Config;
 use crate::config::node_url::NodeUrl;
 use crate::dispatch::proxy::connection::Connection;
 use crate::dispatch::proxy::identity;
-use crate::dispatch::proxy::pool::Pool;
+use crate::dispatch::proxy::pool::ConnectionPool;
 use crate::node::cluster::{Claim, Cluster};
 use crate::node::owner_handle::members::other_store;
 
@@ -40,7 +40,7 @@ pub(super) struct OtherClusters {
     pub(super) own_store: String,
     own: Arc<Cluster>,
     /// Checks have connections of their own, so that they go on when requests use all others.
-    checks: Arc<Pool>,
+    checks: Arc<ConnectionPool>,
     /// Half of `--store-timeout`, which leaves a read the time to try another node.
     silence_max: Duration,
     by_store: Mutex<HashMap<Arc<str>, Arc<Mutex<OtherCluster>>>>,
@@ -86,7 +86,7 @@ impl OtherClusters {
         Self {
             own_store: config.store.url().map(ToString::to_string).unwrap_or_default(),
             own: Arc::clone(own),
-            checks: Pool::new(tls, Some(Arc::clone(&own.identity)), CHECKS_MAX),
+            checks: ConnectionPool::new(tls, Some(Arc::clone(&own.identity)), CHECKS_MAX),
             silence_max: config.store.timeout / 2,
             by_store: Mutex::default(),
         }
@@ -249,7 +249,7 @@ impl OtherNode {
         }
     }
 
-    async fn keep_checking(node: Weak<Self>, pool: Arc<Pool>) {
+    async fn keep_checking(node: Weak<Self>, pool: Arc<ConnectionPool>) {
         let mut kept = None;
         while let Some(node) = node.upgrade() {
             let listed = node.state.lock().listed;
@@ -273,7 +273,7 @@ impl OtherNode {
     /// Records whether the node is ready. Returns the connection for the next check.
     async fn check(
         &self,
-        pool: &Pool,
+        pool: &ConnectionPool,
         listed: Listed,
         idle: Option<Connection>,
     ) -> io::Result<Connection> {

@@ -31,7 +31,7 @@ const EVICTION_WAIT: Duration = Duration::from_millis(20);
 type Idle = Mutex<Vec<(Connection, Instant)>>;
 
 /// Opens connections, and keeps the unused ones.
-pub(crate) struct Pool {
+pub(crate) struct ConnectionPool {
     shared: Arc<Shared>,
     idle: Arc<Idle>,
 }
@@ -56,7 +56,7 @@ pub(in crate::dispatch) struct Permit {
     _live_read: Option<limits::Permit>,
 }
 
-impl Pool {
+impl ConnectionPool {
     pub(crate) fn new(
         tls: Option<Current>,
         identity: Option<Arc<Identity>>,
@@ -233,7 +233,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_serves_only_the_epoch_of_its_peer() {
-        let (pool, url) = (Pool::new(None, None, 4), owner().await);
+        let (pool, url) = (ConnectionPool::new(None, None, 4), owner().await);
         for other in [1, 3] {
             assert!(pool.connect(&url, claim(other)).await.is_err());
         }
@@ -248,7 +248,7 @@ mod tests {
         let identity = |key: &NodeKey| Identity::new(Policy::Private, [0; 32], &key.certificate);
         let [key, other] = [(); 2].map(|()| NodeKey::generate().unwrap());
         let claim = Claim { owner: identity(&key).node_id, ..claim(2) };
-        let pool = Pool::new(None, Some(Arc::new(identity(&other))), 4);
+        let pool = ConnectionPool::new(None, Some(Arc::new(identity(&other))), 4);
         for (url, error) in [
             (owner().await, Some(io::ErrorKind::Unsupported)),
             (owner_with(Some(other)).await, Some(io::ErrorKind::InvalidData)),
@@ -261,7 +261,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_idle_connection_of_another_worker_is_closed_when_no_descriptor_is_free() {
-        let (first, url) = (Pool::new(None, None, 1), owner().await);
+        let (first, url) = (ConnectionPool::new(None, None, 1), owner().await);
         first.put(first.connect(&url, claim(2)).await.unwrap());
         assert!(first.for_worker().connect(&url, claim(2)).await.is_ok());
         assert!(first.take(claim(2)).is_none());
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn live_reads_of_all_workers_leave_a_quarter_of_the_connections() {
-        let first = Pool::new(None, None, 8);
+        let first = ConnectionPool::new(None, None, 8);
         let second = first.for_worker();
         let live: Vec<_> = std::iter::from_fn(|| first.permit(Tenant::SOLE, true).ok()).collect();
         assert!(second.permit(Tenant::SOLE, true).is_err());

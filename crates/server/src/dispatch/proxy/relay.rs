@@ -7,7 +7,7 @@ use headwater_core::wire::path::{Resource, Target};
 use http::{HeaderMap, Request};
 
 use super::connection::Connection;
-use super::pool::{Permit, Pool};
+use super::pool::{ConnectionPool, Permit};
 use super::upload::{self, ClientWait};
 use super::{headers, response};
 use crate::api::App;
@@ -26,7 +26,7 @@ pub(in crate::dispatch) struct MovedTo(pub(in crate::dispatch) Arc<str>);
 /// One attempt to pass a request on to the node at `url`.
 pub(in crate::dispatch) struct Relay<'a> {
     pub(in crate::dispatch) app: &'a App,
-    pub(in crate::dispatch) pool: &'a Arc<Pool>,
+    pub(in crate::dispatch) pool: &'a Arc<ConnectionPool>,
     pub(in crate::dispatch) head: &'a Head,
     pub(in crate::dispatch) is_live: bool,
     pub(in crate::dispatch) url: &'a NodeUrl,

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::connection::Connection;
 use super::headers::remove_hop_by_hop;
-use super::pool::Pool;
+use super::pool::ConnectionPool;
 use crate::common::limits::{SMALL_BYTES, Tenant};
 use crate::config::Config;
 use crate::http::request::head::is_read;
@@ -35,7 +35,7 @@ pub(in crate::dispatch) fn pieces(
     mut body: Incoming,
     connection: Connection,
     permits: impl Send + 'static,
-    pool: Option<Arc<Pool>>,
+    pool: Option<Arc<ConnectionPool>>,
     interrupted: impl Future<Output = &'static str> + Send + 'static,
 ) -> Pieces {
     let len = body.size_hint().exact();

@@ -13,7 +13,7 @@ use crate::api::App;
 use crate::config::node_url::NodeUrl;
 use crate::dispatch::proxy::connection::Connection;
 use crate::dispatch::proxy::long_poll::LongPoll;
-use crate::dispatch::proxy::pool::{Permit, Pool};
+use crate::dispatch::proxy::pool::{ConnectionPool, Permit};
 use crate::dispatch::proxy::relay::{Failed, Held, MovedTo, Relay};
 use crate::dispatch::proxy::upload::ClientWait;
 use crate::dispatch::proxy::{client_address, events, headers, hold, response};
@@ -27,7 +27,7 @@ use crate::node::cluster::{self, Claim, Cluster, Role};
 pub(super) struct Forwarder<'a> {
     pub(super) app: &'a App,
     pub(super) cluster: &'a Arc<Cluster>,
-    pub(super) pool: &'a Arc<Pool>,
+    pub(super) pool: &'a Arc<ConnectionPool>,
     pub(super) head: &'a Head,
     /// Whether it waits for new data.
     pub(super) is_live: bool,
