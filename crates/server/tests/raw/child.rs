@@ -90,9 +90,16 @@ impl Process {
         self.connect().ask(method, path, headers, body)
     }
 
-    /// Descriptors that are open.
+    /// The number of open descriptors, such as sockets and snapshots. The other files of the data
+    /// directory do not count: storage opens them in the background, and keeps them open.
     pub(crate) fn descriptors(&self) -> usize {
-        std::fs::read_dir(format!("/proc/{}/fd", self.child.id())).unwrap().count()
+        let data_dir = self.data_dir.0.canonicalize().unwrap();
+        let is_of_storage = |file: &PathBuf| {
+            file.starts_with(&data_dir) && !file.starts_with(data_dir.join("blob"))
+        };
+        let open = std::fs::read_dir(format!("/proc/{}/fd", self.child.id())).unwrap();
+        let files = open.filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
+        files.filter(|file| !is_of_storage(file)).count()
     }
 
     /// Descriptors that are open once those of connections that have just ended are not any more.
