@@ -3,6 +3,7 @@
 pub(crate) mod copy_of;
 pub(crate) mod cut;
 pub(crate) mod differences;
+pub(crate) mod keys;
 pub(crate) mod original;
 pub(crate) mod stream_reader;
 pub(crate) mod stream_writer;

@@ -58,6 +58,7 @@ pub(crate) struct Report {
     is_stale: bool,
     is_foreign: bool,
     is_dead_connection: bool,
+    is_gap: bool,
     retained_offset: Option<String>,
     code: Option<String>,
     limit: Option<u64>,
@@ -121,6 +122,7 @@ impl Failure {
             is_stale: false,
             is_foreign: false,
             is_dead_connection: false,
+            is_gap: problem.is_gap,
             retained_offset: problem.retained_offset.clone(),
             code: problem.code.clone(),
             limit: problem.limit,
@@ -258,6 +260,11 @@ impl Failure {
     pub(crate) fn retained_offset(&self) -> Option<&str> {
         let Self::Reported(report) = self else { return None };
         report.retained_offset.as_deref()
+    }
+
+    /// Whether the requested messages were discarded, and no snapshot covers them.
+    pub(crate) fn is_gap(&self) -> bool {
+        matches!(self, Self::Reported(report) if report.is_gap)
     }
 
     /// Whether the stream was trimmed or got another snapshot after it was opened.

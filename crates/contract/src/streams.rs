@@ -145,6 +145,8 @@ pub struct Fork {
 pub struct ProducerListing {
     pub prefix: String,
     pub producer_count: usize,
+    /// The most producers that the stream may have now, apart from temporary ones.
+    pub producer_limit: u32,
     pub producers: Vec<Producer>,
     #[serde(flatten)]
     pub page: Page,

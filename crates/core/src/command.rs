@@ -20,7 +20,7 @@ use crate::split::{self, SplitStep};
 pub use crate::state::View;
 use crate::state::{ClockStep, Now, State, step_clock};
 use crate::stream::append::Append;
-use crate::stream::attributes::SetAttributes;
+use crate::stream::attributes::{MergeAttributes, SetAttributes};
 use crate::stream::condition::Conditions;
 use crate::stream::create::Create;
 use crate::stream::idle_producers::{self, Forgettable};
@@ -59,6 +59,8 @@ pub enum Command {
     ApplyRule(ApplyRule),
     /// `PUT {stream}/attrs`.
     SetAttributes(SetAttributes),
+    /// `PATCH {stream}/attrs`.
+    MergeAttributes(MergeAttributes),
     /// Records that reads renewed a TTL window.
     Renew(StreamId),
     /// Forgets up to this many idle producers of a stream, to free memory.
@@ -192,6 +194,7 @@ impl Command {
             Self::Publish(publish) => publish.name.shard(),
             Self::Retain(retain) => retain.name.shard(),
             Self::SetAttributes(set) => set.name.shard(),
+            Self::MergeAttributes(merge) => merge.name.shard(),
             Self::Renew(id) | Self::ForgetProducers(id, ..) | Self::Remove(id) => id.shard(),
             Self::StepClock(_) | Self::NoOp => ClockStep::shard(),
             Self::If(conditional) => conditional.command.shard(),
@@ -212,6 +215,7 @@ impl Command {
             Self::Publish(publish) => Some(&publish.name),
             Self::Retain(retain) => Some(&retain.name),
             Self::SetAttributes(set) => Some(&set.name),
+            Self::MergeAttributes(merge) => Some(&merge.name),
             Self::If(conditional) => conditional.command.stream(),
             Self::CreateBucket(..)
             | Self::SetDefaultRule(..)
@@ -303,6 +307,7 @@ impl Command {
             | Self::ForgetProducers(..)
             | Self::Publish(_)
             | Self::SetAttributes(_)
+            | Self::MergeAttributes(_)
             | Self::CreateKey { .. }
             | Self::AddWebhookKey { .. } => false,
         }
@@ -331,6 +336,7 @@ impl Command {
             Self::Publish(publish) => publish.decide(view, now),
             Self::Retain(retain) => retain.decide(view, now),
             Self::SetAttributes(set) => set.decide(view, now),
+            Self::MergeAttributes(merge) => merge.decide(view, now),
             Self::Renew(id) => crate::stream::expiry::renew(view, *id, now),
             Self::ForgetProducers(id, which, most) => {
                 idle_producers::forget(view, *id, *which, *most, now)

@@ -265,7 +265,7 @@ pub struct Appended {
     /// Whether this closes the stream.
     pub close: bool,
     /// Whether the operator has restored the messages, so that they do not count as appended. Such
-    /// an entry has no producer.
+    /// an entry evicts no producer.
     pub is_restored: bool,
 }
 

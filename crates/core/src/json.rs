@@ -18,7 +18,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use smallvec::SmallVec;
 
 use crate::ids::{Record, WallTime};
-pub(crate) use equal::equal;
+pub(crate) use equal::has_members;
 pub(crate) use merge::merge;
 pub use raw::RawJson;
 use scan::Scan;

@@ -255,6 +255,16 @@ pub enum Refusal {
         /// The memory of the server, in bytes.
         limit: u64,
     },
+    /// The request would log more than all memory for request bodies.
+    LoggedTooLarge {
+        /// That memory, in bytes.
+        limit: u64,
+    },
+    /// The memory for request bodies has no room now for what the request would log.
+    BodyMemoryFull {
+        /// That memory, in bytes.
+        limit: u64,
+    },
     /// The bucket has the maximum number of streams.
     BucketStreamLimit(EffectiveLimit),
     /// The bucket retains the maximum number of bytes, or more.
@@ -416,6 +426,8 @@ impl Refusal {
             Self::Split { .. } => (409, "SPLIT_REFUSED", "The split does not allow this"),
             Self::StreamLimit { .. } => (409, "STREAM_LIMIT", "Too many streams"),
             Self::MemoryFull { .. } => (507, "MEMORY_FULL", "The memory is full"),
+            Self::LoggedTooLarge { .. } => (413, "BODY_TOO_LARGE", "The request writes too much"),
+            Self::BodyMemoryFull { .. } => (503, "OVERLOADED", "Server overloaded"),
             Self::BucketStreamLimit(_) => {
                 (409, "BUCKET_STREAM_LIMIT", "Too many streams in the bucket")
             }
@@ -463,7 +475,10 @@ impl Refusal {
             Self::Json(JsonError::TooMany { .. }) => Some(MESSAGES_MAX as u64),
             Self::Json(JsonError::TooLong { .. }) => Some(u64::from(u32::MAX)),
             Self::ProducerLimit { limit, .. } => Some(*limit as u64),
-            Self::StreamLimit { limit } | Self::MemoryFull { limit } => Some(*limit),
+            Self::StreamLimit { limit }
+            | Self::MemoryFull { limit }
+            | Self::LoggedTooLarge { limit }
+            | Self::BodyMemoryFull { limit } => Some(*limit),
             Self::BucketStreamLimit(limit) | Self::BucketBytesLimit(limit) => Some(limit.value),
             Self::Subscription(refusal) => refusal.limit(),
             _ => None,

@@ -87,6 +87,11 @@ impl Engine {
         }))
     }
 
+    /// The most producers that a stream may have now, apart from temporary ones.
+    pub fn producer_limit(&self) -> u32 {
+        self.usage.now_for_appends().producer_limit
+    }
+
     /// The state of one producer. `None`, without a wait for a commit, if the stream lacks it.
     pub fn producer(&self, id: StreamId, producer: &str) -> Option<DurableResult<ProducerState>> {
         let state = self.with_live(id, |stream| stream.producer(producer)).ok()??;

@@ -95,7 +95,7 @@ pub use shard::EarlyBatch;
 pub use slow_disk::{DISK_WAIT_MAX, wait_for_disk};
 pub use snapshot_upload::{SnapshotUpload, UploadedSnapshot};
 pub use split::{SplitDriver, SplitPlan, SplitProgress, SplitRequest};
-pub use submit::{MultiOutcome, Recording, SubmitOptions, Writer};
+pub use submit::{LoggedBytes, MultiOutcome, Recording, ReserveMemory, SubmitOptions, Writer};
 pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, PoolStats, PoolStream, PoolWake,
     SubscriptionCounts, SubscriptionLimits, SubscriptionStats, SubscriptionStatus, Subscriptions,

@@ -5,6 +5,7 @@
 mod audit_log;
 mod background;
 mod batch;
+mod log_memory;
 mod memory;
 mod multi;
 mod refused_keys;
@@ -29,6 +30,7 @@ use smallvec::{SmallVec, smallvec};
 
 use self::audit_log::RecordedWrite;
 pub use self::audit_log::Recording;
+pub use self::log_memory::{LoggedBytes, ReserveMemory};
 use self::memory::Forgetting;
 pub use self::multi::MultiOutcome;
 use super::clock::NodeClock;

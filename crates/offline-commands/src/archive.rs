@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use headwater_core::ids::{BucketId, ShardNo, StreamName};
 use headwater_core::limits::Limit;
-use headwater_core::state::{Snapshot, Stream};
+use headwater_core::state::{ProducerState, Snapshot, Stream};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::incarnation::Incarnation;
 use headwater_datadir::{Backup, Mismatch, View};
@@ -86,6 +86,15 @@ impl Archive {
             limits: Limit::ALL.into_iter().filter_map(value).collect(),
             subscriptions: bucket.subscription_ids_from("").map(str::to_owned).collect(),
         })
+    }
+
+    /// The producers that a stream remembers, with their ids.
+    pub fn producers(
+        &self,
+        stream: &StreamMetadata,
+    ) -> impl Iterator<Item = (&str, &ProducerState)> {
+        let found = self.shards.state(stream.id.shard()).stream(stream.id);
+        found.into_iter().flat_map(|stream| stream.producers("", ""))
     }
 
     /// All retained messages of a stream.

@@ -225,7 +225,7 @@ impl<H: Host> Session<H> {
             _ => "",
         };
         let memory = host.reserve_memory(bucket, bytes)?;
-        self.calls.push(answer::Caller { host, no, epoch, access, _memory: memory }.begin(call)?);
+        self.calls.push(answer::Caller { host, no, epoch, access, memory }.begin(call)?);
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use http::Method;
 
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
-use crate::client::{Client, batch};
+use crate::client::{Call, Client, batch};
 use crate::failure::Failure;
 use crate::failure::hint::Subject;
 
@@ -61,12 +61,26 @@ impl<'a> AtomicAppend<'a> {
 
     /// Returns the result of each append. `None` if the server lacks the route.
     pub(crate) fn send(&self, what: &str) -> Result<Option<Vec<AppendResult>>, Failure> {
-        let Self { client, stream, request, frames, .. } = self;
-        let head = serde_json::to_vec(request).expect("only texts and numbers");
-        let body = [&batch::frames(&[&head])[..], frames].concat();
+        let Self { client, stream, .. } = self;
         let bucket = client.bucket(stream);
         let path = bucket.map_or("/-/append".to_owned(), |it| format!("/-/append/{}", escape(it)));
-        let call = client.call(Method::POST, &path, what).about(Subject::stream(stream, bucket));
+        self.send_by(client.call(Method::POST, &path, what).about(Subject::stream(stream, bucket)))
+    }
+
+    /// Like [`Self::send`], by the operator's route for restores (`protocol.md` §5.2).
+    pub(crate) fn restore(&self, what: &str) -> Result<Option<Vec<AppendResult>>, Failure> {
+        self.send_by(self.client.stream_call(
+            Method::POST,
+            self.stream,
+            Some("restore/appends"),
+            what,
+        ))
+    }
+
+    fn send_by(&self, call: Call<'_>) -> Result<Option<Vec<AppendResult>>, Failure> {
+        let Self { client, request, frames, .. } = self;
+        let head = serde_json::to_vec(request).expect("only texts and numbers");
+        let body = [&batch::frames(&[&head])[..], frames].concat();
         let call = call.header("content-type", "application/vnd.headwater.frames");
         let mut response = match call.send_bytes(&body) {
             Err(failure) if lacks_route(&failure) => {

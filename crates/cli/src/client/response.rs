@@ -45,6 +45,7 @@ impl Response {
         let mut problem = if is_text { Problem::of_text(&body) } else { Problem::parse(&body) };
         if status == StatusCode::GONE {
             problem.retained_offset = response.header("stream-retained-offset").map(str::to_owned);
+            problem.is_gap = response.flag("stream-snapshot-placeholder");
         }
         Err(Failure::refused(&response.what, status, &problem, subject))
     }

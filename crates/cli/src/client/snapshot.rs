@@ -1,7 +1,9 @@
 //! What the headers of a response say about the snapshot of a stream.
 
+use crate::address::StreamAddress;
 use crate::client::Response;
-use crate::output::screen::say;
+use crate::failure::hint::{self, shell};
+use crate::failure::{Exit, Failure, Outcome};
 
 /// The digest of the snapshot in the response to a HEAD, unless it is a placeholder.
 pub(crate) fn application_digest(head: &Response) -> Option<&str> {
@@ -25,14 +27,19 @@ pub(crate) fn is_placeholder(response: &Response) -> bool {
     response.flag("stream-snapshot-placeholder")
 }
 
-/// Prints a note on stderr if the response has a placeholder.
-pub(crate) fn report_placeholder(response: &Response) {
-    if let Some(offset) =
-        response.header("stream-snapshot-offset").filter(|_| is_placeholder(response))
-    {
-        say(format_args!(
-            "the snapshot is an empty placeholder: a retention rule has discarded the messages \
-             before offset {offset}"
-        ));
+/// Fails if the response has a placeholder, which would pass for the state before its offset.
+pub(crate) fn refuse_placeholder(
+    response: &Response,
+    stream: &StreamAddress,
+    what: &str,
+) -> Outcome {
+    if !is_placeholder(response) {
+        return Ok(());
     }
+    let offset = response.promised("stream-snapshot-offset")?;
+    let why =
+        format!("the messages before offset {offset} were discarded, and no snapshot covers them");
+    Err(Failure::new(Exit::NotFound, format!("cannot {what}"))
+        .causes([why])
+        .hint(hint::for_gap(&shell(&stream.printable()))))
 }

@@ -10,16 +10,19 @@ use crate::failure::Outcome;
 use crate::input;
 use crate::output::screen::{print, say};
 
-/// Get and set the attributes of a stream: one JSON object, at most 16 KiB.
+/// Get and change the attributes of a stream: one JSON object, at most 16 KiB.
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = EXAMPLES)]
 pub(crate) enum Verb {
     /// Print the attributes, `{}` if none are set.
     #[command(after_help = "Example:\n  headwater attrs get demo/hello | jq .owner")]
     Get(Get),
+    /// Set some attributes, and keep the others. `null` removes one.
+    #[command(after_help = "Example:\n  headwater attrs merge demo/hello '{\"owner\":\"ops\"}'")]
+    Merge(Change),
     /// Replace all attributes. `{}` clears them.
     #[command(after_help = "Example:\n  headwater attrs set demo/hello '{\"owner\":\"ops\"}'")]
-    Set(Set),
+    Set(Change),
 }
 
 #[derive(Debug, clap::Args)]
@@ -32,7 +35,7 @@ pub(crate) struct Get {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Set {
+pub(crate) struct Change {
     /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
     stream: StreamAddress,
 
@@ -46,7 +49,7 @@ pub(crate) struct Set {
 
 const EXAMPLES: &str = "\
 Examples:
-  headwater attrs set demo/hello '{\"owner\":\"ops\"}'
+  headwater attrs merge demo/hello '{\"owner\":\"ops\"}'
   headwater attrs get demo/hello";
 
 /// Larger than the server's limit of 16 KiB.
@@ -64,16 +67,25 @@ pub(crate) fn run(verb: Verb) -> Outcome {
             object.push(b'\n');
             print(&object)
         }
-        Verb::Set(Set { stream, object, server }) => {
-            let object = input::whole(object.as_deref())?;
-            let client = Client::new(&server)?;
-            let what = format!("set the attributes of {stream}");
-            client
-                .stream_call(Method::PUT, &stream, Some("attrs"), what)
-                .header("content-type", "application/json")
-                .send_bytes(&object)?;
-            say(format_args!("set the attributes of {stream}"));
-            Ok(())
-        }
+        Verb::Merge(change) => change.send(Method::PATCH, "change", "changed"),
+        Verb::Set(change) => change.send(Method::PUT, "set", "set"),
+    }
+}
+
+impl Change {
+    fn send(self, method: Method, verb: &str, past_tense: &str) -> Outcome {
+        let Self { stream, object, server } = self;
+        let object = input::whole(object.as_deref())?;
+        Client::new(&server)?
+            .stream_call(
+                method,
+                &stream,
+                Some("attrs"),
+                format!("{verb} the attributes of {stream}"),
+            )
+            .header("content-type", "application/json")
+            .send_bytes(&object)?;
+        say(format_args!("{past_tense} the attributes of {stream}"));
+        Ok(())
     }
 }

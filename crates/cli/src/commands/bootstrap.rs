@@ -24,6 +24,9 @@ use crate::output::screen::{Field, json_line, print};
 /// Prints the bytes without separators; on a JSON stream, each part ends with a newline. With
 /// --json, the first line has the response headers. Each further line has one part, in `text` if it
 /// is UTF-8, else in `base64`. The member `part` is `head`, `snapshot` or `message`.
+///
+/// Exits with 3 if messages were discarded that no snapshot covers. `headwater read` prints the
+/// messages that are left.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -59,16 +62,15 @@ pub(crate) fn run(args: &Args) -> Outcome {
     };
     let response = download.call(Some("bootstrap")).send()?;
     response.check_stream_headers()?;
-    snapshot::report_placeholder(&response);
+    snapshot::refuse_placeholder(&response, &args.stream, &download.what)?;
 
-    let head: [Field; 8] = [
+    let head: [Field; 7] = [
         ("part", "head".into()),
         ("snapshot_offset", response.text("stream-snapshot-offset")),
         ("snapshot_digest", response.text("stream-snapshot-digest")),
         ("next_offset", response.text("stream-next-offset")),
         ("up_to_date", response.flag("stream-up-to-date").into()),
         ("closed", response.flag("stream-closed").into()),
-        ("snapshot_placeholder", snapshot::is_placeholder(&response).into()),
         ("incarnation", response.text("stream-incarnation")),
     ];
     let extent = Extent::of(&response);

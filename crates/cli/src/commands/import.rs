@@ -28,8 +28,8 @@ use crate::parallel::{self, Semaphore};
 /// Copy streams from any Durable Streams server.
 ///
 /// Copies content, content type, lifetime, snapshot and attributes, and closes the copy if the
-/// source is closed. From Headwater, also copies offsets and retention rules. Notes on stderr say
-/// how the copies differ from their sources.
+/// source is closed. From Headwater, also copies offsets, retention rules and idempotency keys.
+/// Notes on stderr say how the copies differ from their sources.
 ///
 /// Each copy is read back and compared, and has to be as long as its source. Running the command
 /// again compares an existing copy with its source, and appends what is missing. An existing stream
@@ -89,6 +89,7 @@ Differences (export and restore-stream report them too):
   boundaries_new        text or binary messages are joined or split, so saved offsets can get 400
   snapshot_omitted      the source is not Headwater, and a server has refused the snapshot; also
                         attributes_omitted
+  keys_omitted          the copy may lack idempotency keys of a stream of Headwater
   not_compared          the source is not Headwater, and discarded messages were not compared
   own_rule              an existing copy keeps its own; also own_lifetime, own_snapshot, own_close
                         and own_retention
@@ -240,6 +241,7 @@ impl Import<'_> {
         if let Err(failure) = checked {
             return self.results.add(stream, Err(failure));
         }
+        self.results.summary.has_keys |= source.path.is_none();
         self.queued.push(Job { source: Arc::clone(source), stream: stream.clone(), target });
         Ok(())
     }

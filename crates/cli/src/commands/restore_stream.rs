@@ -19,6 +19,7 @@ use crate::client::{Client, retry};
 use crate::commands::verify::failed;
 use crate::copy::differences::namespace::NamespaceSettings;
 use crate::copy::differences::{Copied, Difference, Summary};
+use crate::copy::keys::Key;
 use crate::copy::original::{Original, Position, Rules};
 use crate::copy::stream_reader::{Location, StreamReader};
 use crate::copy::stream_writer::{OFFSET_MISMATCH, PENDING_RULE, Route, StreamWriter, lacks_route};
@@ -31,9 +32,10 @@ use crate::source::point_in_time::PointInTimeArgs;
 
 /// Restore a stream or bucket from a backup or store to a running server.
 ///
-/// Streams are created with their messages, offsets, snapshots, attributes, TTL and retention rule.
-/// A missing bucket is created with its limits. Notes on stderr say how the copies differ from the
-/// originals. For a bucket, damaged streams are listed and skipped. The backup is not changed.
+/// Streams are created with their messages, offsets, idempotency keys, snapshots, attributes, TTL
+/// and retention rule. A missing bucket is created with its limits. Notes on stderr say how the
+/// copies differ from the originals. For a bucket, damaged streams are listed and skipped. The
+/// backup is not changed.
 ///
 /// If an earlier restore created a stream from the same original, and it holds only the beginning
 /// of what the backup has, the rest is appended. This completes an unfinished copy, but it also
@@ -115,6 +117,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let first = streams.first().map_or_else(|| format!("{key}/a"), |it| it.name.key().to_owned());
     let target = Namespace::of(&client, &args.address_of(&first)?);
     let mut summary = Summary::default();
+    summary.has_keys = true;
     // A single stream also brings back the limits of its own bucket, if that was deleted.
     if let Namespace::Bucket(name) = &target
         && (is_bucket || (name == source_bucket && !settings.limits.is_empty()))
@@ -290,6 +293,7 @@ impl Copy<'_> {
         })?;
         let mut differences = self.original.differences(self.rules);
         differences.add_if(route == Route::Client && messages > 0, Difference::CountedAsAppended);
+        differences.add_if(writer.has_omitted_keys(), Difference::KeysOmitted);
         let fields = [
             ("stream", self.address.to_string().into()),
             ("messages", messages.into()),
@@ -440,15 +444,31 @@ impl Copy<'_> {
         }
     }
 
+    /// The idempotency keys of the stream in the backup.
+    fn keys(&self) -> Vec<Key> {
+        let producers = self.archive.producers(self.stream);
+        let keys = producers.filter_map(|(id, state)| {
+            Key::of(id, state.epoch, state.seq, Some(state.last.start.0..state.last.next.0))
+        });
+        keys.collect()
+    }
+
     /// Returns the number of messages that the copy has.
     fn fill(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
         let (archive, stream) = (self.archive, self.stream);
         let mut count = 0;
         let first_missing = writer.tail();
         self.each_message(stream.tail.0, |offset, message| {
+            if offset == first_missing {
+                writer.copy_keys(Some(self.keys()), stream.first.0 + count)?;
+            }
             count += 1;
             if offset < first_missing { Ok(()) } else { writer.push(message) }
         })?;
+        if first_missing == stream.tail.0 {
+            // No message is left to carry a key, so this only finds those that the copy lacks.
+            writer.copy_keys(Some(self.keys()), stream.next.0)?;
+        }
         writer.flush()?;
         if let Some(snapshot) = stream.application_snapshot() {
             let body = archive.snapshot(snapshot).map_err(|error| self.damaged(&error))?;

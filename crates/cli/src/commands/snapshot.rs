@@ -11,7 +11,7 @@ use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::link::OrLink;
 use crate::client::server_args::{RecordArgs, ServerArgs};
-use crate::client::snapshot::{is_placeholder, report_placeholder};
+use crate::client::snapshot::{is_placeholder, refuse_placeholder};
 use crate::client::snapshot_body::SnapshotBody;
 use crate::client::upload::{Pipe, WholeFile};
 use crate::client::{Client, Response};
@@ -159,7 +159,7 @@ fn resource(offset: Option<&str>) -> String {
 
 struct Input {
     file: File,
-    /// That of a regular file. Stdin and pipes are sent in chunks.
+    /// The length of a regular file. Stdin and pipes are sent in chunks.
     length: Option<u64>,
 }
 
@@ -190,7 +190,7 @@ fn get(args: &Get) -> Outcome {
         .pinned(&args.pin)
         .send()?;
     response.warn_without_stream_headers();
-    report_placeholder(&response);
+    refuse_placeholder(&response, &args.stream, &what)?;
     let lost = response.on_lost();
     let info = client.stream_call(Method::GET, &args.stream, Some("info"), &what);
     pump(&mut SnapshotBody::new(response, Some(info), Response::into_spool), lost, |_piece| {})

@@ -47,7 +47,7 @@ pub(crate) struct Args {
     tail_bytes: Option<SizeArg>,
 
     /// Print the snapshot in place of discarded messages, and continue after it. Without a start
-    /// position, also start with the snapshot.
+    /// position, also start with the snapshot. Fails if no snapshot covers them.
     #[arg(long)]
     bootstrap: bool,
 
@@ -259,6 +259,10 @@ impl Follower {
                 printer(Output::default())?;
                 self.print_snapshot().map(|()| Some(POLL_INTERVAL))
             }
+            Err(discarded) if discarded.is_gap() => Err(discarded.hint(format!(
+                "`headwater tail {} --offset oldest` follows the messages that are left",
+                shell(&self.stream.to_string())
+            ))),
             Err(discarded) => Err(discarded.hint(format!(
                 "`headwater tail {} --bootstrap` prints the snapshot and continues after it",
                 shell(&self.stream.to_string())
@@ -294,7 +298,7 @@ impl Follower {
         let offset = response.promised("stream-snapshot-offset")?.to_owned();
         let is_json = is_json(response.promised("content-type")?);
         end_line()?;
-        snapshot::report_placeholder(&response);
+        snapshot::refuse_placeholder(&response, &self.stream, &self.what)?;
         let info = self.client.stream_call(Method::GET, &self.stream, Some("info"), &self.what);
         let body = snapshot_body::receive(&mut response, info, PAGE_BYTES_MAX)?;
         if body.is_empty() {

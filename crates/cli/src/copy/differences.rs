@@ -27,6 +27,7 @@ pub(crate) enum Difference {
     BoundariesNew,
     SnapshotOmitted,
     AttributesOmitted,
+    KeysOmitted,
     NotCompared,
     AgesRestart,
     TtlRestarts,
@@ -48,6 +49,8 @@ pub(crate) struct Summary {
     streams: BTreeMap<Difference, Names>,
     /// Whether the copies have the times of messages, as with `export --records`.
     pub(crate) has_times: bool,
+    /// Whether the copies get idempotency keys, unless [`Difference::KeysOmitted`] applies.
+    pub(crate) has_keys: bool,
     /// Notes that are not about single streams.
     notes: BTreeSet<String>,
 }
@@ -100,6 +103,12 @@ impl Difference {
                  message boundary at its offset, delete the copy, and repeat the command"
             }
             Self::AttributesOmitted => "the attributes are not copied, since they were refused",
+            Self::KeysOmitted => {
+                "the copy may lack idempotency keys, so a repeated append can be stored twice; it \
+                 gets only keys whose messages it gets, and the newest ones up to half of the \
+                 target's --max-producers; import also needs a JSON stream, and the action append \
+                 at the source"
+            }
             Self::NotCompared => {
                 "the copy or the source has discarded messages before they were compared"
             }
@@ -144,12 +153,17 @@ impl Differences {
 impl Summary {
     /// Adds a stream that was copied.
     pub(crate) fn add(&mut self, stream: &StreamAddress, differences: &Differences) {
-        let omitted = if self.has_times {
-            "idempotency keys, producers and Stream-Seq"
+        let producers = if self.has_keys {
+            "producers other than idempotency keys"
         } else {
-            "idempotency keys, producers, Stream-Seq and the times of messages"
+            "idempotency keys, producers"
         };
-        self.notes.insert(format!("{omitted} {NEVER_COPIED}"));
+        let others = if self.has_times {
+            " and Stream-Seq"
+        } else {
+            ", Stream-Seq and the times of messages"
+        };
+        self.notes.insert(format!("{producers}{others} {NEVER_COPIED}"));
         for difference in &differences.0 {
             self.add_one(stream, *difference);
         }

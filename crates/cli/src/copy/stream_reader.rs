@@ -27,6 +27,7 @@ use crate::client::page::{FRAMES, FRAMES_OR_PLAIN, PAGE_BYTES, has_frames, reach
 use crate::client::snapshot_body::SnapshotBody;
 use crate::client::{Call, Client, EARLIEST, Response, retry, snapshot};
 use crate::copy::copy_of::{CopyOf, SourcePath};
+use crate::copy::keys::{Key, Producers};
 use crate::copy::original::{Original, Position};
 use crate::failure::{Failure, Outcome};
 use crate::json;
@@ -268,6 +269,11 @@ impl<'a> StreamReader<'a> {
         let Location::Headwater(_) = self.location else { return self.optional_attributes() };
         let text = self.resource(Method::GET, "attrs")?.json_text(ATTRIBUTES_BYTES_MAX)?;
         Ok(Some(text).filter(|text| text != b"{}"))
+    }
+
+    /// The idempotency keys of a stream of Headwater. `None` if the credential may not list them.
+    pub(crate) fn keys(&self) -> Result<Option<Vec<Key>>, Failure> {
+        Ok(Producers::list(self.call(Method::GET, Some("producers")))?.map(Producers::into_keys))
     }
 
     pub(crate) fn snapshot(&self) -> Result<Option<Snapshot>, Failure> {

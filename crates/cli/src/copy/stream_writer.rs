@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use headwater_contract::FrameResult;
+use headwater_contract::{FrameResult, ProducerStamp};
 use http::{Method, StatusCode};
 
 use crate::address::StreamAddress;
@@ -11,9 +11,11 @@ use crate::client::incarnation::Pin;
 use crate::client::multi_append::AtomicAppend;
 use crate::client::{Call, Client, NO_RETENTION_RULE, Response, batch, bucket, retry};
 use crate::copy::cut::{self, PIECE_BYTES_MAX};
+use crate::copy::keys::{COPY_PRODUCER, Key, PendingKeys, Producers};
 use crate::copy::original::Original;
 use crate::copy::stream_reader::{Location, StreamReader};
 use crate::failure::hint::Subject;
+use crate::failure::problem::Problem;
 use crate::failure::{Exit, Failure, Outcome, unless_missing};
 use crate::interrupt;
 use crate::json;
@@ -36,12 +38,13 @@ pub(crate) struct StreamWriter<'a> {
     /// The end of the stream on the server.
     tail: u64,
     unsent: Batch,
+    keys: PendingKeys,
 }
 
 /// The routes by which a copy is written.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Route {
-    /// Those of all clients.
+    /// The routes of all clients.
     Client,
     /// `{stream}/restore`: the copy does not count as appended, and no limit of its bucket applies.
     Restore,
@@ -54,9 +57,6 @@ enum Cuts {
     Allowed,
     Made,
 }
-
-/// Batches are sent as a producer, so that the server appends no message after a refused one.
-const PRODUCER: &str = "headwater-copy";
 
 /// The error code for a write to a stream that has grown.
 pub(crate) const OFFSET_MISMATCH: &str = "OFFSET_MISMATCH";
@@ -78,6 +78,7 @@ impl<'a> StreamWriter<'a> {
             cuts: Cuts::Forbidden,
             tail: 0,
             unsent: Batch::default(),
+            keys: PendingKeys::default(),
         }
     }
 
@@ -186,6 +187,22 @@ impl<'a> StreamWriter<'a> {
         self.cuts == Cuts::Made
     }
 
+    /// From now on, messages get the keys that they have in the source. `next_record` is the number
+    /// of the next message there, and `keys` is `None` if the source does not show them.
+    pub(crate) fn copy_keys(&mut self, keys: Option<Vec<Key>>, next_record: u64) -> Outcome {
+        if keys.as_ref().is_some_and(Vec::is_empty) {
+            return Ok(());
+        }
+        let call = self.call(Method::GET, Some("producers"), "list the producers of");
+        self.keys = PendingKeys::choose(keys, Producers::list(call)?.as_ref(), next_record);
+        Ok(())
+    }
+
+    /// Whether the source may have an idempotency key that the copy lacks.
+    pub(crate) fn has_omitted_keys(&self) -> bool {
+        self.keys.has_omitted()
+    }
+
     /// A reader of the same incarnation.
     pub(crate) fn reader(&self) -> Result<StreamReader<'a>, Failure> {
         StreamReader::open_pinned(self.client, Location::Headwater(self.address), self.pin.clone())
@@ -235,7 +252,13 @@ impl<'a> StreamWriter<'a> {
         }
         let is_atomic = self.route == Route::Client && self.atomic().is_some();
         let count_max = if is_atomic { usize::MAX } else { batch::FRAMES_MAX };
-        messages.chunks(count_max).try_for_each(|messages| self.send_within_limit(messages))
+        let mut rest = &messages[..];
+        while !rest.is_empty() {
+            let count = rest.len().min(count_max).min(self.keys.messages_max());
+            self.send_within_limit(&rest[..count])?;
+            rest = &rest[count..];
+        }
+        Ok(())
     }
 
     /// Sends `messages` in smaller requests if one request is too large for the server.
@@ -259,11 +282,67 @@ impl<'a> StreamWriter<'a> {
     }
 
     fn send_messages(&mut self, messages: &[&[u8]]) -> Outcome {
-        let request = || self.request_append(messages);
-        send_conditional(request, || Ok(self.ends_with(messages)?.then_some(())))?;
-        let separator = usize::from(json::is_json(self.content_type));
-        self.tail += messages.iter().map(|message| (message.len() + separator) as u64).sum::<u64>();
+        let has_stored_keys = self.keys.any_within(messages.len()) && {
+            let request = || self.send_with_keys(messages);
+            send_conditional(request, || Ok(self.ends_with(messages)?.then_some(true)))?
+        };
+        if !has_stored_keys {
+            let request = || self.request_append(messages);
+            send_conditional(request, || Ok(self.ends_with(messages)?.then_some(())))?;
+        }
+        self.keys.advance(messages.len(), has_stored_keys);
+        self.tail += self.stored_len(messages);
         Ok(())
+    }
+
+    /// How far `messages` move the offset. A JSON message has a separator behind it.
+    fn stored_len(&self, messages: &[&[u8]]) -> u64 {
+        let separator = usize::from(json::is_json(self.content_type));
+        messages.iter().map(|message| (message.len() + separator) as u64).sum()
+    }
+
+    /// Sends `messages` with their keys. Returns false if the server takes them only without keys.
+    fn send_with_keys(&self, messages: &[&[u8]]) -> Result<bool, Failure> {
+        let Some(mut request) = self.atomic() else { return Ok(false) };
+        let mut offset = self.tail;
+        for (messages, key) in self.keys.appends(messages) {
+            let append = request.push(messages);
+            append.expected_offset = Some(format!("{offset:020}"));
+            append.producer = key.map(|key| ProducerStamp {
+                id: key.id.clone(),
+                epoch: key.epoch,
+                seq: 0,
+                retry_age_ms: None,
+            });
+            offset += self.stored_len(messages);
+        }
+        let what = format!("append to {}", self.address);
+        let sent = match self.route {
+            Route::Client => request.send(&what),
+            Route::Restore => request.restore(&what),
+        };
+        match sent {
+            Ok(None) => Ok(false),
+            Ok(Some(results)) if results.iter().all(|it| it.duplicate != Some(true)) => Ok(true),
+            Err(failure) if failure.code() != Some("ATOMIC_REPETITION") => {
+                let has_no_room = matches!(failure.code(), Some("PRODUCER_LIMIT" | "MEMORY_FULL"));
+                // A message can be as long as the server's limit.
+                let is_too_large = failure.status() == Some(StatusCode::PAYLOAD_TOO_LARGE);
+                if has_no_room || (is_too_large && messages.len() == 1) {
+                    Ok(false)
+                } else {
+                    Err(failure)
+                }
+            }
+            // The server knows a key that it did not list, so the stream has grown meanwhile.
+            _repeated => {
+                let detail = Some("another request has used one of its keys".to_owned());
+                let code = Some(OFFSET_MISMATCH.to_owned());
+                let problem = Problem { code, detail, ..Problem::default() };
+                let what = format!("cannot append to {}", self.address.printable());
+                Err(Failure::refused(&what, StatusCode::CONFLICT, &problem, &Subject::default()))
+            }
+        }
     }
 
     fn request_append(&self, messages: &[&[u8]]) -> Outcome {
@@ -367,12 +446,13 @@ impl<'a> StreamWriter<'a> {
         AtomicAppend::new(self.client, self.address, &self.pin, self.content_type)
     }
 
+    /// A batch is sent as a producer, so that the server appends no message after a refused one.
     fn send_batch(&self, messages: &[&[u8]]) -> Outcome {
         let bodies = messages.iter().map(|message| self.body(message)).collect::<Vec<_>>();
         let body = batch::frames(&bodies.iter().map(AsRef::as_ref).collect::<Vec<_>>());
         let mut response = self
             .append(Some("append-batch"))
-            .header("producer-id", PRODUCER)
+            .header("producer-id", COPY_PRODUCER)
             .header("producer-epoch", self.tail)
             .header("producer-seq", 0)
             .header("prefer", "return=minimal")

@@ -43,9 +43,15 @@ pub(crate) fn for_refusal(
 ) -> Option<String> {
     let code = problem.code.as_deref().unwrap_or_default();
     for_bucket_limit(problem, subject)
+        .or_else(|| problem.is_gap.then(|| for_gap(subject.stream.as_deref().unwrap_or("STREAM"))))
         .or_else(|| next_command(code, subject))
         .or_else(|| advice(code).map(str::to_owned))
         .or_else(|| for_status(status).map(str::to_owned))
+}
+
+/// The hint for discarded messages that no snapshot covers. `stream` is quoted for a shell.
+pub(crate) fn for_gap(stream: &str) -> String {
+    format!("`headwater read {stream}` reads the messages that are left")
 }
 
 /// The hint for a limit that was set for the bucket. The names of settings have no underscores.
@@ -174,7 +180,6 @@ fn advice(code: &str) -> Option<&'static str> {
         "WEBHOOK_KEY_LIMIT" => "try again in 10 minutes, when old keys are no longer published",
         "ALREADY_CLAIMED" => "try again when that worker is done, or its lease is over",
         "LEASE_LIMIT" => "try again when workers have finished some streams of the pool",
-        "UPGRADE_INCOMPLETE" => "upgrade all nodes first; `headwater cluster status` lists them",
         "NO_PENDING_WORK" => "`headwater tail` on the wake stream shows when there is work",
         "FENCED" | "TOKEN_EXPIRED" => {
             "claim again; `headwater subscription ack --extend` keeps a lease during long work"

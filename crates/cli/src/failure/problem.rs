@@ -13,6 +13,8 @@ pub(crate) struct Problem {
     pub(crate) limit_name: Option<String>,
     /// From the headers of a 410: where the stream begins now.
     pub(crate) retained_offset: Option<String>,
+    /// From the headers of a 410: whether no snapshot covers the discarded messages.
+    pub(crate) is_gap: bool,
 }
 
 /// A longer text is a page for browsers, which is not shown.
@@ -28,7 +30,7 @@ impl Problem {
         let code = code.or_else(|| text(member!(Readiness.status)));
         let limit_name = text(member!(ErrorDetails.limit_name));
         let limit = document[member!(ErrorDetails.limit)].as_u64();
-        Self { code, title, detail, limit, limit_name, retained_offset: None }
+        Self { code, title, detail, limit, limit_name, ..Self::default() }
     }
 
     /// Uses a short plain-text body as the detail.

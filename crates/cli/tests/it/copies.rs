@@ -8,7 +8,7 @@ use crate::retention::trimmed_log;
 use crate::support::{DEMO, Directory, Run, Server, eventually, json, lines, run};
 use crate::wire::Wire;
 
-fn backup(directory: &Directory) -> Directory {
+pub(crate) fn backup(directory: &Directory) -> Directory {
     let out = Directory::new();
     run(&["backup", "--data-dir", directory.text(), out.text()]).ok();
     out
@@ -66,9 +66,9 @@ fn copies_keep_offsets_records_marks_and_each_kind_of_snapshot() {
         for name in ["doc", "template", "empty", "kept", "log", "a%2Fb", "marked"] {
             let name = format!("demo/{name}");
             assert_eq!(settings(target, &name), settings(&source, &name));
-            for verb in ["read", "bootstrap"] {
-                assert_eq!(target.run(&[verb, &name]).ok(), source.run(&[verb, &name]).ok());
-            }
+            assert_eq!(target.run(&["read", &name]).ok(), source.run(&["read", &name]).ok());
+            let [copied, original] = [target, &source].map(|it| it.run(&["bootstrap", &name]));
+            assert_eq!((copied.code, copied.stdout), (original.code, original.stdout));
         }
         assert_eq!(target.json(&["head", "demo/log"])["snapshot_placeholder"], true);
         assert_eq!(target.json(&["head", "demo/marked"])["imported"], true);

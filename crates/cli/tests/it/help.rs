@@ -49,6 +49,7 @@ const VERBS: &[&[&str]] = &[
     &["purge"],
     &["bootstrap"],
     &["attrs", "get"],
+    &["attrs", "merge"],
     &["attrs", "set"],
     &["subscription"],
     &["subscription", "create"],

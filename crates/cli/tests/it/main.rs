@@ -8,6 +8,7 @@ mod bench;
 mod changes;
 mod chunks;
 mod config;
+mod copied_keys;
 mod copies;
 mod dead_connections;
 mod defaults;

@@ -54,17 +54,28 @@ fn read_and_tail_begin_at_the_retained_offset_or_the_snapshot() {
     assert!(read.stderr.contains("starting at offset 00000000000000000006"), "{}", read.stderr);
     assert_eq!(read.ok(), "[4,5]");
     let tail = |flags: &[&str]| server.run(&[&["tail", "demo/log"], flags].concat());
-    assert_eq!([tail(&["--offset=-1"]).ok(), tail(&["--bootstrap"]).ok()], ["4\n5\n"; 2]);
-    assert!(tail(&["--offset=2"]).fails_with(3).contains("`headwater tail demo/log --bootstrap`"));
+    assert_eq!(tail(&["--offset=-1"]).ok(), "4\n5\n");
+    let refused = tail(&["--offset=2"]).fails_with(3);
+    assert!(refused.contains("`headwater tail demo/log --offset oldest`"), "{refused}");
     assert_eq!(server.run(&["read", "demo/log", "--offset=oldest"]).ok(), "[4,5]");
-    for command in [&["bootstrap"][..], &["snapshot", "get"], &["tail", "--bootstrap"]] {
-        let output = server.run(&[command, &["demo/log"]].concat()).stderr;
-        assert!(output.contains("placeholder"), "{command:?}: {output}");
+    for command in [
+        &["bootstrap"][..],
+        &["bootstrap", "--json"],
+        &["snapshot", "get"],
+        &["tail", "--bootstrap"],
+        &["read", "--offset=2"],
+    ] {
+        let run = server.run(&[command, &["demo/log"]].concat());
+        assert!(run.stdout.is_empty(), "{command:?}");
+        let output = run.fails_with(3);
+        assert!(output.contains("no snapshot covers"), "{command:?}: {output}");
+        assert!(output.contains("hint: `headwater read demo/log`"), "{command:?}: {output}");
     }
     assert_eq!(server.json(&["snapshot", "show", "demo/log"])["placeholder"], true);
 
     let put = ["snapshot", "put", "demo/log", "-", "--record=4", "--content-type=application/json"];
     server.run_with(&put, b"{\n\"sum\":10}\n").ok();
+    assert!(tail(&["--offset=2"]).fails_with(3).contains("`headwater tail demo/log --bootstrap`"));
     for start in ["--offset=2", "--record=0", "--json"] {
         assert_eq!(tail(&[start, "--bootstrap"]).ok(), "{ \"sum\":10}\n5\n");
     }

@@ -481,7 +481,7 @@ fn snapshot_retain_and_bootstrap_work_on_one_stream() {
             json!({
                 "part": "head", "snapshot_offset": "00000000000000000004",
                 "snapshot_digest": shown["digest"], "next_offset": "00000000000000000006",
-                "up_to_date": true, "closed": false, "snapshot_placeholder": false,
+                "up_to_date": true, "closed": false,
                 "incarnation": shown["incarnation"],
             }),
             json!({"part": "snapshot", "content_type": "text/x", "text": "one two"}),
@@ -523,6 +523,8 @@ fn the_base_surface_has_every_verb_too() {
     server.run_with(&["append", stream, "--batch"], b"y\n").ok();
     assert_eq!(server.run(&["read", stream]).ok(), "xy\n");
     assert_eq!(json(&server.run(&["attrs", "get", stream]).ok()), json!({"a": "ü"}));
+    server.run(&["attrs", "merge", stream, r#"{"b":1}"#]).ok();
+    assert_eq!(json(&server.run(&["attrs", "get", stream]).ok()), json!({"a": "ü", "b": 1}));
     server.run(&["attrs", "set", stream, "{}"]).ok();
     assert_eq!(server.run(&["attrs", "get", stream]).ok(), "{}\n");
     server.run(&["snapshot", "put", stream, "/dev/null", "--offset", "1"]).ok();

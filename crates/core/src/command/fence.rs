@@ -35,6 +35,7 @@ impl Placement {
             | Command::Retain(_)
             | Command::SetRule(..)
             | Command::SetAttributes(_)
+            | Command::MergeAttributes(_)
             | Command::Expire(_)
             | Command::If(_) => {
                 command.streams().try_for_each(|name| self.check_bucket(name.bucket_str()))

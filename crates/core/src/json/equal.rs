@@ -10,7 +10,7 @@ use super::RawJson;
 
 /// Whether two valid texts have the same value. White space, the order of members and the spelling
 /// of strings and numbers do not matter. Of members with the same name, the last one counts.
-pub(crate) fn equal(one: &[u8], other: &[u8]) -> bool {
+pub(super) fn equal(one: &[u8], other: &[u8]) -> bool {
     let same = |RawJson(one): &RawJson<&str>, RawJson(other): &RawJson<&str>| {
         equal(one.as_bytes(), other.as_bytes())
     };
@@ -27,6 +27,17 @@ pub(crate) fn equal(one: &[u8], other: &[u8]) -> bool {
             }),
             _ => Number::parse(one).is_some_and(|one| Some(one) == Number::parse(other)),
         }
+}
+
+/// Whether `object` has each top-level member of the object `wanted`, with an [`equal`] value. A
+/// missing member counts as `null`.
+pub(crate) fn has_members(object: &[u8], wanted: &[u8]) -> bool {
+    both(object, wanted, |members: BTreeMap<Bytes, RawJson<&str>>, wanted| {
+        wanted.iter().all(|(name, RawJson(wanted))| {
+            let value = members.get(name).map_or("null", |RawJson(value)| value);
+            equal(value.as_bytes(), wanted.as_bytes())
+        })
+    })
 }
 
 /// Whether both texts are a `T`, and `are_equal`.

@@ -141,6 +141,15 @@ impl fmt::Display for Refusal {
                      returned them."
                 )
             }
+            Self::Trimmed { retained, snapshot, .. }
+                if snapshot.as_ref().is_none_or(|it| it.is_placeholder()) =>
+            {
+                write!(
+                    f,
+                    "History before {retained} was discarded, and no snapshot covers it. Read the \
+                     remaining messages with offset=oldest."
+                )
+            }
             Self::Trimmed { retained: Offset::ZERO, .. } => {
                 f.write_str("The stream begins with a snapshot. Start from {stream}/bootstrap.")
             }
@@ -245,6 +254,15 @@ impl fmt::Display for Refusal {
             Self::StreamLimit { limit } => {
                 write!(f, "The server has {limit} streams, the maximum. Delete some streams first.")
             }
+            Self::LoggedTooLarge { limit } => write!(
+                f,
+                "The request would write more than {limit} bytes, the memory for requests. A change \
+                 of attributes writes all attributes of its stream."
+            ),
+            Self::BodyMemoryFull { .. } => f.write_str(
+                "Requests in progress use all memory for bodies, or the bucket's share. This one \
+                 would write more than its body has.",
+            ),
             Self::MemoryFull { limit } => write!(
                 f,
                 "The streams take their whole share of {limit} bytes of memory. Delete some \

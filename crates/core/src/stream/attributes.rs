@@ -1,5 +1,5 @@
-//! `PUT {stream}/attrs`: one small JSON object for the application's own data (`protocol.md` §20).
-//! It does not affect offsets, `ETag` or snapshots.
+//! `PUT` and `PATCH {stream}/attrs`: one small JSON object for the application's own data
+//! (`protocol.md` §20). It does not affect offsets, `ETag` or snapshots.
 
 use bytes::Bytes;
 
@@ -8,12 +8,13 @@ use crate::entry::{Effects, Entry};
 use crate::ids::{NodeTime, StreamId, StreamName};
 use crate::invalid::{Invalid, code, shown};
 use crate::json;
+use crate::refusal::Refusal;
 use crate::state::{Now, State, View};
 
 /// The maximum length of the attributes' JSON object, in bytes.
 pub const ATTRIBUTES_BYTES_MAX: usize = 16 * 1024;
 
-/// The command.
+/// The command that replaces all attributes.
 #[derive(Debug, Clone)]
 pub struct SetAttributes {
     /// The name of the stream.
@@ -30,8 +31,30 @@ impl SetAttributes {
     }
 }
 
-/// The entry that applies the `attrs` of an append to the `present` attributes of a stream. `None`
-/// if they change nothing.
+/// The command that changes some attributes, and keeps the others.
+#[derive(Debug, Clone)]
+pub struct MergeAttributes {
+    /// The name of the stream.
+    pub name: StreamName,
+    /// A JSON object, already checked. Its top-level members are set, and `null` removes one.
+    pub changes: Bytes,
+}
+
+impl MergeAttributes {
+    /// Like [`SetAttributes`], this is a write even if nothing changes. So its conditions and its
+    /// lease always apply, and it renews a TTL.
+    pub(crate) fn decide(&self, view: &View<'_>, now: Now) -> Result<Decision, Undecided> {
+        let stream = view.shard(self.name.shard())?.live(&self.name, now)?;
+        let (id, present) = (stream.id, stream.attributes());
+        let changed =
+            merged((id, &self.name), present, &self.changes, now).map_err(Refusal::from)?;
+        let unchanged = || Entry::AttributesSet { id, json: present.cloned(), at: now.node };
+        Ok(Decision::Write(vec![changed.unwrap_or_else(unchanged).into()], Receipt::Done))
+    }
+}
+
+/// The entry that applies `changes` to the `present` attributes of a stream. `None` if they change
+/// nothing.
 pub(crate) fn merged(
     (id, name): (StreamId, &StreamName),
     present: Option<&Bytes>,

@@ -50,7 +50,7 @@ pub struct Create {
 pub struct NewStream {
     /// When it expires.
     pub lifetime: Option<Lifetime>,
-    /// Its retention rule. Without one, it gets the default of its bucket.
+    /// Its retention rule. Without one, it usually gets the default of its bucket.
     pub rule: Option<RetentionRule>,
     /// A JSON object, already checked.
     pub attributes: Option<Bytes>,
@@ -113,6 +113,10 @@ impl Create {
             Some(fork) => fork.inherit(view, self.content.as_ref(), now)?,
             None => Inherited::at(self.copy_start, self.content.clone().unwrap_or_default()),
         };
+        // The source may have declined this very rule to keep its messages.
+        let declines_default = inherited.source_lacks_rule
+            && self.fork.as_ref().is_some_and(|fork| fork.source.bucket() == bucket);
+        let rule = self.settings.rule.or((!declines_default).then_some(default_rule));
         let id = StreamId::new(shard.shard, shard.next_stream + created);
         let properties = Properties {
             is_imported: self.properties.is_imported || inherited.is_imported,
@@ -124,7 +128,7 @@ impl Create {
         if properties != Properties::default() {
             group.push(Entry::PropertiesSet { id, properties: Arc::new(properties) }.into());
         }
-        let rule = self.settings.rule.unwrap_or(default_rule).non_empty();
+        let rule = rule.and_then(RetentionRule::non_empty);
         group.extend(rule.map(|rule| Entry::RuleSet { id, rule }.into()));
         Ok(Decision::Write(group, Receipt::Created(receipt)))
     }
@@ -194,9 +198,10 @@ impl Create {
             ("Stream-Closed state", self.closed == stream.closed()),
             ("origin as a fork", same_origin),
             ("Stream-Retention", rule.is_none_or(|asked| asked == stream.rule())),
+            // Other members may have been added since, such as the summary of a state.
             (
                 "Stream-Attrs",
-                asked_attributes.as_ref().is_none_or(|asked| json::equal(asked, attributes)),
+                asked_attributes.as_ref().is_none_or(|asked| json::has_members(attributes, asked)),
             ),
         ];
         match parts.into_iter().find(|(_, same)| !same) {

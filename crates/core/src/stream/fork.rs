@@ -71,6 +71,8 @@ pub(crate) struct Inherited {
     /// When the last message before `retained` was written, for a fork of a JSON stream.
     pub(crate) discarded_until: Option<WallTime>,
     pub(crate) is_imported: bool,
+    /// Whether it is a fork of a stream without a retention rule.
+    pub(crate) source_lacks_rule: bool,
     pub(crate) piece: Option<Bytes>,
     pub(crate) origin: Option<Origin>,
     pub(crate) snapshot: Option<Box<Snapshot>>,
@@ -88,6 +90,7 @@ impl Inherited {
             is_trimmed: start.is_some(),
             discarded_until: None,
             is_imported: false,
+            source_lacks_rule: false,
             piece: None,
             origin: None,
             snapshot: start.map(|start| Box::new(Snapshot::placeholder(start))),
@@ -149,6 +152,7 @@ impl Fork {
             is_trimmed: source.is_trimmed(),
             discarded_until: source.discarded_until(),
             is_imported: source.properties().is_some_and(|properties| properties.is_imported),
+            source_lacks_rule: source.rule().non_empty().is_none(),
             start,
             piece,
             origin: Some(origin),

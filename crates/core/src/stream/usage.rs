@@ -26,7 +26,7 @@ pub enum Metering {
 pub fn mark_restored(group: &mut [Logged]) {
     for logged in group {
         if let Entry::Appended(appended) = &mut logged.entry {
-            appended.is_restored = appended.producer.is_none();
+            appended.is_restored = appended.evicted.is_none();
         }
     }
 }

@@ -152,6 +152,8 @@ pub enum Resource {
     Boundary,
     /// `…/restore`
     Restore,
+    /// `…/restore/appends`
+    RestoreAppends,
     /// `…/restore/snapshot/{offset}`. The offset is percent-decoded, but not parsed.
     RestoreSnapshotAt(String),
 }
@@ -175,6 +177,7 @@ impl Resource {
             Self::Producers => "/producers",
             Self::Boundary => "/boundary",
             Self::Restore => "/restore",
+            Self::RestoreAppends => "/restore/appends",
             Self::RestoreSnapshotAt(_) => "/restore/snapshot/{offset}",
         }
     }
@@ -520,6 +523,7 @@ fn resource(below: &[&str]) -> Result<Resource, String> {
         ["producers"] => Ok(Resource::Producers),
         ["boundary"] => Ok(Resource::Boundary),
         ["restore"] => Ok(Resource::Restore),
+        ["restore", "appends"] => Ok(Resource::RestoreAppends),
         ["restore", "snapshot", offset] => Ok(Resource::RestoreSnapshotAt(offset.into())),
         [] => Err("a ~ must be followed by a resource of the stream, such as ~/snapshot".into()),
         [first, ..] => Err(format!("a stream has no resource {}", shown(first))),

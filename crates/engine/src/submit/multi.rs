@@ -4,14 +4,18 @@
 //! An atomic request can thus lock all shards while its body is copied, and a full disk refuses a
 //! whole group. A request that names a stream twice pays for a copy of its producers.
 
+use std::cell::RefCell;
+
 use headwater_core::command::{Logged, Receipt};
 use headwater_core::ids::{BucketId, SHARD_COUNT, ShardNo, StreamName};
 use headwater_core::multi_append::{self, MultiAppend, MultiDecision, StreamAppend};
 use headwater_core::refusal::Refusal;
+use headwater_core::stream::usage::{Metering, mark_restored};
 use headwater_storage::Error;
 use headwater_storage::Use;
 
 use super::Writer;
+use super::log_memory::{LogMemory, ReserveMemory};
 use crate::shards::{Locked, Needed, add, add_for_lease};
 use crate::slow_disk::Pauses;
 use crate::usage::MemoryUse;
@@ -28,9 +32,22 @@ pub enum MultiOutcome {
     /// The result of each append, in order. After an error, the later appends have none, and are
     /// not applied.
     Results(Vec<Result<Receipt, Refusal>>, Option<EngineError>),
-    /// The append with this index has refused an atomic request. An ended lease refuses any
-    /// request, at its first append.
+    /// The append with this index has refused an atomic request. An ended lease or a lack of
+    /// memory for the log refuses any request, at its first append.
     Refused(usize, Refusal),
+}
+
+/// A request while its groups are submitted.
+struct Submission<'a> {
+    request: &'a MultiAppend,
+    metering: Metering,
+    memory: RefCell<LogMemory<'a>>,
+}
+
+impl<'a> Submission<'a> {
+    fn new(request: &'a MultiAppend, metering: Metering, reserve: ReserveMemory<'a>) -> Self {
+        Self { request, metering, memory: RefCell::new(LogMemory::new(reserve)) }
+    }
 }
 
 impl Writer {
@@ -40,18 +57,25 @@ impl Writer {
         &self,
         request: &MultiAppend,
     ) -> Result<(MultiOutcome, Durable), EngineError> {
-        self.continue_multi(request, Vec::new())
+        let mut unlimited = |_| Ok(());
+        self.continue_multi(
+            &Submission::new(request, Metering::Metered, &mut unlimited),
+            Vec::new(),
+        )
     }
 
     /// Like [`Self::submit_multi`] in [`crate::wait_for_disk`], even if some groups are applied.
     pub async fn submit_multi_waiting(
         &self,
         request: &MultiAppend,
+        metering: Metering,
+        reserve: ReserveMemory<'_>,
     ) -> Result<(MultiOutcome, Durable), EngineError> {
+        let submission = Submission::new(request, metering, reserve);
         let mut pauses = Pauses::default();
         let mut results = Vec::new();
         loop {
-            results = match self.continue_multi(request, results) {
+            results = match self.continue_multi(&submission, results) {
                 Err(error) if pauses.may_retry(&error) => Vec::new(),
                 Ok((MultiOutcome::Results(results, Some(error)), _))
                     if pauses.may_retry(&error) =>
@@ -67,18 +91,18 @@ impl Writer {
     /// Submits the appends after those that have `results`.
     fn continue_multi(
         &self,
-        request: &MultiAppend,
+        submission: &Submission<'_>,
         mut results: Vec<Result<Receipt, Refusal>>,
     ) -> Result<(MultiOutcome, Durable), EngineError> {
-        let MultiAppend { appends, is_atomic, .. } = request;
+        let MultiAppend { appends, is_atomic, .. } = submission.request;
         let mut error = None;
         while error.is_none() && results.len() < appends.len() {
             let rest = &appends[results.len()..];
             let group = if *is_atomic { rest } else { next_group(rest) };
-            match self.submit_group(request, group) {
+            match self.submit_group(submission, group) {
                 Ok(MultiDecision::Write(_, decided)) if results.is_empty() => results = decided,
                 Ok(MultiDecision::Write(_, decided)) => results.extend(decided),
-                // The lease has ended between two groups.
+                // The lease has ended, or the memory is used up, between two groups.
                 Ok(MultiDecision::Refuse(_, refusal)) if !results.is_empty() => {
                     results.resize(appends.len(), Err(refusal));
                 }
@@ -93,12 +117,14 @@ impl Writer {
         Ok((MultiOutcome::Results(results, error), self.log.durable(self.log.store.enqueued())))
     }
 
-    /// Submits some `appends` of `request`.
+    /// Submits some `appends` of a request.
     fn submit_group(
         &self,
-        request: &MultiAppend,
+        submission: &Submission<'_>,
         appends: &[StreamAppend],
     ) -> Result<MultiDecision, EngineError> {
+        let Submission { request, metering, memory } = submission;
+        let is_metered = *metering == Metering::Metered;
         let (bucket, is_atomic, lease) =
             (&request.bucket, request.is_atomic, request.lease.as_deref());
         let (mut needed, mut removable) = (shards(bucket, appends), Vec::new());
@@ -113,8 +139,9 @@ impl Writer {
             }
             let now = self.usage.now_for_appends();
             let decide = |locked: &Locked<'_>| {
-                let counters =
-                    self.usage.has_byte_limit().then(|| self.usage.counters(bucket.as_str()));
+                memory.borrow_mut().begin_decision();
+                let has_byte_limit = is_metered && self.usage.has_byte_limit();
+                let counters = has_byte_limit.then(|| self.usage.counters(bucket.as_str()));
                 let over_quota = |name: &StreamName, creates: bool, entries: &[Logged], growth| {
                     let too_many = creates.then(|| self.refuse_create(locked, bucket, growth));
                     let too_large = || {
@@ -126,6 +153,7 @@ impl Writer {
                         .flatten()
                         .or_else(too_large)
                         .or_else(|| self.usage.refuse_enlarging(locked, entries))
+                        .or_else(|| memory.borrow_mut().add(entries))
                 };
                 locked.view(|view| multi_append::decide(appends, is_atomic, view, now, &over_quota))
             };
@@ -137,13 +165,17 @@ impl Writer {
                 decide(&locked)
             });
             let is_accepted = accepts_all(&decided);
-            let decision = match decided {
+            let mut decision = match decided {
                 Ok(decision) => decision,
                 Err(shard) => {
                     add(&mut needed, shard);
                     continue;
                 }
             };
+            // No later append may overtake one that a retry will store.
+            if let Some(refusal) = memory.borrow_mut().refusal.take() {
+                break Ok(MultiDecision::Refuse(0, refusal));
+            }
             if !is_accepted {
                 self.check_settled(&locked, appends.iter().map(StreamAppend::name), now)?;
             }
@@ -155,16 +187,20 @@ impl Writer {
                 may_free_memory = self.frees_memory(refusal, wanted, &mut attempts);
                 continue;
             }
-            if let MultiDecision::Write(group, _) = &decision
+            if let MultiDecision::Write(group, _) = &mut decision
                 && !group.is_empty()
             {
                 if let Some(refusal) = locked.refuse_ended(lease) {
                     break Ok(MultiDecision::Refuse(0, refusal));
                 }
+                if !is_metered {
+                    mark_restored(group);
+                }
                 if let Err(error) = self.write(&mut locked, group, Use::Normal, now, &mut removable)
                 {
                     break Err(error);
                 }
+                memory.borrow_mut().end_group();
             }
             break Ok(decision);
         };

@@ -9,6 +9,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use headwater_core::refusal::Refusal;
+use headwater_engine::LoggedBytes;
 use http::StatusCode;
 use tokio::time::{Instant, Sleep};
 
@@ -209,6 +211,28 @@ impl Bodies {
         }
         let detail = "Request bodies in progress use all memory for bodies, or the bucket's share.";
         Err(Failure::busy(detail, self.budget.max()).named("max-body-memory").closing())
+    }
+
+    /// Extends the permit of a body to the bytes that its request logs, if those are more.
+    #[inline]
+    pub(crate) fn reserve_logged(
+        &self,
+        share: &mut BodyMemory,
+        tenant: impl FnOnce() -> Tenant,
+        logged: LoggedBytes,
+    ) -> Result<(), Refusal> {
+        let held = UNCOUNTED_BYTES + share.as_ref().map_or(0, Permit::units);
+        let missing = ((logged.queued + logged.group) as u64).saturating_sub(held);
+        if missing == 0 {
+            return Ok(());
+        }
+        let limit = self.budget.max();
+        // A retry sends only what is not queued, so only the group has to fit at all.
+        if logged.group as u64 > limit.saturating_add(UNCOUNTED_BYTES) {
+            return Err(Refusal::LoggedTooLarge { limit });
+        }
+        let permit = share.get_or_insert_with(|| Permit::empty(Arc::clone(&self.budget)));
+        if permit.grow(tenant, missing) { Ok(()) } else { Err(Refusal::BodyMemoryFull { limit }) }
     }
 }
 

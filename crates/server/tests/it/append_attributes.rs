@@ -123,3 +123,16 @@ fn with_full_memory_a_close_cannot_add_attributes() {
     let refused = format!("s{}", (0..1000).find(is_refused).unwrap());
     assert_eq!(statuses(&results(&server, appends([closing(&refused, json!({}))]))), [204]);
 }
+
+#[test]
+fn deeply_nested_attrs_are_refused_for_their_depth() {
+    let server = Headwater::start();
+    let deep = format!(r#"{{"a":{}{}}}"#, "[".repeat(200), "]".repeat(200));
+    for member in [format!(r#""attrs":{deep}"#), format!(r#""create":{{"attrs":{deep}}}"#)] {
+        let body = format!(r#"{{"appends":[{{"stream":"a","messages":[1],{member}}}]}}"#);
+        let refused = server.send(post("/-/append/demo").json(body));
+        let refusal = refused.problem(400, "INVALID_ATTRIBUTES").value();
+        let detail = refusal["detail"].as_str().unwrap();
+        assert!(detail.contains("128") && !detail.contains("16384"), "{detail}");
+    }
+}

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{Headwater, SURFACES, get, head, post, put, request};
+use crate::support::{Headwater, SURFACES, get, head, patch, post, put, request};
 
 #[test]
 fn attributes_are_one_object_replaced_as_a_whole() {
@@ -22,6 +22,40 @@ fn attributes_are_one_object_replaced_as_a_whole() {
         server.send(put(&attrs).json("{ }")).expect(204);
         assert_eq!(server.send(get(&attrs)).expect(200).text(), "{}");
     }
+}
+
+#[test]
+fn patch_changes_only_the_members_that_it_names() {
+    let mut server = Headwater::start();
+    for (stream, attrs) in [("/demo/s", "/demo/s/attrs"), ("/v1/stream/s", "/v1/stream/s/~/attrs")]
+    {
+        server.send(patch(attrs).json("{}")).problem(404, "STREAM_NOT_FOUND");
+        server.create(stream, "text/plain", "x");
+        server.send(patch(attrs).json(r#"{"title":"a","step":1,"cost":{"a":1}}"#)).expect(204);
+        server.send(patch(attrs).json(r#" {"step":null,"cost":{"b":2}} "#)).expect(204);
+        server.send(patch(attrs).json("{}")).expect(204);
+        server.restart();
+        assert_eq!(server.send(get(attrs)).value(), json!({ "title": "a", "cost": { "b": 2 } }));
+        server.send(patch(attrs).json(r#"{"title":null,"cost":null}"#)).expect(204);
+        assert_eq!(server.send(get(attrs)).text(), "{}");
+    }
+}
+
+#[test]
+fn a_refused_patch_changes_nothing() {
+    let server = Headwater::start();
+    server.create("/demo/s", "text/plain", "");
+    let half = |name: &str| json!({ name: "x".repeat(9000) });
+    let change = || patch("/demo/s/attrs");
+    server.send(change().json(half("a").to_string())).expect(204);
+    server.send(change().json(half("b").to_string())).problem(400, "INVALID_ATTRIBUTES");
+    for bad in ["", "[]", "null", "{"] {
+        server.send(change().json(bad)).problem(400, "INVALID_ATTRIBUTES");
+    }
+    // That type would merge nested objects too.
+    let recursive = change().typed("application/merge-patch+json", "{}");
+    server.send(recursive).problem(415, "ATTRIBUTES_NEED_JSON");
+    assert_eq!(server.send(get("/demo/s/attrs")).value(), half("a"));
 }
 
 #[test]
@@ -56,15 +90,19 @@ fn attributes_have_at_most_16_kib() {
 }
 
 #[test]
-fn attributes_can_be_given_at_creation_and_are_compared_as_objects() {
+fn attributes_can_be_given_at_creation_and_a_repeated_create_compares_the_named_members() {
     let server = Headwater::start();
     let create =
         |path: &str, attrs: &str| server.send(put(path).header("Stream-Attrs", attrs).text(""));
     create("/demo/s", "{\"a\":1,\"b\":2}").expect(201);
     assert_eq!(server.send(get("/demo/s/attrs")).value(), json!({"a": 1, "b": 2}));
     create("/demo/s", "{ \"b\": 2, \"a\": 1 }").expect(200);
-    create("/demo/s", "{\"a\":1}").problem(409, "STREAM_EXISTS");
-    create("/demo/s", "{}").problem(409, "STREAM_EXISTS");
+    // Only the named members count.
+    create("/demo/s", "{\"a\":1,\"c\":null}").expect(200);
+    create("/demo/s", "{}").expect(200);
+    for other in [r#"{"a":2}"#, r#"{"a":1,"c":3}"#, r#"{"a":null}"#] {
+        create("/demo/s", other).problem(409, "STREAM_EXISTS");
+    }
     // Without the header, whatever is set matches.
     server.send(put("/demo/s").text("")).expect(200);
     server.send(put("/demo/s/attrs").json("{}")).expect(204);

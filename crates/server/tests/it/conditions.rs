@@ -1,7 +1,7 @@
 //! Writes that hold only for a stream as the client knows it (`protocol.md` §7).
 
 use crate::batch::frames;
-use crate::support::{Headwater, Request, delete, get, head, offset, post, put};
+use crate::support::{Headwater, Request, delete, get, head, offset, patch, post, put};
 
 const EXPECTED: &str = "Stream-Expected-Offset";
 
@@ -20,6 +20,8 @@ fn a_stale_if_match_is_412_for_every_write_and_changes_nothing() {
         post("/demo/s").header("Stream-Closed", "true"),
         put("/demo/s").text("one"),
         put("/demo/s/attrs").json("{\"a\":1}"),
+        patch("/demo/s/attrs").json("{\"a\":1}"),
+        patch("/demo/s/attrs").json("{}"),
         batch(&["x", "y"]),
         delete("/demo/s"),
     ];
@@ -148,6 +150,7 @@ fn a_body_in_flight_never_reaches_a_recreated_stream() {
         ("POST /demo/s", "text/plain", vec![b'x'; 100_000]),
         ("POST /demo/s/append-batch", "text/plain", b"\0\0\0\x03old\0\0\0\x03old".to_vec()),
         ("PUT /demo/s/attrs", "application/json", b"{\"old\":true}".to_vec()),
+        ("PATCH /demo/s/attrs", "application/json", b"{\"old\":true}".to_vec()),
     ];
     for (line, content_type, body) in &writes {
         for is_made_anew in [false, true] {

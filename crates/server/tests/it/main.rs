@@ -41,6 +41,7 @@ mod limits;
 mod listing;
 mod listing_order;
 mod live;
+mod logged_memory;
 mod many_keys;
 mod me;
 mod metrics;

@@ -15,7 +15,7 @@ fn unsupported_methods_are_405_with_allow() {
         ("/retention", "HEAD", "PUT, OPTIONS"),
         ("/bootstrap", "PUT", "GET, HEAD, OPTIONS"),
         ("/append-batch", "GET", "POST, OPTIONS"),
-        ("/attrs", "DELETE", "GET, HEAD, PUT, OPTIONS"),
+        ("/attrs", "DELETE", "GET, HEAD, PUT, PATCH, OPTIONS"),
     ];
     for (stream, below) in SURFACES {
         let stream = if below.is_empty() { format!("{stream}/s") } else { stream.to_owned() };

@@ -4,6 +4,7 @@ use serde_json::json;
 
 use crate::audit_log::newest;
 use crate::auth::{ROOT, bearer, server, token};
+use crate::batch::frames;
 use crate::support::{Headwater, RESTARTS, SURFACES, delete, get, has_members, offset, post, put};
 
 const FRAMES: &str = "application/vnd.headwater.frames";
@@ -72,4 +73,33 @@ fn the_stream_limit_of_the_server_applies() {
     let server = Headwater::with(|config| config.limits.quotas.streams_max = Some(1));
     server.send(put("/demo/a/restore")).expect(201);
     server.send(put("/demo/b/restore")).problem(409, "STREAM_LIMIT");
+}
+
+#[test]
+fn restored_appends_keep_their_keys_and_do_not_count() {
+    let mut server = Headwater::start();
+    server.create("/demo/a", "application/json", "");
+    let restore = |append: serde_json::Value, is_atomic| {
+        let request = json!({ "appends": [append], "atomic": is_atomic }).to_string();
+        post("/demo/a/restore/appends").typed(FRAMES, frames(&[&request]))
+    };
+    let key = json!({ "id": "pay-1", "epoch": 0, "seq": 0 });
+    let keyed = json!({ "stream": "a", "messages": [1, 2], "producer": key });
+    for refused in [
+        restore(keyed.clone(), false),
+        restore(json!({ "stream": "b", "messages": [1], "create": true }), true),
+        restore(json!({ "stream": "a", "messages": [1], "attrs": {} }), true),
+    ] {
+        server.send(refused).problem(400, "INVALID_REQUEST");
+    }
+    let leased = restore(keyed.clone(), true).header("Stream-Lease", "any");
+    server.send(leased).problem(400, "INVALID_HEADER");
+    server.send(restore(keyed, true)).expect(200);
+    for restart in RESTARTS {
+        let retry = post("/demo/a").json("[1,2]").producer("pay-1", 0, 0);
+        server.send(retry).expect(204).has(&[("stream-record-next", "2")]);
+        restart(&mut server);
+        assert_eq!(server.send(get("/-/usage/demo")).value()["appended_bytes"], 0);
+    }
+    assert_eq!(server.send(get("/demo/a")).text(), "[1,2]");
 }

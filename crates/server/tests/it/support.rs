@@ -15,7 +15,9 @@ use headwater_testkit::panics;
 use serde_json::Value;
 use walkdir::WalkDir;
 
-pub(crate) use client::{Answer, Connection, Request, delete, get, head, post, put, request};
+pub(crate) use client::{
+    Answer, Connection, Request, delete, get, head, patch, post, put, request,
+};
 pub(crate) use headwater_testkit::eventually;
 pub(crate) use headwater_testkit::multipart::Part;
 pub(crate) use sse::Sse;

@@ -461,10 +461,10 @@ fn named(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>, resource: &s
 fn attributes(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
     "attrs".clone_into(&mut ask.resource);
     if rng.one_in(2) {
-        ask.method = "PUT";
-        let bodies = ["{}", "{\"a\":1}", "{\"b\":[2]}", "[]", "{"];
+        ask.method = rng.pick(&["PUT", "PATCH"]);
+        let bodies = ["{}", "{\"a\":1}", "{\"b\":[2]}", "{\"a\":null}", "[]", "{"];
         // An invalid body for a missing stream gets 400, or 404 if it arrives later than the head.
-        let bodies = if stream.is_some_and(Stream::exists) { &bodies[..] } else { &bodies[..3] };
+        let bodies = if stream.is_some_and(Stream::exists) { &bodies[..] } else { &bodies[..4] };
         ask.body = rng.pick(bodies).as_bytes().to_vec();
         let kind = if rng.one_in(10) { "text/plain" } else { JSON };
         head(ask, "Content-Type", kind.to_owned());

@@ -472,7 +472,7 @@ impl Model {
             ("GET" | "HEAD", "bootstrap", None) => self.bootstrap(ask, &key),
             ("PUT", "retention-rule", None) => self.set_rule(ask, &key),
             ("GET", "attrs", None) => self.attributes(&key),
-            ("PUT", "attrs", None) => self.set_attributes(ask, &key),
+            ("PUT" | "PATCH", "attrs", None) => self.set_attributes(ask, &key),
             _ => unreachable!("nobody asks {ask}"),
         }
     }

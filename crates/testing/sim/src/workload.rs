@@ -14,7 +14,7 @@ use headwater_core::ids::{BlobId, Boundary, BucketId, Offset, Record, StreamName
 use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
 use headwater_core::state::{Digest, Now, ProducerStamp};
 use headwater_core::stream::append::Append;
-use headwater_core::stream::attributes::SetAttributes;
+use headwater_core::stream::attributes::{MergeAttributes, SetAttributes};
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::create::Create;
 use headwater_core::stream::fork::{Anchor, Fork};
@@ -122,7 +122,13 @@ impl Workload {
             Kind::Attributes => {
                 let json = (!self.rng.one_in(4)).then(|| self.object());
                 let name = self.name(model);
-                Action::plain(Command::SetAttributes(SetAttributes { name, json }))
+                // No further random number is drawn, so that known seeds keep their runs.
+                Action::plain(match json {
+                    Some(changes) if changes.ends_with(b"0}") => {
+                        Command::MergeAttributes(MergeAttributes { name, changes })
+                    }
+                    json => Command::SetAttributes(SetAttributes { name, json }),
+                })
             }
         }
     }

@@ -9,6 +9,7 @@ use headwater_core::multi_append::MultiAppend;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::read::StreamMetadata;
+use headwater_core::stream::usage::Metering;
 use headwater_engine::{MultiOutcome, PendingOutcome, wait_for_disk};
 
 use super::Host;
@@ -23,7 +24,7 @@ pub(super) struct Caller<H: Host> {
     /// The keys that have admitted the request, if they are still to be confirmed.
     pub(super) access: Option<AccessVersion>,
     /// The memory of the call, until its reply.
-    pub(super) _memory: H::Permit,
+    pub(super) memory: H::Permit,
 }
 
 /// An append that waits for its commit.
@@ -36,7 +37,10 @@ struct Submitted {
 
 impl<H: Host> Caller<H> {
     /// Begins a call. Most appends are submitted at once, so that they are not kept in memory.
-    pub(super) fn begin(self, call: Call) -> Result<BoxFuture<'static, Option<ToStandby>>, Fault> {
+    pub(super) fn begin(
+        mut self,
+        call: Call,
+    ) -> Result<BoxFuture<'static, Option<ToStandby>>, Fault> {
         Ok(match call {
             Call::Append(append, conditions) if !self.is_early(&append) => {
                 let submitted = self.submit(append, conditions)?;
@@ -50,7 +54,7 @@ impl<H: Host> Caller<H> {
         })
     }
 
-    async fn answer(&self, call: Call) -> Result<Answer, Fault> {
+    async fn answer(&mut self, call: Call) -> Result<Answer, Fault> {
         self.check_access()?;
         let engine = self.host.engine();
         // Rare calls are boxed, since each call has the memory of the largest future.
@@ -139,7 +143,7 @@ impl<H: Host> Caller<H> {
         Ok(Answer::Appended(result?))
     }
 
-    async fn multi_append(&self, request: MultiAppend) -> Result<Answer, Fault> {
+    async fn multi_append(&mut self, request: MultiAppend) -> Result<Answer, Fault> {
         if request.appends.iter().any(|it| it.name().bucket_str() != request.bucket.as_str()) {
             return Err(Fault::Declined);
         }
@@ -149,7 +153,11 @@ impl<H: Host> Caller<H> {
         for append in &request.appends {
             self.host.count_request(append.name(), append.append().body.size().bytes);
         }
-        let (outcome, durable) = self.host.engine().writer.submit_multi_waiting(&request).await?;
+        let Self { host, memory, .. } = self;
+        let mut reserve = |logged| host.reserve_logged(memory, request.bucket.as_str(), logged);
+        let writer = &host.engine().writer;
+        let (outcome, durable) =
+            writer.submit_multi_waiting(&request, Metering::Metered, &mut reserve).await?;
         let sent =
             request.appends.into_iter().map(|it| (it.name().clone(), it.append().body.size()));
         let sent: Vec<_> = sent.collect();

@@ -9,7 +9,7 @@ use headwater_core::multi_append::StreamAppend;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_engine::Engine;
+use headwater_engine::{Engine, LoggedBytes};
 use headwater_storage::Error;
 
 use crate::Fault;
@@ -45,6 +45,14 @@ pub trait Host: Send + Sync + 'static {
 
     /// Reserves the memory of a call on `bucket` with this many bytes.
     fn reserve_memory(&self, bucket: &str, bytes: usize) -> Result<Self::Permit, Fault>;
+
+    /// Extends the `permit` of a call on `bucket` to the bytes that the call logs.
+    fn reserve_logged(
+        &self,
+        permit: &mut Self::Permit,
+        bucket: &str,
+        logged: LoggedBytes,
+    ) -> Result<(), Refusal>;
 
     /// Reserves this many watches in `bucket`.
     fn reserve_watches(&self, bucket: &str, count: usize) -> Result<Self::Permit, Fault>;

@@ -108,6 +108,9 @@ impl Copy<'_> {
         if let Some(copy) = self.existing {
             self.check_can_continue(copy)?;
         }
+        if self.source.is_headwater() {
+            writer.copy_keys(self.source.keys()?, self.next_record())?;
+        }
         self.messages().copy(writer)?;
         let mut snapshot_damage = None;
         let is_snapshot_omitted = match self.snapshot(writer) {
@@ -129,6 +132,15 @@ impl Copy<'_> {
         let is_compared = self.compare_again(writer)?;
         writer.finish(self.rule(), self.source.is_closed())?;
         Ok(Written { is_snapshot_omitted, snapshot_damage, are_attributes_omitted, is_compared })
+    }
+
+    /// The number of the first JSON message that the copy lacks.
+    fn next_record(&self) -> u64 {
+        let record = match self.existing {
+            Some(copy) => copy.head.number("stream-record-next"),
+            None => self.source.head.number("stream-record-first"),
+        };
+        record.as_u64().unwrap_or(0)
     }
 
     /// Reads the source again, unless its offsets have confirmed the first read. Returns false if
@@ -256,6 +268,7 @@ impl Copy<'_> {
         let (mut found, is_other) = (original.differences(self.rules), !source.is_headwater());
         found.add_if(is_other, Difference::OffsetsNew);
         found.add_if(!source.has_boundaries() || writer.has_cut(), Difference::BoundariesNew);
+        found.add_if(writer.has_omitted_keys(), Difference::KeysOmitted);
         found.add_if(!is_compared, Difference::NotCompared);
         found.add_if(is_snapshot_omitted, Difference::SnapshotOmitted);
         found.add_if(are_attributes_omitted, Difference::AttributesOmitted);

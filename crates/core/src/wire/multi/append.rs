@@ -157,7 +157,9 @@ impl Element<'_> {
             ..Conditions::default()
         };
         if self.attrs.is_some() && append.body == Body::Empty && !append.close {
-            return Err(bad("attrs needs messages or close; without them, use PUT {stream}/attrs"));
+            return Err(bad(
+                "attrs needs messages or close; without them, use PATCH {stream}/attrs",
+            ));
         }
         let attrs = self.attrs.map(attributes).transpose()?;
         Ok(StreamAppend::new(append, conditions, self.new_stream()?).with_attrs(attrs))
@@ -246,13 +248,13 @@ impl Configuration<'_> {
 }
 
 fn attributes(RawJson(attrs): RawJson<&str>) -> Result<Bytes, Invalid> {
-    match json::object(attrs.as_bytes()) {
-        Ok(text) if text.len() <= ATTRIBUTES_BYTES_MAX => Ok(Bytes::from(text.to_owned())),
-        _ => Err(Invalid::new(
-            code::INVALID_ATTRIBUTES,
-            format!("attrs must be a JSON object of at most {ATTRIBUTES_BYTES_MAX} bytes"),
-        )),
+    let invalid = |detail| Invalid::new(code::INVALID_ATTRIBUTES, detail);
+    let text = json::object(attrs.as_bytes())
+        .map_err(|error| invalid(format!("attrs must be a JSON object: {error}")))?;
+    if text.len() > ATTRIBUTES_BYTES_MAX {
+        return Err(invalid(format!("attrs must have at most {ATTRIBUTES_BYTES_MAX} bytes")));
     }
+    Ok(Bytes::from(text.to_owned()))
 }
 
 /// Takes the next frame: a length in four bytes, big-endian, and a payload.

@@ -14,7 +14,7 @@ use headwater_core::multi_append::MultiDecision;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Digest, ProducerStamp, State};
 use headwater_core::stream::append::Append;
-use headwater_core::stream::attributes::SetAttributes;
+use headwater_core::stream::attributes::{MergeAttributes, SetAttributes};
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::create::{Create, Demands, NewStream};
 use headwater_core::stream::fork::{Anchor, Fork};
@@ -181,6 +181,11 @@ impl Session {
                 let json = words.take("json").filter(|json| *json != "{}");
                 let json = json.map(|json| Bytes::copy_from_slice(json.as_bytes()));
                 Command::SetAttributes(SetAttributes { name, json })
+            }
+            "merge" => {
+                let name = words.stream();
+                let changes = Bytes::copy_from_slice(words.take("json").unwrap().as_bytes());
+                Command::MergeAttributes(MergeAttributes { name, changes })
             }
             "key" => {
                 let id = KeyId(words.next().parse().unwrap());

@@ -14,18 +14,22 @@ use headwater_core::stream::usage::Metering;
 use headwater_core::values::ProducerSeq;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::path::{self, Resource};
-use headwater_engine::{Outcome, SubmitOptions, wait_for_disk};
+use headwater_engine::{LoggedBytes, Outcome, SubmitOptions, wait_for_disk};
 use http::{StatusCode, header};
 
 use super::append::{HEADERS_EXPECTED, is_long, read_body, stream_seq};
 use crate::api::Call;
 use crate::config::Config;
+use crate::http::bodies::BufferedBody;
 use crate::http::request::client::absolute;
 use crate::http::request::head::check_encoding;
 use crate::http::response::spare_headers;
 use crate::http::{Failure, HandlerResult, Head, StreamRef, respond};
 use crate::node::OwnerHandle;
 use crate::node::engine_handle::lookup::ATTEMPTS_MAX;
+
+/// Reserves memory for a message of this length, from which a fork copies its first bytes.
+type ReserveMessage<'a> = &'a mut (dyn FnMut(usize) -> Result<(), Refusal> + Send);
 
 pub(crate) async fn create(
     owner: &OwnerHandle,
@@ -69,13 +73,19 @@ pub(crate) async fn create(
     };
     let bucket = stream_ref.name.bucket();
     let check_bucket = (!body.is_end()).then(|| owner.handle.same_bucket(&bucket));
-    let taken = app.bodies.take(body, app.bodies.longest_append()).await?;
+    let BufferedBody { bytes, mut share } =
+        app.bodies.take(body, app.bodies.longest_append()).await?;
+    let (tenant, body_len) = (body.tenant(), bytes.len());
+    let mut reserve_message = |len| {
+        let logged = LoggedBytes { queued: 0, group: body_len.saturating_add(len) };
+        app.bodies.reserve_logged(&mut share, || tenant, logged)
+    };
     check_bucket.map_or(Ok(()), |check| check())?;
-    if let (None, Some(fork), true) = (&content, &fork, is_long(&taken.bytes)) {
+    if let (None, Some(fork), true) = (&content, &fork, is_long(&bytes)) {
         // A fork has the content type of its source, so the body is parsed as that type here.
         content = owner.engine.lookup(&fork.source).wait().await?.ok().map(|source| source.content);
     }
-    let body = read_body(taken.bytes, content.as_ref()).await?;
+    let body = read_body(bytes, content.as_ref()).await?;
     let mut create = Create {
         name: stream_ref.name.clone(),
         content,
@@ -89,7 +99,7 @@ pub(crate) async fn create(
     };
     for _ in 0..ATTEMPTS_MAX {
         if let Some(fork) = &mut create.fork {
-            fork.evidence = fork_evidence(owner, fork).await?;
+            fork.evidence = fork_evidence(owner, fork, &mut reserve_message).await?;
         }
         let command = TypedCommand::create(create.clone()).only_if(conditions.clone());
         let options = SubmitOptions { recording: owner.recording(head), metering };
@@ -146,13 +156,17 @@ async fn reply(
 
 /// What storage has at the anchor of a fork, and after it. `None` if the decision needs no
 /// evidence, or refuses the fork before it does.
-async fn fork_evidence(owner: &OwnerHandle, fork: &Fork) -> Result<Option<ForkEvidence>, Failure> {
+async fn fork_evidence(
+    owner: &OwnerHandle,
+    fork: &Fork,
+    reserve: ReserveMessage<'_>,
+) -> Result<Option<ForkEvidence>, Failure> {
     let Anchor::At(anchor) = fork.anchor else { return Ok(None) };
     let Ok(metadata) = owner.engine.lookup(&fork.source).wait().await? else { return Ok(None) };
     if anchor < metadata.retained || anchor > metadata.tail {
         return Ok(None);
     }
-    let found = find_fork_evidence(owner, &metadata, anchor, fork.sub_offset).await;
+    let found = find_fork_evidence(owner, &metadata, anchor, fork.sub_offset, reserve).await;
     owner.unless_outdated(&metadata, found).await
 }
 
@@ -161,11 +175,12 @@ async fn find_fork_evidence(
     metadata: &StreamMetadata,
     anchor: Offset,
     sub_offset: u64,
+    reserve: ReserveMessage<'_>,
 ) -> Result<Option<ForkEvidence>, Failure> {
     let record = owner.handle.boundary(metadata, anchor).await?;
     let cut = match record {
         Some(record) if sub_offset > 0 && anchor < metadata.tail => {
-            Some(cut(owner, metadata, anchor, record, sub_offset).await?)
+            Some(cut(owner, metadata, anchor, record, sub_offset, reserve).await?)
         }
         _ => None,
     };
@@ -181,6 +196,7 @@ async fn cut(
     anchor: Offset,
     record: Record,
     sub_offset: u64,
+    reserve: ReserveMessage<'_>,
 ) -> Result<Cut, Failure> {
     if metadata.is_json() {
         let Some(target) = record.0.checked_add(sub_offset).filter(|n| *n <= metadata.next.0)
@@ -199,6 +215,7 @@ async fn cut(
     if sub_offset == len {
         return Ok(Cut::Boundary(message_end, record_end));
     }
+    reserve(usize::try_from(len).unwrap_or(usize::MAX))?;
     let bytes = owner.handle.collect(metadata, anchor, message_end).await?.bytes;
     let cut = usize::try_from(sub_offset).expect("a message fits into memory");
     Ok(Cut::Piece(bytes.slice(..cut)))

@@ -51,7 +51,8 @@ pub(crate) async fn append(
     let frames = Representation::Frames.media_type();
     let is_framed = fields.content_type()?.is_some_and(|it| it.media_type() == frames);
     let check_bucket = engine.same_bucket(&bucket);
-    let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;
+    let BufferedBody { bytes, mut share } =
+        app.bodies.take(body, app.bodies.longest_append()).await?;
     let request = MultiAppend { lease, ..parse(engine, bucket.clone(), bytes, is_framed).await? };
     engine.bucket_must_exist(&bucket).await?;
     for append in &request.appends {
@@ -63,22 +64,35 @@ pub(crate) async fn append(
     admit(engine, app, head, &mut appends, denials, &mut failures).await?;
     wait_for_predecessors(engine, app, head, &mut appends, &mut failures).await?;
     let sent: Vec<Sent> = appends.request().appends.iter().map(Sent::of).collect();
-    let outcome = appends.submit(engine, &sent, check_bucket).await?;
+    let tenant = body.tenant();
+    let mut reserve = |logged| app.bodies.reserve_logged(&mut share, || tenant, logged);
+    let outcome = appends.submit(engine, &sent, check_bucket, &mut reserve).await?;
     drop(share);
+    reply(engine, &app.telemetry, outcome, &sent, failures)
+}
+
+/// The response for the `outcome` of the appends that were `sent`.
+pub(super) fn reply(
+    engine: &EngineHandle,
+    telemetry: &Telemetry,
+    outcome: MultiOutcome,
+    sent: &[Sent],
+    failures: Failures,
+) -> HandlerResult {
     match outcome {
         MultiOutcome::Refused(index, refusal) => {
             Err(of_append(refusal.into(), index, &sent[index].name))
         }
         MultiOutcome::Results(results, error) => {
-            let unapplied = error.map(|error| stream_failure(app.telemetry.worker(), error.into()));
+            let unapplied = error.map(|error| stream_failure(telemetry.worker(), error.into()));
             let decided = sent.iter().zip(results);
-            let text = report(engine, &app.telemetry, failures, decided, unapplied.as_ref())?;
+            let text = report(engine, telemetry, failures, decided, unapplied.as_ref())?;
             Ok(respond::json_body(StatusCode::OK, Body::Full(text.into())))
         }
     }
 }
 
-async fn parse(
+pub(super) async fn parse(
     engine: &EngineHandle,
     bucket: BucketId,
     body: Bytes,

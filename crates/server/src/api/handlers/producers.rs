@@ -27,6 +27,7 @@ pub(crate) async fn list(owner: &OwnerHandle, head: &Head, stream_ref: StreamRef
     let page = ProducerListing {
         prefix,
         producer_count: found.len(),
+        producer_limit: owner.engine.producer_limit(),
         producers: entries.collect(),
         page: Page::new(found.last().filter(|_| has_more).map(|(id, _)| id.to_string())),
     };

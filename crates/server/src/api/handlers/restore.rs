@@ -5,6 +5,7 @@ use bytes::Bytes;
 use headwater_core::command::{Body, TypedCommand};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::json::{self, Messages};
+use headwater_core::multi_append::StreamAppend;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::usage::Metering;
@@ -14,12 +15,14 @@ use headwater_core::wire::headers::Fields;
 use headwater_engine::SubmitOptions;
 use http::StatusCode;
 
+use super::multi_append;
 use crate::api::Call;
 use crate::http::bodies::BufferedBody;
 use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::blocking;
 use crate::http::{Failure, HandlerResult, StreamRef, respond};
 use crate::node::OwnerHandle;
+use crate::node::engine_handle::append::Sent;
 
 pub(crate) async fn append(
     owner: &OwnerHandle,
@@ -48,6 +51,43 @@ pub(crate) async fn append(
     owner.handle.set_incarnation(reply.headers_mut(), stream.id);
     respond::next_offset(reply.headers_mut(), receipt.next_offset);
     Ok(reply)
+}
+
+/// `POST {stream}/restore/appends` restores messages together with their idempotency keys.
+pub(crate) async fn appends(
+    owner: &OwnerHandle,
+    call: Call<'_>,
+    stream_ref: StreamRef,
+) -> HandlerResult {
+    let Call { app, head, body } = call;
+    let OwnerHandle { handle, engine, .. } = owner;
+    handle.requested_stream(&stream_ref).await?;
+    let fields = Fields::of(&head.headers);
+    check_encoding(fields)?;
+    fields.refuse_of_one_stream()?;
+    let BufferedBody { bytes, mut share } =
+        app.bodies.take(body, app.bodies.longest_append()).await?;
+    let request = multi_append::parse(handle, stream_ref.name.bucket(), bytes, true).await?;
+    let adds_only_messages = |it: &StreamAppend| {
+        *it.name() == stream_ref.name
+            && !it.may_create()
+            && it.attrs().is_none()
+            && !it.append().close
+    };
+    if !request.is_atomic || !request.appends.iter().all(adds_only_messages) {
+        return Err(invalid(
+            "A restore is atomic, and only adds messages to the stream of its path.",
+        ));
+    }
+    let sent: Vec<Sent> = request.appends.iter().map(Sent::of).collect();
+    let tenant = body.tenant();
+    let mut reserve = |logged| app.bodies.reserve_logged(&mut share, || tenant, logged);
+    let (outcome, durable) =
+        engine.writer.submit_multi_waiting(&request, Metering::Restore, &mut reserve).await?;
+    drop(request);
+    durable.await?;
+    drop(share);
+    multi_append::reply(handle, &app.telemetry, outcome, &sent, vec![None; sent.len()])
 }
 
 fn body_of(messages: &[Bytes], is_json: bool) -> Body {

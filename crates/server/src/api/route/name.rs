@@ -22,6 +22,7 @@ pub(crate) enum RouteName {
     SetRule,
     GetAttributes,
     SetAttributes,
+    MergeAttributes,
     Info,
     Forks,
     Producers,
@@ -67,6 +68,7 @@ pub(crate) enum RouteName {
     // table/restore.rs
     RestoreStream,
     RestoreMessages,
+    RestoreAppends,
     RestoreSnapshot,
 
     // table/split.rs

@@ -47,7 +47,7 @@ impl Route {
         if let Target::Stream { surface, name, .. } = target
             && !matches!(self.name, RouteName::Create | RouteName::RestoreStream)
         {
-            if self.method == Method::PUT {
+            if matches!(*self.method, Method::PUT | Method::PATCH) {
                 Fields::of(&head.headers).content_type()?;
             }
             // A missing or replaced stream is reported before an unused header.

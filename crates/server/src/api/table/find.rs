@@ -172,10 +172,17 @@ mod tests {
     /// A new route that changes something needs `Recorded::As`, or a place in one of these lists.
     #[test]
     fn each_changing_route_is_recorded_in_the_audit_log_or_listed_here() {
-        let content = ["append", "append_batch", "multi_append", "create", "set_attributes"];
+        let content = [
+            "append",
+            "append_batch",
+            "multi_append",
+            "create",
+            "set_attributes",
+            "merge_attributes",
+        ];
         let of_workers = ["claim", "ack", "callback", "release"];
         let store_nothing = ["multi_read", "sign_link", "plan_split"];
-        let follows_its_record = ["restore_messages"];
+        let follows_its_record = ["restore_messages", "restore_appends"];
         let exempt = [&content[..], &of_workers, &store_nothing, &follows_its_record].concat();
         for (route, name) in ROUTES.iter().zip(names()) {
             let needs_record = !route.method.is_safe() && !exempt.contains(&name);

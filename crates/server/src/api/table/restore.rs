@@ -8,7 +8,7 @@ use crate::api::Call;
 use crate::api::call::with_file;
 use crate::api::handlers::{restore, snapshot};
 use crate::api::route::Handler::Stream;
-use crate::api::route::docs::{JSON_OR_ANY, NO_CONTENT};
+use crate::api::route::docs::{ANY, JSON_OR_ANY, NO_CONTENT};
 use crate::api::route::request_headers::{CONDITIONS, CREATES, PUBLISHES};
 use crate::api::route::row::{post, put};
 use crate::api::route::{Recorded, Route, RouteName};
@@ -35,6 +35,14 @@ pub(super) const ROUTES: &[Route] = &[
         .accepts::<contract::JsonContent>()
         .success(NO_CONTENT)
         .response_headers("stream-next-offset"),
+    post("{stream}/restore/appends", RouteName::RestoreAppends, OPERATOR)
+        .owner(Stream(|owner, call, stream, _| Box::pin(restore::appends(owner, call, stream))))
+        .docs(
+            "RestoreAppends",
+            "Restore messages with their idempotency keys, without counting them",
+        )
+        .returns::<contract::MultiAppendResults>()
+        .body(ANY),
     put("{stream}/restore/snapshot/{offset}", RouteName::RestoreSnapshot, OPERATOR)
         .owner(Stream(|owner, Call { app, head, body }, stream, at| {
             let publish =

@@ -15,7 +15,7 @@ use crate::api::route::docs::{
     AFTER, ANY, JSON, JSON_OR_ANY, LIMIT, NO_CONTENT, PREFIX, READ, READS, RECORD, RETRY,
 };
 use crate::api::route::request_headers::{APPENDS, CONDITIONS, CREATES, PUBLISHES};
-use crate::api::route::row::{delete, get, head, post, put};
+use crate::api::route::row::{delete, get, head, patch, post, put};
 use crate::api::route::{Recorded, Route, RouteName};
 use crate::api::stream::metadata;
 use crate::http::access::permission::Permission;
@@ -174,6 +174,15 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(attributes::put(owner, &call.app.bodies, call.head, call.body, stream))
         }))
         .docs("Attributes", "Replace the application's attributes")
+        .request_headers(CONDITIONS)
+        .body(JSON)
+        .accepts::<contract::JsonObject>()
+        .success(NO_CONTENT),
+    patch("{stream}/attrs", RouteName::MergeAttributes, Permission::Stream(Action::Create))
+        .owner(Stream(|owner, call, stream, _| {
+            Box::pin(attributes::patch(owner, &call.app.bodies, call.head, call.body, stream))
+        }))
+        .docs("Attributes", "Set some attributes, remove those that are null, and keep the others")
         .request_headers(CONDITIONS)
         .body(JSON)
         .accepts::<contract::JsonObject>()

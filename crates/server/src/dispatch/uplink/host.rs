@@ -12,7 +12,7 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::path::{self, Resource, Surface};
-use headwater_engine::Engine;
+use headwater_engine::{Engine, LoggedBytes};
 use headwater_uplink::wire::{Location, Piece, RateKey, Shortage, Tokens};
 use headwater_uplink::{Fault, Host};
 use tokio::time::{Instant, timeout};
@@ -32,7 +32,7 @@ pub(super) struct OwnerHost {
 
 /// What a standby holds at the owner.
 pub(super) enum Reservation {
-    Memory { _permit: Option<Permit> },
+    Memory(Option<Permit>),
     Watches { _permit: ReaderPermit },
 }
 
@@ -65,7 +65,17 @@ impl Host for OwnerHost {
             .bodies
             .widen(&mut permit, tenant, bytes, bytes as u64)
             .map_err(|_busy| Fault::Declined)?;
-        Ok(Reservation::Memory { _permit: permit })
+        Ok(Reservation::Memory(permit))
+    }
+
+    fn reserve_logged(
+        &self,
+        permit: &mut Self::Permit,
+        bucket: &str,
+        logged: LoggedBytes,
+    ) -> Result<(), Refusal> {
+        let Reservation::Memory(share) = permit else { return Ok(()) };
+        self.app.bodies.reserve_logged(share, || Tenant::of(self.engine(), bucket), logged)
     }
 
     fn reserve_watches(&self, bucket: &str, count: usize) -> Result<Self::Permit, Fault> {

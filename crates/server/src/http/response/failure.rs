@@ -418,6 +418,7 @@ pub(crate) fn limit_name(refusal: &Refusal) -> Option<&'static str> {
         Refusal::StreamLimit { .. } => Some("max-streams"),
         Refusal::ProducerLimit { .. } => Some("max-producers"),
         Refusal::MemoryFull { .. } => Some("memory"),
+        Refusal::LoggedTooLarge { .. } | Refusal::BodyMemoryFull { .. } => Some("max-body-memory"),
         Refusal::BucketStreamLimit(limit) => name(limit, "max-bucket-streams", Limit::Streams),
         Refusal::BucketBytesLimit(limit) => name(limit, "max-bucket-size", Limit::Bytes),
         Refusal::Subscription(refusal) => match &**refusal {
@@ -446,7 +447,9 @@ fn metadata(refusal: &Refusal) -> HeaderMap {
             insert(&mut headers, h::PRODUCER_EXPECTED_SEQ, expected);
             insert(&mut headers, h::PRODUCER_RECEIVED_SEQ, received);
         }
-        Refusal::Fenced => insert(&mut headers, header::RETRY_AFTER, RETRY_AFTER_SECONDS),
+        Refusal::Fenced | Refusal::BodyMemoryFull { .. } => {
+            insert(&mut headers, header::RETRY_AFTER, RETRY_AFTER_SECONDS);
+        }
         Refusal::BucketMoved { store } | Refusal::KeyMoved { store } => {
             insert(&mut headers, header::LINK, moved_link(store));
         }

@@ -11,7 +11,10 @@ use headwater_core::ids::{StreamId, StreamName};
 use headwater_core::multi_append::{MultiAppend, StreamAppend};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::ProducerStamp;
-use headwater_engine::{EngineError, MultiOutcome, Outcome, typed_receipt, wait_for_disk};
+use headwater_core::stream::usage::Metering;
+use headwater_engine::{
+    EngineError, MultiOutcome, Outcome, ReserveMemory, typed_receipt, wait_for_disk,
+};
 use http::Version;
 use tokio::time::Instant;
 
@@ -156,6 +159,7 @@ impl EngineHandle {
         request: MultiAppend,
         sent: &[Sent],
         check_bucket: impl FnOnce() -> Result<(), Refusal>,
+        reserve: ReserveMemory<'_>,
     ) -> Result<MultiOutcome, Failure> {
         let Local { engine, telemetry, .. } = match &self.0 {
             Via::Local(local) => &**local,
@@ -163,7 +167,8 @@ impl EngineHandle {
         };
         check_bucket()?;
         let submitted = Instant::now();
-        let (outcome, durable) = engine.writer.submit_multi_waiting(&request).await?;
+        let (outcome, durable) =
+            engine.writer.submit_multi_waiting(&request, Metering::Metered, reserve).await?;
         // The log has a copy of the messages. Their memory permit is kept until it is written.
         drop(request);
         durable.await?;

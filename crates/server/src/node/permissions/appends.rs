@@ -5,7 +5,7 @@ use headwater_core::access::{Action, Subject};
 use headwater_core::ids::StreamName;
 use headwater_core::multi_append::{MultiAppend, StreamAppend};
 use headwater_core::refusal::Refusal;
-use headwater_engine::MultiOutcome;
+use headwater_engine::{MultiOutcome, ReserveMemory};
 
 use super::Permissions;
 use crate::http::Failure;
@@ -78,14 +78,15 @@ impl CheckedAppends {
         self.0.appends.retain(|_| indices.next().is_some_and(&mut keeps));
     }
 
-    /// Appends them. On the owner, this calls `check_bucket` first.
+    /// Appends them. On the owner, this calls `check_bucket` first, and `reserve` for what they log.
     pub(crate) fn submit(
         self,
         engine: &EngineHandle,
         sent: &[Sent],
         check_bucket: impl FnOnce() -> Result<(), Refusal>,
+        reserve: ReserveMemory<'_>,
     ) -> impl Future<Output = Result<MultiOutcome, Failure>> {
-        engine.multi_append(self.0, sent, check_bucket)
+        engine.multi_append(self.0, sent, check_bucket, reserve)
     }
 }
 

@@ -123,3 +123,24 @@ fn the_openapi_document_has_the_headers_of_rules() {
         assert!(stream[method].to_string().to_lowercase().contains(header), "{}", stream[method]);
     }
 }
+
+#[test]
+fn a_fork_of_a_stream_without_a_rule_gets_none_within_its_bucket() {
+    let server = Headwater::start();
+    for (bucket, rule) in [("/main", "max-age=30d"), ("/scratch", "delete-after=1d")] {
+        server.send(put(bucket).header(RULE, rule)).expect(201);
+    }
+    server.send(put("/main/kept").header(RULE, "none")).expect(201);
+    server.send(put("/main/short").header(RULE, "max-age=1h")).expect(201);
+    for (source, fork, named, expected) in [
+        ("/main/kept", "/main/a", None, None),
+        ("/main/a", "/main/b", None, None),
+        ("/main/kept", "/main/c", Some("max-age=7d"), Some("max-age=7d")),
+        ("/main/kept", "/scratch/d", None, Some("delete-after=1d")),
+        ("/main/short", "/main/e", None, Some("max-age=30d")),
+    ] {
+        let create = put(fork).header("Stream-Forked-From", source);
+        server.send(named.iter().fold(create, |it, rule| it.header(RULE, rule))).expect(201);
+        assert_eq!(server.send(head(fork)).header("stream-retention"), expected, "{fork}");
+    }
+}

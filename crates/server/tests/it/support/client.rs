@@ -39,6 +39,10 @@ pub(crate) fn post(target: impl Into<String>) -> Request {
     request("POST", target)
 }
 
+pub(crate) fn patch(target: impl Into<String>) -> Request {
+    request("PATCH", target)
+}
+
 pub(crate) fn delete(target: impl Into<String>) -> Request {
     request("DELETE", target)
 }

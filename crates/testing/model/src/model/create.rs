@@ -53,7 +53,11 @@ impl Model {
             stream.push(message);
         }
         self.check_create_quota(&key.0, stream.snapshot_bytes())?;
-        let default = self.buckets.get(&key.0).map(|(_, rule)| rule.clone());
+        let declines_default = request.fork.as_ref().is_some_and(|(source, ..)| {
+            source.0 == key.0 && self.streams[source].retention.rule == Rule::default()
+        });
+        let bucket = self.buckets.get(&key.0).filter(|_| !declines_default);
+        let default = bucket.map(|(_, rule)| rule.clone());
         stream.retention.rule = request.rule.or(default).unwrap_or_default();
         stream.imported |= ask.header("stream-imported") == Some("true");
         if request.life != Life::Endless {
@@ -229,7 +233,8 @@ fn matches(there: &Stream, request: &CreateRequest) -> bool {
         }
         _ => false,
     };
-    let same_attributes = request.attributes.as_ref().is_none_or(|it| *it == there.attributes);
+    let mut named = request.attributes.iter().filter_map(Value::as_object).flatten();
+    let same_attributes = named.all(|(name, value)| there.attributes[name] == *value);
     let same_rule = request.rule.as_ref().is_none_or(|it| *it == there.retention.rule);
     same_type
         && same_rule

@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::multi::merge;
 use super::quota::SnapshotRoom;
 use super::{
     Answer, At, Key, Model, Snapshot, Stream, check_content_type, offset, parse_number,
@@ -202,7 +203,11 @@ impl Model {
         let attributes = attributes.ok_or(Expect::problem(400, "INVALID_ATTRIBUTES"))?;
         let now = self.now;
         let stream = self.stream(key)?;
-        stream.attributes = attributes;
+        if ask.method == "PATCH" {
+            merge(&mut stream.attributes, &attributes);
+        } else {
+            stream.attributes = attributes;
+        }
         stream.writes += 1;
         stream.renew(now, true);
         Ok(Expect::empty(204))

@@ -188,7 +188,7 @@ fn parse(ask: &Ask) -> (Value, impl Iterator<Item = &[u8]>) {
 }
 
 /// Sets the members that `changes` names, and removes those for which it has null.
-fn merge(attributes: &mut Value, changes: &Value) {
+pub(super) fn merge(attributes: &mut Value, changes: &Value) {
     let members = attributes.as_object_mut().expect("attributes are an object");
     for (name, value) in changes.as_object().into_iter().flatten() {
         match value {

@@ -164,6 +164,11 @@ impl Model {
                 let (name, json) = (set.name.clone(), set.json.clone());
                 (Answer::Done, Change::AttributesSet { name, json, at }).into()
             }),
+            // All objects of the workload have the same single member.
+            Command::MergeAttributes(merge) => self.live(&merge.name, age).map(|_| {
+                let (name, json) = (merge.name.clone(), Some(merge.changes.clone()));
+                (Answer::Done, Change::AttributesSet { name, json, at }).into()
+            }),
             Command::CountReads(..)
             | Command::Renew(_)
             | Command::ForgetProducers(..)
@@ -274,6 +279,13 @@ impl Model {
             Some(Lifetime::Ttl(ttl)) => stream.life = Life::Window(ttl.millis()),
             Some(Lifetime::ExpiresAt(at)) => stream.life = Life::Until(at.at().0),
             None => {}
+        }
+        if let (Some(fork), None) = (&create.fork, create.settings.rule)
+            && fork.source.bucket() == create.name.bucket()
+            && let source = self.live(&fork.source, age)?
+            && source.rule.non_empty().is_none()
+        {
+            stream.rule = source.rule;
         }
         Ok((stream, start))
     }

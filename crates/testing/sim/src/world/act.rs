@@ -451,6 +451,7 @@ pub(crate) fn describe(action: &Action) -> String {
         }
         Command::Retain(it) => format!("retain {} {:?}", it.name.key(), it.target),
         Command::SetAttributes(it) => format!("set attributes of {}", it.name.key()),
+        Command::MergeAttributes(it) => format!("merge attributes of {}", it.name.key()),
         Command::Delete(name) => format!("delete {}", name.key()),
         Command::SetRule(name, rule) => format!("set the rule of {} to {rule}", name.key()),
         other => format!("{other:?}"),

@@ -36,13 +36,14 @@ const CREATES: [Write; 3] = [
 ];
 
 /// They need a stream with two messages, and a snapshot between them.
-const CHANGES: [Write; 12] = [
+const CHANGES: [Write; 13] = [
     write("POST", "", |it| it.json("3")),
     write("POST", "", |it| it.header("Stream-Closed", "true")),
     write("DELETE", "", |it| it),
     write("POST", "/append-batch", |it| it.json("\0\0\0\x013\0\0\0\x014")),
     write("POST", "/restore", |it| it.json("3")),
     write("PUT", "/attrs", |it| it.json(r#"{"a":1}"#)),
+    write("PATCH", "/attrs", |it| it.json(r#"{"a":1}"#)),
     write("PUT", "/retention-rule", |it| it.header("Stream-Retention", "max-age=1d")),
     write("PUT", "/retention/{offset}", |it| it),
     Write { query: "?record=1", ..write("PUT", "/retention", |it| it) },
@@ -113,8 +114,8 @@ fn the_tested_writes_are_all_routes_that_write_to_a_stream() {
         routes.extend(served.map(|method| (method, resource)));
     }
     let tested = CREATES.iter().chain(&CHANGES).map(|write| (write.method, write.resource));
-    let always_refused = ("DELETE", "/snapshot/{offset}");
-    assert_eq!(routes, tested.chain([always_refused]).collect());
+    let refused_with_any_lease = [("DELETE", "/snapshot/{offset}"), ("POST", "/restore/appends")];
+    assert_eq!(routes, tested.chain(refused_with_any_lease).collect());
 }
 
 #[test]

@@ -15,7 +15,7 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::create::Create;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_engine::{Engine, EngineError, Peeked};
+use headwater_engine::{Engine, EngineError, LoggedBytes, Peeked};
 use headwater_uplink::wire::{
     AccessVersion, Location, Piece, RateKey, Shortage, ToOwner, ToStandby, Tokens,
 };
@@ -42,6 +42,10 @@ impl Host for Plain {
     }
 
     fn reserve_memory(&self, _: &str, _: usize) -> Result<(), Fault> {
+        Ok(())
+    }
+
+    fn reserve_logged(&self, (): &mut (), _: &str, _: LoggedBytes) -> Result<(), Refusal> {
         Ok(())
     }
 

@@ -1,0 +1,61 @@
+//! A small request that logs much counts in `--max-body-memory` with what it logs.
+
+use serde_json::{Value, json};
+
+use crate::multi_append::statuses;
+use crate::support::{Headwater, Request, get, head, offset, patch, post, put};
+
+const KIB: u64 = 1024;
+
+/// A server whose stream `large` has 16 kB of attributes, and whose stream `small` has none.
+fn server_with(body_memory: u64) -> Headwater {
+    let server = Headwater::with(|config| config.body_bytes_in_flight_max = body_memory);
+    server.create("/demo/small", "application/json", "");
+    let attrs = json!({ "summary": "x".repeat(16_000) }).to_string();
+    server.send(put("/demo/large").header("Stream-Attrs", attrs).json("")).expect(201);
+    server
+}
+
+/// `count` appends, each of which changes one attribute.
+fn changes(stream: &str, count: u32, is_atomic: bool) -> Request {
+    let change = |n| json!({ "stream": stream, "messages": [1], "attrs": { "n": n } });
+    let appends: Vec<Value> = (0..count).map(change).collect();
+    post("/-/append/demo").json(json!({ "appends": appends, "atomic": is_atomic }).to_string())
+}
+
+#[test]
+fn an_atomic_request_that_would_log_more_than_all_memory_is_413() {
+    let server = server_with(256 * KIB);
+    let refused = server.send(changes("large", 100, true)).problem(413, "BODY_TOO_LARGE");
+    assert_eq!(refused.lacks(&["retry-after"]).value()["limit_name"], "max-body-memory");
+    assert_eq!(server.send(head("/demo/large")).next_offset(), offset(0));
+    server.send(changes("large", 10, true)).expect(200);
+    server.send(changes("small", 1000, true)).expect(200);
+    assert_eq!(server.send(get("/demo/small/attrs")).value(), json!({ "n": 999 }));
+}
+
+#[test]
+fn other_requests_store_the_appends_that_fit_and_invite_a_retry_of_the_rest() {
+    let server = server_with(3 * KIB * KIB);
+    let answer = server.send(changes("large", 1000, false)).expect(200).value();
+    let statuses = statuses(answer["results"].as_array().unwrap());
+    let stored = statuses.iter().take_while(|status| **status == 204).count();
+    assert!((100..200).contains(&stored), "{stored}");
+    assert!(statuses[stored..].iter().all(|status| *status == 503), "{statuses:?}");
+    assert_eq!(answer["results"][stored]["effect"], "not_applied");
+    assert_eq!(server.send(get("/demo/large/attrs")).value()["n"], stored - 1);
+    server.send(changes("large", 100, true)).expect(200);
+}
+
+#[test]
+fn a_patch_counts_all_attributes_and_a_fork_the_message_that_it_cuts() {
+    let mut server = server_with(KIB * KIB);
+    server.create("/demo/text", "text/plain", "x".repeat(20_000));
+    server.restart_with(|config| config.body_bytes_in_flight_max = 8 * KIB);
+    server.send(patch("/demo/small/attrs").json(r#"{"n":1}"#)).expect(204);
+    server.send(patch("/demo/large/attrs").json(r#"{"n":1}"#)).problem(413, "BODY_TOO_LARGE");
+    let fork = put("/demo/fork").header("Stream-Forked-From", "/demo/text");
+    let cut = fork.clone().header("Stream-Fork-Offset", offset(0));
+    server.send(cut.header("Stream-Fork-Sub-Offset", 19_000)).problem(413, "BODY_TOO_LARGE");
+    server.send(fork).expect(201);
+}
